@@ -12,7 +12,7 @@ use tokio_util::sync::CancellationToken;
 use crate::attempt::Means;
 use crate::broker::{Publisher, Receiver};
 use crate::config::{self, Config};
-use crate::delivery::{Bounds, Worker, WorkerParts};
+use crate::delivery::{Bounds, Worker, WorkerParts, spawn_worker};
 use crate::embedded::postgres::{self, Postgres, PostgresError, SUPERUSER, Settings};
 use crate::job::status::Role;
 use crate::plugin::{PluginSettings, Plugins, Registry};
@@ -20,8 +20,8 @@ use crate::remote::{SessionLimits, Sessions};
 use crate::spool::Spool;
 use crate::store::{self, ConnectOptions, Pool};
 use crate::upkeep::{
-    self, Dispatcher, DispatcherSettings, Inspector, Reconciler, ReconcilerSettings, Recovery, RecoverySettings,
-    Registered, Registrar, Sweeper,
+    Dispatcher, DispatcherSettings, Duties, Inspector, Periodic, Reconciler, ReconcilerSettings, Recovery,
+    RecoverySettings, Registered, Registrar, Sweeper,
 };
 
 /// The database of a private PostgreSQL that the host's schema lives in.
@@ -117,20 +117,11 @@ async fn open(url: &str, role: Role, connections: u32) -> anyhow::Result<Pool> {
 
 /// A host that is ready to run.
 pub struct Host {
-    registrar: Registrar,
     worker: Worker,
-    dispatcher: Dispatcher,
-    recovery: Recovery,
-    reconciler: Reconciler,
-    sweeper: Sweeper,
+    duties: Box<Duties>,
     pools: Vec<Pool>,
     shutdown: CancellationToken,
     grace: Duration,
-    register_every: Duration,
-    dispatch_every: Duration,
-    recover_every: Duration,
-    reconcile_every: Duration,
-    sweep_every: Duration,
     summary: String,
 }
 
@@ -199,21 +190,23 @@ impl Host {
         };
         let publisher = Publisher::new(dispatcher_pool.clone());
         let dispatcher = Dispatcher::new(dispatcher_pool.clone(), publisher, settings, shutdown.clone())?;
+        let sweeper = Sweeper::new(recovery_pool.clone(), Duration::from_secs(config.sweeper.threshold_seconds));
+        let duties = Box::new(Duties {
+            registrar: Periodic { duty: registrar, every: register_every },
+            dispatcher: Periodic {
+                duty: dispatcher,
+                every: Duration::from_millis(config.dispatcher.poll_milliseconds),
+            },
+            recovery: Periodic { duty: recovery, every: Duration::from_secs(config.recovery.every_seconds) },
+            reconciler: Periodic { duty: reconciler, every: Duration::from_secs(config.reconciler.every_seconds) },
+            sweeper: Periodic { duty: sweeper, every: Duration::from_secs(config.sweeper.every_seconds) },
+        });
         Ok(Self {
-            registrar,
             worker,
-            dispatcher,
-            sweeper: Sweeper::new(recovery_pool.clone(), Duration::from_secs(config.sweeper.threshold_seconds)),
-            recovery,
-            reconciler,
+            duties,
             pools: vec![worker_pool, keeper_pool, dispatcher_pool, recovery_pool, reconciler_pool],
             shutdown,
             grace: config.worker.shutdown(),
-            register_every,
-            dispatch_every: Duration::from_millis(config.dispatcher.poll_milliseconds),
-            recover_every: Duration::from_secs(config.recovery.every_seconds),
-            reconcile_every: Duration::from_secs(config.reconciler.every_seconds),
-            sweep_every: Duration::from_secs(config.sweeper.every_seconds),
             summary,
         })
     }
@@ -226,23 +219,16 @@ impl Host {
     /// Waits until everything in the partners directory is compiled and served, as far as it is not refused. A host that runs gets
     /// there by itself.
     pub async fn serve_all(&self) -> anyhow::Result<()> {
-        self.registrar.run_once().await?;
+        self.duties.registrar.duty.run_once().await?;
         Ok(())
     }
 
     /// Runs until the shutdown, and after it no longer than the grace. True if nothing was under way at its end.
     pub async fn run(self) -> bool {
-        let registering = upkeep::keep("registrar", self.register_every, &self.shutdown, || self.registrar.run_once());
-        let dispatching =
-            upkeep::keep("dispatcher", self.dispatch_every, &self.shutdown, || self.dispatcher.run_once());
-        let sweeping = upkeep::keep("sweeper", self.sweep_every, &self.shutdown, || self.sweeper.run_once());
-        let recovering = upkeep::keep("recovery", self.recover_every, &self.shutdown, || self.recovery.run_once());
-        let reconciling =
-            upkeep::keep("reconciler", self.reconcile_every, &self.shutdown, || self.reconciler.run_once());
-        let duties = async { tokio::join!(registering, dispatching, recovering, reconciling, sweeping) };
-        let keeping = upkeep::within(&self.shutdown, self.grace, duties);
-        let working = self.worker.run(self.shutdown.clone(), self.grace);
-        let (kept, ended) = tokio::join!(keeping, working);
+        let duties = self.duties.spawn(&self.shutdown);
+        let worker = spawn_worker(self.worker, self.shutdown, self.grace);
+        let (kept, ended) = tokio::join!(duties.join(self.grace), worker.join_all());
+        let ended = ended.iter().all(|ended| *ended);
         let closing = futures::future::join_all(self.pools.iter().map(Pool::close));
         let closed = tokio::time::timeout(CLOSE_WITHIN, closing).await.is_ok();
         kept && ended && closed

@@ -13,4 +13,4 @@ pub mod stop_watcher;
 mod worker;
 
 pub use record::Bounds;
-pub use worker::{Worker, WorkerParts, policy_input};
+pub use worker::{Worker, WorkerParts, policy_input, spawn_worker};

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use uuid::Uuid;
@@ -76,6 +77,11 @@ struct Shared {
 const LOOK_AGAIN: Duration = Duration::from_mins(1);
 /// Wait of a job that would have probed a paused destination, had not another one been faster.
 const PROBE_AGAIN: Duration = Duration::from_secs(15);
+
+/// Does [`Worker::run`] in a task of its own, which is aborted when the answer is dropped.
+pub fn spawn_worker(worker: Worker, shutdown: CancellationToken, grace: Duration) -> JoinSet<bool> {
+    JoinSet::from_iter([async move { worker.run(shutdown, grace).await }])
+}
 
 impl Worker {
     pub fn new(parts: WorkerParts) -> Self {
@@ -341,7 +347,7 @@ impl Shared {
             unrecorded: tokio::sync::Mutex::default(),
         });
         let work = Work { job, bundle, destination, means: self.means.clone(), stop: stop.clone() };
-        let run = attempt::run(&work, record);
+        let run = Box::pin(attempt::run(&work, record));
         let shutting_down = async {
             self.shutdown.cancelled().await;
             stop.signal(StopReason::ShuttingDown);

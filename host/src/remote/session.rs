@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::StreamExt;
+use futures::future::BoxFuture;
 use futures::stream;
 use sha2::{Digest, Sha256 as Hasher};
 use tokio::time::Instant;
@@ -132,11 +133,18 @@ const SPOOL_BLOCK: usize = 512 * 1024;
 impl Session {
     /// Opens a session at the endpoint's directory. Nothing is written there.
     pub async fn connect(endpoint: &Endpoint, limits: &SessionLimits) -> Result<Self, ConnectError> {
-        match endpoint {
-            Endpoint::Sftp(endpoint) => sftp::Session::connect(endpoint, limits).await.map(Self::Sftp),
-            Endpoint::Directory(endpoint) => directory::Session::open(endpoint, limits).await.map(Self::Directory),
-            Endpoint::Objects(endpoint) => objects::Session::connect(endpoint, limits).await.map(Self::Objects),
-        }
+        Self::open(endpoint, limits).await
+    }
+
+    /// Boxed, so that the handshakes are compiled once, here, and are no part of each caller's future.
+    fn open<'a>(endpoint: &'a Endpoint, limits: &'a SessionLimits) -> BoxFuture<'a, Result<Self, ConnectError>> {
+        Box::pin(async move {
+            match endpoint {
+                Endpoint::Sftp(endpoint) => sftp::Session::connect(endpoint, limits).await.map(Self::Sftp),
+                Endpoint::Directory(endpoint) => directory::Session::open(endpoint, limits).await.map(Self::Directory),
+                Endpoint::Objects(endpoint) => objects::Session::connect(endpoint, limits).await.map(Self::Objects),
+            }
+        })
     }
 
     pub fn server(&self) -> &ServerFacts {

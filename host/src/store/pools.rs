@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use sqlx::postgres::{PgConnectOptions, PgListener, PgPool, PgPoolOptions};
 use sqlx::{Connection as _, PgConnection};
 use tokio_util::task::TaskTracker;
@@ -144,15 +145,18 @@ impl Pool {
         self.lend(&self.apart()).await
     }
 
-    async fn lend(&self, from: &PgPool) -> Result<Box<Connection>, sqlx::Error> {
-        Ok(Box::new(Connection::new(from.acquire().await?, self.statement_timeout)))
+    /// Boxed, or every statement's future would have room for a whole login, TLS included.
+    fn lend<'a>(&'a self, from: &'a PgPool) -> BoxFuture<'a, Result<Box<Connection>, sqlx::Error>> {
+        Box::pin(async move { Ok(Box::new(Connection::new(from.acquire().await?, self.statement_timeout))) })
     }
 
     /// A connection that only listens. It is none of the pool's, so that it keeps no statement waiting.
-    pub(super) async fn listener(&self) -> Result<PgListener, sqlx::Error> {
-        let mut listener = PgListener::connect_with(&self.apart()).await?;
-        listener.ignore_pool_close_event(true);
-        Ok(listener)
+    pub(super) fn listener(&self) -> BoxFuture<'_, Result<PgListener, sqlx::Error>> {
+        Box::pin(async move {
+            let mut listener = PgListener::connect_with(&self.apart()).await?;
+            listener.ignore_pool_close_event(true);
+            Ok(listener)
+        })
     }
 
     /// A pool of one connection, which is opened when it is asked for.

@@ -13,6 +13,16 @@ pub async fn keep<T, E: Error>(
     stop: &CancellationToken,
     run_once: impl AsyncFn() -> Result<T, E>,
 ) {
+    repeat(duty, every, stop, || run_once()).await;
+}
+
+/// The same over a plain closure, whose futures the compiler can show to be `Send`.
+pub(super) async fn repeat<T, E: Error, Run: Future<Output = Result<T, E>>>(
+    duty: &'static str,
+    every: Duration,
+    stop: &CancellationToken,
+    run_once: impl Fn() -> Run,
+) {
     while !stop.is_cancelled() {
         if let Err(error) = run_once().await {
             let causes: Vec<String> =

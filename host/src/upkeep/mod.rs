@@ -12,6 +12,7 @@ mod reconciler;
 mod recovery;
 mod registrar;
 mod sweeper;
+mod tasks;
 
 pub use dispatcher::{Dispatcher, DispatcherError, DispatcherSettings, Drained};
 pub use duty::{keep, within};
@@ -20,3 +21,4 @@ pub use reconciler::{Looked, Reconciler, ReconcilerSettings};
 pub use recovery::{Recovered, Recovery, RecoverySettings};
 pub use registrar::{Registered, Registrar, RegistrarError, in_words};
 pub use sweeper::Sweeper;
+pub use tasks::{Duties, Periodic, RunningDuties};

@@ -130,9 +130,14 @@ impl Recovery {
             };
             let Some(last) = page.last() else { return Ok(recovered) };
             after = Some(last.place());
-            let mut takeovers = futures::stream::iter(page.iter().filter(|expired| fenced(expired) == looks))
-                .map(async |expired| (expired.case(self.settings.max_attempts), self.take_over(expired, silent).await))
-                .buffer_unordered(AT_ONCE);
+            let takeovers: Vec<_> = page
+                .iter()
+                .filter(|expired| fenced(expired) == looks)
+                .map(|expired| async {
+                    (expired.case(self.settings.max_attempts), self.take_over(expired, silent).await)
+                })
+                .collect();
+            let mut takeovers = futures::stream::iter(takeovers).buffer_unordered(AT_ONCE);
             while let Some((case, answer)) = takeovers.next().await {
                 match answer {
                     Ok(true) => *recovered.taken_over.entry(name(case)).or_default() += 1,

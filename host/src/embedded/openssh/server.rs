@@ -7,11 +7,13 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::{Duration, Instant};
 
+use rustix::process::Signal;
 use tokio::io::AsyncReadExt;
 use tokio::process::{Child, Command};
 
 use super::{OpenSshError, client, configuration};
 use crate::embedded::process;
+use crate::embedded::watchdog::Watchdog;
 
 const READY_WITHIN: Duration = Duration::from_secs(20);
 const GONE_WITHIN: Duration = Duration::from_secs(10);
@@ -36,6 +38,7 @@ pub struct OpenSsh {
     user: String,
     port: u16,
     up: Option<Child>,
+    watchdog: Option<Watchdog>,
 }
 
 impl OpenSsh {
@@ -51,7 +54,7 @@ impl OpenSsh {
         configuration::make_keys(&settings.directory).await?;
         let fixed = settings.port;
         let user = configuration::own_user()?;
-        let mut server = Self { settings, user, port: fixed.unwrap_or_default(), up: None };
+        let mut server = Self { settings, user, port: fixed.unwrap_or_default(), up: None, watchdog: None };
         for _ in 0..PORTS_TO_TRY {
             if fixed.is_none() {
                 server.port = free_port()?;
@@ -86,11 +89,11 @@ impl OpenSsh {
             .stderr(Stdio::null())
             .spawn()
             .map_err(OpenSshError::io("run", sshd))?;
-        if let Some(pid) = child.id() {
+        if let Some(pid) = self.up.insert(child).id() {
+            self.watchdog = Some(Watchdog::start(pid, Signal::KILL).map_err(OpenSshError::io("run", "/bin/sh"))?);
             let path = pid_file(&self.settings.directory);
             fs::write(&path, pid.to_string()).map_err(OpenSshError::io("write", path))?;
         }
-        self.up = Some(child);
         self.wait_ready().await
     }
 
@@ -99,6 +102,7 @@ impl OpenSsh {
         let Some(mut child) = self.up.take() else { return Ok(()) };
         let Some(pid) = child.id() else { return Ok(()) };
         process::kill_tree(pid).map_err(OpenSshError::io("end the server of", &self.settings.directory))?;
+        self.watchdog = None;
         match tokio::time::timeout(GONE_WITHIN, child.wait()).await {
             Ok(ended) => ended.map(drop).map_err(OpenSshError::io("wait for the server of", &self.settings.directory)),
             Err(_) => Err(OpenSshError::DoesNotEnd { directory: self.settings.directory.clone(), pid }),
@@ -172,7 +176,7 @@ impl OpenSsh {
                 None => Some("it was stopped".to_owned()),
             };
             if let Some(how) = ended {
-                self.up = None;
+                (self.up, self.watchdog) = (None, None);
                 let log = process::last_lines(&self.log());
                 return Err(if log.contains("Address already in use") {
                     OpenSshError::PortTaken { port: self.port }

@@ -14,6 +14,7 @@ use super::account::{self, Account};
 use super::postmaster::{self, Address};
 use super::{PostgresError, SUPERUSER, binaries, socket};
 use crate::embedded::process;
+use crate::embedded::watchdog::Watchdog;
 
 /// A fast shutdown ends sessions and writes a checkpoint; a big one takes its time.
 const STOP_WITHIN: Duration = Duration::from_secs(60);
@@ -70,6 +71,7 @@ pub struct Postgres {
     child: Child,
     pid: u32,
     stops_on_drop: bool,
+    watchdog: Option<Watchdog>,
     /// Held, not read: the kernel releases it with this process.
     _lock: fs::File,
 }
@@ -101,7 +103,8 @@ impl Postgres {
             how: "immediately".to_owned(),
             log: process::last_lines(&settings.log()),
         })?;
-        let mut server = Self { settings, address, child, pid, stops_on_drop: true, _lock: lock };
+        let mut server = Self { settings, address, child, pid, stops_on_drop: true, watchdog: None, _lock: lock };
+        server.watchdog = Some(Watchdog::start(pid, Signal::INT).map_err(PostgresError::io("run", "/bin/sh"))?);
         server.wait_ready().await?;
         Ok(server)
     }
@@ -112,7 +115,9 @@ impl Postgres {
 
     /// Waits until the server ends by itself, and says how: what a host that cannot go on without it selects on.
     pub async fn died(&mut self) -> PostgresError {
-        match self.child.wait().await {
+        let ended = self.child.wait().await;
+        self.watchdog = None;
+        match ended {
             Ok(status) => self.death(&status.to_string()),
             Err(source) => PostgresError::Io { what: "wait for", path: self.settings.directory.clone(), source },
         }

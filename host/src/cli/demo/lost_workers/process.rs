@@ -1,7 +1,7 @@
 //! A host in a process of its own: `waybill serve`, with a configuration and a log of its own.
 //!
 //! It can be killed and paused like any process. Dropping the handle kills it and waits until it is gone, so that a demo that
-//! fails or is interrupted leaves none behind; one that a killed demo has left is ended by the next in the same directory.
+//! fails or is interrupted leaves none behind; if the demo is killed, a watchdog ends it.
 
 use std::fs;
 use std::os::unix::process::ExitStatusExt as _;
@@ -14,6 +14,7 @@ use rustix::process::Signal;
 use tokio::process::{Child, Command};
 
 use crate::embedded::process;
+use crate::embedded::watchdog::Watchdog;
 
 const CONFIGURATION: &str = "waybill.toml";
 const LOG: &str = "log";
@@ -27,6 +28,7 @@ pub(in crate::cli::demo) struct HostProcess {
     child: Child,
     pid: u32,
     directory: PathBuf,
+    _watchdog: Watchdog,
 }
 
 /// This program, as an operator or a service manager runs it with this configuration file.
@@ -64,7 +66,8 @@ impl HostProcess {
             .spawn()
             .context("a host could not be started")?;
         let pid = child.id().context("a host ended as it started")?;
-        let started = Self { child, pid, directory: directory.to_owned() };
+        let watchdog = Watchdog::start(pid, Signal::KILL).context("a host's watchdog could not be started")?;
+        let started = Self { child, pid, directory: directory.to_owned(), _watchdog: watchdog };
         let path = directory.join(PID);
         fs::write(&path, pid.to_string()).with_context(|| format!("{} cannot be written", path.display()))?;
         Ok(started)
