@@ -1,32 +1,37 @@
 #!/bin/sh
 # Builds the plugins of this repository: build.sh OUTDIR makes OUTDIR/<crate>.wasm, a core module for each. The host makes
-# components of them when it loads them, so nothing but a compiler is needed.
+# components of them when it loads them, so nothing but a compiler is needed. With `builtin` after OUTDIR, only
+# those that are part of the program.
 #
 # It compiles with rustup's target wasm32-unknown-unknown, which it adds if it can, or else with Debian's rustc-web, whose
 # standard library is built from source. It installs no packages; where neither is there it says what to install.
 # GUEST_COMPILER=rustup or GUEST_COMPILER=debian takes only that one.
 set -eu
 
-builders="csv-builder fixed-width-builder json-lines-builder xml-builder misbehaving-builder earlier-builder"
-destinations="sftp-destination misbehaving-destination earlier-destination"
+builders="csv-builder fixed-width-builder json-lines-builder xml-builder"
+destinations="sftp-destination"
 # Workspaces of their own, for crates that must not be united with the others'.
 alone="openpgp-builder"
+test_builders="misbehaving-builder earlier-builder"
+test_destinations="misbehaving-destination earlier-destination"
 target=wasm32-unknown-unknown
 
-if [ $# -ne 1 ]; then
-    echo "usage: $0 OUTDIR" >&2
-    exit 2
-fi
+case "$#:${2:-}" in
+    1:) ;;
+    2:builtin) test_builders="" test_destinations="" ;;
+    *) echo "usage: $0 OUTDIR [builtin]" >&2 && exit 2 ;;
+esac
 mkdir -p "$1"
 out=$(cd "$1" && pwd)
 cd "$(dirname "$0")/.."
-build=$(pwd)/target/guests
+build=${GUEST_TARGET_DIR:-$(pwd)/target/guests}
+export CARGO_INCREMENTAL=0
 
 has_rustup_target() {
-    [ "${GUEST_COMPILER:-rustup}" = rustup ] && command -v rustup >/dev/null 2>&1 || return 1
-    rustup target list --installed 2>/dev/null | grep -qx "$target" && return 0
-    # Where rustup's server was out of reach and Debian's compiler served, it is not asked again at every build.
-    [ -e "$build/without-rustup" ] && has_debian_compiler && return 1
+    [ "${GUEST_COMPILER:-rustup}" = rustup ] || return 1
+    [ -d "$("${RUSTC:-rustc}" --print target-libdir --target "$target" 2>/dev/null)" ] && return 0
+    # Nothing is downloaded while there is another way.
+    if has_debian_compiler || ! command -v rustup >/dev/null 2>&1; then return 1; fi
     echo "guests: asking rustup for $target, for a minute at most"
     timeout 60 rustup target add "$target" >/dev/null 2>&1
 }
@@ -38,7 +43,8 @@ has_debian_compiler() {
 
 # Builds with the cargo of the arguments. Builders and destinations apart: one call of cargo unites the features of the SDK.
 build_all() {
-    for kind in "$builders" "$destinations"; do
+    for kind in "$builders" "$destinations" "$test_builders" "$test_destinations"; do
+        [ -n "$kind" ] || continue
         packages=""
         for plugin in $kind; do packages="$packages -p $plugin"; done
         # shellcheck disable=SC2086
@@ -51,10 +57,9 @@ build_all() {
 
 if has_rustup_target; then
     echo "guests: compiling with rustup's $target"
-    build_all cargo build
+    build_all "${CARGO:-cargo}" build
 elif has_debian_compiler; then
     echo "guests: compiling with Debian's $(/usr/bin/rustc --version)"
-    [ "${GUEST_COMPILER:-}" = debian ] || { mkdir -p "$build" && touch "$build/without-rustup"; }
     build="$build/debian"
     # rustup's cargo would hide Debian's. RUSTC_BOOTSTRAP allows a stable compiler to build its standard library.
     build_all env PATH="/usr/bin:$PATH" RUSTC=/usr/bin/rustc RUSTC_BOOTSTRAP=1 \
@@ -64,7 +69,7 @@ else
     exit 1
 fi
 
-for plugin in $builders $destinations $alone; do
+for plugin in $builders $destinations $alone $test_builders $test_destinations; do
     # Cargo names the file like the library, with underscores.
     from="$build/$target/guest/$(echo "$plugin" | tr - _).wasm"
     to="$out/$plugin.wasm"

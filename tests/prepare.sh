@@ -6,13 +6,12 @@ cd "$(dirname "$0")/.."
 
 tests/setup.sh packages
 url=$(tests/setup.sh schema)
-new=$PWD/target/sqlx-new
-rm -rf "$new"
-mkdir -p "$new" .sqlx
-# The macros run when the crate is compiled; cargo must think that it changed.
-touch host/src/lib.rs
-DATABASE_URL=$url SQLX_OFFLINE=false SQLX_OFFLINE_DIR=$new cargo check --workspace </dev/null
+new=$(mktemp -d)
+trap 'rm -rf "$new"' EXIT
+mkdir -p .sqlx
+# The macros run when the crate is compiled, which a new SQLX_OFFLINE_DIR brings about. For mutants-sql, see check.sh.
+DATABASE_URL=$url SQLX_OFFLINE=false SQLX_OFFLINE_DIR=$new \
+    cargo clippy --release -p waybill-store -p mutants-sql --lib </dev/null
 find .sqlx -name 'query-*.json' -delete
 find "$new" -name 'query-*.json' -exec cp {} .sqlx/ \;
-touch host/src/lib.rs
 echo "prepare: $(find .sqlx -name 'query-*.json' | wc -l) statements in .sqlx" >&2

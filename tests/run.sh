@@ -13,10 +13,12 @@ trap 'exit 130' INT TERM
 profile=default
 if [ -n "${CI:-}" ]; then profile=ci; fi
 if cargo nextest --version >/dev/null 2>&1; then
-    cargo nextest run --workspace --profile "$profile" "$@" </dev/null
+    cargo nextest run --release --profile "$profile" "$@" </dev/null
     # nextest runs no documentation tests.
-    cargo test --workspace --doc --quiet </dev/null
+    cargo test --release --doc --quiet </dev/null
 else
     echo "test: cargo-nextest is not installed; cargo test serves" >&2
-    cargo test --workspace --quiet "$@" </dev/null
+    cargo test --release --quiet "$@" </dev/null
 fi
+# The plugins' own tests, compiled for this machine.
+cargo test --quiet -p waybill-guest -p '*-builder' -p '*-destination' </dev/null

@@ -37,6 +37,7 @@ packages() {
     # Partners of the tests: OpenSSH is not the only server.
     [ -x /usr/sbin/proftpd ] || missing+=(proftpd-core)
     [ -e /usr/lib/proftpd/mod_sftp.so ] || missing+=(proftpd-mod-crypto)
+    command -v shellcheck >/dev/null || missing+=(shellcheck)
     command -v rclone >/dev/null || missing+=(rclone)
     # Without ensurepip a virtual environment has no pip.
     python3 -c 'import venv, ensurepip' 2>/dev/null || missing+=(python3 python3-venv)
@@ -83,7 +84,6 @@ rustup_target() {
     [ -e target/guests/without-rustup ] && debian_guest_compiler && return 1
     step "asking rustup for wasm32-unknown-unknown, for a minute at most"
     timeout 60 rustup target add wasm32-unknown-unknown >/dev/null 2>&1 && return 0
-    # plugins/build.sh looks for the same file.
     mkdir -p target/guests && touch target/guests/without-rustup
     return 1
 }

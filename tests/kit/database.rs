@@ -40,7 +40,7 @@ pub struct Database {
 impl Database {
     /// A fresh clone of the migrated schema.
     pub async fn fresh() -> anyhow::Result<Self> {
-        let shared = shared().await?;
+        let shared = Box::pin(shared()).await?;
         let name = clone_name();
         let mut maintenance = maintenance(&shared.address).await?;
         maintenance
@@ -53,11 +53,16 @@ impl Database {
 
     /// An empty database that checks no text, as old ones often are.
     pub async fn sql_ascii() -> anyhow::Result<Self> {
-        let shared = shared().await?;
+        Self::empty("SQL_ASCII").await
+    }
+
+    /// A database of this encoding without any table, in a cluster that has the host's logins.
+    pub async fn empty(encoding: &str) -> anyhow::Result<Self> {
+        let shared = Box::pin(shared()).await?;
         let name = clone_name();
         let mut maintenance = maintenance(&shared.address).await?;
-        let create = format!("CREATE DATABASE {name} ENCODING 'SQL_ASCII' LOCALE 'C' TEMPLATE template0");
-        maintenance.execute(AssertSqlSafe(create)).await.context("creating a database with the encoding SQL_ASCII")?;
+        let create = format!("CREATE DATABASE {name} ENCODING '{encoding}' LOCALE 'C' TEMPLATE template0");
+        maintenance.execute(AssertSqlSafe(create)).await.context("creating an empty database")?;
         maintenance.close().await?;
         Self::of(name, &shared.address)
     }

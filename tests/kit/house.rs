@@ -188,7 +188,7 @@ impl House {
         let place = format!(
             "host = '127.0.0.1'\nport = {port}\nuser = '{user}'\ndirectory = '{directory}'\nhost_keys = ['{host_key}']\n{secret}"
         );
-        Self::at(&place, plan).await
+        Box::pin(Self::at(&place, plan)).await
     }
 
     /// Builds a house whose destination lies where these lines of `destinations.toml` say.

@@ -6,11 +6,10 @@
 //! `/dev/shm`, and the server's account may be unable to enter the repository (one below /root, say), so that it lives
 //! below the temporary directory.
 
-use std::fs;
-use std::io;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU32, Ordering};
+use std::{fs, io};
 
 use anyhow::Context;
 use rustix::fs::{FlockOperation, flock};

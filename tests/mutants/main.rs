@@ -68,7 +68,8 @@ async fn main() -> anyhow::Result<()> {
             other => anyhow::bail!("unknown argument {other}; there are --only NAME, --again, --near and --list"),
         }
     }
-    let repository = Path::new(env!("CARGO_MANIFEST_DIR")).parent().context("the tests lie in the repository")?;
+    let repository =
+        Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).context("the tests lie in the repository")?;
     let folder = repository.join("target").join("mutants");
     std::fs::create_dir_all(&folder)?;
     let chosen = |statement: &str| only.as_ref().is_none_or(|only| statement.starts_with(only.as_str()));
@@ -149,7 +150,7 @@ fn coverage(repository: &Path, folder: &Path) -> anyhow::Result<BTreeMap<String,
         }
         std::fs::create_dir_all(&unfinished)?;
         let run = Command::new("cargo")
-            .args(["nextest", "run", "--workspace", "-E", "binary(suite)", "--no-fail-fast"])
+            .args(["nextest", "run", "--release", "-E", "binary(suite)", "--no-fail-fast"])
             .env("WAYBILL_SQL_COVERAGE", &unfinished)
             .current_dir(repository)
             .stdin(Stdio::null())
@@ -216,7 +217,7 @@ impl Suite {
     /// Builds it where it is not built.
     fn build(repository: &Path) -> anyhow::Result<Self> {
         let mut cargo = Command::new("cargo");
-        cargo.args(["test", "--workspace", "--test", "suite", "--no-run", "--quiet", "--message-format=json"]);
+        cargo.args(["test", "--release", "--test", "suite", "--no-run", "--quiet", "--message-format=json"]);
         let built = cargo.current_dir(repository).stdin(Stdio::null()).stderr(Stdio::inherit()).output()?;
         anyhow::ensure!(built.status.success(), "the suite does not build");
         let program = String::from_utf8(built.stdout)?.lines().find_map(|line| {

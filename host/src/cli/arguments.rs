@@ -3,14 +3,58 @@
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 use uuid::Uuid;
+use waybill_operations::JobRef;
+use waybill_operations::tenants::{self, TenantError};
+use waybill_rules::job::status::Status;
+use waybill_store::Pool;
 
-use crate::job::status::Status;
+/// Arguments that turn out to be wrong only after they were parsed. The exit code is that of any wrong argument.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub(super) struct UsageError(pub String);
 
-#[derive(Debug, Clone, Copy, clap::Args)]
+#[derive(Debug, Clone, clap::Args)]
 pub(super) struct Tenant {
-    /// The tenant's id.
+    /// The tenant's name or id. Not needed while there is only one.
     #[arg(id = "tenant", long, env = "WAYBILL_TENANT", value_name = "TENANT")]
-    pub id: Uuid,
+    pub typed: Option<String>,
+}
+
+impl Tenant {
+    /// The tenant that is meant. An id is not looked up.
+    pub async fn resolve(&self, pool: &Pool) -> anyhow::Result<Uuid> {
+        let typed = self.typed.as_deref().map(str::trim);
+        if let Some(Ok(id)) = typed.map(str::parse) {
+            return Ok(id);
+        }
+        tenants::choose(&tenants::list(pool).await?, typed).map_err(|error| {
+            let advice = match error {
+                TenantError::NoneYet => {
+                    "Add one with `waybill partner add`, and wait until `waybill serve` reports it as served"
+                }
+                TenantError::Unknown { .. } | TenantError::Ambiguous { .. } => {
+                    "Name one with --tenant or WAYBILL_TENANT"
+                }
+            };
+            UsageError(format!("{error}. {advice}")).into()
+        })
+    }
+}
+
+/// The job that a command is about.
+#[derive(Debug, clap::Args)]
+pub(super) struct OneJob {
+    /// The job's id.
+    #[arg(value_parser = job_id)]
+    pub job: Uuid,
+    #[command(flatten)]
+    tenant: Tenant,
+}
+
+impl OneJob {
+    pub async fn resolve(&self, pool: &Pool) -> anyhow::Result<JobRef> {
+        Ok(JobRef { tenant: self.tenant.resolve(pool).await?, id: self.job })
+    }
 }
 
 #[derive(Debug, Clone, clap::Args)]

@@ -3,15 +3,16 @@
 use anyhow::bail;
 use serde_json::json;
 use uuid::Uuid;
+use waybill_operations::database;
+use waybill_operations::words::counted;
+use waybill_rules::job::status::Role;
+use waybill_service::app;
+use waybill_service::config::Config;
+use waybill_store::{self as store, Acceptance, LossOf};
 
 use super::Ended;
 use super::arguments::By;
 use super::output::Output;
-use super::words::counted;
-use crate::app;
-use crate::config::Config;
-use crate::job::status::Role;
-use crate::store::{self, Acceptance, Accepted, LossOf};
 
 #[derive(Debug, clap::Subcommand)]
 pub(super) enum DatabaseCommand {
@@ -69,7 +70,7 @@ impl DatabaseCommand {
 }
 
 async fn show(pool: &store::Pool, output: Output) -> anyhow::Result<Ended> {
-    let state = store::database_state(pool).await?;
+    let state = database::state(pool).await?;
     let held = state.held_back;
     let document = json!({
         "system": state.system.to_string(), "timeline": state.timeline, "standing": state.standing,
@@ -99,38 +100,15 @@ async fn show(pool: &store::Pool, output: Output) -> anyhow::Result<Ended> {
 
 impl Accept {
     async fn run(self, pool: &store::Pool, output: Output) -> anyhow::Result<Ended> {
+        if self.lost.trim().is_empty() {
+            bail!("--lost must say what was lost; nothing was recorded")
+        }
         let of = self.job.map_or(LossOf::All { standing: self.standing }, LossOf::Job);
         let acceptance =
             Acceptance { of, fences_intact: self.fences_intact, statement: self.lost, accepted_by: self.by.name };
-        let about = self.job.map_or_else(|| "all jobs".to_owned(), |job| format!("job {job}"));
-        let (ended, outcome, sentence) = match store::accept_loss(pool, acceptance).await? {
-            Accepted::Recorded { system, timeline } => (
-                Ended::Done,
-                "Recorded",
-                format!(
-                    "{about} released on system {system}, timeline {timeline}{}. {}",
-                    if self.standing { " and later ones" } else { "" },
-                    match (self.fences_intact, self.job) {
-                        (true, Some(_)) => "Interrupted deliveries without a recorded publish count as not delivered.",
-                        (true, None) => {
-                            "Interrupted deliveries without a recorded publish count as not delivered, except where an earlier \
-                             acceptance left that open: accept those one by one with --job."
-                        }
-                        (false, _) => "Interrupted deliveries stay unknown until evidence settles them.",
-                    }
-                ),
-            ),
-            Accepted::NoSuchJob => (Ended::NotFound, "NotFound", format!("there is no {about}; nothing was recorded")),
-            Accepted::NothingLost => (
-                Ended::Refused,
-                "NothingLost",
-                format!("{about}: not held back, so nothing was recorded; `waybill database show` shows what is"),
-            ),
-            Accepted::WordsMissing => {
-                bail!("--lost must say what was lost; nothing was recorded")
-            }
-        };
-        output.outcome(outcome, &sentence, json!({ "job": self.job }))?;
-        Ok(ended)
+        let accepted = database::accept(pool, acceptance).await;
+        let sentence = accepted.map_err(|error| error.with("job", json!(self.job)))?;
+        output.outcome("Recorded", &sentence, json!({ "job": self.job }))?;
+        Ok(Ended::Done)
     }
 }

@@ -1,24 +1,19 @@
 //! `waybill destination`: the status of a tenant's destinations, and resuming one after a fix.
 
-use anyhow::Context as _;
 use comfy_table::Table;
 use comfy_table::presets::UTF8_HORIZONTAL_ONLY;
-use serde::Serialize;
 use serde_json::json;
-use uuid::Uuid;
+use waybill_operations::destinations::{self, DestinationSummary, Resumption};
+use waybill_operations::words;
+use waybill_rules::job::status::Role;
+use waybill_service::app;
+use waybill_service::config::Config;
+use waybill_store::{self as store};
 
+use super::Ended;
 use super::arguments::{By, Tenant};
-use super::output::{Output, Refusal};
-use super::words::{resume, woken as jobs_tried};
-use super::{Ended, explain};
-use crate::app;
-use crate::config::Config;
-use crate::job::delivery_key::KeyPattern;
-use crate::job::status::Role;
-use crate::store::{self, DestinationState, StoreError};
+use super::output::Output;
 
-/// The status of a destination that a person switched off.
-pub(super) const DISABLED: &str = "disabled";
 /// Most characters of a reason in the table, so that its lines fit on a wide terminal.
 const WHY: usize = 90;
 /// Most characters of a reason below the table; `--json` has all of it.
@@ -69,12 +64,7 @@ impl DestinationCommand {
 
 impl List {
     async fn run(self, pool: &store::Pool, output: Output) -> anyhow::Result<Ended> {
-        let found = store::destinations_of(pool, self.tenant.id).await?;
-        let mut rows = Vec::with_capacity(found.len());
-        for state in &found {
-            let disabled_by = if state.enabled { None } else { disabled_by(pool, state.id).await? };
-            rows.push(Shown::of(state, disabled_by));
-        }
+        let rows = destinations::list(pool, self.tenant.resolve(pool).await?).await?;
         output.answer(&rows, || {
             if rows.is_empty() {
                 return "no destinations; start a host with the partner's bundle first".to_owned();
@@ -82,7 +72,7 @@ impl List {
             let mut table = Table::new();
             table.load_style(UTF8_HORIZONTAL_ONLY).set_header(["destination", "partner", "name", "status", "reason"]);
             for row in &rows {
-                let why = explain::bounded(row.why.as_deref().unwrap_or_default(), WHY);
+                let why = words::bounded(row.why.as_deref().unwrap_or_default(), WHY);
                 table.add_row([
                     row.destination.to_string(),
                     row.partner.clone(),
@@ -92,7 +82,7 @@ impl List {
                 ]);
             }
             let below: Vec<String> =
-                rows.iter().flat_map(|row| row.whole_reason().into_iter().chain(row.resumed_by())).collect();
+                rows.iter().flat_map(|row| whole_reason(row).into_iter().chain(resumed_by(row))).collect();
             format!("{table}\n{}", below.join("\n"))
         })?;
         Ok(Ended::Done)
@@ -101,20 +91,9 @@ impl List {
 
 impl Resume {
     async fn run(self, pool: &store::Pool, output: Output) -> anyhow::Result<Ended> {
-        let tenant = self.tenant.id;
-        let destination = named(pool, tenant, &self.destination).await?;
-        let found = match destination {
-            Some(destination) => store::resume_destination(pool, tenant, destination, &self.by.name).await?,
-            None => None,
-        };
-        let Some(found) = found else {
-            let about = json!({ "destination": self.destination });
-            return Refusal::not_found("NotFound", not_found(tenant, &self.destination)).answer(output, about);
-        };
-        let woken = match destination {
-            Some(destination) => store::wake_waiting(pool, tenant, destination).await?,
-            None => None,
-        };
+        let tenant = self.tenant.resolve(pool).await?;
+        let Resumption { destination, before: found, woken } =
+            destinations::resume(pool, tenant, &self.destination, &self.by.name).await?;
         let waited = found.attention_why.is_some() || found.was_paused;
         let document = json!({
             "destination": destination, "outcome": if waited { "Resumed" } else { "WasReady" },
@@ -131,93 +110,23 @@ impl Resume {
     }
 }
 
-/// The destination that was typed: its id, which is not looked up, or its name, which is unique within the tenant.
-pub(super) async fn named(pool: &store::Pool, tenant: Uuid, typed: &str) -> anyhow::Result<Option<Uuid>> {
-    if let Ok(id) = typed.parse() {
-        return Ok(Some(id));
+/// The line below the table with what did not fit into it.
+fn whole_reason(row: &DestinationSummary) -> Option<String> {
+    let why = row.why.as_deref().filter(|why| why.chars().nth(WHY).is_some())?;
+    Some(format!("{} {}, {}", row.name, row.status, words::bounded(why, BELOW)))
+}
+
+/// The line below the table that says how a person resumes it.
+fn resumed_by(row: &DestinationSummary) -> Option<String> {
+    row.next.as_deref().map(|command| format!("After fixing {}: {command}", row.name))
+}
+
+/// What became of the jobs that wait for a destination; none while something still blocks it.
+pub(super) fn jobs_tried(woken: Option<i64>) -> String {
+    match woken {
+        None => "Still blocked; `waybill destination list` shows why.".to_owned(),
+        Some(0) => "No jobs are waiting.".to_owned(),
+        Some(1) => "1 waiting job is tried now.".to_owned(),
+        Some(several) => format!("{several} waiting jobs are tried now."),
     }
-    let all = store::destinations_of(pool, tenant).await?;
-    Ok(all.iter().find(|one| one.name == typed).map(|one| one.id))
-}
-
-/// The delivery keys that a destination's partner accepts; `None`: any, or there is no such destination.
-pub(super) async fn accepted_keys(
-    pool: &store::Pool,
-    tenant: Uuid,
-    destination: Uuid,
-) -> anyhow::Result<Option<KeyPattern>> {
-    let Some(agreement) = store::agreement_in_force(pool, tenant, destination).await? else { return Ok(None) };
-    let key = agreement.manifest.pointer("/names/key").cloned().unwrap_or_default();
-    serde_json::from_value(key).context(
-        "the manifest in the database was written by another version of this program; restart a host with the bundle",
-    )
-}
-
-pub(super) fn not_found(tenant: Uuid, typed: &str) -> String {
-    format!(
-        "the tenant {tenant} has no destination {typed}; `waybill destination list --tenant {tenant}` shows its destinations"
-    )
-}
-
-/// A destination as a person or a script reads it.
-#[derive(Serialize)]
-struct Shown {
-    destination: Uuid,
-    partner: String,
-    name: String,
-    /// `ready`, `disabled`, `needs attention`, `paused`.
-    #[serde(rename = "stands")]
-    status: &'static str,
-    why: Option<String>,
-    /// The command that resumes it, if a person has to.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    next: Option<String>,
-}
-
-impl Shown {
-    /// The line below the table with what did not fit into it.
-    fn whole_reason(&self) -> Option<String> {
-        let why = self.why.as_deref().filter(|why| why.chars().nth(WHY).is_some())?;
-        Some(format!("{} {}, {}", self.name, self.status, explain::bounded(why, BELOW)))
-    }
-
-    /// The line below the table that says how a person resumes it.
-    fn resumed_by(&self) -> Option<String> {
-        self.next.as_deref().map(|command| format!("After fixing {}: {command}", self.name))
-    }
-
-    fn of(state: &DestinationState, disabled_by: Option<String>) -> Self {
-        let (status, why) = status(state);
-        Self {
-            destination: state.id,
-            partner: state.partner.clone(),
-            name: state.name.clone(),
-            status,
-            why: why.or(disabled_by),
-            next: resumed_by(state),
-        }
-    }
-}
-
-/// A destination's status, and the reason for it.
-pub(super) fn status(state: &DestinationState) -> (&'static str, Option<String>) {
-    match (state.enabled, &state.attention, &state.pause) {
-        (false, ..) => (DISABLED, None),
-        (true, Some(attention), _) => {
-            ("needs attention", Some(format!("since {}: {}", explain::at(attention.since), attention.why)))
-        }
-        (true, None, Some(pause)) => ("paused", Some(explain::paused(pause))),
-        (true, None, None) => ("ready", None),
-    }
-}
-
-/// Who disabled a destination last, when and why.
-pub(super) async fn disabled_by(pool: &store::Pool, destination: Uuid) -> Result<Option<String>, StoreError> {
-    let disabled = store::disabled(pool, destination).await?;
-    Ok(disabled.map(|disabled| format!("by {} at {}: {}", disabled.by, explain::at(disabled.at), disabled.reason)))
-}
-
-/// The command that resumes it, if a person has to.
-pub(super) fn resumed_by(state: &DestinationState) -> Option<String> {
-    (state.enabled && state.attention.is_some()).then(|| resume(state.id, state.tenant))
 }

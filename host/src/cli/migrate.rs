@@ -2,12 +2,12 @@
 
 use anyhow::Context as _;
 use serde::Serialize;
+use waybill_service::app;
+use waybill_service::config::Config;
+use waybill_store as store;
 
 use super::Ended;
 use super::output::Output;
-use crate::app;
-use crate::config::Config;
-use crate::store;
 
 /// Creates missing roles and applies missing migrations. Safe to run again.
 #[derive(Debug, clap::Args)]

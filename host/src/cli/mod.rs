@@ -7,24 +7,24 @@ mod arguments;
 mod database;
 pub mod demo;
 mod destination;
-mod explain;
 mod job;
 mod migrate;
 mod output;
 mod partner;
 mod plugin;
 mod serve;
-mod words;
+mod tenant;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::{Args, Parser, Subcommand};
-
-use crate::config::Config;
-use crate::telemetry::{self, LogFormat};
 use output::Output;
+use waybill_operations::{OperationError, RefusalKind, command_line};
+use waybill_service::config::Config;
+
+use crate::telemetry::{self, LogFormat};
 
 /// Deliver export files to business partners and keep a truthful record of each delivery.
 #[derive(Debug, Parser)]
@@ -72,9 +72,12 @@ Exit code 0: stopped by a signal; 1: it could not start, or its private PostgreS
     /// List destinations, and resume one after a fix.
     #[command(subcommand)]
     Destination(destination::DestinationCommand),
-    /// List and check partner bundles; enable or disable destinations.
+    /// Add, list and check partners; enable or disable destinations.
     #[command(subcommand)]
     Partner(partner::PartnerCommand),
+    /// List the tenants: the parties whose data is exported.
+    #[command(subcommand)]
+    Tenant(tenant::TenantCommand),
     /// After a restore or failover: see which jobs are held back, and release them.
     #[command(subcommand)]
     Database(database::DatabaseCommand),
@@ -108,6 +111,16 @@ impl Ended {
     }
 }
 
+impl From<RefusalKind> for Ended {
+    fn from(kind: RefusalKind) -> Self {
+        match kind {
+            RefusalKind::NotFound => Self::NotFound,
+            RefusalKind::Conflict => Self::Refused,
+            RefusalKind::TryAgain => Self::TryAgain,
+        }
+    }
+}
+
 /// How long calls that are still blocked may take at the end.
 const LEAVE_WITHIN: Duration = Duration::from_secs(5);
 
@@ -116,7 +129,8 @@ pub fn main() -> ExitCode {
     let Cli { common, command } = Cli::parse();
     // The demo and a rehearsal draw on the terminal; log lines in between would break that, even one about a slow statement. What
     // a plugin says as it fails is in the report.
-    let draws = matches!(command, Command::Demo(_) | Command::Plugin(_));
+    let draws =
+        matches!(command, Command::Demo(_) | Command::Plugin(_) | Command::Partner(partner::PartnerCommand::Add(_)));
     let filter = common.log.as_deref().unwrap_or(if draws { "error,sqlx=error,guest=off" } else { "info" });
     telemetry::start(if common.log_json { LogFormat::Json } else { LogFormat::Text }, filter);
     let output = Output::new(common.json);
@@ -127,7 +141,7 @@ pub fn main() -> ExitCode {
     let ended = runtime.block_on(run(&common, output, command));
     // A call to a share that hangs keeps its thread, and must not keep the process.
     runtime.shutdown_timeout(LEAVE_WITHIN);
-    match ended {
+    match ended.or_else(|error| refused(output, error)) {
         Ok(ended) => ExitCode::from(ended.code()),
         Err(error) => failed(output, &error),
     }
@@ -136,18 +150,26 @@ pub fn main() -> ExitCode {
 async fn run(common: &Common, output: Output, command: Command) -> anyhow::Result<Ended> {
     let config = || Config::load(common.config.as_deref());
     match command {
-        Command::Migrate(command) => command.run(&config()?, common.embedded, output).await,
-        Command::Serve => serve::run(config()?, common.embedded, output).await,
-        Command::Destination(command) => command.run(&config()?, common.embedded, output).await,
-        Command::Partner(command) => command.run(&config()?, common.embedded, output).await,
-        Command::Database(command) => command.run(&config()?, common.embedded, output).await,
-        Command::Job(command) => command.run(&config()?, common.embedded, output).await,
-        Command::Plugin(command) => command.run(output).await,
-        Command::Demo(command) => command.run(output).await,
+        Command::Migrate(command) => Box::pin(command.run(&config()?, common.embedded, output)).await,
+        Command::Serve => Box::pin(serve::run(config()?, common.embedded, output)).await,
+        Command::Destination(command) => Box::pin(command.run(&config()?, common.embedded, output)).await,
+        Command::Partner(command) => Box::pin(command.run(&config()?, common.embedded, output)).await,
+        Command::Database(command) => Box::pin(command.run(&config()?, common.embedded, output)).await,
+        Command::Tenant(command) => Box::pin(command.run(&config()?, common.embedded, output)).await,
+        Command::Job(command) => Box::pin(command.run(&config()?, common.embedded, output)).await,
+        Command::Plugin(command) => Box::pin(command.run(output)).await,
+        Command::Demo(command) => Box::pin(command.run(output)).await,
     }
+}
+
+/// An operation's refusal is an answer like any other; every other error stays one.
+fn refused(output: Output, error: anyhow::Error) -> anyhow::Result<Ended> {
+    let Some(OperationError::Refused(refusal)) = error.downcast_ref() else { return Err(error) };
+    output.outcome(refusal.code, &command_line::message(&refusal.message), refusal.details.clone().into())?;
+    Ok(refusal.kind.into())
 }
 
 fn failed(output: Output, error: &anyhow::Error) -> ExitCode {
     output.error(error);
-    ExitCode::from(1)
+    ExitCode::from(if error.is::<arguments::UsageError>() { 2 } else { 1 })
 }

@@ -5,9 +5,6 @@ use std::io::Write as _;
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use super::Ended;
-use crate::store::StoreError;
-
 /// Where a command's answer goes.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Output {
@@ -73,50 +70,8 @@ impl Output {
     }
 }
 
-/// What a person asked for and was not done: a code, and why, with what to do next.
-pub(super) struct Refusal {
-    ended: Ended,
-    outcome: &'static str,
-    sentence: String,
-}
-
-impl Refusal {
-    pub fn new(outcome: &'static str, sentence: String) -> Self {
-        Self { ended: Ended::Refused, outcome, sentence }
-    }
-
-    /// Nothing was written, and the same command may succeed now.
-    pub fn again(outcome: &'static str, sentence: String) -> Self {
-        Self { ended: Ended::TryAgain, outcome, sentence }
-    }
-
-    pub fn not_found(outcome: &'static str, sentence: String) -> Self {
-        Self { ended: Ended::NotFound, outcome, sentence }
-    }
-
-    /// A write whose answer was lost; any other error is the command's own. `look`: the command that shows whether it was written.
-    pub fn of_error(error: StoreError, look: &str) -> anyhow::Result<Self> {
-        match error {
-            StoreError::MaybeCommitted { .. } => Ok(Self::again(
-                "NotKnown",
-                format!(
-                    "The connection to the database was lost, so it is not known whether this was written. Check before you try again: {look}"
-                ),
-            )),
-            StoreError::NeverSent { .. } | StoreError::Answered { .. } | StoreError::Unreadable { .. } => {
-                Err(error.into())
-            }
-        }
-    }
-
-    /// Prints it. `about`: what else scripts read.
-    pub fn answer(self, output: Output, about: Value) -> anyhow::Result<Ended> {
-        output.outcome(self.outcome, &self.sentence, about)?;
-        Ok(self.ended)
-    }
-}
-
-fn line(text: &str) -> anyhow::Result<()> {
+/// Prints a line on standard output.
+pub(super) fn line(text: &str) -> anyhow::Result<()> {
     match written(text) {
         // The reader has gone, as `head` does; there is nobody to tell.
         Err(error) if error.kind() == std::io::ErrorKind::BrokenPipe => Ok(()),

@@ -1,13 +1,14 @@
 //! `waybill serve`: this host, until a signal.
 
+use anyhow::Context as _;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio_util::sync::CancellationToken;
+use waybill_service::app::{self, Host};
+use waybill_service::config::Config;
 
 use super::Ended;
 use super::output::Output;
 use super::plugin::compiled_directory;
-use crate::app::{self, Host};
-use crate::config::Config;
 
 /// Runs this host until SIGTERM or SIGINT.
 pub(super) async fn run(mut config: Config, embedded: bool, output: Output) -> anyhow::Result<Ended> {
@@ -17,6 +18,8 @@ pub(super) async fn run(mut config: Config, embedded: bool, output: Output) -> a
     let private = if embedded { Some(app::start_embedded(&config).await?) } else { None };
     if let Some(private) = &private {
         config.database.url = Some(private.url());
+        let partners = &config.directories.partners;
+        std::fs::create_dir_all(partners).with_context(|| format!("{} cannot be created", partners.display()))?;
         // A trial, on the machine of whoever tests the plugins: what the tests compiled is compiled.
         config.directories.compiled = config.directories.compiled.or_else(compiled_directory);
     }

@@ -12,7 +12,7 @@ struct Rehearsed(Value);
 impl Rehearsed {
     /// Each case under these faults.
     fn passing(name: &str, faults: &str) -> anyhow::Result<Self> {
-        under(name, "csv-builder", faults).map(Self)
+        under(name, faults).map(Self)
     }
 
     fn delivery(&self, case: &str, fault: &str) -> &Value {
@@ -152,7 +152,7 @@ fn del_10_plg_06_granite_has_no_rename_and_waits_for_its_trigger() -> anyhow::Re
 fn plg_06_almanac_replaces_its_one_file_every_week_and_nobody_elses() -> anyhow::Result<()> {
     let rehearsed = Rehearsed(whole("almanac", "next-week")?);
     // What the first week concludes is what its case expects.
-    passes("almanac", "csv-builder", &["--only", "first-week", "--fault", "plain"])?;
+    passes("almanac", &["--only", "first-week", "--fault", "plain"])?;
     rehearsed.concludes("next-week", "plain", "Completed(checksum)", None);
     rehearsed.concludes("next-week", "name-taken", "Failed(FinalNameOccupied)", None);
     let put_over = part(rehearsed.delivery("next-week", "plain"), "plugin_did").to_string();
@@ -162,7 +162,7 @@ fn plg_06_almanac_replaces_its_one_file_every_week_and_nobody_elses() -> anyhow:
 
 #[test]
 fn plg_06_a_case_that_expects_another_conclusion_fails_with_the_reason() -> anyhow::Result<()> {
-    let bench = Bench::shipped("kestrel", "csv-builder")?;
+    let bench = Bench::shipped("kestrel")?;
     let case = String::from_utf8(bench.read("tests/refused.toml")?)?;
     bench.write(
         "tests/refused.toml",

@@ -21,7 +21,7 @@ fn plg_01_every_shipped_example_is_read_with_its_bundle_and_beside_the_others() 
     let mut shipped = 0;
     for entry in std::fs::read_dir(repository().join("plugins/bundles"))? {
         let name = entry?.file_name().to_string_lossy().into_owned();
-        let bench = Bench::shipped(&name, "csv-builder")?;
+        let bench = Bench::shipped(&name)?;
         let example = String::from_utf8(bench.read("destinations.example.toml")?)?;
         bench.write("destinations.toml", &filled_in(&example))?;
         copy(&bench.bundle(), &partners.path().join(&name))?;

@@ -9,7 +9,6 @@ mod conventions;
 mod examples;
 mod matrix;
 mod onboarded;
-mod quick_start;
 mod recorded;
 mod rehearsed;
 mod reported;

@@ -15,7 +15,7 @@ use super::stage::{Bench, fault, list, part, wrong};
 
 /// One case of a bundle under every fault.
 pub fn whole(name: &str, case: &str) -> anyhow::Result<Value> {
-    let report = passes(name, "csv-builder", &["--only", case])?;
+    let report = passes(name, &["--only", case])?;
     let faults = list(&report, "cases").first().map_or(&[][..], |case| list(case, "faults"));
     let names: Vec<&str> = faults.iter().filter_map(|fault| part(fault, "fault").as_str()).collect();
     assert_eq!(names, Fault::all().iter().map(|fault| fault.id()).collect::<Vec<_>>());
@@ -24,15 +24,15 @@ pub fn whole(name: &str, case: &str) -> anyhow::Result<Value> {
 }
 
 /// Every case of a bundle under these faults.
-pub fn under(name: &str, builder: &str, faults: &str) -> anyhow::Result<Value> {
-    let report = passes(name, builder, &["--fault", faults])?;
+pub fn under(name: &str, faults: &str) -> anyhow::Result<Value> {
+    let report = passes(name, &["--fault", faults])?;
     as_recorded(name, &told(&report))?;
     Ok(report)
 }
 
 /// The report of a bundle that passes.
-pub fn passes(name: &str, builder: &str, arguments: &[&str]) -> anyhow::Result<Value> {
-    let (code, report) = Bench::shipped(name, builder)?.report(arguments)?;
+pub fn passes(name: &str, arguments: &[&str]) -> anyhow::Result<Value> {
+    let (code, report) = Bench::shipped(name)?.report(arguments)?;
     assert_eq!(wrong(&report), Vec::<String>::new(), "{name}");
     assert_eq!((code, part(&report, "passed")), (Some(0), &Value::Bool(true)), "{name}");
     let faults = list(&report, "cases").iter().flat_map(|case| list(case, "faults"));
@@ -91,7 +91,7 @@ fn as_recorded(name: &str, told: &str) -> anyhow::Result<()> {
 
 #[test]
 fn plg_06_northwind_passes_and_an_unconfirmed_trigger_is_left_unknown() -> anyhow::Result<()> {
-    passes("northwind", "csv-builder", &["--only", "consents", "--fault", "plain"])?;
+    passes("northwind", &["--only", "consents", "--fault", "plain"])?;
     let report = whole("northwind", "contacts")?;
     let cut = fault(&report, "cut-after-link");
     assert_eq!(
@@ -126,8 +126,8 @@ fn plg_06_meridian_passes_and_a_later_look_settles_what_landed_late() -> anyhow:
 }
 
 /// The bundles of the other builders, whose cases compare the bytes of their files.
-fn passes_with_golden_files(name: &str, builder: &str) -> anyhow::Result<()> {
-    let report = under(name, builder, "plain")?;
+fn passes_with_golden_files(name: &str) -> anyhow::Result<()> {
+    let report = under(name, "plain")?;
     for case in list(&report, "cases") {
         let golden = list(case, "checks").iter().any(|check| part(check, "name") == "golden file");
         // What is encrypted is never the same twice.
@@ -138,22 +138,22 @@ fn passes_with_golden_files(name: &str, builder: &str) -> anyhow::Result<()> {
 
 #[test]
 fn plg_06_aldgate_passes() -> anyhow::Result<()> {
-    passes_with_golden_files("aldgate", "fixed-width-builder")
+    passes_with_golden_files("aldgate")
 }
 
 #[test]
 fn plg_06_brightline_passes() -> anyhow::Result<()> {
-    passes_with_golden_files("brightline", "json-lines-builder")
+    passes_with_golden_files("brightline")
 }
 
 #[test]
 fn plg_06_castell_passes() -> anyhow::Result<()> {
-    passes_with_golden_files("castell", "xml-builder")
+    passes_with_golden_files("castell")
 }
 
 #[test]
 fn plg_06_dunmore_passes() -> anyhow::Result<()> {
-    passes_with_golden_files("dunmore", "openpgp-builder")
+    passes_with_golden_files("dunmore")
 }
 
 /// A bundle of which nothing is recorded would be shipped untested.

@@ -21,7 +21,7 @@ fn text(text: Option<&XmlString>) -> String {
 /// An encrypted file is another one with every build, which its case says; without that word it is a fault.
 #[test]
 fn plg_06_a_builder_whose_second_file_differs_fails_unless_the_case_says_so() -> anyhow::Result<()> {
-    let bench = Bench::shipped("dunmore", "openpgp-builder")?;
+    let bench = Bench::shipped("dunmore")?;
     let repeatable = |report: &serde_json::Value| {
         let checks = list(report, "cases").iter().flat_map(|case| list(case, "checks"));
         let check = checks.into_iter().find(|check| part(check, "name") == "repeatable").cloned().unwrap_or_default();
@@ -50,7 +50,7 @@ fn plg_06_a_builder_whose_second_file_differs_fails_unless_the_case_says_so() ->
 
 #[test]
 fn plg_06_a_case_that_expects_another_later_conclusion_fails_with_the_reason() -> anyhow::Result<()> {
-    let bench = Bench::shipped("kestrel", "csv-builder")?;
+    let bench = Bench::shipped("kestrel")?;
     let right = "later = \"Completed(acknowledged_key)\"";
     for (expected, told) in [
         ("Completed", None),

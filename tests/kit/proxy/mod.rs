@@ -16,13 +16,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context;
+pub use orders::{Fault, Moment, Struck};
 use tokio::net::{UnixListener, UnixStream};
 use tokio_util::sync::CancellationToken;
 use waybill::embedded::postgres::{Address, SUPERUSER};
 use waybill::job::status::Role;
 use waybill::store::{ConnectOptions, Pool, connect};
-
-pub use orders::{Fault, Moment, Struck};
 
 use crate::{Database, wait};
 

@@ -287,7 +287,7 @@ impl Actors {
     pub async fn open_correction(&self, of: Attempt) -> anyhow::Result<Held> {
         let (tenant, job, attempt) = (self.tenant.to_string(), of.job.to_string(), of.attempt.to_string());
         let values = [&tenant, &job, &attempt, "Failed", "Completed", "NotDelivered", "rosa", "{}"];
-        let mut statement = include_str!("../../../host/src/store/correct.sql").to_owned();
+        let mut statement = include_str!("../../../host/store/src/outcomes/correct.sql").to_owned();
         for (number, value) in values.iter().enumerate().map(|(index, value)| (index + 1, value)) {
             statement = statement.replace(&format!("${number}"), &format!("'{value}'"));
         }

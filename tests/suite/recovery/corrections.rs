@@ -169,7 +169,7 @@ async fn rec_03_failed_has_a_code_and_nothing_else_has_through_the_correction_st
     let failed = actors.ended(NOT_DELIVERED).await?;
     let mut corrector = actors.login(Role::Corrector).await?;
     let mut run = async |of: Attempt, from: &str, to: &str, reason: Option<&str>| {
-        sqlx::query(include_str!("../../../host/src/store/correct.sql"))
+        sqlx::query(include_str!("../../../host/store/src/outcomes/correct.sql"))
             .bind(actors.tenant)
             .bind(of.job)
             .bind(of.attempt)

@@ -41,7 +41,7 @@ async fn rcv_04_recovery_never_fails_a_delivery() -> anyhow::Result<()> {
     let of = actors.silent(Case::Resolve).await?;
     let mut recovery = actors.login(Role::Recovery).await?;
     for outcome in ["Failed", "Queued", "Delivering", "Stopped"] {
-        let rows = sqlx::query(include_str!("../../../host/src/store/take_over/resolve.sql"))
+        let rows = sqlx::query(include_str!("../../../host/store/src/recovery/take_over/resolve.sql"))
             .bind(of.job)
             .bind(of.attempt)
             .bind(outcome)

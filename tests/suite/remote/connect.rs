@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use uuid::Uuid;
 use waybill::remote::{ConnectError, Endpoint, SecretRef, Session, SessionLimits, Sessions, SftpEndpoint};
-use waybill_tests::sftp_server::{Behaviour, Fault, When};
-use waybill_tests::{Sshd, sftp_server::Action};
+use waybill_tests::Sshd;
+use waybill_tests::sftp_server::{Action, Behaviour, Fault, When};
 
 use super::{Partner, openssh_endpoint, private_file};
 

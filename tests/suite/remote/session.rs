@@ -10,8 +10,7 @@ use waybill::job::verdict::{Compared, Likeness};
 use waybill::remote::{RemoteError, Session, SessionLimits, look};
 use waybill_tests::sftp_raw::request;
 use waybill_tests::sftp_server::{Action, Behaviour, Fault, Listing, When, Wire};
-use waybill_tests::wait;
-use waybill_tests::{SftpServer, Sshd};
+use waybill_tests::{SftpServer, Sshd, wait};
 
 use super::{Partner, built, openssh_session};
 

@@ -1,47 +1,10 @@
-//! The import table: arrows point down, and a foreign crate stays inside the module that adapts it.
+//! What Cargo cannot hold of the imports: the rules stay pure, and no files of a crate import each other in a circle.
+
+use std::collections::{BTreeMap, BTreeSet};
 
 use syn::visit::{self, Visit};
 
-use super::sources::{self, loose_paths, module_path, only_for_tests};
-
-const RULES: &[&str] = &["job", "policy"];
-const WIRING: &[&str] = &["lib", "main", "app", "cli", "config", "telemetry", "embedded"];
-
-/// What each module may import of the host.
-const TABLE: &[(&str, &[&str])] = &[
-    ("job", &[]),
-    ("policy", &["job"]),
-    ("store", &["job"]),
-    ("spool", &["job"]),
-    ("source", &["job"]),
-    ("remote", &["job", "policy", "spool"]),
-    ("broker", &["job", "store"]),
-    ("plugin", &["job", "policy", "remote", "source", "spool"]),
-    ("attempt", &["job", "policy", "plugin", "remote", "source", "spool"]),
-    ("delivery", &["job", "policy", "store", "broker", "attempt", "plugin", "remote"]),
-    ("rehearsal", &["job", "policy", "attempt", "plugin", "remote", "source", "spool"]),
-    ("upkeep", &["job", "policy", "store", "broker", "attempt", "plugin", "remote"]),
-    ("web", &["job", "policy", "store"]),
-];
-
-/// Where a crate stays. What is not named may be used everywhere.
-const STAYS_INSIDE: &[(&str, &[&str])] = &[
-    ("sqlx", &["store", "source"]),
-    ("russh", &["remote"]),
-    ("russh_sftp", &["remote"]),
-    ("object_store", &["remote"]),
-    ("hyper", &["remote"]),
-    ("hyper_util", &["remote"]),
-    ("http_body_util", &["remote"]),
-    ("tokio_rustls", &["remote"]),
-    ("rustls_native_certs", &["remote"]),
-    ("async_nats", &["broker"]),
-    ("wasmtime", &["plugin"]),
-    ("wit_component", &["plugin"]),
-    ("axum", &["web"]),
-    ("clap", WIRING),
-    ("anyhow", WIRING),
-];
+use super::sources::{self, Source, loose_paths, only_for_tests};
 
 /// The rules have no input, no output, no clock and no runtime.
 const NOT_IN_RULES: &[&[&str]] = &[
@@ -57,83 +20,61 @@ const NOT_IN_RULES: &[&[&str]] = &[
 ];
 
 #[test]
-fn tidy_imports_hold_the_table() -> anyhow::Result<()> {
-    let mut wrong = Vec::new();
-    for source in sources::product()? {
-        for complaint in check(&source.module()?, &source.syntax()?) {
-            wrong.push(format!("{}: {complaint}", source.path.display()));
+fn tidy_the_rules_have_no_input_output_clock_or_runtime() -> anyhow::Result<()> {
+    let rules: Vec<Source> =
+        sources::product()?.into_iter().filter(|source| source.path.starts_with("host/rules")).collect();
+    assert!(rules.len() > 20);
+    for source in rules {
+        for path in paths(&source)? {
+            let path: Vec<&str> = path.iter().map(String::as_str).collect();
+            assert!(
+                !NOT_IN_RULES.iter().any(|forbidden| path.starts_with(forbidden)),
+                "{}: {path:?}",
+                source.path.display()
+            );
         }
     }
-    assert!(wrong.is_empty(), "the import table is broken:\n{}", wrong.join("\n"));
     Ok(())
 }
 
 #[test]
-fn tidy_imports_find_what_breaks_the_table() {
-    let complaints = |module: &str, text: &str| check(&module_path(module), &syn::parse_file(text).unwrap());
-    for (module, text) in [
-        ("job/status", "use crate::store::Pool;"),
-        ("store/claim", "use crate::{job::model, attempt::Record};"),
-        ("attempt/mod", "fn f() { super::store::claim() }"),
-        ("attempt/mod", "use super::delivery;"),
-        ("delivery/worker", "use sqlx::PgPool;"),
-        ("attempt/mod", "fn f() { tracing::info!(x = crate::store::name()) }"),
-        ("store/mod", "#[derive(clap::Parser)] struct S;"),
-        ("policy/mod", "use std::time::{Duration, Instant};"),
-        ("job/mod", "async fn f() { tokio::task::yield_now().await }"),
-        ("surprise/mod", ""),
-    ] {
-        assert!(!complaints(module, text).is_empty(), "nothing found in {module}: {text}");
-    }
-    for (module, text) in [
-        (
-            "store/claim",
-            "use crate::job::model; use super::error::StoreError; use crate::store::rows; use sqlx::PgPool;",
-        ),
-        ("app", "use anyhow::Context; use crate::delivery;"),
-        ("policy/mod", "use std::time::Duration;"),
-        ("job/names", "#[cfg(test)] mod tests { use super::*; use std::fs; }"),
-    ] {
-        assert_eq!(complaints(module, text), Vec::<String>::new(), "{module}: {text}");
-    }
+fn tidy_no_files_import_each_other_in_a_circle() -> anyhow::Result<()> {
+    assert_eq!(in_circles(&sources::product()?)?, [""; 0]);
+    let source =
+        |name: &str, text: &str| Source { path: format!("host/x/src/{name}.rs").into(), text: text.to_owned() };
+    let circle =
+        [source("a", "use super::b::B;"), source("b", "fn f() { crate::a::g() }"), source("c", "use crate::a;")];
+    assert_eq!(in_circles(&circle)?, ["host/x/a", "host/x/b"]);
+    Ok(())
 }
 
-fn check(module: &[String], file: &syn::File) -> Vec<String> {
-    let top = module.first().map(String::as_str).unwrap_or_default();
-    let known = WIRING.contains(&top) || TABLE.iter().any(|(name, _)| *name == top);
-    if !known {
-        return vec![format!("the module `{top}` is not in the import table; add it to the design and here")];
+/// The modules that reach themselves. What a module takes from those that contain it does not count.
+fn in_circles(sources: &[Source]) -> anyhow::Result<Vec<String>> {
+    let modules = sources.iter().map(Source::module).collect::<anyhow::Result<Vec<_>>>()?;
+    let mut imports: BTreeMap<&Vec<String>, BTreeSet<&Vec<String>>> = BTreeMap::new();
+    for (source, module) in sources.iter().zip(&modules) {
+        for path in paths(source)? {
+            let target = modules.iter().filter(|other| path.starts_with(other)).max_by_key(|other| other.len());
+            imports.entry(module).or_default().extend(target.filter(|target| !module.starts_with(target)));
+        }
     }
-    let mut paths = Paths { module: module.to_vec(), found: Vec::new() };
-    paths.visit_file(file);
-    paths.found.sort();
-    paths.found.dedup();
-    paths.found.iter().filter_map(|path| complaint(top, path)).collect()
+    let reaches_itself = |module: &&Vec<String>| {
+        let (mut reached, mut open) = (BTreeSet::new(), vec![*module]);
+        while let Some(next) = open.pop() {
+            open.extend(imports.get(next).into_iter().flatten().filter(|target| reached.insert(**target)));
+        }
+        reached.contains(module)
+    };
+    Ok(modules.iter().filter(reaches_itself).map(|module| module.join("/")).collect())
 }
 
-fn complaint(top: &str, path: &[String]) -> Option<String> {
-    let shown = path.join("::");
-    let first = path.first()?.as_str();
-    if RULES.contains(&top)
-        && NOT_IN_RULES
-            .iter()
-            .any(|forbidden| path.iter().map(String::as_str).take(forbidden.len()).eq(forbidden.iter().copied()))
-    {
-        return Some(format!("`{shown}`: rules have no input, output, clock or runtime"));
-    }
-    if first == "crate" {
-        let target = path.get(1)?.as_str();
-        let is_module = TABLE.iter().any(|(name, _)| *name == target) || WIRING.contains(&target);
-        let may = WIRING.contains(&top)
-            || target == top
-            || TABLE.iter().any(|(name, imports)| *name == top && imports.contains(&target));
-        return (is_module && !may).then(|| format!("`{shown}`: {top} may not import {target}"));
-    }
-    let (_, inside) = STAYS_INSIDE.iter().find(|(name, _)| *name == first)?;
-    (!inside.contains(&top)).then(|| format!("`{shown}`: the crate {first} stays inside {}", inside.join(", ")))
+fn paths(source: &Source) -> anyhow::Result<Vec<Vec<String>>> {
+    let mut paths = Paths { module: source.module()?, found: Vec::new() };
+    paths.visit_file(&source.syntax()?);
+    Ok(paths.found)
 }
 
-/// Collects all paths of a file, made absolute where they start with `self` or `super`.
+/// Collects all paths of a file, made absolute where they start with `crate`, `self` or `super`.
 struct Paths {
     module: Vec<String>,
     found: Vec<Vec<String>>,
@@ -147,13 +88,14 @@ impl Paths {
         while let Some((first, tail)) = rest.split_first() {
             match first.as_str() {
                 "self" => {}
+                "crate" => base.truncate(1),
                 "super" => drop(base.pop()),
                 _ => break,
             }
             relative = true;
             rest = tail;
         }
-        self.found.push(if relative { [vec!["crate".to_owned()], base, rest.to_vec()].concat() } else { path });
+        self.found.push(if relative { [base, rest.to_vec()].concat() } else { path });
     }
 
     fn add_tree(&mut self, before: &[String], tree: &syn::UseTree) {

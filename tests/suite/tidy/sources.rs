@@ -18,15 +18,25 @@ impl Source {
         syn::parse_file(&self.text).with_context(|| format!("parsing {}", self.path.display()))
     }
 
-    /// Of a file of the host: the path of its module.
+    /// Of a file of the host: its crate's folder, then the path of its module.
     pub fn module(&self) -> anyhow::Result<Vec<String>> {
-        Ok(module_path(&self.path.strip_prefix("host/src")?.with_extension("").to_string_lossy()))
+        let path = self.path.with_extension("");
+        let (package, file) = path.to_str().and_then(|path| path.split_once("/src/")).context("no file of a crate")?;
+        let names = file.split('/').filter(|name| !["mod", "lib"].contains(name));
+        Ok([package].into_iter().chain(names).map(str::to_owned).collect())
     }
+}
+
+/// The files with this extension in the `src` folders of the host's crates.
+pub fn host(extension: &str) -> anyhow::Result<Vec<Source>> {
+    let mut all = files("host", extension)?;
+    all.retain(|source| source.module().is_ok());
+    Ok(all)
 }
 
 /// The host's sources, without the files of modules that are declared for tests only.
 pub fn product() -> anyhow::Result<Vec<Source>> {
-    let mut all = files("host/src", "rs")?;
+    let mut all = host("rs")?;
     let mut for_tests: Vec<Vec<String>> = Vec::new();
     for source in &all {
         for item in source.syntax()?.items {
@@ -40,15 +50,6 @@ pub fn product() -> anyhow::Result<Vec<Source>> {
     }
     all.retain(|source| source.module().is_ok_and(|module| !for_tests.iter().any(|prefix| module.starts_with(prefix))));
     Ok(all)
-}
-
-/// `job/names` and `job/verdict/mod` are the modules `job::names` and `job::verdict`.
-pub fn module_path(file: &str) -> Vec<String> {
-    let mut path: Vec<String> = file.split('/').map(str::to_owned).collect();
-    if path.len() > 1 && path.last().is_some_and(|last| last == "mod") {
-        path.pop();
-    }
-    path
 }
 
 pub fn repository() -> &'static Path {

@@ -11,11 +11,11 @@ pub struct Statement {
 }
 
 pub fn all() -> anyhow::Result<Vec<Statement>> {
-    let mut found: Vec<Statement> = sources::files("host/src", "sql")?
+    let mut found: Vec<Statement> = sources::host("sql")?
         .into_iter()
         .map(|source| Statement { place: source.path.display().to_string(), text: normal(&source.text) })
         .collect();
-    for source in sources::files("host/src", "rs")? {
+    for source in sources::host("rs")? {
         let tokens: TokenStream =
             source.text.parse().map_err(|error| anyhow::anyhow!("{}: {error}", source.path.display()))?;
         for literal in string_literals(tokens) {

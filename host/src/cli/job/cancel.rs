@@ -1,27 +1,18 @@
 //! `waybill job cancel`: requests a cancellation, and says truthfully what came of it.
 
-use std::time::Duration;
-
 use serde_json::json;
 use uuid::Uuid;
+use waybill_operations::jobs;
+use waybill_store::Pool;
 
-use super::not_found;
-use crate::cli::arguments::{By, Tenant, job_id, own};
+use crate::cli::Ended;
+use crate::cli::arguments::{By, OneJob, own};
 use crate::cli::output::Output;
-use crate::cli::{Ended, explain};
-use crate::job::status::CancellationOutcome;
-use crate::store::{self, Cancellation, CancellationRequest};
-
-/// A cancellation waits this long for the row's lock.
-const LOCK_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Debug, clap::Args)]
 pub(in crate::cli) struct Cancel {
-    /// The job's id.
-    #[arg(value_parser = job_id)]
-    job: Uuid,
     #[command(flatten)]
-    tenant: Tenant,
+    pub target: OneJob,
     #[command(flatten)]
     by: By,
     /// The reason, for the record.
@@ -33,50 +24,10 @@ pub(in crate::cli) struct Cancel {
 }
 
 impl Cancel {
-    pub async fn run(self, pool: &store::Pool, output: Output) -> anyhow::Result<Ended> {
-        let id = self.request_id.unwrap_or_else(Uuid::new_v4);
-        let request = CancellationRequest {
-            tenant: self.tenant.id,
-            job: self.job,
-            id,
-            requested_by: self.by.name,
-            reason: self.reason,
-            lock_timeout: LOCK_TIMEOUT,
-        };
-        let (ended, outcome, sentence) = match store::request_cancellation(pool, request).await? {
-            Cancellation::Recorded(recorded) => {
-                let ended = match recorded.outcome {
-                    CancellationOutcome::CanceledWhileQueued
-                    | CancellationOutcome::StopRequested
-                    | CancellationOutcome::StopAlreadyRequested
-                    | CancellationOutcome::AlreadyCanceled => Ended::Done,
-                    CancellationOutcome::AlreadyEnded | CancellationOutcome::TooLate => Ended::Refused,
-                };
-                (ended, recorded.outcome.as_str(), explain::cancellation(recorded.outcome, recorded.found_status))
-            }
-            Cancellation::RequestIdReused => (
-                Ended::Refused,
-                "RequestIdReused",
-                "This request id was already used for another job or by someone else; nothing was recorded. Use a new one."
-                    .to_owned(),
-            ),
-            Cancellation::NotFound => return not_found(output, self.tenant.id, self.job),
-            Cancellation::HistoryUnknown => (
-                Ended::Refused,
-                "HistoryUnknown",
-                "The database was restored or failed over since this job was written, and may have lost that a worker took it. So it is \
-                 not known whether anything was sent, and nothing was recorded. First say what was lost: waybill database accept --help"
-                    .to_owned(),
-            ),
-            Cancellation::Busy => (
-                Ended::TryAgain,
-                "Busy",
-                format!(
-                    "The job was busy, so it is not known whether it can still be stopped; nothing was recorded. Repeat with --request-id {id}."
-                ),
-            ),
-        };
-        output.outcome(outcome, &sentence, json!({ "job": self.job, "request_id": id }))?;
-        Ok(ended)
+    pub async fn run(self, pool: &Pool, output: Output) -> anyhow::Result<Ended> {
+        let (job, id) = (self.target.resolve(pool).await?, self.request_id.unwrap_or_else(Uuid::new_v4));
+        let answer = jobs::cancel(pool, job, jobs::CancelRequest { id, by: self.by.name, reason: self.reason }).await?;
+        output.outcome(answer.outcome.as_str(), &answer.sentence, json!({ "job": job.id, "request_id": id }))?;
+        Ok(Ended::Done)
     }
 }

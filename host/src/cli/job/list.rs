@@ -2,15 +2,13 @@
 
 use comfy_table::Table;
 use comfy_table::presets::UTF8_HORIZONTAL_ONLY;
-use serde_json::json;
+use waybill_operations::jobs;
+use waybill_rules::job::status::Status;
+use waybill_store::Pool;
 
-use super::show::Shown;
+use crate::cli::Ended;
 use crate::cli::arguments::{Tenant, status};
-use crate::cli::destination::{named, not_found};
-use crate::cli::output::{Output, Refusal};
-use crate::cli::{Ended, explain};
-use crate::job::status::Status;
-use crate::store::{self, JobFilter};
+use crate::cli::output::Output;
 
 #[derive(Debug, clap::Args)]
 pub(in crate::cli) struct List {
@@ -31,30 +29,14 @@ pub(in crate::cli) struct List {
 }
 
 impl List {
-    pub async fn run(self, pool: &store::Pool, output: Output) -> anyhow::Result<Ended> {
-        let tenant = self.tenant.id;
-        let destination = match &self.destination {
-            None => None,
-            Some(typed) => {
-                let Some(id) = named(pool, tenant, typed).await? else {
-                    return Refusal::not_found("NoSuchDestination", not_found(tenant, typed)).answer(output, json!({}));
-                };
-                Some(id)
-            }
+    pub async fn run(self, pool: &Pool, output: Output) -> anyhow::Result<Ended> {
+        let query = jobs::JobQuery {
+            statuses: self.status,
+            destination: self.destination,
+            delivery_key: self.key,
+            limit: self.limit,
         };
-        let filter = JobFilter { statuses: self.status, destination, delivery_key: self.key, ..JobFilter::default() };
-        let page = store::list_jobs(pool, tenant, &filter, None, self.limit).await?;
-        let mut rows = Vec::new();
-        for job in &page.jobs {
-            // Only what was to be published can have been answered.
-            let answer = match job.publish_intended_at {
-                Some(_) => explain::PartnerAnswer::of(job, &store::events_of(pool, job.id).await?),
-                None => None,
-            };
-            let mut row = Shown::of(job);
-            row.answer = answer;
-            rows.push(row);
-        }
+        let jobs::JobList { jobs: rows, has_more } = jobs::list(pool, self.tenant.resolve(pool).await?, query).await?;
         output.answer(&rows, || {
             if rows.is_empty() {
                 return "no jobs found".to_owned();
@@ -82,7 +64,7 @@ impl List {
                     row.created_by.clone(),
                 ]);
             }
-            let more = if page.next.is_some() { "\nThere are more; raise --limit to see them." } else { "" };
+            let more = if has_more { "\nThere are more; raise --limit to see them." } else { "" };
             format!("{table}{more}")
         })?;
         Ok(Ended::Done)

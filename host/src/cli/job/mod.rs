@@ -1,7 +1,6 @@
 //! `waybill job`: what operators do with jobs, directly on the database.
 //!
-//! Each command has a file. It asks the store for one transition and reports the result; what is true to say of a state is
-//! up to `explain`.
+//! Each command has a file. It turns its arguments into a request for `waybill_operations::jobs`, and prints the answer.
 
 mod cancel;
 mod correct;
@@ -15,14 +14,15 @@ mod replace;
 mod show;
 mod watch;
 
-use serde_json::json;
 use uuid::Uuid;
+use waybill_operations::OperationError;
+use waybill_rules::job::status::Role;
+use waybill_service::app;
+use waybill_service::config::Config;
 
 use super::Ended;
-use super::output::{Output, Refusal};
-use crate::app;
-use crate::config::Config;
-use crate::job::status::Role;
+use super::arguments::OneJob;
+use super::output::Output;
 
 #[derive(Debug, clap::Subcommand)]
 pub(super) enum JobCommand {
@@ -32,7 +32,8 @@ pub(super) enum JobCommand {
 waybill job create --tenant 6f1… --destination 0b2… --scope region=emea --as ada@example.com --idempotency-key order-4711\n\n\
 With --idempotency-key, you can safely repeat the command: it creates one job and prints the same answer.\n\n\
 Exit code 0: created; 3: no such destination; 4: the delivery key is taken (the answer names the job that has it) or not \
-one that the partner accepts, or the idempotency key was used for a different request; 5: another request with the same key is still in progress, try again."
+one that the partner accepts, or the idempotency key was used for a different request; 5: another request with the same key is still in progress, try again. \
+With --wait, 0 means delivered; 4 also that it ended otherwise or needs a person; 5 also that waiting was interrupted."
     )]
     Create(create::Create),
     /// List a tenant's jobs, newest first.
@@ -43,11 +44,11 @@ Exit code 0: listed, even if there are none; 3: no such destination.")]
     /// Show a job's current state and terms.
     #[command(after_help = "Example:\n  waybill job show 018f… --tenant 6f1…\n\n\
 Exit code 0: shown; 3: no such job.")]
-    Show(show::One),
+    Show(OneJob),
     /// Explain a job: what happened, what you can tell the partner, and what you can do next.
     #[command(after_help = "Example:\n  waybill job explain 018f… --tenant 6f1…\n\n\
 Exit code 0: explained; 3: no such job.")]
-    Explain(show::One),
+    Explain(OneJob),
     /// Follow a job until its outcome is settled.
     ///
     /// Prints each event as it happens. If the outcome is unknown, it continues until evidence settles it, or until only a person can,
@@ -55,7 +56,7 @@ Exit code 0: explained; 3: no such job.")]
     #[command(after_help = "Example:\n  waybill job watch 018f… --tenant 6f1…\n\n\
 With --json, each event is one line, and the last line has the job's status.\n\
 Exit code 0: settled; 3: no such job; 4: only a person can settle it; 5: interrupted before that.")]
-    Watch(watch::Watch),
+    Watch(OneJob),
     /// Have a host check the partner's server for a job now, and show what it found.
     ///
     /// Use this when the partner says that they do not have the file, when they have removed one that was in the way, or when they
@@ -116,21 +117,41 @@ before you try again."
 impl JobCommand {
     pub async fn run(self, config: &Config, embedded: bool, output: Output) -> anyhow::Result<Ended> {
         let pool = app::connect(config, embedded, self.role()).await?;
+        let job = self.job();
         let ended = match self {
-            Self::Create(command) => command.run(&pool, output).await,
-            Self::List(command) => command.run(&pool, output).await,
-            Self::Show(command) => command.show(&pool, output).await,
-            Self::Explain(command) => command.explain(&pool, output).await,
-            Self::Watch(command) => command.run(&pool, output).await,
-            Self::Look(command) => command.run(&pool, output).await,
-            Self::Edit(command) => command.run(&pool, output).await,
-            Self::Cancel(command) => command.run(&pool, output).await,
-            Self::Replace(command) => command.run(&pool, output).await,
-            Self::Reconcile(command) => command.run(&pool, output).await,
-            Self::Correct(command) => command.run(&pool, output).await,
+            Self::Create(command) => Box::pin(command.run(&pool, output)).await,
+            Self::List(command) => Box::pin(command.run(&pool, output)).await,
+            Self::Show(target) => Box::pin(show::show(&pool, &target, output)).await,
+            Self::Explain(target) => Box::pin(show::explain(&pool, &target, output)).await,
+            Self::Watch(target) => Box::pin(watch::watch(&pool, &target, output)).await,
+            Self::Look(command) => Box::pin(command.run(&pool, output)).await,
+            Self::Edit(command) => Box::pin(command.run(&pool, output)).await,
+            Self::Cancel(command) => Box::pin(command.run(&pool, output)).await,
+            Self::Replace(command) => Box::pin(command.run(&pool, output)).await,
+            Self::Reconcile(command) => Box::pin(command.run(&pool, output)).await,
+            Self::Correct(command) => Box::pin(command.run(&pool, output)).await,
         };
         pool.close().await;
-        ended
+        // Scripts find in each refusal which job it is about.
+        ended.map_err(|error| match (error.downcast::<OperationError>(), job) {
+            (Ok(error), Some(job)) => error.with("job", job.to_string()).into(),
+            (Ok(error), None) => error.into(),
+            (Err(error), _) => error,
+        })
+    }
+
+    const fn job(&self) -> Option<Uuid> {
+        let target = match self {
+            Self::Create(_) | Self::List(_) => return None,
+            Self::Show(target) | Self::Explain(target) | Self::Watch(target) => target,
+            Self::Look(command) => &command.target,
+            Self::Edit(command) => &command.target,
+            Self::Cancel(command) => &command.target,
+            Self::Replace(command) => &command.target,
+            Self::Reconcile(command) => &command.deciding.target,
+            Self::Correct(command) => &command.deciding.target,
+        };
+        Some(target.job)
     }
 
     /// The login that is allowed to do it.
@@ -141,10 +162,4 @@ impl JobCommand {
             Self::Look(_) | Self::Reconcile(_) | Self::Correct(_) => Role::Corrector,
         }
     }
-}
-
-/// Answers that the tenant has no such job; another tenant's looks the same.
-fn not_found(output: Output, tenant: Uuid, job: Uuid) -> anyhow::Result<Ended> {
-    let sentence = format!("the tenant {tenant} has no job {job}; `waybill job list --tenant {tenant}` shows its jobs");
-    Refusal::not_found("NotFound", sentence).answer(output, json!({ "job": job }))
 }

@@ -5,12 +5,12 @@ use std::path::Path;
 use comfy_table::Table;
 use comfy_table::presets::UTF8_HORIZONTAL_ONLY;
 use serde::Serialize;
+use waybill_operations::bundles::{Bundles, DestinationStatus};
+use waybill_service::config::Config;
+use waybill_store::Pool;
 
-use super::bundles::{Bundles, Stands};
 use crate::cli::Ended;
 use crate::cli::output::Output;
-use crate::config::Config;
-use crate::store::Pool;
 
 #[derive(Serialize)]
 struct Listed {
@@ -18,17 +18,18 @@ struct Listed {
     bundle: Option<String>,
     partner: Option<String>,
     revision: Option<i64>,
-    destinations: Vec<Stands>,
+    destinations: Vec<DestinationStatus>,
     /// What is wrong with it, each one sentence.
     problems: Vec<String>,
 }
 
 pub(super) async fn run(pool: &Pool, config: &Config, output: Output) -> anyhow::Result<Ended> {
     let partners = &config.directories.partners;
-    let found = Bundles::read(pool, config).await?;
+    let found = Bundles::read(pool, &config.directories.partners, config.plugins.limits).await?;
     let mut bundles = Vec::new();
     for bundle in &found.all {
-        let destinations = found.stand_and_why(pool, bundle).await?.into_iter().map(|(stands, _)| stands).collect();
+        let destinations =
+            found.statuses_with_reasons(pool, bundle).await?.into_iter().map(|(stands, _)| stands).collect();
         bundles.push(Listed {
             bundle: Some(bundle.bundle.clone()),
             partner: bundle.manifest.as_ref().map(|manifest| manifest.partner.clone()),
@@ -42,7 +43,7 @@ pub(super) async fn run(pool: &Pool, config: &Config, output: Output) -> anyhow:
             bundle: None,
             partner: Some(state.partner.clone()),
             revision: Some(state.revision.into()),
-            destinations: vec![Stands::without_bundle(state)],
+            destinations: vec![DestinationStatus::without_bundle(state)],
             problems: Vec::new(),
         });
     }
@@ -52,10 +53,7 @@ pub(super) async fn run(pool: &Pool, config: &Config, output: Output) -> anyhow:
 
 fn told(bundles: &[Listed], partners: &Path) -> String {
     if bundles.is_empty() {
-        return format!(
-            "no bundles in {}; add one: a directory with partner.toml, builder.wasm, destination.wasm and destinations.toml",
-            partners.display()
-        );
+        return format!("no bundles in {}; add one: waybill partner add --help", partners.display());
     }
     let mut table = Table::new();
     table.load_style(UTF8_HORIZONTAL_ONLY).set_header([

@@ -1,26 +1,41 @@
 //! `waybill partner`: the bundles in the partners directory, checks of their servers, and enabling or disabling destinations.
 //!
 //! Each command has a file. Bundles are read from disk as the host reads them; the status of destinations comes from the database.
-//! `agreement` holds a server against its contract, for `show`, `check` and `enable` alike.
 
-mod agreement;
-mod bundles;
+mod add;
 mod check;
 mod list;
-mod queries;
 mod show;
 mod switch;
 
-pub(super) use agreement::cannot_overwrite;
+use waybill_rules::job::status::Role;
+use waybill_service::app;
+use waybill_service::config::Config;
 
 use super::Ended;
 use super::output::Output;
-use crate::app;
-use crate::config::Config;
-use crate::job::status::Role;
 
 #[derive(Debug, clap::Subcommand)]
 pub(super) enum PartnerCommand {
+    /// Add a partner: write a working bundle, after checking the server and asking what was agreed.
+    #[command(after_help = add::HELP)]
+    Add(Box<add::Add>),
+    #[command(flatten)]
+    Existing(ExistingPartner),
+}
+
+impl PartnerCommand {
+    pub async fn run(self, config: &Config, embedded: bool, output: Output) -> anyhow::Result<Ended> {
+        match self {
+            Self::Add(command) => Box::pin(command.run(config, embedded, output)).await,
+            Self::Existing(command) => command.run(config, embedded, output).await,
+        }
+    }
+}
+
+// The commands that need the database.
+#[derive(Debug, clap::Subcommand)]
+pub(super) enum ExistingPartner {
     /// List the bundles in the partners directory, with their destinations and any problems.
     #[command(after_help = "Example:\n  waybill partner list")]
     List,
@@ -43,16 +58,16 @@ or hosts refuse the bundle; 5: the server or a query's database could not be rea
         after_help = "Example:\n  waybill partner enable 0b2… --tenant 6f1… --reason 'checked, and their desk confirmed' --as ada@example.com\n\n\
 Exit code 0: enabled; 3: no such destination; 4: refused, with what contradicts the contract; 5: it changed in the meantime, try again."
     )]
-    Enable(switch::Enable),
+    Enable(switch::Switch),
     /// Stop starting jobs for a destination. Deliveries in progress finish.
     #[command(
         after_help = "Example:\n  waybill partner disable 0b2… --tenant 6f1… --reason 'they move their server' --as ada@example.com\n\n\
 Exit code 0: disabled; 3: no such destination."
     )]
-    Disable(switch::Disable),
+    Disable(switch::Switch),
 }
 
-impl PartnerCommand {
+impl ExistingPartner {
     pub async fn run(self, config: &Config, embedded: bool, output: Output) -> anyhow::Result<Ended> {
         let role = match &self {
             Self::List | Self::Show(_) => Role::Reader,
@@ -64,8 +79,8 @@ impl PartnerCommand {
             Self::List => list::run(&pool, config, output).await,
             Self::Show(command) => command.run(&pool, config, output).await,
             Self::Check(command) => command.run(&pool, config, output).await,
-            Self::Enable(command) => command.run(&pool, output).await,
-            Self::Disable(command) => command.run(&pool, output).await,
+            Self::Enable(command) => command.enable(&pool, output).await,
+            Self::Disable(command) => command.disable(&pool, output).await,
         };
         pool.close().await;
         ended

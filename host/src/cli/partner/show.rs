@@ -1,14 +1,15 @@
 //! `waybill partner show`: one bundle in full.
 
-use super::agreement::told;
-use super::bundles::Bundles;
+use waybill_operations::bundles::Bundles;
+use waybill_operations::server_check::findings_text;
+use waybill_plugin::Destination;
+use waybill_remote::{Endpoint, SftpEndpoint};
+use waybill_service::config::Config;
+use waybill_store::Pool;
+
 use crate::cli::Ended;
 use crate::cli::output::Output;
 use crate::cli::plugin::described::{Described, describe};
-use crate::config::Config;
-use crate::plugin::Destination;
-use crate::remote::{Endpoint, SftpEndpoint};
-use crate::store::Pool;
 
 #[derive(Debug, clap::Args)]
 pub(in crate::cli) struct Show {
@@ -19,7 +20,7 @@ pub(in crate::cli) struct Show {
 impl Show {
     pub async fn run(self, pool: &Pool, config: &Config, output: Output) -> anyhow::Result<Ended> {
         let asked = self.partner;
-        let bundles = Bundles::read(pool, config).await?;
+        let bundles = Bundles::read(pool, &config.directories.partners, config.plugins.limits).await?;
         let found = bundles.all.iter().find(|bundle| {
             bundle.bundle == asked || bundle.manifest.as_ref().is_some_and(|manifest| manifest.partner == asked)
         });
@@ -32,7 +33,7 @@ impl Show {
             })?;
             return Ok(Ended::NotFound);
         };
-        let destinations = bundles.stand_and_why(pool, bundle).await?;
+        let destinations = bundles.statuses_with_reasons(pool, bundle).await?;
         let described: Described = describe(bundle);
         let is_refused = !bundle.problems.is_empty() || destinations.iter().any(|(stands, _)| stands.is_refused());
         let document = serde_json::json!({
@@ -66,10 +67,10 @@ impl Show {
                     text += &format!("  {label:11}  {value}\n");
                 }
                 if let Some(check) = &stands.check {
-                    text += &check
-                        .problem
-                        .as_ref()
-                        .map_or_else(|| told(&check.findings), |problem| format!("  {:11}  {problem}", "problem"));
+                    text += &check.problem.as_ref().map_or_else(
+                        || findings_text(&check.findings),
+                        |problem| format!("  {:11}  {problem}", "problem"),
+                    );
                 }
             }
             text

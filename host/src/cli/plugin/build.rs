@@ -16,6 +16,8 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
 use sha2::Digest as _;
+use waybill_plugin::{Part, check_component, repinned};
+use waybill_rules::job::facts::Sha256;
 
 use self::made::Made;
 use self::steps::{Fault, Steps};
@@ -23,8 +25,6 @@ use super::sources::{built_before, language_of};
 use super::template::Language;
 use crate::cli::Ended;
 use crate::cli::output::Output;
-use crate::job::facts::Sha256;
-use crate::plugin::{Part, check_component, repinned};
 
 const MANIFEST: &str = "partner.toml";
 

@@ -3,10 +3,9 @@
 use std::fmt::Write as _;
 
 use serde::Serialize;
-
-use crate::job::contract::Contract;
-use crate::job::names::NamePattern;
-use crate::plugin::{Examined, Limits, Manifest};
+use waybill_plugin::{Examined, Limits, Manifest};
+use waybill_rules::job::contract::Contract;
+use waybill_rules::job::names::NamePattern;
 
 /// A bundle, for people and for scripts.
 #[derive(Debug, Serialize)]
@@ -45,7 +44,7 @@ pub(in crate::cli) fn describe(examined: &Examined) -> Described {
                 file: component.file.clone(),
                 bytes: component.bytes,
                 sha256: component.sha256.to_string(),
-                version: component.version.map(crate::plugin::ContractVersion::name),
+                version: component.version.map(waybill_plugin::ContractVersion::name),
                 imports: component.imports.clone(),
             })
             .collect(),

@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use anyhow::Context as _;
+use waybill_plugin::{PluginSettings, Plugins, examine};
 
 use super::cached::Compiled;
 use super::described::describe;
@@ -10,7 +11,6 @@ use super::options::misspelt;
 use super::sources::outdated;
 use crate::cli::Ended;
 use crate::cli::output::Output;
-use crate::plugin::{PluginSettings, Plugins, examine};
 
 pub(super) const HELP: &str = "Example:\n  waybill plugin inspect partners/northwind\n\n\
 destinations.toml is checked too, if there is one. Settings under [options], and which queries and columns the plugins read, are \
@@ -22,7 +22,7 @@ const UNKNOWN: &str = "\nNot checked: the settings under [options], and the quer
 
 #[derive(Debug, clap::Args)]
 pub(in crate::cli) struct Inspect {
-    /// The bundle: a directory with partner.toml, builder.wasm and destination.wasm.
+    /// The bundle: a directory with partner.toml, and its components unless they are built in.
     #[arg(value_name = "DIR")]
     directory: PathBuf,
     #[command(flatten)]

@@ -9,8 +9,9 @@ mod build;
 mod cached;
 pub(super) mod described;
 mod inspect;
+mod list;
 mod new;
-mod options;
+pub(super) mod options;
 mod sources;
 mod template;
 mod test;
@@ -22,6 +23,9 @@ use super::output::Output;
 
 #[derive(Debug, clap::Subcommand)]
 pub(super) enum PluginCommand {
+    /// List the plugins that are built into this program.
+    #[command(after_help = "Example:\n  waybill plugin list")]
+    List,
     /// Create a bundle with plugins, a contract and a first test.
     #[command(after_help = new::HELP)]
     New(new::New),
@@ -39,6 +43,7 @@ pub(super) enum PluginCommand {
 impl PluginCommand {
     pub async fn run(self, output: Output) -> anyhow::Result<Ended> {
         match self {
+            Self::List => list::run(output),
             Self::New(command) => command.run(output),
             Self::Build(command) => command.run(output).await,
             Self::Test(command) => command.run(output).await,

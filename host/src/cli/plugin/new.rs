@@ -5,11 +5,11 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, bail};
 use clap::ValueEnum;
+use waybill_plugin::Part;
 
 use super::template::{self, Language};
 use crate::cli::Ended;
 use crate::cli::output::Output;
-use crate::plugin::Part;
 
 pub(super) const HELP: &str = "\
 Examples:

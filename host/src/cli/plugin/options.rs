@@ -32,10 +32,23 @@ fn is_near(option: &str, name: &str) -> bool {
 
 /// What stands in backquotes in the first column of the tables, and the one that the text tells.
 fn known() -> Vec<&'static str> {
-    let cells = DOCUMENT.lines().filter_map(|line| line.strip_prefix("| ")?.split(" | ").next());
+    settings_in(DOCUMENT).chain(["name"]).collect()
+}
+
+/// The settings of one built-in builder.
+pub(in crate::cli) fn settings_of(builder: &str) -> Vec<&'static str> {
+    // What is encrypted is a CSV file.
+    let is_of = |section: &&str| {
+        section.starts_with(&format!("`{builder}`")) || (builder == "openpgp" && section.starts_with("`csv`"))
+    };
+    DOCUMENT.split("\n## ").filter(is_of).flat_map(settings_in).collect()
+}
+
+fn settings_in(text: &str) -> impl Iterator<Item = &str> {
+    let cells = text.lines().filter_map(|line| line.strip_prefix("| ")?.split(" | ").next());
     let names = cells.flat_map(|cell| cell.split('`').skip(1).step_by(2));
     let plain = |name: &&str| name.chars().all(|c| c.is_ascii_lowercase() || c == '_');
-    names.filter(plain).chain(["name"]).collect()
+    names.filter(plain)
 }
 
 #[cfg(test)]

@@ -3,8 +3,9 @@
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
+use waybill_plugin::{Manifest, Part, builtin_of};
+
 use super::template::Language;
-use crate::plugin::Part;
 
 /// What tools leave among the sources; it is none.
 const MADE: [&str; 3] = ["target", "node_modules", "__pycache__"];
@@ -21,8 +22,23 @@ pub(super) fn language_of(sources: &Path) -> Option<Language> {
 pub(super) fn outdated(bundle: &Path) -> Vec<String> {
     let build = format!("run `waybill plugin build {}`", bundle.display());
     let mut said = Vec::new();
+    // Whoever loads the bundle is told of a manifest that cannot be read.
+    let manifest =
+        std::fs::read_to_string(bundle.join("partner.toml")).ok().and_then(|text| Manifest::parse(&text).ok());
     for part in Part::ALL {
         let (sources, component) = (bundle.join(part.name()), part.component());
+        let named = manifest.as_ref().map(|manifest| match part {
+            Part::Builder => &manifest.builder,
+            Part::Destination => &manifest.destination,
+        });
+        if named.and_then(builtin_of).is_some() {
+            if bundle.join(component).exists() {
+                said.push(format!(
+                    "{component} is not used; to use it, remove `builtin` under [{part}] in partner.toml"
+                ));
+            }
+            continue;
+        }
         if language_of(&sources).is_none() {
             continue;
         }

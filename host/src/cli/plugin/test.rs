@@ -11,17 +11,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
+use junit::Junit;
 use serde_json::json;
+use waybill_operations::words::counted;
+use waybill_plugin::Manifest;
+use waybill_rehearsal::{Against, Options, Progress, Recording, RehearsalError, record_session, rehearse};
 
 use super::cached::Compiled;
 use super::options::misspelt;
 use super::sources::outdated;
 use crate::cli::Ended;
 use crate::cli::output::Output;
-use crate::cli::words::counted;
-use crate::plugin::Manifest;
-use crate::rehearsal::{Against, Options, Progress, Recording, RehearsalError, record_session, rehearse};
-use junit::Junit;
 
 pub(super) const HELP: &str = "\
 Examples:

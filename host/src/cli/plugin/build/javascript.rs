@@ -5,10 +5,10 @@ use std::path::Path;
 use anyhow::Context as _;
 use semver::Version;
 use tokio::process::Command;
+use waybill_plugin::Part;
 
 use super::steps::{Fault, Steps, answers, end_of, says};
 use super::{node, tools};
-use crate::plugin::Part;
 
 /// Debian 12's npm does the second; its package of Node.js is too old for what `plugin new` writes.
 const INSTALL: &str = "install it from nodejs.org, or run `npm install --prefix ~/node node@22` and put ~/node/node_modules/node/bin first in PATH (Debian 12's own package is version 18)";

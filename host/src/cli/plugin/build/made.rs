@@ -8,10 +8,10 @@ use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
 use sha2::Digest as _;
+use waybill_plugin::Part;
+use waybill_rules::job::facts::Sha256;
 
 use crate::cli::plugin::sources::{files, modified};
-use crate::job::facts::Sha256;
-use crate::plugin::Part;
 
 pub(super) struct Made {
     kept: PathBuf,

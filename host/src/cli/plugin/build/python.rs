@@ -4,10 +4,10 @@ use std::path::Path;
 
 use semver::Version;
 use tokio::process::Command;
+use waybill_plugin::Part;
 
 use super::steps::{Fault, Steps, answers, end_of, says};
 use super::tools;
-use crate::plugin::Part;
 
 /// The compiler without its script, whose first line holds the directory in which it was installed: caches are moved.
 const COMPONENTIZE: &str = "import sys; from componentize_py import script; sys.exit(script())";

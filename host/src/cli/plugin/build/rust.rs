@@ -4,9 +4,9 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
 use tokio::process::Command;
+use waybill_plugin::Part;
 
 use super::steps::{Fault, Steps, answers};
-use crate::plugin::Part;
 
 const TARGET: &str = "wasm32-unknown-unknown";
 /// Debian's, which rustup's would hide.

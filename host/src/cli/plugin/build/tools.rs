@@ -7,10 +7,10 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
 use sha2::Digest as _;
+use waybill_rules::job::facts::Sha256;
 
 use super::steps::Fault;
 use crate::cli::plugin::cached;
-use crate::job::facts::Sha256;
 
 /// Digits of the lock file's digest in the directory's name.
 const DIGITS: usize = 16;

@@ -1,7 +1,7 @@
 //! The end of the report, where the eye is: every failure in full, once however often it was found, and whether the bundle passed.
 
-use crate::cli::words::counted;
-use crate::rehearsal::{CaseReport, Report, Wrong};
+use waybill_operations::words::counted;
+use waybill_rehearsal::{CaseReport, Report, Wrong};
 
 /// Characters of a line, which every terminal has.
 const WIDTH: usize = 80;

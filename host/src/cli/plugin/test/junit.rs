@@ -6,8 +6,7 @@ use std::io::Write as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
-
-use crate::rehearsal::{Report, untested_junit};
+use waybill_rehearsal::{Report, untested_junit};
 
 /// An open file, or none that was asked for.
 pub(super) struct Junit(Option<(File, PathBuf)>);

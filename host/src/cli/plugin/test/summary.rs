@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
+use waybill_rehearsal::{FaultReport, Judged, Report, SessionReport};
+
 use super::failures::{END, indented};
-use crate::rehearsal::{FaultReport, Judged, Report, SessionReport};
 
 /// How a delivery ended that passed, in the order of the report.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

@@ -4,9 +4,9 @@ use std::fmt::Write as _;
 
 use comfy_table::presets::UTF8_HORIZONTAL_ONLY;
 use comfy_table::{ContentArrangement, LineStyle, Table};
+use waybill_rehearsal::{CaseReport, FaultReport, Judged, Report};
 
 use super::summary::one_session;
-use crate::rehearsal::{CaseReport, FaultReport, Judged, Report};
 
 /// Characters of a line where nobody says how many there are.
 const WIDTH: u16 = 160;

@@ -1,0 +1,147 @@
+//! Up to cutoff 2: name the file, see that the name is free, check the server, authorize.
+//!
+//! Everything here can be undone by letting go of it: the file has no name, and at the partner nothing of it was written.
+//! A stop request, a lost lease and a shutdown end it at once. `Stopped` needs the recorded request; a lost lease
+//! writes nothing, and a shutdown hands the work back.
+
+use std::sync::Arc;
+
+use waybill_plugin::{Built, Handed};
+use waybill_remote::{Names, Proof, Reader, Session};
+use waybill_rules::job::facts::FileFacts;
+use waybill_rules::job::status::FailureReason;
+use waybill_rules::job::verdict::Before;
+use waybill_spool::SpoolFile;
+
+use super::context::AttemptContext;
+use super::early_end::{call_failed, failed, stopped};
+use super::record::{Authorization, End, FinalNameLocation, Record, Release};
+use super::{name_check, server_check};
+
+/// What cutoff 2 authorized.
+pub(super) struct Prepared {
+    pub file: SpoolFile,
+    /// What the builder was handed.
+    pub handed: Arc<Handed>,
+    pub expected: FileFacts,
+    /// All names that this attempt may touch.
+    pub names: Arc<Names>,
+    /// Where the final name lies.
+    pub place: FinalNameLocation,
+    /// How the server was shown to publish.
+    pub proof: Proof,
+}
+
+/// Names, lists, checks and passes cutoff 2, or says how the attempt ends before it.
+pub(super) async fn authorized(
+    context: &AttemptContext,
+    record: &dyn Record,
+    session: &Session,
+    built: Built,
+) -> Result<Prepared, End> {
+    let name = context.bundle.final_name(&context.destination, &context.job, context.stop.token()).await;
+    let name = name.map_err(|error| call_failed(context, "naming", error))?;
+    let Built { file, handed, .. } = built;
+    let expected = FileFacts { name, bytes: file.bytes(), sha256: file.sha256() };
+    let names = Arc::new(mint(context, &expected.name)?);
+    let place = place(context, session, &expected.name);
+    let seen = list(context, record, session, &expected.name, &place).await?;
+    // Where the look can tell nothing, the check says why, if it is a word of the contract that is not kept.
+    let proof = server_check::proof(context, record, session, &expected.name).await?;
+    if seen.answer == Before::CannotTell {
+        return Err(End::Released(seen.release(session)));
+    }
+    let prepared = Prepared { file, handed, expected, names, place, proof };
+    ask_the_plugin(context, session, &prepared).await?;
+    authorize(record, &prepared).await?;
+    Ok(prepared)
+}
+
+/// Every name that this attempt may touch: minted by the host from the manifest's patterns.
+fn mint(context: &AttemptContext, final_name: &str) -> Result<Names, End> {
+    let manifest = &context.bundle.manifest;
+    let (key, attempt) = (&context.job.delivery_key, context.job.attempt.to_string());
+    Names::mint(&manifest.contract, Some(&manifest.names.temporary), final_name, key, &attempt)
+        .map_err(|error| failed(FailureReason::BuildFailed, error.to_string()))
+}
+
+/// Lists the final name while a stop request can still win. The recorded baseline comes after cutoff 2.
+async fn list(
+    context: &AttemptContext,
+    record: &dyn Record,
+    session: &Session,
+    final_name: &str,
+    place: &FinalNameLocation,
+) -> Result<name_check::FinalNameCheck, End> {
+    let history = record.history(place).await.map_err(|error| End::Nothing { why: error.to_string() })?;
+    let seen = tokio::select! {
+        biased;
+        () = context.stop.token().cancelled() => return Err(stopped(context, "listing")),
+        seen = name_check::check(context, record, session, final_name, &history) => seen,
+    };
+    match seen.answer {
+        Before::Go | Before::GoOver | Before::CannotTell => Ok(seen),
+        Before::FinalNameOccupied => Err(failed(FailureReason::FinalNameOccupied, seen.cause())),
+        Before::OriginalDelivered => Err(failed(FailureReason::OriginalDelivered, seen.cause())),
+    }
+}
+
+/// The plugin's own baseline is a report. Asking for it before cutoff 2 finds a plugin that traps there while nothing of the
+/// job has left the process.
+async fn ask_the_plugin(context: &AttemptContext, session: &Session, prepared: &Prepared) -> Result<(), End> {
+    let reader = Reader::new(session.clone(), Arc::clone(&prepared.names), context.stop.token().clone());
+    let name = &prepared.expected.name;
+    let (destination, stop) = (&context.destination, context.stop.token());
+    let listed = context.bundle.baseline(destination, &context.job, name, reader.clone(), &prepared.handed, stop).await;
+    listed.map(drop).map_err(|error| match call_failed(context, "listing", error) {
+        // The partner did not answer it, or not now, which is no fault of the plugin's and none of the job's.
+        End::Failed { cause, .. } if reader.was_let_down() => End::Released(Release::LookFailed { why: cause }),
+        end => end,
+    })
+}
+
+async fn authorize(record: &dyn Record, prepared: &Prepared) -> Result<(), End> {
+    let mut answer = record.authorize(&prepared.expected, &prepared.place).await;
+    if answer == Authorization::LeaseLapsed && record.renew_now().await {
+        answer = record.authorize(&prepared.expected, &prepared.place).await;
+    }
+    match answer {
+        Authorization::Authorized => Ok(()),
+        Authorization::StopRecorded => Err(End::Stopped { during: "authorizing" }),
+        Authorization::OriginalCompleted => Err(failed(
+            FailureReason::OriginalDelivered,
+            "the original of this replacement is recorded as Completed; nothing was sent".to_owned(),
+        )),
+        Authorization::NameTaken { holder } => {
+            let holder = holder
+                .map_or_else(|| "another tenant's delivery".to_owned(), |key| format!("the delivery key {key:?}"));
+            let name = &prepared.expected.name;
+            Err(failed(
+                FailureReason::FinalNameOccupied,
+                format!("{holder} already has the final name {name:?} on this server; nothing was sent"),
+            ))
+        }
+        Authorization::Moved => Err(failed(
+            FailureReason::BuildFailed,
+            format!(
+                "a replacement must go where the earlier attempts with its key went, under the same final name, but this one would write {:?} into {} at {}; if the outcome of one of them is unknown, settle it first",
+                prepared.expected.name, prepared.place.directory, prepared.place.endpoint
+            ),
+        )),
+        Authorization::LeaseLapsed => {
+            Err(End::Nothing { why: "the lease expired and could not be renewed".to_owned() })
+        }
+        Authorization::NotOwner => Err(End::Nothing { why: "the job was taken over".to_owned() }),
+        Authorization::Unknown { why } => Err(End::Nothing { why }),
+    }
+}
+
+/// Where the final name lies: its folder, as the server resolves it, and its last part.
+fn place(context: &AttemptContext, session: &Session, name: &str) -> FinalNameLocation {
+    FinalNameLocation {
+        endpoint: context.destination.endpoint.server(),
+        directory: session.server().folder(name),
+        last_part: name.rsplit_once('/').map_or(name, |(_, last)| last).to_owned(),
+        reused: context.bundle.manifest.contract.names_reused,
+    }
+}

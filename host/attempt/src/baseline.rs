@@ -1,0 +1,92 @@
+//! The baseline: what is under the final name after cutoff 2 and before the first byte, recorded before anything is sent.
+
+use std::sync::Arc;
+
+use tokio_util::sync::CancellationToken;
+use waybill_remote::{Names, Reader, Session};
+use waybill_rules::job::evidence::Evidence;
+use waybill_rules::job::facts::{Found, Listing};
+use waybill_rules::job::on_record::KeyHistory;
+use waybill_rules::job::verdict::{Before, Conclusion, NotDeliveredProof, differences};
+
+use super::authorize::Prepared;
+use super::context::AttemptContext;
+use super::early_end::never_sent;
+use super::final_look::{self};
+use super::name_check;
+use super::record::{Delivered, End, Record};
+
+/// The recorded baseline, and what it allows.
+pub(super) struct Baseline {
+    pub look: Listing,
+    pub acknowledgments: Option<Vec<String>>,
+    pub overwrite: bool,
+    pub evidence: Evidence,
+}
+
+/// Lists, has it recorded with the name that the temporary file will have, and decides whether to send at all.
+pub(super) async fn take(
+    context: &AttemptContext,
+    record: &dyn Record,
+    session: &Session,
+    prepared: &Prepared,
+) -> Result<Baseline, End> {
+    // Without the record of the others nothing under the final name is identified, which is the cautious side.
+    let history = record.history(&prepared.place).await;
+    let (history, unread) = history.map_or_else(|why| (KeyHistory::unreadable(), Some(why)), |read| (read, None));
+    let seen = name_check::check(context, record, session, &prepared.expected.name, &history).await;
+    let acknowledgments = final_look::acknowledgments_there(context, session, &prepared.names).await;
+    // The plugin is asked without a way to stop it: from here on a stop request is too late.
+    let asked = CancellationToken::new();
+    let reader = Reader::new(session.clone(), Arc::clone(&prepared.names), asked.clone());
+    let (name, handed) = (&prepared.expected.name, &prepared.handed);
+    let reported = context.bundle.baseline(&context.destination, &context.job, name, reader, handed, &asked).await.ok();
+    for difference in reported.iter().flat_map(|reported| differences::of_listing(&seen.look, reported)) {
+        tracing::warn!(job = %context.job.id, attempt = %context.job.attempt, difference, "the plugin's baseline differs from the host's");
+    }
+    let evidence = Evidence::Baseline {
+        look: seen.look.clone(),
+        temporary: prepared.names.temporary.clone(),
+        acknowledgments: acknowledgments.clone(),
+        reported,
+        contract: Some(Box::new(context.bundle.manifest.contract.clone())),
+    };
+    if let Err(error) = record.append(&evidence).await {
+        tracing::error!(job = %context.job.id, attempt = %context.job.attempt, %error, "the baseline could not be recorded; nothing is sent");
+        return Err(End::Delivered(Delivered::Concluded(Conclusion::NotDelivered(NotDeliveredProof::NeverSent))));
+    }
+    match seen.answer {
+        Before::Go | Before::GoOver => {
+            if let Some(name) = existing_auxiliary_file(session, &prepared.names).await {
+                return Err(never_sent(record, auxiliary_name_taken(name)).await);
+            }
+            Ok(Baseline { overwrite: seen.answer == Before::GoOver, look: seen.look, acknowledgments, evidence })
+        }
+        Before::FinalNameOccupied => match unread {
+            None => Err(End::Delivered(Delivered::Occupied { cause: seen.cause() })),
+            // It may be the file that we delivered there last.
+            Some(why) => Err(never_sent(record, format!("{} But {why}.", seen.cause())).await),
+        },
+        Before::OriginalDelivered => Err(End::Delivered(Delivered::OriginalThere { cause: seen.cause() })),
+        Before::CannotTell => Err(never_sent(record, seen.cause()).await),
+    }
+}
+
+/// A file that lies where the contract has one follow the data. Ours could then not be written, and the partner could take that
+/// one for it: an old checksum, or a trigger that starts too early. What comes before the data the plugin compares instead.
+async fn existing_auxiliary_file<'a>(session: &Session, names: &'a Names) -> Option<&'a str> {
+    for follows in names.auxiliary.iter().filter(|auxiliary| !auxiliary.before_publish) {
+        // What cannot be told is told by the put, which replaces nothing.
+        if matches!(session.stat(&follows.name).await, Ok(Found::Present(_))) {
+            return Some(&follows.name);
+        }
+    }
+    None
+}
+
+/// The same in words.
+fn auxiliary_name_taken(name: &str) -> String {
+    format!(
+        "{name:?} is already there, where this delivery writes its own after the data; have it removed, then replace this job"
+    )
+}

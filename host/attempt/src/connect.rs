@@ -1,0 +1,23 @@
+//! Takes a session with the partner's server for the attempt, and gives it back.
+
+use waybill_remote::Session;
+
+use super::context::AttemptContext;
+use super::early_end::stopped;
+use super::record::{End, Release};
+
+/// A session with the partner's server. Nothing is written there.
+pub(super) async fn connect(context: &AttemptContext) -> Result<Session, End> {
+    tokio::select! {
+        biased;
+        () = context.stop.token().cancelled() => Err(stopped(context, "connecting")),
+        session = context.means.sessions.checkout(context.destination.id, &context.destination.endpoint) => {
+            session.map_err(|error| End::Released(Release::Partner(error)))
+        }
+    }
+}
+
+/// Keeps the session for the destination's next job.
+pub(super) async fn give_back(context: &AttemptContext, session: Session) {
+    context.means.sessions.give_back(context.destination.id, &context.destination.endpoint, session).await;
+}

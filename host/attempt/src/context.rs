@@ -1,0 +1,26 @@
+//! What an attempt works with.
+
+use std::sync::Arc;
+
+use waybill_plugin::{Bundle, Destination};
+use waybill_remote::Sessions;
+use waybill_rules::job::model::ClaimedJob;
+use waybill_spool::Spool;
+
+use super::stop::Stop;
+
+/// What all attempts of a host share: where files are built, and the sessions that are kept open.
+#[derive(Clone)]
+pub struct SharedResources {
+    pub spool: Spool,
+    pub sessions: Sessions,
+}
+
+/// What one attempt works with, from its claim on. It keeps the components and the contract that it started with.
+pub struct AttemptContext {
+    pub job: ClaimedJob,
+    pub bundle: Arc<Bundle>,
+    pub destination: Arc<Destination>,
+    pub means: SharedResources,
+    pub stop: Stop,
+}

@@ -1,0 +1,133 @@
+//! May this attempt send? The host's look at the final name, before and after cutoff 2, and what follows from it.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use waybill_remote::{self as remote, Session};
+use waybill_rules::job::facts::{Found, Listing};
+use waybill_rules::job::on_record::{KeyHistory, Recorded};
+use waybill_rules::job::remedy::Remedy;
+use waybill_rules::job::verdict::compare::OnRecord;
+use waybill_rules::job::verdict::{Acceptance, Before, Intent, Publish, before_sending, compare};
+
+use super::context::AttemptContext;
+use super::later_look::{answers_to, names_of};
+use super::record::{Record, Release};
+
+/// A look at the final name, and the answer.
+pub(super) struct FinalNameCheck {
+    pub look: Listing,
+    pub answer: Before,
+    /// Why it cannot be told, where that was not the look itself.
+    unclear: Option<String>,
+}
+
+/// Looks at the final name and decides.
+pub(super) async fn check(
+    context: &AttemptContext,
+    record: &dyn Record,
+    session: &Session,
+    final_name: &str,
+    history: &KeyHistory,
+) -> FinalNameCheck {
+    let look = remote::look(session, final_name, context.bundle.manifest.limits.read_back_bytes()).await;
+    let replacement = context.job.replacement.as_ref();
+    let intent = match replacement {
+        None => Intent::Original,
+        Some(replacement) => Intent::Replacement { overwrite_agreed: replacement.overwrite_agreed },
+    };
+    let original = replacement.and_then(|replacement| replacement.original_expected.as_ref());
+    let contract = &context.bundle.manifest.contract;
+    let acknowledged = match original_acknowledged(context, record, session, history).await {
+        Ok(acknowledged) => acknowledged,
+        Err(why) => {
+            let unclear =
+                Some(format!("The partner's answers about the original could not be read ({why}); nothing was sent."));
+            return FinalNameCheck { answer: Before::CannotTell, look, unclear };
+        }
+    };
+    let facts = compare::before(&look, intent, original, acknowledged, history.last.as_ref(), contract);
+    FinalNameCheck { answer: before_sending(&facts), look, unclear: None }
+}
+
+/// What the partner says about the original of a replacement, read by the host itself. An error where its record or the
+/// files cannot be read: the partner may have taken the original's file, so nothing may be sent then.
+async fn original_acknowledged(
+    context: &AttemptContext,
+    record: &dyn Record,
+    session: &Session,
+    history: &KeyHistory,
+) -> Result<Acceptance, String> {
+    if context.job.replacement.is_none() {
+        return Ok(Acceptance::None);
+    }
+    // An original that was never authorized sent nothing that could be acknowledged.
+    let Some(original) = record.original().await.map_err(|error| error.to_string())? else {
+        return Ok(Acceptance::None);
+    };
+    let Some(expected) = &original.expected else { return Ok(Acceptance::None) };
+    // What was shown to have published nothing was not acknowledged either, whatever earlier attempts of the key were.
+    if !original.fenced && original.fences_known {
+        return Ok(Acceptance::None);
+    }
+    let contract = &context.bundle.manifest.contract;
+    let recorded = Recorded::of(&original, contract, &context.destination.digests.contract);
+    let names = Arc::new(names_of(&original, &recorded, expected));
+    let answered = answers_to(session, &names, &original, &recorded).await;
+    if let Some(why) = answered.unread {
+        return Err(why);
+    }
+    // The original is one of the others of this attempt; what remains are the others of the original.
+    let mut others = history.others.clone();
+    if let Some(own) = others.iter().position(|other| other.as_ref() == Some(expected)) {
+        others.swap_remove(own);
+    }
+    let on_record = OnRecord {
+        expected,
+        key: &names.key,
+        attempt: &names.attempt,
+        contract: &recorded.contract,
+        publish: Publish::NeverSent,
+        evidence: &[],
+        others: &others,
+        attempts_past_the_fence: history.past_fence,
+        looked_after: Duration::MAX,
+        looked_since_answer: Duration::ZERO,
+    };
+    let perhaps = answered.perhaps.iter().find(|one| compare::acceptance(&on_record, &[one]).is_of_the_delivery());
+    match (compare::acceptance(&on_record, &answered.said.iter().collect::<Vec<_>>()), perhaps) {
+        (acceptance, Some(answer)) if !acceptance.is_of_the_delivery() => Err(format!(
+            "{:?} may be its acceptance, but the contract was different when it was sent, or the file may have been there before",
+            answer.name
+        )),
+        (acceptance, _) => Ok(acceptance),
+    }
+}
+
+impl FinalNameCheck {
+    /// How the job is handed back where it cannot be told. What is unclear about a replacement's original holds up no other job.
+    pub fn release(&self, session: &Session) -> Release {
+        let why = self.cause();
+        if self.unclear.is_some() && session.is_usable() {
+            Release::Host { why, remedy: Remedy::AnotherAttempt }
+        } else {
+            Release::LookFailed { why }
+        }
+    }
+
+    /// The answer and what was seen, in words.
+    pub fn cause(&self) -> String {
+        if let Some(unclear) = &self.unclear {
+            return unclear.clone();
+        }
+        let seen = match &self.look.found {
+            Found::Absent => "no file".to_owned(),
+            Found::Present(entry) => {
+                entry.bytes.map_or_else(|| "a file".to_owned(), |bytes| format!("a file of {bytes} bytes"))
+            }
+            Found::NotVisible { why } => format!("nothing, because the server does not let us look ({why})"),
+            Found::Unknown { why } => format!("nothing certain ({why})"),
+        };
+        format!("{} At {:?} the host found {seen}.", self.answer.sentence(), self.look.at)
+    }
+}

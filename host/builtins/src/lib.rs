@@ -1,0 +1,38 @@
+//! The ready-made plugins of `plugins/`, compiled to WebAssembly by this crate's build script.
+//!
+//! They are bytes like those of any bundle, and get no more trust: the host checks, compiles and confines them alike.
+
+/// A plugin that is part of the program.
+#[derive(Clone, Copy)]
+pub struct Builtin {
+    /// What `builtin` in `partner.toml` calls it.
+    pub name: &'static str,
+    /// `builder` or `destination`.
+    pub part: &'static str,
+    pub description: &'static str,
+    pub module: &'static [u8],
+}
+
+macro_rules! builtin {
+    ($name:literal, $part:literal, $description:literal) => {
+        Builtin {
+            name: $name,
+            part: $part,
+            description: $description,
+            module: include_bytes!(concat!(env!("OUT_DIR"), "/", $name, "-", $part, ".wasm")),
+        }
+    };
+}
+
+pub static ALL: [Builtin; 6] = [
+    builtin!("csv", "builder", "CSV, with any delimiter and encoding"),
+    builtin!("fixed-width", "builder", "fixed-width records, with header and trailer"),
+    builtin!("json-lines", "builder", "one JSON object a line"),
+    builtin!("xml", "builder", "XML with one element a row"),
+    builtin!("openpgp", "builder", "CSV encrypted with OpenPGP"),
+    builtin!("sftp", "destination", "a file and its done-file, to SFTP, a directory or a bucket"),
+];
+
+pub fn find(name: &str) -> Option<&'static Builtin> {
+    ALL.iter().find(|builtin| builtin.name == name)
+}

@@ -1,0 +1,45 @@
+//! What a failed connection means for the destination, to its partner or to its tenant's database: it is paused, or waits for a
+//! person.
+//!
+//! An unreachable endpoint pauses its destination with a growing delay, and one job at a time probes it; a key or a
+//! credential that is refused, or is not there, needs a person. Policy reads both. What cannot be recorded here is only logged: the job
+//! itself was handed back with a wake-up of its own.
+
+use uuid::Uuid;
+use waybill_store::{self as store, Pool};
+
+use super::error_chain::chain;
+
+/// Writes the pauses of destinations.
+#[derive(Clone)]
+pub struct Pauses {
+    pool: Pool,
+}
+
+impl Pauses {
+    pub fn new(pool: Pool) -> Self {
+        Self { pool }
+    }
+
+    /// A person must mend it.
+    pub async fn needs_attention(&self, destination: Uuid, why: &str) {
+        tracing::error!(%destination, why, "the destination needs attention; its jobs wait until someone fixes and resumes it");
+        if let Err(error) = store::mark_attention(&self.pool, destination, why).await {
+            tracing::warn!(%destination, error = chain(&error), "could not record that the destination needs attention");
+        }
+    }
+
+    /// It did not answer.
+    pub async fn unreachable(&self, destination: Uuid, job: Uuid) {
+        if let Err(error) = store::pause_destination(&self.pool, destination, job).await {
+            tracing::warn!(%destination, error = chain(&error), "could not record the destination's pause");
+        }
+    }
+
+    /// It answered.
+    pub async fn reached(&self, destination: Uuid) {
+        if let Err(error) = store::clear_pause(&self.pool, destination).await {
+            tracing::warn!(%destination, error = chain(&error), "could not record the end of the destination's pause");
+        }
+    }
+}

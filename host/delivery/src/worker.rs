@@ -1,0 +1,421 @@
+//! A worker: receives wake-ups, asks policy, claims, and runs attempts, as many at once as it is allowed.
+//!
+//! A wake-up is a hint. It is settled once the row, and not the message, carries the job: claimed by this worker or by
+//! another, or no longer queued. It is handed back with a delay while deferred by policy, and left alone where the claim's
+//! answer was lost, so that it comes again.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::task::JoinSet;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+use uuid::Uuid;
+use waybill_attempt::{self as attempt, AttemptContext, SharedResources, Stop, StopReason, Terminal};
+use waybill_broker::{Receiver, Subscription, Wakeup};
+use waybill_plugin::{Bundle, Destination, Registry, Served};
+use waybill_rules::job::model::ClaimedJob;
+use waybill_rules::job::remedy::Remedy;
+use waybill_rules::job::status::Status;
+use waybill_rules::policy::{self, Decision, DestinationRules, Facts};
+use waybill_store::{self as store, Claim, PolicyFacts, Pool, Write};
+
+use super::error_chain::chain;
+use super::keeper::{Keeper, Renew, Renewal};
+use super::pause::Pauses;
+use super::places::Places;
+use super::reach::reach;
+use super::record::{Bounds, JobRecord};
+use super::stop_watcher::{StopRequestQuery, StopWatcher};
+
+/// What a worker is made of.
+pub struct WorkerParts {
+    /// For people and the lease's record; unique to a process.
+    pub name: String,
+    pub pool: Pool,
+    /// The lease keeper's own, so that a burst of other statements never keeps a renewal waiting.
+    pub keeper_pool: Pool,
+    pub receiver: Receiver,
+    /// How often wake-ups are looked for without a hint.
+    pub poll: Duration,
+    /// What this host can serve; it changes while the worker runs.
+    pub registry: Registry,
+    pub means: SharedResources,
+    pub lease: Duration,
+    pub renew_every: Duration,
+    /// How often stop requests are looked for. Cutoff 2 refuses what was asked to stop in any case.
+    pub watch_stop_every: Duration,
+    pub concurrency: usize,
+    pub bounds: Bounds,
+}
+
+/// Runs attempts until it is told to end.
+pub struct Worker {
+    shared: Arc<Shared>,
+    permits: Arc<Semaphore>,
+    attempts: TaskTracker,
+    poll: Duration,
+}
+
+struct Shared {
+    name: String,
+    pool: Pool,
+    receiver: Receiver,
+    registry: Registry,
+    means: SharedResources,
+    lease: Duration,
+    keeper: Keeper,
+    watcher: StopWatcher,
+    pauses: Pauses,
+    places: Places,
+    bounds: Bounds,
+    /// Ends preparation; deliveries go on within the shutdown's bound.
+    shutdown: CancellationToken,
+}
+
+/// Wait before a job is looked at again that stayed queued although policy allowed it.
+const LOOK_AGAIN: Duration = Duration::from_mins(1);
+/// Wait of a job that would have probed a paused destination, had not another one been faster.
+const PROBE_AGAIN: Duration = Duration::from_secs(15);
+
+/// Does [`Worker::run`] in a task of its own, which is aborted when the answer is dropped.
+pub fn spawn_worker(worker: Worker, shutdown: CancellationToken, grace: Duration) -> JoinSet<bool> {
+    JoinSet::from_iter([async move { worker.run(shutdown, grace).await }])
+}
+
+impl Worker {
+    pub fn new(parts: WorkerParts) -> Self {
+        let shared = Shared {
+            name: parts.name,
+            watcher: StopWatcher::start(stop_requests(parts.pool.clone()), parts.watch_stop_every),
+            pauses: Pauses::new(parts.pool.clone()),
+            pool: parts.pool,
+            receiver: parts.receiver,
+            registry: parts.registry,
+            means: parts.means,
+            keeper: Keeper::start(renewals(parts.keeper_pool, parts.lease), parts.renew_every),
+            lease: parts.lease,
+            places: Places::of(parts.concurrency),
+            bounds: parts.bounds,
+            shutdown: CancellationToken::new(),
+        };
+        Self {
+            shared: Arc::new(shared),
+            permits: Arc::new(Semaphore::new(parts.concurrency.max(1))),
+            attempts: TaskTracker::new(),
+            poll: parts.poll,
+        }
+    }
+
+    /// Receives and runs until `shutdown`, then hands back what is being prepared and waits at most `grace` for
+    /// deliveries under way. True if all of them ended; what did not is left to recovery.
+    pub async fn run(&self, shutdown: CancellationToken, grace: Duration) -> bool {
+        let mut subscription = self.shared.receiver.clone().subscribe(self.poll);
+        while let Some(received) = self.receive(&mut subscription, &shutdown).await {
+            for (wakeup, permit) in received {
+                let (shared, again) = (Arc::clone(&self.shared), subscription.again());
+                let served = shared.registry.find(wakeup.destination);
+                let partner = served.map(|served| served.bundle.partner.clone()).unwrap_or_default();
+                let place = shared.places.take(&partner);
+                self.attempts.spawn(async move {
+                    shared.handle(wakeup).await;
+                    let was_left_out = shared.places.left(&partner) == 0;
+                    drop((place, permit));
+                    if was_left_out {
+                        again.notify_one();
+                    }
+                });
+            }
+        }
+        self.shared.shutdown.cancel();
+        self.attempts.close();
+        let ended = tokio::time::timeout(grace, self.attempts.wait()).await.is_ok();
+        self.shared.means.sessions.close().await;
+        ended
+    }
+
+    /// As many wake-ups as there is room for; `None` once the worker is told to end.
+    async fn receive(
+        &self,
+        subscription: &mut Subscription,
+        shutdown: &CancellationToken,
+    ) -> Option<Vec<(Wakeup, OwnedSemaphorePermit)>> {
+        loop {
+            let first = tokio::select! {
+                biased;
+                () = shutdown.cancelled() => return None,
+                permit = Arc::clone(&self.permits).acquire_owned() => permit.ok()?,
+            };
+            let mut permits = vec![first];
+            while let Ok(permit) = Arc::clone(&self.permits).try_acquire_owned() {
+                permits.push(permit);
+            }
+            let most = u32::try_from(permits.len().min(self.shared.most_at_once())).unwrap_or(u32::MAX);
+            let received = tokio::select! {
+                biased;
+                () = shutdown.cancelled() => return None,
+                received = subscription.next(|| self.shared.receives_for(), most) => received,
+            };
+            match received {
+                Ok(wakeups) if wakeups.is_empty() => {}
+                Ok(wakeups) => return Some(wakeups.into_iter().zip(permits).collect()),
+                Err(error) => {
+                    tracing::warn!(error = chain(&error), "could not receive wake-ups; trying again");
+                    tokio::select! {
+                        () = shutdown.cancelled() => return None,
+                        () = tokio::time::sleep(Duration::from_secs(1)) => {}
+                    }
+                }
+            }
+        }
+    }
+}
+
+impl Shared {
+    /// The partners that are served, each with the attempts that it may still begin. One that is alone keeps no other waiting.
+    fn partners(&self) -> Vec<(Arc<Bundle>, usize)> {
+        let bundles = self.registry.bundles();
+        let alone = bundles.len() == 1;
+        let with_left = |bundle: Arc<Bundle>| {
+            let left = if alone { usize::MAX } else { self.places.left(&bundle.partner) };
+            (bundle, left)
+        };
+        bundles.into_iter().map(with_left).collect()
+    }
+
+    /// Where wake-ups are received for.
+    fn receives_for(&self) -> Vec<Uuid> {
+        let partners = self.partners();
+        let with_room = partners.iter().filter(|(_, left)| *left > 0);
+        with_room.flat_map(|(bundle, _)| bundle.destinations.iter().map(|destination| destination.id)).collect()
+    }
+
+    /// So many wake-ups are too many for no partner, should all be for the same one.
+    fn most_at_once(&self) -> usize {
+        self.partners().into_iter().map(|(_, left)| left.max(1)).min().unwrap_or(1)
+    }
+
+    async fn handle(&self, wakeup: Wakeup) {
+        match self.consider(&wakeup).await {
+            Next::Settle => self.settle(&wakeup).await,
+            Next::HandBack(after) => {
+                if let Err(error) = self.receiver.hand_back(&wakeup, after).await {
+                    tracing::warn!(job = %wakeup.job, error = chain(&error), "could not return a wake-up to the queue; it will come back by itself");
+                }
+            }
+            Next::LeaveIt => {}
+            Next::Run { job, served, was_paused } => {
+                self.settle(&wakeup).await;
+                self.attempt(*job, served, was_paused).await;
+            }
+        }
+    }
+
+    async fn settle(&self, wakeup: &Wakeup) {
+        if let Err(error) = self.receiver.settle(wakeup).await {
+            // It finds the job claimed or ended then, and does nothing.
+            tracing::warn!(job = %wakeup.job, error = chain(&error), "the wake-up was not settled; it will come again");
+        }
+    }
+
+    /// Up to cutoff 1: the row, policy, the claim.
+    async fn consider(&self, wakeup: &Wakeup) -> Next {
+        let rate = self.registry.find(wakeup.destination).and_then(|served| served.destination.rules.rate);
+        let rate_period = rate.map(|rate| Duration::from_secs(rate.seconds.into()));
+        let read = match store::policy_facts(&self.pool, wakeup.job, rate_period).await {
+            Ok(Some(read)) if read.status == Status::Queued => read,
+            Ok(_) => return Next::Settle,
+            Err(error) => return self.leave(wakeup, &error),
+        };
+        // From here to its end this attempt works with what is served at this moment.
+        let served = self.registry.find(read.destination);
+        let unruled = DestinationRules::default();
+        let facts = policy_input(&read, served.as_ref(), &unruled);
+        let decision = policy::evaluate(&facts);
+        match decision {
+            Decision::Reject(rejection) => {
+                let document = serde_json::to_value(&rejection).unwrap_or_default();
+                match store::reject(&self.pool, wakeup.job, read.version, document).await {
+                    Ok(written) => {
+                        if written.is_written() {
+                            tracing::info!(job = %wakeup.job, from = "Queued", to = "Rejected", code = rejection.code, why = rejection.sentence, "rejected by policy");
+                        }
+                        Next::Settle
+                    }
+                    Err(error) => self.leave(wakeup, &error),
+                }
+            }
+            Decision::Later { after, code, sentence } => {
+                tracing::debug!(job = %wakeup.job, ?after, code, sentence, "deferred by policy");
+                Next::HandBack(after)
+            }
+            Decision::Allow => {
+                let is_probe = policy::is_probe(&facts);
+                let Some(served) = served else { return Next::HandBack(LOOK_AGAIN) };
+                if is_probe && !self.takes_the_probe(read.destination, wakeup.job).await {
+                    return Next::HandBack(PROBE_AGAIN);
+                }
+                if read.pause.is_some() && !self.answers_again(&served.destination, wakeup.job).await {
+                    return Next::HandBack(PROBE_AGAIN);
+                }
+                self.claim(wakeup, read.version, served, read.pause.is_some()).await
+            }
+        }
+    }
+
+    /// One job at a time tries whether a paused destination answers again.
+    async fn takes_the_probe(&self, destination: Uuid, job: Uuid) -> bool {
+        match store::take_probe(&self.pool, destination, job, self.lease).await {
+            Ok(taken) => taken,
+            Err(error) => {
+                tracing::warn!(%destination, error = chain(&error), "could not reserve the test delivery to a paused destination");
+                false
+            }
+        }
+    }
+
+    /// A paused destination is tried before a job is claimed, so that an outage of days uses up no job's attempts.
+    async fn answers_again(&self, destination: &Destination, job: Uuid) -> bool {
+        let tried = tokio::select! {
+            biased;
+            () = self.shutdown.cancelled() => return false,
+            tried = reach(&self.means.sessions, destination) => tried,
+        };
+        match tried {
+            Ok(()) => return true,
+            Err((Remedy::Person, why)) => self.pauses.needs_attention(destination.id, &why).await,
+            Err((Remedy::Reachable | Remedy::AnotherAttempt, why)) => {
+                tracing::info!(destination = %destination.id, why, "the destination still cannot be reached; its jobs wait");
+                self.pauses.unreachable(destination.id, job).await;
+            }
+        }
+        false
+    }
+
+    /// Cutoff 1.
+    async fn claim(&self, wakeup: &Wakeup, version: i32, served: Served, was_paused: bool) -> Next {
+        let attempt = Uuid::now_v7();
+        let claim = Claim {
+            job: wakeup.job,
+            version,
+            attempt,
+            worker: self.name.clone(),
+            lease: self.lease,
+            digests: served.destination.digests.clone(),
+        };
+        match store::claim(&self.pool, claim).await {
+            Ok(Write::Written(claimed)) => {
+                tracing::info!(job = %claimed.id, attempt = %attempt, count = claimed.attempt_count, from = "Queued", to = "Running", "claimed");
+                Next::Run { job: Box::new(claimed), served, was_paused }
+            }
+            // Still queued on the same terms, for a reason that policy did not see: the wake-up must not be lost.
+            Ok(Write::Refused(found)) if found.status == Status::Queued && found.version == version => {
+                tracing::warn!(job = %wakeup.job, due = found.due, enabled = found.destination_enabled, history_known = found.history_known,
+                    "the claim was refused and the job is still queued; trying again later");
+                Next::HandBack(LOOK_AGAIN)
+            }
+            Ok(Write::Refused(_) | Write::Absent) => Next::Settle,
+            Err(error) => self.leave(wakeup, &error),
+        }
+    }
+
+    fn leave(&self, wakeup: &Wakeup, error: &store::StoreError) -> Next {
+        tracing::warn!(job = %wakeup.job, worker = self.name, error = chain(error), "the wake-up is left unsettled; it will come back");
+        Next::LeaveIt
+    }
+
+    /// From the confirmed claim to the attempt's last write.
+    async fn attempt(&self, job: ClaimedJob, served: Served, was_paused: bool) {
+        let Served { bundle, destination } = served;
+        let stop = Stop::new();
+        let lease = self.keeper.keep(job.id, job.attempt, stop.clone());
+        let _watched = self.watcher.watch(job.attempt, stop.clone());
+        let record: Arc<dyn attempt::Record> = Arc::new(JobRecord {
+            pool: self.pool.clone(),
+            worker: self.name.clone(),
+            job: job.id,
+            attempt: job.attempt,
+            attempt_count: job.attempt_count,
+            original: job.replacement.as_ref().map(|replacement| replacement.original),
+            destination: job.destination,
+            checked: destination.digests.checked.clone(),
+            contract: bundle.manifest.contract.clone(),
+            bounds: self.bounds.clone(),
+            lease,
+            pauses: self.pauses.clone(),
+            was_paused,
+            unrecorded: tokio::sync::Mutex::default(),
+        });
+        let work = AttemptContext { job, bundle, destination, means: self.means.clone(), stop: stop.clone() };
+        let run = attempt::run(&work, record);
+        let shutting_down = async {
+            self.shutdown.cancelled().await;
+            stop.signal(StopReason::ShuttingDown);
+            std::future::pending::<()>().await;
+        };
+        let terminal: Terminal = tokio::select! {
+            terminal = run => terminal,
+            () = shutting_down => return,
+        };
+        tracing::debug!(job = %work.job.id, attempt = %work.job.attempt, ?terminal, "attempt finished");
+    }
+}
+
+/// What becomes of a wake-up.
+enum Next {
+    /// The row carries the job, or there is nothing to do.
+    Settle,
+    /// Not now.
+    HandBack(Duration),
+    /// Nothing is known: it comes again by itself.
+    LeaveIt,
+    /// Claimed, to be worked on with what was served then. `was_paused`: its destination could not be reached lately, and
+    /// this job tries it.
+    Run { job: Box<ClaimedJob>, served: Served, was_paused: bool },
+}
+
+/// What was read, as policy sees it. `unserved`: the rules of a destination that is not served here.
+pub fn policy_input<'a>(
+    read: &'a PolicyFacts,
+    served: Option<&'a Served>,
+    unserved: &'a DestinationRules,
+) -> Facts<'a> {
+    let mut facts = store::policy_input(read, served.map_or(unserved, |served| &served.destination.rules));
+    facts.jitter = rand::random();
+    if let Some(destination) = &mut facts.destination {
+        destination.served = served.is_some();
+        destination.keys = served.and_then(|served| served.bundle.manifest.names.key.as_ref());
+    }
+    facts
+}
+
+/// Renewals of leases with the store.
+fn renewals(pool: Pool, lease: Duration) -> Renew {
+    Arc::new(move |job, attempt| {
+        let pool = pool.clone();
+        Box::pin(async move {
+            match store::renew(&pool, job, attempt, lease).await {
+                Ok(Write::Written(())) => Renewal::Renewed,
+                Ok(Write::Refused(_) | Write::Absent) => Renewal::Lost,
+                Err(error) => Renewal::Failed { why: chain(&error) },
+            }
+        })
+    })
+}
+
+/// Stop requests by the store. A look that fails is a look less.
+fn stop_requests(pool: Pool) -> StopRequestQuery {
+    Arc::new(move |attempts| {
+        let pool = pool.clone();
+        Box::pin(async move {
+            match store::watch_stop(&pool, &attempts).await {
+                Ok(asked) => asked,
+                Err(error) => {
+                    tracing::debug!(error = chain(&error), "could not check for stop requests");
+                    Vec::new()
+                }
+            }
+        })
+    })
+}

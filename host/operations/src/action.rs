@@ -1,0 +1,142 @@
+//! What a person can ask Waybill to do, with all that is already known about it.
+
+use serde::Serialize;
+use uuid::Uuid;
+use waybill_rules::job::model::Job;
+
+/// A job of a tenant.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+pub struct JobRef {
+    pub tenant: Uuid,
+    #[serde(rename = "job")]
+    pub id: Uuid,
+}
+
+impl From<&Job> for JobRef {
+    fn from(job: &Job) -> Self {
+        Self { tenant: job.tenant, id: job.id }
+    }
+}
+
+/// What a person records about a delivery.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Outcome {
+    Completed,
+    NotDelivered,
+}
+
+/// An operation that is offered. [`Action::asks_for`] says what the person has to add.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[serde(tag = "kind", rename_all = "snake_case")]
+pub enum Action {
+    Show(JobRef),
+    Explain(JobRef),
+    Watch(JobRef),
+    Look(JobRef),
+    Cancel(JobRef),
+    /// Removes the start time of this version.
+    StartNow {
+        #[serde(flatten)]
+        job: JobRef,
+        version: i32,
+    },
+    Edit {
+        #[serde(flatten)]
+        job: JobRef,
+        version: i32,
+    },
+    Reconcile {
+        #[serde(flatten)]
+        job: JobRef,
+        attempt: Option<Uuid>,
+        outcome: Outcome,
+    },
+    Correct {
+        #[serde(flatten)]
+        job: JobRef,
+        attempt: Option<Uuid>,
+        to: Outcome,
+    },
+    /// `file_removed`: with the statement that the partner removed the file that was last seen.
+    Replace {
+        #[serde(flatten)]
+        job: JobRef,
+        file_removed: bool,
+    },
+    Create {
+        tenant: Uuid,
+        destination: Option<Uuid>,
+        needs_scope: bool,
+        needs_key: bool,
+    },
+    ListJobs {
+        tenant: Uuid,
+    },
+    ListDestinations {
+        tenant: Uuid,
+    },
+    CheckServer {
+        tenant: Uuid,
+        destination: Uuid,
+    },
+    EnableDestination {
+        tenant: Uuid,
+        destination: Uuid,
+    },
+    ResumeDestination {
+        tenant: Uuid,
+        destination: Uuid,
+    },
+    /// Says what a restored database lost.
+    AcceptLoss,
+}
+
+/// Something that a person gives to an operation.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Input {
+    Destination,
+    Scope,
+    DeliveryKey,
+    IdempotencyKey,
+    RequestId,
+    Reason,
+    Evidence,
+    RecordedOutcome,
+    CannotUpload,
+    OverwriteAgreement,
+    FileRemoved,
+    /// The person's name, for the record.
+    Actor,
+}
+
+impl Action {
+    /// What the person must give before it can be done.
+    pub fn asks_for(&self) -> Vec<Input> {
+        match self {
+            Self::Show(_)
+            | Self::Explain(_)
+            | Self::Watch(_)
+            | Self::ListJobs { .. }
+            | Self::ListDestinations { .. }
+            | Self::AcceptLoss => Vec::new(),
+            Self::Look(_) | Self::StartNow { .. } | Self::ResumeDestination { .. } | Self::CheckServer { .. } => {
+                vec![Input::Actor]
+            }
+            Self::Edit { .. } => vec![Input::Scope, Input::Actor],
+            Self::Cancel(_) | Self::Replace { .. } | Self::EnableDestination { .. } => {
+                vec![Input::Reason, Input::Actor]
+            }
+            Self::Reconcile { .. } | Self::Correct { .. } => vec![Input::Reason, Input::Evidence, Input::Actor],
+            Self::Create { destination, needs_scope, needs_key, .. } => {
+                let open = [
+                    (destination.is_none(), Input::Destination),
+                    (*needs_scope, Input::Scope),
+                    (*needs_key, Input::DeliveryKey),
+                ];
+                open.into_iter().filter_map(|(needed, input)| needed.then_some(input)).chain([Input::Actor]).collect()
+            }
+        }
+    }
+}

@@ -1,0 +1,253 @@
+//! Bundles and destinations as a host's operator sees them.
+//!
+//! Three things can differ: what is in the directory, what the database has, and what a host serves. The first two are read here;
+//! the third follows from them. A sound bundle is served as it is here, even an older one. If a bundle is refused, running hosts
+//! continue with the previous version, and a host that starts does not serve it at all.
+
+use std::collections::HashSet;
+use std::path::Path;
+
+use serde::Serialize;
+use uuid::Uuid;
+use waybill_plugin::{Destination, Examined, Limits, Manifest, examine_all, revision_digests};
+use waybill_store::{self as store, DestinationState, Joining, Pool};
+use waybill_upkeep as upkeep;
+
+use crate::destinations::{DISABLED, disabled_by, resumed_by, status};
+use crate::error::OperationError;
+use crate::server_check::{CheckSummary, summarize};
+
+/// The bundles of a partners directory, and the destinations in the database.
+pub struct Bundles {
+    pub all: Vec<Examined>,
+    /// In the database, and in no `destinations.toml` here that can be read.
+    missing: Vec<DestinationState>,
+}
+
+impl Bundles {
+    /// Reads the partners directory where blocking is allowed.
+    pub async fn read(pool: &Pool, partners: &Path, most: Limits) -> Result<Self, OperationError> {
+        let partners = partners.to_owned();
+        let all = tokio::task::spawn_blocking(move || examine_all(&partners, &most)).await??;
+        let here: HashSet<Uuid> =
+            all.iter().flat_map(|bundle| &bundle.destinations).map(|destination| destination.id).collect();
+        let mut missing = store::all_destinations(pool).await?;
+        missing.retain(|state| !here.contains(&state.id));
+        Ok(Self { all, missing })
+    }
+
+    /// The destinations in the database that a bundle had whose `destinations.toml` cannot be read: those of its partner, or, where
+    /// `partner.toml` cannot be read either, of a partner that is called as its directory is.
+    pub fn unread_of(&self, bundle: &Examined) -> impl Iterator<Item = &DestinationState> {
+        let partner = bundle.manifest.as_ref().map_or(bundle.bundle.as_str(), |manifest| manifest.partner.as_str());
+        let is_unread = bundle.destinations.is_empty();
+        self.missing.iter().filter(move |state| is_unread && state.partner == partner)
+    }
+
+    /// The destinations in the database that no bundle here has.
+    pub fn without_bundle(&self) -> impl Iterator<Item = &DestinationState> {
+        let unread: HashSet<Uuid> =
+            self.all.iter().flat_map(|bundle| self.unread_of(bundle)).map(|state| state.id).collect();
+        self.missing.iter().filter(move |state| !unread.contains(&state.id))
+    }
+
+    /// How the destinations of a bundle stand; without a [`Destination`] those whose `destinations.toml` cannot be read.
+    pub async fn statuses<'a>(
+        &self,
+        pool: &Pool,
+        bundle: &'a Examined,
+    ) -> Result<Vec<(DestinationStatus, Option<&'a Destination>)>, OperationError> {
+        let mut all = Vec::new();
+        for destination in &bundle.destinations {
+            all.push((DestinationStatus::read(pool, bundle, destination).await?, Some(destination)));
+        }
+        all.extend(self.unread_of(bundle).map(|state| (DestinationStatus::unread(bundle, state), None)));
+        Ok(all)
+    }
+
+    /// The same with who disabled a destination and why, which not every login can read.
+    pub async fn statuses_with_reasons<'a>(
+        &self,
+        pool: &Pool,
+        bundle: &'a Examined,
+    ) -> Result<Vec<(DestinationStatus, Option<&'a Destination>)>, OperationError> {
+        let mut all = self.statuses(pool, bundle).await?;
+        for (stands, _) in all.iter_mut().filter(|(stands, _)| stands.how == DISABLED) {
+            stands.why = disabled_by(pool, stands.destination).await?;
+        }
+        Ok(all)
+    }
+}
+
+/// How a destination stands.
+#[derive(Debug, Serialize)]
+pub struct DestinationStatus {
+    pub destination: Uuid,
+    pub name: String,
+    pub tenant: Uuid,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub server: String,
+    /// `ready`, `disabled`, `needs attention`, `paused`; `not joined`, `refused`, `older version serves`, `older than the database's`
+    /// if the directory and the database differ, and `no bundle here` if the directory has none.
+    #[serde(rename = "stands")]
+    pub how: &'static str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub why: Option<String>,
+    /// The revision that the database has.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub in_database: Option<i32>,
+    /// The command that resumes it, if a person has to.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub next: Option<String>,
+    /// The result of the last check of its current server and names, in a few words.
+    pub checked: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub check: Option<CheckSummary>,
+}
+
+impl DestinationStatus {
+    pub async fn read(pool: &Pool, examined: &Examined, destination: &Destination) -> Result<Self, OperationError> {
+        let state = store::destination_state(pool, destination.id).await?;
+        let apart = match apart(examined, destination, state.as_ref())? {
+            None if state.is_none() => match (&examined.manifest, holder_of_name(pool, destination).await?) {
+                (Some(manifest), Some(by)) => refused(manifest, destination, None, &Joining::NameTaken { by }),
+                _ => None,
+            },
+            apart => apart,
+        };
+        let (how, why) = match (&state, apart) {
+            (Some(state), Some((how, why))) => (how, Some(format!("{why}{}", also(state)))),
+            (None, Some((how, why))) => (how, Some(why)),
+            (None, None) => {
+                ("not joined", Some("no host has served it yet; a new bundle is compiled first".to_owned()))
+            }
+            (Some(state), None) => status(state),
+        };
+        let latest = store::latest_check(pool, destination.id, &destination.digests.checked).await?;
+        let check = match (latest, &examined.manifest) {
+            (Some(check), Some(manifest)) => Some(summarize(&check, &manifest.contract, &manifest.names)),
+            _ => None,
+        };
+        Ok(Self {
+            destination: destination.id,
+            name: destination.name.clone(),
+            tenant: destination.tenant,
+            server: destination.endpoint.to_string(),
+            how,
+            why,
+            in_database: state.as_ref().map(|state| state.revision),
+            next: state.as_ref().and_then(resumed_by),
+            checked: check.as_ref().map_or_else(|| "not since its last change".to_owned(), CheckSummary::in_few_words),
+            check,
+        })
+    }
+
+    /// True if hosts refuse the bundle for it, or as a whole.
+    pub fn is_refused(&self) -> bool {
+        self.how == "refused"
+    }
+
+    /// What is left to say of [`Self::next`] below a text that may name the command itself.
+    pub fn next_after(&self, said: &str) -> Option<&String> {
+        self.next.as_ref().filter(|next| !said.contains(next.as_str()))
+    }
+
+    /// Of a bundle whose `destinations.toml` cannot be read.
+    fn unread(bundle: &Examined, state: &DestinationState) -> Self {
+        let why = bundle.problems.first().map(|problem| format!("{problem}{}{}", goes_on(Some(state)), also(state)));
+        Self { how: "refused", why, next: resumed_by(state), ..Self::of_database(state) }
+    }
+
+    /// Of a destination that no bundle of the directory has.
+    pub fn without_bundle(state: &DestinationState) -> Self {
+        let why = "its jobs wait until the bundle is back, unless a host still serves an older version";
+        Self { how: "no bundle here", why: Some(why.to_owned()), ..Self::of_database(state) }
+    }
+
+    /// What the database alone has.
+    fn of_database(state: &DestinationState) -> Self {
+        Self {
+            destination: state.id,
+            name: state.name.clone(),
+            tenant: state.tenant,
+            server: String::new(),
+            how: "",
+            why: None,
+            in_database: Some(state.revision),
+            next: None,
+            checked: String::new(),
+            check: None,
+        }
+    }
+}
+
+/// What else blocks a destination whose bundle is not served as it is here.
+fn also(state: &DestinationState) -> String {
+    match status(state) {
+        ("ready", _) => String::new(),
+        (how, None) => format!("; it is also {how}"),
+        ("needs attention", Some(why)) => format!("; it has also needed attention {why}"),
+        (how, Some(why)) => format!("; it is also {how}: {why}"),
+    }
+}
+
+/// How a bundle on disk differs from what the database has of its destination, if it does.
+fn apart(
+    examined: &Examined,
+    destination: &Destination,
+    state: Option<&DestinationState>,
+) -> Result<Option<(&'static str, String)>, OperationError> {
+    if let Some(problem) = examined.problems.first() {
+        return Ok(Some(("refused", format!("{problem}{}", goes_on(state)))));
+    }
+    let (Some(manifest), Some(state)) = (&examined.manifest, state) else { return Ok(None) };
+    if state.tenant != destination.tenant || state.partner != manifest.partner {
+        return Ok(refused(manifest, destination, None, &Joining::Foreign));
+    }
+    let (in_database, revision) = (i64::from(state.revision), i64::from(manifest.revision));
+    let own = serde_json::to_value(revision_digests(manifest, destination))?;
+    let differ = store::differing_digests(&state.digests, &own);
+    Ok(if in_database < revision {
+        let why = format!(
+            "hosts still use revision {in_database}, not {revision}: they are compiling the new one, or their log says why they refuse it"
+        );
+        Some(("older version serves", why))
+    } else if in_database > revision {
+        let why = format!(
+            "hosts with this directory deliver under its contract, revision {revision}, but the database has revision {in_database}: restore that one, or raise `revision` above it"
+        );
+        Some(("older than the database's", why))
+    } else if !differ.is_empty() {
+        refused(manifest, destination, Some(state), &Joining::SameRevision { differ })
+    } else if state.digests != own || state.name != destination.name {
+        Some(("not joined", "no host has applied the latest changes to destinations.toml yet".to_owned()))
+    } else {
+        None
+    })
+}
+
+fn refused(
+    manifest: &Manifest,
+    destination: &Destination,
+    state: Option<&DestinationState>,
+    joining: &Joining,
+) -> Option<(&'static str, String)> {
+    let why = upkeep::registration_problem(manifest, destination, joining)?;
+    Some(("refused", format!("{why}{}", goes_on(state))))
+}
+
+/// What becomes of a destination whose bundle is refused.
+fn goes_on(state: Option<&DestinationState>) -> String {
+    match state {
+        Some(state) => format!(
+            "; running hosts continue with the previous version (revision {} in the database), but a host that starts will not serve it",
+            state.revision
+        ),
+        None => "; running hosts continue with the previous version, if there is one".to_owned(),
+    }
+}
+
+async fn holder_of_name(pool: &Pool, destination: &Destination) -> Result<Option<Uuid>, OperationError> {
+    let all = store::destinations_of(pool, destination.tenant).await?;
+    Ok(all.iter().find(|other| other.name == destination.name && other.id != destination.id).map(|other| other.id))
+}

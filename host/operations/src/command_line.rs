@@ -1,0 +1,88 @@
+//! Actions and inputs as they are typed in a terminal. What is in capital letters is for the person to fill in.
+
+use uuid::Uuid;
+
+use crate::action::{Action, Input, JobRef, Outcome};
+use crate::message::{Message, Segment};
+
+/// A message with commands for its actions, and options for its inputs.
+pub fn message(message: &Message) -> String {
+    let shown = message.0.iter().map(|segment| match segment {
+        Segment::Text(text) => text.clone(),
+        Segment::Action(action) => command(action),
+        Segment::Input(input) => option(*input).0.to_owned(),
+    });
+    shown.collect()
+}
+
+/// The complete command of an action.
+pub fn command(action: &Action) -> String {
+    let mut words = vec!["waybill".to_owned(), known_part(action)];
+    words.extend(action.asks_for().into_iter().map(option).map(|(name, value)| format!("{name} {value}")));
+    words.join(" ")
+}
+
+/// The command that resumes a destination.
+pub fn resume(destination: Uuid, tenant: Uuid) -> String {
+    command(&Action::ResumeDestination { tenant, destination })
+}
+
+fn known_part(action: &Action) -> String {
+    let on = |verb: &str, job: &JobRef| format!("job {verb} {} --tenant {}", job.id, job.tenant);
+    let named = |attempt: &Option<Uuid>| attempt.map_or_else(String::new, |id| format!(" --attempt {id}"));
+    match action {
+        Action::Show(job) => on("show", job),
+        Action::Explain(job) => on("explain", job),
+        Action::Watch(job) => on("watch", job),
+        Action::Look(job) => on("look", job),
+        Action::Cancel(job) => on("cancel", job),
+        Action::StartNow { job, version } => format!("{} --version {version} --no-not-before", on("edit", job)),
+        Action::Edit { job, version } => format!("{} --version {version}", on("edit", job)),
+        Action::Reconcile { job, attempt, outcome } => {
+            let outcome = match outcome {
+                Outcome::Completed => "completed",
+                Outcome::NotDelivered => "not-delivered",
+            };
+            format!("{}{} --outcome {outcome}", on("reconcile", job), named(attempt))
+        }
+        Action::Correct { job, attempt, to } => {
+            let edge = match to {
+                Outcome::Completed => "--from failed --to completed",
+                Outcome::NotDelivered => "--from completed --to failed",
+            };
+            format!("{}{} {edge}", on("correct", job), named(attempt))
+        }
+        Action::Replace { job, file_removed: false } => on("replace", job),
+        Action::Replace { job, file_removed: true } => format!("{} --file-removed", on("replace", job)),
+        Action::Create { tenant, destination: None, .. } => format!("job create --tenant {tenant}"),
+        Action::Create { tenant, destination: Some(id), .. } => {
+            format!("job create --tenant {tenant} --destination {id}")
+        }
+        Action::ListJobs { tenant } => format!("job list --tenant {tenant}"),
+        Action::ListDestinations { tenant } => format!("destination list --tenant {tenant}"),
+        Action::CheckServer { destination, .. } => format!("partner check {destination}"),
+        Action::EnableDestination { tenant, destination } => format!("partner enable {destination} --tenant {tenant}"),
+        Action::ResumeDestination { tenant, destination } => {
+            format!("destination resume {destination} --tenant {tenant}")
+        }
+        Action::AcceptLoss => "database accept --help".to_owned(),
+    }
+}
+
+/// An input's option, and the placeholder for its value.
+const fn option(input: Input) -> (&'static str, &'static str) {
+    match input {
+        Input::Destination => ("--destination", "DESTINATION"),
+        Input::Scope => ("--scope", "NAME=VALUE"),
+        Input::DeliveryKey => ("--key", "ANOTHER_KEY"),
+        Input::IdempotencyKey => ("--idempotency-key", "KEY"),
+        Input::RequestId => ("--request-id", "UUID"),
+        Input::Reason => ("--reason", "WHY"),
+        Input::Evidence => ("--evidence", "WHERE"),
+        Input::RecordedOutcome => ("--from", "STATE"),
+        Input::CannotUpload => ("--cannot-upload", "WORDS"),
+        Input::OverwriteAgreement => ("--overwrite-agreement", "REF"),
+        Input::FileRemoved => ("--file-removed", ""),
+        Input::Actor => ("--as", "YOU"),
+    }
+}

@@ -1,0 +1,173 @@
+//! A tenant's destinations: their status, and resuming, enabling and disabling one.
+
+use serde::Serialize;
+use uuid::Uuid;
+use waybill_rules::job::delivery_key::KeyPattern;
+use waybill_store::{self as store, DestinationState, Pool, StoreError, Switch, Switched};
+
+use crate::action::Action;
+use crate::error::OperationError;
+use crate::message::Message;
+use crate::{command_line, server_check, words};
+
+/// The status of a destination that a person switched off.
+pub const DISABLED: &str = "disabled";
+
+/// A destination as a person or a script reads it.
+#[derive(Serialize)]
+pub struct DestinationSummary {
+    pub destination: Uuid,
+    pub partner: String,
+    pub name: String,
+    /// `ready`, `disabled`, `needs attention`, `paused`.
+    #[serde(rename = "stands")]
+    pub status: &'static str,
+    pub why: Option<String>,
+    /// The command that resumes it, if a person has to.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub next: Option<String>,
+}
+
+pub async fn list(pool: &Pool, tenant: Uuid) -> Result<Vec<DestinationSummary>, OperationError> {
+    let mut all = Vec::new();
+    for state in store::destinations_of(pool, tenant).await? {
+        let ((status, why), next) = (status(&state), resumed_by(&state));
+        let why = if state.enabled { why } else { disabled_by(pool, state.id).await? };
+        all.push(DestinationSummary {
+            destination: state.id,
+            partner: state.partner,
+            name: state.name,
+            status,
+            why,
+            next,
+        });
+    }
+    Ok(all)
+}
+
+/// A destination that was resumed.
+#[derive(Debug)]
+pub struct Resumption {
+    pub destination: Uuid,
+    /// What it had waited for.
+    pub before: store::Resumed,
+    /// Jobs that are tried now; none while something else blocks it.
+    pub woken: Option<i64>,
+}
+
+/// Ends the pause of a destination, given by name or id, and its need for attention.
+pub async fn resume(pool: &Pool, tenant: Uuid, typed: &str, by: &str) -> Result<Resumption, OperationError> {
+    let destination = resolve(pool, tenant, typed).await?.ok_or_else(|| not_found(tenant, typed))?;
+    let before =
+        store::resume_destination(pool, tenant, destination, by).await?.ok_or_else(|| not_found(tenant, typed))?;
+    Ok(Resumption { destination, before, woken: store::wake_waiting(pool, tenant, destination).await? })
+}
+
+#[derive(Debug)]
+pub struct SwitchRequest {
+    /// A name or an id.
+    pub destination: String,
+    pub by: String,
+    pub reason: String,
+}
+
+/// A destination that was enabled or disabled.
+#[derive(Debug)]
+pub struct SwitchAnswer {
+    pub destination: Uuid,
+    pub was_enabled: bool,
+    /// Jobs that are tried now; none while something blocks it.
+    pub woken: Option<i64>,
+}
+
+/// Enables a destination, if its server's last check agrees with its contract.
+pub async fn enable(pool: &Pool, tenant: Uuid, request: &SwitchRequest) -> Result<SwitchAnswer, OperationError> {
+    let switch = switch(pool, tenant, request).await?;
+    let (destination, absent) = (switch.destination, || not_found(tenant, &request.destination));
+    let about = |error: OperationError| error.with("destination", destination.to_string());
+    let agreement = store::agreement_in_force(pool, tenant, destination).await?.ok_or_else(absent)?;
+    let check = server_check::agreeing_check(pool, tenant, destination, &agreement).await.map_err(about)?;
+    match store::enable_destination(pool, &switch, &agreement.contract, check).await? {
+        Switched::Switched { before } => Ok(SwitchAnswer {
+            destination,
+            was_enabled: before,
+            woken: store::wake_waiting(pool, tenant, destination).await?,
+        }),
+        Switched::Changed => {
+            let text = "its contract or the last check changed in the meantime; nothing was changed, try again";
+            Err(about(OperationError::try_again("Changed", Message::new(text))))
+        }
+        Switched::Absent => Err(absent()),
+    }
+}
+
+/// Lets no further job of a destination start.
+pub async fn disable(pool: &Pool, tenant: Uuid, request: &SwitchRequest) -> Result<SwitchAnswer, OperationError> {
+    let switch = switch(pool, tenant, request).await?;
+    match store::disable_destination(pool, &switch).await? {
+        Switched::Switched { before } => {
+            Ok(SwitchAnswer { destination: switch.destination, was_enabled: before, woken: None })
+        }
+        Switched::Changed | Switched::Absent => Err(not_found(tenant, &request.destination)),
+    }
+}
+
+async fn switch(pool: &Pool, tenant: Uuid, request: &SwitchRequest) -> Result<Switch, OperationError> {
+    let typed = &request.destination;
+    let destination = resolve(pool, tenant, typed).await?.ok_or_else(|| not_found(tenant, typed))?;
+    Ok(Switch { tenant, destination, switched_by: request.by.clone(), reason: request.reason.clone() })
+}
+
+fn not_found(tenant: Uuid, typed: &str) -> OperationError {
+    OperationError::not_found("NotFound", missing(tenant, typed)).with("destination", typed)
+}
+
+/// Says that the tenant has no such destination.
+pub(crate) fn missing(tenant: Uuid, typed: &str) -> Message {
+    Message::new(format!("the tenant {tenant} has no destination {typed}; `"))
+        .action(Action::ListDestinations { tenant })
+        .text("` shows its destinations")
+}
+
+/// The destination that was typed: its id, which is not looked up, or its name, which is unique within the tenant.
+pub(crate) async fn resolve(pool: &store::Pool, tenant: Uuid, typed: &str) -> Result<Option<Uuid>, OperationError> {
+    if let Ok(id) = typed.parse() {
+        return Ok(Some(id));
+    }
+    let all = store::destinations_of(pool, tenant).await?;
+    Ok(all.iter().find(|one| one.name == typed).map(|one| one.id))
+}
+
+/// The delivery keys that a destination's partner accepts; `None`: any, or there is no such destination.
+pub(crate) async fn accepted_keys(
+    pool: &store::Pool,
+    tenant: Uuid,
+    destination: Uuid,
+) -> Result<Option<KeyPattern>, OperationError> {
+    let Some(agreement) = store::agreement_in_force(pool, tenant, destination).await? else { return Ok(None) };
+    let key = agreement.manifest.pointer("/names/key").cloned().unwrap_or_default();
+    Ok(serde_json::from_value(key)?)
+}
+
+/// A destination's status, and the reason for it.
+pub(crate) fn status(state: &DestinationState) -> (&'static str, Option<String>) {
+    match (state.enabled, &state.attention, &state.pause) {
+        (false, ..) => (DISABLED, None),
+        (true, Some(attention), _) => {
+            ("needs attention", Some(format!("since {}: {}", words::at(attention.since), attention.why)))
+        }
+        (true, None, Some(pause)) => ("paused", Some(words::paused(pause))),
+        (true, None, None) => ("ready", None),
+    }
+}
+
+/// Who disabled a destination last, when and why.
+pub(crate) async fn disabled_by(pool: &store::Pool, destination: Uuid) -> Result<Option<String>, StoreError> {
+    let disabled = store::disabled(pool, destination).await?;
+    Ok(disabled.map(|disabled| format!("by {} at {}: {}", disabled.by, words::at(disabled.at), disabled.reason)))
+}
+
+/// The command that resumes it, if a person has to.
+pub(crate) fn resumed_by(state: &DestinationState) -> Option<String> {
+    (state.enabled && state.attention.is_some()).then(|| command_line::resume(state.id, state.tenant))
+}

@@ -1,0 +1,86 @@
+//! Why an operation was not done.
+
+use serde_json::{Map, Value};
+use waybill_store::StoreError;
+
+use crate::action::Action;
+use crate::command_line;
+use crate::message::Message;
+
+#[derive(Debug, thiserror::Error)]
+pub enum OperationError {
+    #[error("{}: {}", .0.code, command_line::message(&.0.message))]
+    Refused(Refusal),
+    #[error(transparent)]
+    Store(#[from] StoreError),
+    /// The database failed while a job was created.
+    #[error("it is not known whether the job was created; {}", command_line::message(.advice))]
+    CreationUnknown { advice: Message, source: StoreError },
+    #[error(
+        "the bundle's record in the database was written by another version of this program; restart a host with the bundle"
+    )]
+    Document(#[from] serde_json::Error),
+    #[error(transparent)]
+    Plugins(#[from] waybill_plugin::PluginError),
+    #[error("the partners directory could not be read")]
+    Interrupted(#[from] tokio::task::JoinError),
+}
+
+/// What a person asked for and was not done.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Refusal {
+    pub kind: RefusalKind,
+    /// Stable, for programs.
+    pub code: &'static str,
+    /// Why, and what to do next.
+    pub message: Message,
+    /// What else programs read.
+    pub details: Map<String, Value>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum RefusalKind {
+    NotFound,
+    /// Not possible in the current state.
+    Conflict,
+    /// The same request may succeed later.
+    TryAgain,
+}
+
+impl OperationError {
+    pub fn conflict(code: &'static str, message: Message) -> Self {
+        Self::refused(RefusalKind::Conflict, code, message)
+    }
+
+    pub fn try_again(code: &'static str, message: Message) -> Self {
+        Self::refused(RefusalKind::TryAgain, code, message)
+    }
+
+    pub fn not_found(code: &'static str, message: Message) -> Self {
+        Self::refused(RefusalKind::NotFound, code, message)
+    }
+
+    fn refused(kind: RefusalKind, code: &'static str, message: Message) -> Self {
+        Self::Refused(Refusal { kind, code, message, details: Map::new() })
+    }
+
+    /// Adds a detail to a refusal, unless it has one of that name.
+    #[must_use]
+    pub fn with(mut self, name: &str, value: impl Into<Value>) -> Self {
+        if let Self::Refused(refusal) = &mut self {
+            refusal.details.entry(name).or_insert_with(|| value.into());
+        }
+        self
+    }
+
+    /// The error of a write. `check` shows whether one whose answer was lost took effect.
+    pub(crate) fn of_write(error: StoreError, check: Action) -> Self {
+        match error {
+            StoreError::MaybeCommitted { .. } => {
+                let text = "The connection to the database was lost, so it is not known whether this was written. Check before you try again: ";
+                Self::try_again("NotKnown", Message::new(text).action(check))
+            }
+            StoreError::NeverSent { .. } | StoreError::Answered { .. } | StoreError::Unreadable { .. } => error.into(),
+        }
+    }
+}

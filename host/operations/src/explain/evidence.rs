@@ -1,0 +1,230 @@
+//! The documents of `DeliveryEvidence` as sentences: the baseline, the publish's answer, receipts, later checks.
+//!
+//! A new kind of evidence is one more arm in [`of_evidence`]. A document that this version cannot read is shown as it
+//! is, up to a limit.
+
+use waybill_rules::job::contract::Contract;
+use waybill_rules::job::evidence::{Answer, Evidence, PublishForm, Receipt};
+use waybill_rules::job::facts::{Found, Listing};
+use waybill_rules::job::model::Job;
+use waybill_rules::job::status::EventKind;
+use waybill_store::AttemptEvent;
+
+use crate::words::{bounded, joined, short};
+
+/// Most characters of one text that is not ours.
+const WORDS: usize = 200;
+/// Most characters of a document that cannot be read.
+const RAW: usize = 400;
+
+/// A document of whatever version.
+pub(super) fn of_document(document: Option<&serde_json::Value>, observer: &str) -> String {
+    let Some(document) = document else { return format!("{observer} recorded evidence without content.") };
+    match serde_json::from_value::<Evidence>(document.clone()) {
+        Ok(evidence) => of_evidence(&evidence, observer),
+        Err(_) => format!(
+            "{observer} recorded evidence of a kind that this version does not know: {}",
+            bounded(&document.to_string(), RAW)
+        ),
+    }
+}
+
+fn of_evidence(evidence: &Evidence, observer: &str) -> String {
+    match evidence {
+        Evidence::Baseline { look, temporary, acknowledgments, reported: _, contract: _ } => {
+            let temporary =
+                temporary.as_deref().map(|name| format!(" Its temporary name is {name}.")).unwrap_or_default();
+            let old = acknowledgments.as_deref().unwrap_or_default();
+            let old = if old.is_empty() {
+                String::new()
+            } else {
+                format!(" Answers that were already there prove nothing: {}.", bounded(&old.join(", "), WORDS))
+            };
+            format!("Before sending, {}.{temporary}{old}", seen(look))
+        }
+        Evidence::Publish { form, answer } => format!("The publish ({}) was {}.", form_name(*form), answered(answer)),
+        Evidence::Receipt(Receipt { held_back: Some(why), .. }) => {
+            format!("The host sent nothing: {}.", bounded(why, WORDS))
+        }
+        Evidence::Receipt(receipt) => format!("After sending, {}", receipt_in_words(receipt)),
+        Evidence::Observation(receipt) => format!("{observer} checked again: {}", receipt_in_words(receipt)),
+        Evidence::RemovalIntended { temporary } => {
+            format!(
+                "{observer} is about to remove the temporary file {temporary}, so that it can no longer be published."
+            )
+        }
+        Evidence::RemovalAnswered { temporary, answer } => {
+            format!("The removal of the temporary file {temporary} was {}.", answered(answer))
+        }
+    }
+}
+
+fn receipt_in_words(receipt: &Receipt) -> String {
+    let mut said = Vec::new();
+    if let Some(look) = &receipt.look {
+        said.push(seen(look));
+    }
+    if let Some(temporary) = &receipt.temporary {
+        said.push(seen(temporary));
+    }
+    if let Some(bytes) = receipt.bytes_read_back {
+        said.push(format!("the server reported {bytes} bytes after the upload"));
+    }
+    for put in &receipt.auxiliary {
+        let kind = if put.trigger { "trigger" } else { "auxiliary" };
+        said.push(format!("the upload of the {kind} file {} was {}", put.name, answered(&put.answer)));
+    }
+    for acknowledged in &receipt.acknowledgments {
+        let reason = acknowledged.reason.as_ref().map(|reason| format!(" ({})", bounded(reason, WORDS)));
+        said.push(format!(
+            "the partner's answer {} says {}{}",
+            bounded(&acknowledged.name, WORDS),
+            bounded(&acknowledged.says, WORDS),
+            reason.unwrap_or_default()
+        ));
+    }
+    if let Some(unread) = &receipt.unread {
+        said.push(format!("the partner's answers could not be read ({})", bounded(unread, WORDS)));
+    }
+    match receipt.temporary_removed {
+        Some(true) => said.push("our temporary file was removed, and the server confirmed it".to_owned()),
+        Some(false) => said.push("our temporary file was already gone, or its removal was not confirmed".to_owned()),
+        None => {}
+    }
+    if let Some(call) = &receipt.call {
+        said.push(format!("the plugin's call ended early ({})", bounded(call, WORDS)));
+    }
+    // Each of these was also logged as a warning.
+    said.extend(receipt.differences.iter().map(|difference| format!("ALERT: {}", bounded(difference, WORDS))));
+    if let Some(conclusion) = &receipt.conclusion {
+        said.push(format!("conclusion: {}", bounded(conclusion, WORDS)));
+    }
+    if said.is_empty() { "nothing was checked.".to_owned() } else { joined(&said) }
+}
+
+fn seen(look: &Listing) -> String {
+    match &look.found {
+        Found::Absent => format!("the host found no file at {}", look.at),
+        Found::Present(entry) => {
+            let bytes = entry.bytes.map_or_else(|| "of unknown size".to_owned(), |bytes| format!("of {bytes} bytes"));
+            let digest =
+                look.sha256.map(|digest| format!(", SHA-256 {}", short(&digest.to_string()))).unwrap_or_default();
+            format!("the host found a file {bytes} at {}{digest}", look.at)
+        }
+        Found::NotVisible { why } => format!("the server does not let us see {} ({})", look.at, bounded(why, WORDS)),
+        Found::Unknown { why } => format!("the host could not check {} ({})", look.at, bounded(why, WORDS)),
+    }
+}
+
+/// What became of a request, after "was".
+pub(super) fn answered(answer: &Answer) -> String {
+    match answer {
+        Answer::Acknowledged => "acknowledged by the server".to_owned(),
+        Answer::Refused { code: Some(code), text } => {
+            format!("refused by the server with status {code} ({})", bounded(text, WORDS))
+        }
+        Answer::Refused { code: None, text } => format!("refused ({})", bounded(text, WORDS)),
+        Answer::Unanswered { why } => format!("not answered ({})", bounded(why, WORDS)),
+    }
+}
+
+const fn form_name(form: PublishForm) -> &'static str {
+    match form {
+        PublishForm::Link => "a hard link to the final name",
+        PublishForm::Rename => "a rename that refuses an existing name",
+        PublishForm::ExclusiveCreate => "an exclusive create of the final name",
+        PublishForm::CreateWhole => "a create of the complete object that refuses an existing name",
+        PublishForm::PosixRename | PublishForm::RenameOver => "an agreed overwrite",
+    }
+}
+
+/// A publish method by its stored name.
+pub(super) fn form_in_words(stored: &str) -> &'static str {
+    serde_json::from_value::<PublishForm>(stored.into())
+        .map_or("by a method that this version does not know", form_name)
+}
+
+/// The contract that the current attempt works under, where its baseline holds it.
+pub(super) fn contract(job: &Job, events: &[AttemptEvent]) -> Option<Contract> {
+    events.iter().filter(|event| Some(event.attempt) == job.attempt).find_map(|event| match evidence(event)? {
+        Evidence::Baseline { contract, .. } => contract.map(|contract| *contract),
+        Evidence::Publish { .. }
+        | Evidence::Receipt(_)
+        | Evidence::Observation(_)
+        | Evidence::RemovalIntended { .. }
+        | Evidence::RemovalAnswered { .. } => None,
+    })
+}
+
+/// The document of an event, where this version can read it.
+pub(super) fn evidence(event: &AttemptEvent) -> Option<Evidence> {
+    match event.kind {
+        EventKind::DeliveryEvidence => serde_json::from_value(event.detail.clone()?).ok(),
+        EventKind::Claimed
+        | EventKind::DeliveryAuthorized
+        | EventKind::PublishIntended
+        | EventKind::Stopped
+        | EventKind::Failed
+        | EventKind::Finished
+        | EventKind::ReleasedByWorker
+        | EventKind::RequeuedByRecovery
+        | EventKind::StoppedByRecovery
+        | EventKind::AttemptsExhausted
+        | EventKind::ResolvedByRecovery
+        | EventKind::Reconciled
+        | EventKind::Corrected => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn evidence_of_a_newer_kind_is_shown_as_it_stands_and_bounded() {
+        let newer = json!({ "evidence": "moon_phase", "phase": "full", "more": "x".repeat(5_000) });
+        let said = of_document(Some(&newer), "run-7");
+        assert!(said.contains("run-7 recorded evidence of a kind") && said.contains("moon_phase"), "{said}");
+        assert!(said.chars().count() < 600, "{}", said.len());
+        for odd in [json!(null), json!([1, 2]), json!({ "evidence": "publish" }), json!({ "evidence": 7 })] {
+            assert!(of_document(Some(&odd), "run-7").contains("does not know"), "{odd}");
+        }
+        assert!(of_document(None, "run-7").contains("without content"));
+    }
+
+    #[test]
+    fn a_receipt_says_all_that_it_holds() {
+        let receipt = json!({
+            "evidence": "observation",
+            "look": { "at": "out/a.csv", "found": "present", "name": "a.csv", "kind": "file", "bytes": 9, "modified": null },
+            "temporary": { "at": "tmp/a", "found": "absent" },
+            "bytes_read_back": 9,
+            "auxiliary": [{ "name": "a.done", "trigger": true, "answer": "unanswered", "why": "cut" }],
+            "acknowledgments": [{ "name": "b.ack", "says": "refused", "reason": "no header" }, { "name": "a.ack", "says": "accepted" }],
+            "unread": "cut",
+            "temporary_removed": true,
+            "call": "timed out",
+            "differences": ["the plugin reported 8 bytes\u{7}"],
+            "conclusion": "checksum",
+        });
+        let said = of_document(Some(&receipt), "run-7");
+        for part in [
+            "run-7 checked again",
+            "a file of 9 bytes at out/a.csv",
+            "no file at tmp/a",
+            "the server reported 9 bytes after the upload",
+            "the upload of the trigger file a.done was not answered (cut)",
+            "answer b.ack says refused (no header)",
+            "answer a.ack says accepted",
+            "the partner's answers could not be read (cut)",
+            "our temporary file was removed",
+            "ended early (timed out)",
+            "ALERT: the plugin reported 8 bytes;",
+            "conclusion: checksum",
+        ] {
+            assert!(said.contains(part), "{part:?} is not in: {said}");
+        }
+    }
+}

@@ -1,0 +1,68 @@
+//! When a host checks the partner's server again, and until when it waits for an answer there. Pure, but for `read`.
+
+use serde::Serialize;
+use waybill_rules::job::model::Job;
+use waybill_rules::job::status::Status;
+use waybill_store::{self as store, ComingLook, LaterLooks, Pool, StoreError};
+
+use crate::words::{at, counted};
+
+/// The same for people and scripts.
+#[derive(Debug, Serialize)]
+pub struct LooksInWords {
+    /// `at`, `due`, `under_way` or `never`.
+    next: &'static str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    next_at: Option<String>,
+    /// The end of waiting for an answer.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    until: Option<String>,
+    so_far: u32,
+    pub text: String,
+}
+
+/// Reads them; none where the job sent nothing or has not ended, so that there is nothing to look for.
+pub(super) async fn read(pool: &Pool, job: &Job) -> Result<Option<LaterLooks>, StoreError> {
+    let ended = matches!(job.status, Status::OutcomeUnknown | Status::Completed | Status::Failed);
+    match job.attempt.filter(|_| ended && job.delivery_authorized_at.is_some()) {
+        Some(attempt) => Ok(Some(store::find_look(pool, job.id, attempt).await?)),
+        None => Ok(None),
+    }
+}
+
+impl LooksInWords {
+    pub fn of(looks: LaterLooks) -> Self {
+        let (next, next_at) = match looks.next {
+            ComingLook::At(time) => ("at", Some(at(time))),
+            ComingLook::Due => ("due", None),
+            ComingLook::UnderWay => ("under_way", None),
+            ComingLook::Never => ("never", None),
+        };
+        Self { next, next_at, until: looks.until.map(at), so_far: looks.looks, text: sentence(looks) }
+    }
+}
+
+/// A whole sentence.
+pub(super) fn sentence(looks: LaterLooks) -> String {
+    let so_far = if looks.looks == 0 { String::new() } else { format!(" ({} so far)", counted(looks.looks, "check")) };
+    match (looks.next, looks.until) {
+        (ComingLook::At(time), None) => {
+            format!("A host checks the partner's server again at {}{so_far}.", at(time))
+        }
+        (ComingLook::At(time), Some(until)) if until <= time => {
+            format!("A host checks the partner's server for the last time at {}{so_far}.", at(time))
+        }
+        (ComingLook::At(time), Some(until)) => format!(
+            "A host checks the partner's server again at {}{so_far}, and watches for an answer until {}.",
+            at(time),
+            at(until)
+        ),
+        (ComingLook::Due, _) => {
+            format!(
+                "A check of the partner's server is due{so_far}: the next free host that serves the destination makes it."
+            )
+        }
+        (ComingLook::UnderWay, _) => format!("A host is checking the partner's server right now{so_far}."),
+        (ComingLook::Never, _) => format!("No further check of the partner's server is planned{so_far}."),
+    }
+}

@@ -1,0 +1,196 @@
+//! A job in plain sentences, from its row, its events, what people asked for, and the other jobs of its key.
+//!
+//! - `timeline`: a line for each thing that happened; `evidence`: the documents of partners' answers and checks
+//! - `status_text`: what is true to say of a state, to operators and partners; `next`: what a person can do in it
+//! - `queue_reason`: why a queued job waits; `partner_side`: what is recorded of the partner's answer and files;
+//!   `trigger`: the files that the partner waits for; `later_looks`: when their server is checked again; `family`: the other jobs
+//!   of the key
+//! - `step`: a possible step, with its condition and consequence; `plain_text`: the layout for a terminal
+//!
+//! Only `Record::read`, `Family::read` and the functions here read from the database; the rest is pure.
+//!
+//! Every sentence says only what is recorded: never "canceled" of a job that was asked to stop, never "delivered" without the
+//! evidence that completed it, never "not delivered" without its proof.
+
+mod evidence;
+mod family;
+mod later_looks;
+mod next;
+mod partner_side;
+mod plain_text;
+mod queue_reason;
+mod status_text;
+mod step;
+mod timeline;
+mod trigger;
+
+use std::time::Duration;
+
+pub(crate) use family::Family;
+pub(crate) use next::in_the_way;
+pub use partner_side::{Awaited, PartnerAnswer, PartnerSide, SeenKind};
+use serde::Serialize;
+pub use status_text::cancellation;
+pub use step::{Condition, Consequence, Step};
+use time::OffsetDateTime;
+pub use timeline::Line;
+use waybill_rules::job::model::Job;
+use waybill_rules::job::status::Status;
+use waybill_store::{
+    self as store, AttemptEvent, DestinationState, LaterLooks, Pool, RecordedCancellation, RecordedEdit, StoreError,
+};
+
+pub use self::later_looks::LooksInWords;
+use self::queue_reason::{QueueReason, Returned};
+use self::trigger::Unconfirmed;
+use crate::destinations::disabled_by;
+use crate::words::state;
+
+/// A job's story.
+#[derive(Debug, Serialize)]
+pub struct Story {
+    pub job: String,
+    pub state: String,
+    #[serde(rename = "told")]
+    pub timeline: Vec<Line>,
+    /// What the partner answered.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub answer: Option<PartnerAnswer>,
+    /// What is true of it now, and why.
+    #[serde(rename = "stands")]
+    pub status: String,
+    /// When a host checks the partner's server again.
+    #[serde(rename = "looks", skip_serializing_if = "Option::is_none")]
+    pub later_looks: Option<LooksInWords>,
+    /// What the partner can be told today.
+    pub to_the_partner: String,
+    /// What a person can do now, and what each step would mean.
+    pub next: Vec<Step>,
+}
+
+/// What is recorded about a job.
+#[derive(Debug)]
+pub struct Record {
+    pub job: Job,
+    cancellations: Vec<RecordedCancellation>,
+    edits: Vec<RecordedEdit>,
+    destination: Option<DestinationState>,
+    /// Who disabled it and why, if it is.
+    disabled_by: Option<String>,
+    /// Its `not_before`, while that is to come and it waits.
+    scheduled: Option<OffsetDateTime>,
+    /// What the destination's rules make it wait for, in a sentence.
+    ruled: Option<String>,
+    family: Family,
+    partner: PartnerSide,
+}
+
+impl Record {
+    /// Reads it. The job comes first: an end and its event are one commit, so the events are never behind the state.
+    pub(crate) async fn read(pool: &Pool, job: Job) -> Result<Self, StoreError> {
+        let family = Family::read(pool, &job).await?;
+        let destination = store::destination_state(pool, job.destination).await?;
+        let disabled_by = match &destination {
+            Some(state) if !state.enabled => disabled_by(pool, state.id).await?,
+            Some(_) | None => None,
+        };
+        Ok(Self {
+            partner: read_partner_side(pool, &job, &family).await?,
+            cancellations: store::cancellations_of(pool, job.tenant, job.id).await?,
+            edits: store::edits_of(pool, job.tenant, job.id).await?,
+            destination,
+            disabled_by,
+            scheduled: scheduled(pool, &job).await?,
+            ruled: queue_reason::ruled(pool, &job).await?,
+            family,
+            job,
+        })
+    }
+
+    /// Everything that happened, in order.
+    pub fn timeline(&self) -> Vec<Line> {
+        timeline::lines(&self.job, self.family.events(self.job.id), &self.cancellations, &self.edits)
+    }
+
+    /// What is true of the job now, and why.
+    pub fn status(&self) -> String {
+        let because = status_text::because(self.family.events(self.job.id));
+        status_text::status(&self.job, because.as_deref(), &self.queue_reason(), &self.partner)
+    }
+
+    /// True if the partner answered against a delivery whose outcome is not known: no later look settles it.
+    pub fn waits_for_a_person(&self) -> bool {
+        let answer = self.partner.answer.as_ref();
+        self.job.status == Status::OutcomeUnknown
+            && answer.is_some_and(|answer| answer.kind != partner_side::AnswerKind::Accepted)
+    }
+
+    /// When a host checks the partner's server again; none where nothing can be there.
+    pub fn later_looks(&self) -> Option<LaterLooks> {
+        self.partner.later_looks
+    }
+
+    fn queue_reason(&self) -> QueueReason<'_> {
+        QueueReason {
+            destination: self.destination.as_ref(),
+            disabled_by: self.disabled_by.as_deref(),
+            scheduled: self.scheduled,
+            ruled: self.ruled.as_deref(),
+            returned: Returned::of(self.family.events(self.job.id)),
+        }
+    }
+}
+
+/// A queued job's own time, while it is to come by the database's clock.
+async fn scheduled(pool: &Pool, job: &Job) -> Result<Option<OffsetDateTime>, StoreError> {
+    let Some(time) = job.not_before.filter(|_| job.status == Status::Queued) else { return Ok(None) };
+    Ok((store::clock(pool).await? < time).then_some(time))
+}
+
+/// What is recorded of the partner's side of a job.
+pub(crate) async fn read_partner_side(pool: &Pool, job: &Job, family: &Family) -> Result<PartnerSide, StoreError> {
+    let events = family.events(job.id);
+    let awaited = match acknowledgment_period(pool, job, events).await? {
+        None => None,
+        within => Awaited::of(job, events, within, store::clock(pool).await?),
+    };
+    let seen_file = family.seen_file(job);
+    Ok(PartnerSide {
+        answer: family.answer(job),
+        seen_file,
+        seen_since: seen_file.is_some_and(|seen| family.concluded(job.id).is_some_and(|then| then < seen.seen_at)),
+        awaited,
+        triggers: Unconfirmed::of(job, events),
+        later_looks: later_looks::read(pool, job).await?,
+    })
+}
+
+/// How long an answer to a job's current attempt is waited for: the longer of what was agreed at its claim and what is now.
+pub(crate) async fn acknowledgment_period(
+    pool: &Pool,
+    job: &Job,
+    events: &[AttemptEvent],
+) -> Result<Option<Duration>, StoreError> {
+    if job.publish_intended_at.is_none() {
+        return Ok(None);
+    }
+    let then = evidence::contract(job, events).and_then(|contract| contract.acknowledgment);
+    let now = store::acknowledgment_period(pool, job.destination).await?;
+    Ok(now.max(then.map(|acknowledgment| acknowledgment.period)))
+}
+
+impl Story {
+    pub fn of(record: &Record) -> Self {
+        let job = &record.job;
+        Self {
+            job: job.id.to_string(),
+            state: state(job.status, job.failure_reason),
+            timeline: record.timeline(),
+            answer: record.partner.answer.clone(),
+            status: record.status(),
+            later_looks: record.partner.later_looks.map(LooksInWords::of),
+            to_the_partner: status_text::to_the_partner(job, record.family.key(job), &record.partner),
+            next: next::steps(job, &record.family, &record.partner, &record.queue_reason()),
+        }
+    }
+}

@@ -1,0 +1,52 @@
+//! When a replacement is offered, and with which warning.
+
+use waybill_rules::job::model::Job;
+use waybill_rules::job::status::{FailureReason, Status};
+
+use crate::action::Action;
+use crate::explain::family::Family;
+use crate::explain::partner_side::{SeenFile, SeenKind};
+use crate::explain::step::{Consequence, Step};
+
+const AGAIN: &str = "Deliver it again with a replacement job, which has the same key.";
+
+/// A replacement, where the original and the slot allow one. It is the original that is replaced.
+pub(super) fn replace(job: &Job, family: &Family) -> Option<Step> {
+    let original = family.original(job);
+    if let Some(holder) = family.holder(original.id) {
+        let instruction = format!("See its replacement, {}, which is {}.", holder.id, holder.status);
+        return (holder.id != job.id).then(|| Step::new(Action::Explain(holder.into()), &instruction));
+    }
+    if !original.status.is_replaceable(original.failure_reason) {
+        return None;
+    }
+    let same_scope = (job.failure_reason == Some(FailureReason::BuildFailed)).then_some(Consequence::SameScope);
+    if let Some(seen) = family.seen_file(original).filter(|seen| seen.may_be_ours()) {
+        return Some(once_more(original, &format!("{AGAIN} {}", in_the_way(seen))).then(same_scope));
+    }
+    let risk = match (original.delivery_authorized_at.is_some(), original.status == Status::OutcomeUnknown) {
+        (_, true) => Consequence::MayArriveTwice,
+        (true, false) => Consequence::TwiceIfRecordWrong,
+        (false, false) => Consequence::FirstSending,
+    };
+    let action = Action::Replace { job: original.into(), file_removed: false };
+    Some(Step::new(action, AGAIN).then(risk).then(Consequence::OverwritesNothing).then(same_scope))
+}
+
+/// A replacement after the partner has removed the file that was there.
+pub(super) fn once_more(original: &Job, instruction: &str) -> Step {
+    Step::new(Action::Replace { job: original.into(), file_removed: true }, instruction)
+}
+
+/// What a replacement comes to while a file that may be the original's has the name.
+pub fn in_the_way(seen: SeenFile) -> String {
+    let ends = match seen.kind {
+        SeenKind::OfOurSize => "Failed/FinalNameOccupied or Failed/OriginalDelivered. The latter blocks",
+        SeenKind::Ours | SeenKind::Another | SeenKind::Nothing => "Failed/OriginalDelivered. That blocks",
+    };
+    format!(
+        "Do this only after the partner has removed the file, with everything that belongs to it (done-file, checksum). {} While it is there, a replacement sends nothing and ends as {ends} every \
+         later replacement: the key could never be delivered again.",
+        seen.sentence()
+    )
+}

@@ -1,0 +1,322 @@
+//! The partner's side of a delivery, as far as it is recorded: what they answered, which file was seen under the final
+//! name, and an answer that is still expected.
+//!
+//! Neighbours: `status_text` and `next` make sentences of it, `family` brings the jobs of the key. Pure. An answer counts here as
+//! it does for verdicts: the host read it itself, and what speaks against the delivery weighs more than what speaks for it.
+
+use std::time::Duration;
+
+use serde::Serialize;
+use time::OffsetDateTime;
+use waybill_rules::job::evidence::{Acknowledged, Evidence};
+use waybill_rules::job::facts::{FileFacts, Found, Listing};
+use waybill_rules::job::model::Job;
+use waybill_rules::job::status::{EventKind, Status};
+use waybill_store::{AttemptEvent, LaterLooks};
+
+use super::evidence::evidence;
+use super::trigger::Unconfirmed;
+use crate::words::{at, bounded, period};
+
+/// Most characters of the name of a partner's file.
+const NAME: usize = 200;
+
+/// What is recorded of the partner's side.
+#[derive(Debug, Clone, Default)]
+pub struct PartnerSide {
+    pub answer: Option<PartnerAnswer>,
+    pub seen_file: Option<SeenFile>,
+    /// True if that was seen after the outcome was recorded.
+    pub seen_since: bool,
+    pub awaited: Option<Awaited>,
+    /// Why the outcome is not known, where that is a trigger file.
+    pub triggers: Option<Unconfirmed>,
+    /// When a host checks their server again; none where nothing can be there.
+    pub later_looks: Option<LaterLooks>,
+}
+
+/// What the partner said of a delivery; a later one outweighs an earlier one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum AnswerKind {
+    Accepted,
+    /// Accepted something, by a digest that is not our file's.
+    OtherContent,
+    Duplicate,
+    Refused,
+}
+
+/// A partner's answer.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct PartnerAnswer {
+    #[serde(rename = "says")]
+    pub kind: AnswerKind,
+    /// The partner's file that carries it.
+    pub file: String,
+    /// Why, in their words, where the contract's expression captures them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub reason: Option<String>,
+    /// When a host recorded it.
+    pub seen_at: String,
+    /// True if what is recorded of the job says otherwise.
+    pub contradicts_the_record: bool,
+}
+
+/// What the newest look on record found under the final name.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct SeenFile {
+    pub kind: SeenKind,
+    pub seen_at: OffsetDateTime,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum SeenKind {
+    /// The very file, by its digest.
+    Ours,
+    /// One of the same size, whose digest was not had.
+    OfOurSize,
+    Another,
+    Nothing,
+}
+
+/// An answer that was agreed and is not on record.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Awaited {
+    pub until: OffsetDateTime,
+    pub within: Duration,
+    /// Its time has passed.
+    pub over: bool,
+}
+
+impl AnswerKind {
+    /// After "the partner" or "you".
+    pub const fn verb(self) -> &'static str {
+        match self {
+            Self::Accepted => "accepted it",
+            Self::OtherContent => "accepted different content",
+            Self::Duplicate => "reported it as a duplicate",
+            Self::Refused => "refused it",
+        }
+    }
+
+    fn of(acknowledged: &Acknowledged, job: &Job) -> Option<Self> {
+        let another = |named: &Option<String>, ours: &str| {
+            named.as_deref().is_some_and(|named| !named.eq_ignore_ascii_case(ours))
+        };
+        let attempt = job.attempt.map(|attempt| attempt.simple().to_string()).unwrap_or_default();
+        let for_attempt = acknowledged.attempt.as_ref().map(|attempt| attempt.replace('-', ""));
+        if acknowledged.key.as_ref().is_some_and(|key| *key != job.delivery_key) || another(&for_attempt, &attempt) {
+            return None;
+        }
+        let sha256 = job.expected.as_ref().map(|file| file.sha256.to_string()).unwrap_or_default();
+        match acknowledged.says.as_str() {
+            "refused" => Some(Self::Refused),
+            "duplicate" => Some(Self::Duplicate),
+            "accepted" if another(&acknowledged.sha256, &sha256) => Some(Self::OtherContent),
+            "accepted" => Some(Self::Accepted),
+            _ => None,
+        }
+    }
+
+    const fn contradicts(self, status: Status) -> bool {
+        match (status, self) {
+            (Status::Completed, Self::Refused | Self::Duplicate | Self::OtherContent)
+            | (Status::Failed, Self::Accepted | Self::Duplicate | Self::OtherContent) => true,
+            (Status::Completed, Self::Accepted)
+            | (Status::Failed, Self::Refused)
+            | (
+                Status::Queued
+                | Status::Running
+                | Status::Delivering
+                | Status::Canceled
+                | Status::Rejected
+                | Status::Stopped
+                | Status::OutcomeUnknown,
+                _,
+            ) => false,
+        }
+    }
+}
+
+impl PartnerAnswer {
+    /// The weightiest answer about the job's current attempt, as it was first seen.
+    pub fn of(job: &Job, events: &[AttemptEvent]) -> Option<Self> {
+        let mut weightiest: Option<Self> = None;
+        for event in events.iter().filter(|event| Some(event.attempt) == job.attempt) {
+            let Some(evidence) = evidence(event) else { continue };
+            for acknowledged in evidence.look().into_iter().flat_map(|receipt| &receipt.acknowledgments) {
+                let Some(kind) = AnswerKind::of(acknowledged, job) else { continue };
+                if weightiest.as_ref().is_none_or(|answer| kind > answer.kind) {
+                    weightiest = Some(Self {
+                        kind,
+                        file: bounded(&acknowledged.name, NAME),
+                        reason: acknowledged.reason.as_ref().map(|reason| bounded(reason, NAME)),
+                        seen_at: at(event.recorded_at),
+                        contradicts_the_record: kind.contradicts(job.status),
+                    });
+                }
+            }
+        }
+        weightiest
+    }
+
+    /// Where it was said, in parentheses.
+    pub fn source(&self) -> String {
+        let reason = self.reason.as_ref().map(|reason| format!("; their reason: {reason}")).unwrap_or_default();
+        format!("({}, seen {}{reason})", self.file, self.seen_at)
+    }
+
+    /// For a table: what they did, and whether the record says otherwise.
+    pub fn in_few_words(&self) -> String {
+        let against = if self.contradicts_the_record { ", contrary to the record" } else { "" };
+        format!("{} {}{against}", self.kind.verb(), self.source())
+    }
+}
+
+impl SeenFile {
+    /// What the newest of these looks found under the name of this file. A publish that was begun after it makes it old.
+    pub fn of<'a>(expected: &FileFacts, events: impl IntoIterator<Item = &'a AttemptEvent>) -> Option<Self> {
+        let mut newest = None;
+        for event in events {
+            if event.kind == EventKind::PublishIntended {
+                newest = None;
+            }
+            let evidence = evidence(event);
+            let kind = evidence.as_ref().and_then(look).and_then(|look| seen_kind(expected, look));
+            newest = kind.map(|kind| Self { kind, seen_at: event.recorded_at }).or(newest);
+        }
+        newest
+    }
+
+    /// True if a file that may be ours was seen.
+    pub const fn may_be_ours(self) -> bool {
+        match self.kind {
+            SeenKind::Ours | SeenKind::OfOurSize => true,
+            SeenKind::Another | SeenKind::Nothing => false,
+        }
+    }
+
+    /// A whole sentence, for operators and partners.
+    pub fn sentence(self) -> String {
+        let file = match self.kind {
+            SeenKind::Ours => "our file was",
+            SeenKind::OfOurSize => "a file of the same size was",
+            SeenKind::Another => "a different file was",
+            SeenKind::Nothing => "there was no file",
+        };
+        format!("When we checked at {}, {file} under its name.", at(self.seen_at))
+    }
+}
+
+impl Awaited {
+    /// Until when an answer was agreed, counted as the host counts it: from the record of how the delivery ended.
+    pub fn of(job: &Job, events: &[AttemptEvent], within: Option<Duration>, now: OffsetDateTime) -> Option<Self> {
+        let awaits = job.publish_intended_at.is_some()
+            && matches!(job.status, Status::Completed | Status::OutcomeUnknown)
+            && PartnerAnswer::of(job, events).is_none();
+        let within = within.filter(|_| awaits)?;
+        let ended = events.iter().rev().find(|event| {
+            Some(event.attempt) == job.attempt
+                && matches!(event.kind, EventKind::Finished | EventKind::ResolvedByRecovery | EventKind::Reconciled)
+        })?;
+        let until = ended.recorded_at.checked_add(within.try_into().ok()?)?;
+        Some(Self { until, within, over: until < now })
+    }
+
+    /// A whole sentence.
+    pub fn sentence(self) -> String {
+        if self.over {
+            format!("The partner did not answer within the agreed {}, by {}.", period(self.within), at(self.until))
+        } else {
+            format!("The partner has until {} to answer.", at(self.until))
+        }
+    }
+}
+
+const fn look(evidence: &Evidence) -> Option<&Listing> {
+    match evidence {
+        Evidence::Baseline { look, .. } => Some(look),
+        Evidence::Receipt(receipt) | Evidence::Observation(receipt) => receipt.look.as_ref(),
+        Evidence::Publish { .. } | Evidence::RemovalIntended { .. } | Evidence::RemovalAnswered { .. } => None,
+    }
+}
+
+fn seen_kind(expected: &FileFacts, look: &Listing) -> Option<SeenKind> {
+    if look.at != expected.name {
+        return None;
+    }
+    match (&look.found, look.sha256) {
+        (Found::Absent, _) => Some(SeenKind::Nothing),
+        (Found::Present(_), Some(sha256)) if sha256 == expected.sha256 => Some(SeenKind::Ours),
+        (Found::Present(entry), None) if entry.bytes.is_none_or(|bytes| bytes == expected.bytes) => {
+            Some(SeenKind::OfOurSize)
+        }
+        (Found::Present(_), _) => Some(SeenKind::Another),
+        (Found::NotVisible { .. } | Found::Unknown { .. }, _) => None,
+    }
+}
+
+#[cfg(test)]
+pub(super) mod tests {
+    use serde_json::{Value, json};
+    use uuid::Uuid;
+
+    use super::*;
+    use crate::explain::status_text::tests::job;
+
+    /// Of the current attempt of [`job`].
+    pub fn event(id: i64, kind: EventKind, detail: Value) -> AttemptEvent {
+        AttemptEvent {
+            id,
+            attempt: Uuid::from_u128(5),
+            kind,
+            version: None,
+            worker: None,
+            observed_by: None,
+            detail: Some(detail),
+            recorded_at: OffsetDateTime::UNIX_EPOCH,
+        }
+    }
+
+    fn answer(id: i64, acknowledgment: &Value) -> AttemptEvent {
+        let observation = json!({ "evidence": "observation", "acknowledgments": [acknowledgment] });
+        event(id, EventKind::DeliveryEvidence, observation)
+    }
+
+    fn looked(id: i64, found: &str) -> AttemptEvent {
+        let look =
+            json!({ "at": "FILE", "found": found, "name": "FILE", "kind": "file", "bytes": 9, "modified": null });
+        event(id, EventKind::DeliveryEvidence, json!({ "evidence": "observation", "look": look }))
+    }
+
+    #[test]
+    fn rec_04_what_is_said_against_a_delivery_weighs_more_and_what_is_of_another_one_nothing() {
+        let job = job(Status::Completed, None, true, true);
+        let kind = |events: &[AttemptEvent]| {
+            PartnerAnswer::of(&job, events).map(|answer| (answer.kind, answer.contradicts_the_record))
+        };
+        let accepted = answer(1, &json!({ "name": "a.ack", "says": "accepted" }));
+        let refused = answer(2, &json!({ "name": "b.ack", "says": "refused" }));
+        assert_eq!(kind(std::slice::from_ref(&accepted)), Some((AnswerKind::Accepted, false)));
+        assert_eq!(kind(&[accepted, refused.clone()]), Some((AnswerKind::Refused, true)));
+        let other = json!({ "name": "c.ack", "says": "accepted", "sha256": "00".repeat(32) });
+        assert_eq!(kind(&[answer(3, &other)]), Some((AnswerKind::OtherContent, true)));
+        for named in [json!({ "key": "summer" }), json!({ "attempt": Uuid::from_u128(6) })] {
+            let mut another = json!({ "name": "d.ack", "says": "refused" });
+            another.as_object_mut().unwrap().extend(named.as_object().unwrap().clone());
+            assert_eq!(kind(&[answer(4, &another)]), None, "{named}");
+        }
+        let earlier = AttemptEvent { attempt: Uuid::from_u128(7), ..refused };
+        assert_eq!(kind(&[earlier]), None, "it is of an earlier attempt");
+    }
+
+    #[test]
+    fn rpl_01_the_newest_look_counts_and_none_from_before_a_publish() {
+        let file = job(Status::Completed, None, true, true).expected.unwrap();
+        let seen = |events: &[AttemptEvent]| SeenFile::of(&file, events).map(|seen| seen.kind);
+        let publish = event(2, EventKind::PublishIntended, json!({}));
+        assert_eq!(seen(&[looked(1, "absent"), publish.clone()]), None);
+        assert_eq!(seen(&[publish, looked(3, "present")]), Some(SeenKind::OfOurSize));
+        assert_eq!(seen(&[looked(3, "present"), looked(4, "absent")]), Some(SeenKind::Nothing));
+    }
+}

@@ -1,0 +1,167 @@
+//! Why a queued job waits, as far as it is recorded.
+//!
+//! Pure, but for `ruled`. Its own start time comes first, as for policy, then what blocks its destination. The cause of a pause is not recorded: its
+//! text is neutral, followed by the error of this job's own last attempt.
+
+use std::time::Duration;
+
+use time::OffsetDateTime;
+use waybill_rules::job::model::Job;
+use waybill_rules::job::status::{EventKind, Status};
+use waybill_rules::policy::{self, Decision, DestinationRules};
+use waybill_store::{self as store, AttemptEvent, DestinationState, Pool, StoreError};
+
+use crate::command_line::resume;
+use crate::words::{at, bounded, paused, stopped};
+
+/// Most characters of others' words.
+const WORDS: usize = 400;
+
+/// What a queued job can be waiting for.
+#[derive(Debug, Clone, Default)]
+pub(super) struct QueueReason<'a> {
+    pub destination: Option<&'a DestinationState>,
+    /// Who disabled it and why, if it is.
+    pub disabled_by: Option<&'a str>,
+    /// The job's `not_before`, while that is to come.
+    pub scheduled: Option<OffsetDateTime>,
+    /// What the destination's rules make it wait for, in a sentence.
+    pub ruled: Option<&'a str>,
+    pub returned: Option<Returned>,
+}
+
+/// How the job's last attempt ended, where it was returned to the queue with nothing sent.
+#[derive(Debug, Clone)]
+pub(super) struct Returned {
+    at: OffsetDateTime,
+    why: String,
+}
+
+/// Asks policy whether it is a rule of the destination (its window, its rate) that holds a queued job back.
+pub(super) async fn ruled(pool: &Pool, job: &Job) -> Result<Option<String>, StoreError> {
+    if job.status != Status::Queued {
+        return Ok(None);
+    }
+    let Some(read) = store::policy_facts(pool, job.id, None).await? else { return Ok(None) };
+    let rules: DestinationRules = serde_json::from_value(read.rules).unwrap_or_default();
+    let period = rules.rate.map(|rate| Duration::from_secs(rate.seconds.into()));
+    let Some(read) = store::policy_facts(pool, job.id, period).await? else { return Ok(None) };
+    let facts = store::policy_input(&read, &rules);
+    Ok(match policy::evaluate(&facts) {
+        Decision::Later { after, code: "window_closed" | "rate_limited", sentence } => {
+            let next = store::clock(pool).await? + after;
+            Some(format!("{sentence} It is tried again soon after {}.", at(next)))
+        }
+        Decision::Later { .. } | Decision::Allow | Decision::Reject(_) => None,
+    })
+}
+
+impl Returned {
+    pub fn of(events: &[AttemptEvent]) -> Option<Self> {
+        let last = events.iter().rev().find(|event| event.kind == EventKind::ReleasedByWorker)?;
+        let why = last.detail.as_ref()?.get("why")?.as_str()?;
+        Some(Self { at: last.recorded_at, why: bounded(why, WORDS) })
+    }
+}
+
+impl QueueReason<'_> {
+    /// Whole sentences.
+    pub fn sentence(&self, job: &Job) -> String {
+        match (self.scheduled, self.blocked(job)) {
+            (Some(time), Some(blocked)) => format!("It does not start before {}. {blocked}", at(time)),
+            (Some(time), None) => format!("It does not start before {}. Then it waits for {}.", at(time), self.host()),
+            (None, Some(blocked)) => blocked,
+            (None, None) => match self.ruled {
+                Some(ruled) => ruled.to_owned(),
+                None => format!("It is waiting for {}.", self.host()),
+            },
+        }
+    }
+
+    /// What blocks its destination.
+    fn blocked(&self, job: &Job) -> Option<String> {
+        let state = self.destination?;
+        let name = &state.name;
+        if !state.enabled {
+            return Some(match self.disabled_by {
+                Some(by) => format!("Its destination {name} was disabled {}", stopped(&bounded(by, WORDS))),
+                None => format!("Its destination {name} is disabled."),
+            });
+        }
+        if let Some(attention) = &state.attention {
+            return Some(format!(
+                "Its destination {name} has needed attention since {}: {} Once you fixed that: {}",
+                at(attention.since),
+                stopped(&bounded(&attention.why, WORDS)),
+                resume(job.destination, job.tenant)
+            ));
+        }
+        let pause = state.pause.as_ref()?;
+        let own = self.returned.as_ref().map_or_else(String::new, |own| {
+            format!(" This job's last attempt returned it to the queue at {}: {}", at(own.at), stopped(&own.why))
+        });
+        Some(format!("Its destination {name} is paused: {}.{own}", paused(pause)))
+    }
+
+    /// Which host can claim it.
+    fn host(&self) -> String {
+        match self.destination {
+            None => "a free host that serves its destination".to_owned(),
+            Some(state) => {
+                format!(
+                    "a free host that serves {} (if that takes long, `waybill partner list` on a host shows what it serves)",
+                    state.partner
+                )
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use uuid::Uuid;
+    use waybill_rules::job::status::Status;
+    use waybill_store::DestinationPause;
+
+    use super::*;
+    use crate::explain::status_text::tests::job;
+
+    fn state(enabled: bool, paused: bool) -> DestinationState {
+        let pause =
+            DestinationPause { failures: 2, since: Duration::ZERO, left: Duration::from_secs(30), probing: None };
+        DestinationState {
+            id: Uuid::from_u128(4),
+            tenant: Uuid::from_u128(2),
+            name: "acme".to_owned(),
+            partner: "northwind".to_owned(),
+            revision: 1,
+            digests: serde_json::json!({}),
+            enabled,
+            attention: None,
+            pause: paused.then_some(pause),
+        }
+    }
+
+    #[test]
+    fn cre_04_its_own_time_is_said_first_and_then_what_else_it_waits_for() {
+        let job = job(Status::Queued, None, false, false);
+        let said = |scheduled: bool, state: Option<&DestinationState>| {
+            let scheduled = scheduled.then_some(OffsetDateTime::UNIX_EPOCH);
+            QueueReason { destination: state, scheduled, ..QueueReason::default() }.sentence(&job)
+        };
+        let first = "It does not start before 1970-01-01 00:00:00Z. ";
+        let ready = "a free host that serves northwind (";
+        for (says, after) in [
+            (said(true, Some(&state(true, false))), format!("{first}Then it waits for {ready}")),
+            (said(true, Some(&state(false, false))), format!("{first}Its destination acme is disabled.")),
+            (said(true, Some(&state(true, true))), format!("{first}Its destination acme is paused: ")),
+            (said(false, Some(&state(true, false))), format!("It is waiting for {ready}")),
+            (said(false, Some(&state(false, true))), "Its destination acme is disabled.".to_owned()),
+            (said(false, None), "It is waiting for a free host that serves its destination.".to_owned()),
+        ] {
+            assert!(says.starts_with(&after), "{after:?} does not begin: {says}");
+        }
+    }
+}

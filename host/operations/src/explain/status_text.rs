@@ -1,0 +1,326 @@
+//! What is true to say of a job: its status, and what the partner can be told.
+//!
+//! Pure, and every state is covered: `golden/status_text.txt` prints them all, for people to review. What is never said: "not
+//! delivered" of an outcome that is not known, "delivered" of a delivery in progress, "canceled" of a file that may have left.
+
+use waybill_rules::job::evidence::Evidence;
+use waybill_rules::job::model::Job;
+use waybill_rules::job::status::{CancellationOutcome, EventKind, FailureReason, Status};
+use waybill_rules::job::verdict::WhyUnknown;
+use waybill_store::AttemptEvent;
+
+use super::evidence::evidence;
+use super::family::{Beside, Key, concludes};
+use super::partner_side::{AnswerKind, PartnerAnswer, PartnerSide, SeenFile};
+use super::queue_reason::QueueReason;
+use super::trigger::Unconfirmed;
+use crate::words::{at, bounded, period, sentence, stopped};
+
+/// Most characters of a person's words.
+const WORDS: usize = 400;
+
+/// What is true to say of a cancellation's outcome.
+pub fn cancellation(outcome: CancellationOutcome, found: Status) -> String {
+    match outcome {
+        CancellationOutcome::CanceledWhileQueued => {
+            "The job was still queued and is now canceled. It was not sent.".to_owned()
+        }
+        CancellationOutcome::StopRequested => {
+            "The job is running and was asked to stop. It will not be delivered: it ends as Stopped once its worker, or recovery, \
+             notices the request."
+                .to_owned()
+        }
+        CancellationOutcome::StopAlreadyRequested => {
+            "The job is running and had already been asked to stop. It will not be delivered.".to_owned()
+        }
+        CancellationOutcome::AlreadyCanceled => "The job had already been canceled.".to_owned(),
+        CancellationOutcome::AlreadyEnded => format!("The job had already ended as {found}; nothing was changed."),
+        CancellationOutcome::TooLate => match found {
+            Status::Completed => "It is too late: the job is recorded as delivered.".to_owned(),
+            Status::OutcomeUnknown => {
+                "It is too late: delivery was authorized, and it is not known yet whether the file arrived.".to_owned()
+            }
+            Status::Queued
+            | Status::Running
+            | Status::Delivering
+            | Status::Canceled
+            | Status::Rejected
+            | Status::Stopped
+            | Status::Failed => "It is too late: delivery was authorized, and the file may reach the partner.".to_owned(),
+        },
+    }
+}
+
+/// The job's status, with what the partner said of it; what they say against the record comes first. `because` is the reason that
+/// the last conclusion gave.
+pub(super) fn status(job: &Job, because: Option<&str>, queue: &QueueReason<'_>, partner: &PartnerSide) -> String {
+    let triggers = partner.triggers.as_ref().map(Unconfirmed::sentences).filter(|said| !said.is_empty());
+    let recorded = recorded(job, because, queue) + &triggers.map(|said| format!(" {said}")).unwrap_or_default();
+    let seen = partner.seen_file.map(|seen| format!(" {}", seen.sentence())).unwrap_or_default();
+    let answered = |answer: &PartnerAnswer| format!("The partner {} {}", answer.kind.verb(), answer.source());
+    match (&partner.answer, partner.awaited) {
+        (Some(answer), _) if answer.contradicts_the_record => {
+            format!("{}, which contradicts our record. {recorded}{seen}", answered(answer))
+        }
+        (Some(answer), _) if job.status == Status::OutcomeUnknown && answer.kind != AnswerKind::Accepted => {
+            format!("{}. This alone does not settle the outcome: a person must record it.{seen}", answered(answer))
+        }
+        (Some(answer), _) => format!("{recorded} {}.{seen}", answered(answer)),
+        (None, awaited) => {
+            let awaited = awaited.map(|awaited| format!(" {}", awaited.sentence())).unwrap_or_default();
+            format!("{recorded}{awaited}{}", if partner.seen_since { seen } else { String::new() })
+        }
+    }
+}
+
+/// The same by the record alone.
+fn recorded(job: &Job, because: Option<&str>, queue: &QueueReason<'_>) -> String {
+    let fenced = job.publish_intended_at.is_some();
+    match job.status {
+        Status::Queued => queue.sentence(job),
+        Status::Running if job.stop_request.is_some() => {
+            "The job was asked to stop. Its file will not be delivered.".to_owned()
+        }
+        Status::Running => "The file is being prepared. Nothing has been sent.".to_owned(),
+        Status::Delivering if fenced => {
+            "The file is being published now and can reach the partner at any moment.".to_owned()
+        }
+        Status::Delivering => {
+            "Delivery is in progress. The file is not under its final name yet, but can be at any moment.".to_owned()
+        }
+        Status::Canceled => "Canceled while it was queued. Nothing was sent.".to_owned(),
+        Status::Rejected => {
+            let said = job.rejection.as_ref().and_then(|rejection| rejection.get("sentence"));
+            let said = said.and_then(|text| text.as_str()).unwrap_or("no reason is recorded");
+            format!("Rejected before anything was sent: {}", stopped(&bounded(said, WORDS)))
+        }
+        Status::Stopped => "Stopped before delivery was authorized. Nothing was sent.".to_owned(),
+        Status::Completed => format!("Recorded as delivered. {}", because.unwrap_or("No reason is recorded.")),
+        Status::OutcomeUnknown if fenced && because == Some(WhyUnknown::NotPromisedWhole.sentence()) => {
+            "The file was published, and has the expected size. By the contract, that is no proof of delivery: the partner's answer is, or a \
+             person's word."
+                .to_owned()
+        }
+        Status::OutcomeUnknown if fenced => format!(
+            "It is not known whether the file was delivered. {}",
+            because.unwrap_or("Its worker stopped responding after it was cleared to publish.")
+        ),
+        Status::OutcomeUnknown => format!(
+            "It is not settled yet whether the file was delivered. {} No publish is recorded for this attempt, so it will be settled \
+             as not delivered, unless the database lost commits.",
+            because.unwrap_or("Its worker stopped responding before it was cleared to publish.")
+        ),
+        Status::Failed => failed(job.failure_reason, job.delivery_authorized_at.is_some(), because),
+    }
+}
+
+fn failed(reason: Option<FailureReason>, authorized: bool, because: Option<&str>) -> String {
+    let because = because.unwrap_or("No reason is recorded.");
+    match reason {
+        Some(FailureReason::BuildFailed) if authorized => format!("Recorded as not built. {because}"),
+        Some(FailureReason::BuildFailed) => format!("The file could not be prepared. Nothing was sent. {because}"),
+        Some(FailureReason::AttemptsExhausted) if authorized => format!("Recorded as given up. {because}"),
+        Some(FailureReason::AttemptsExhausted) => "All attempts were used up. Nothing was sent.".to_owned(),
+        Some(FailureReason::NotDelivered) => format!("Recorded as not delivered. {because}"),
+        Some(FailureReason::FinalNameOccupied) => {
+            format!("Not published, because its final name was already taken. {because}")
+        }
+        Some(FailureReason::OriginalDelivered) => {
+            format!(
+                "This replacement was not published, because the original's file was found at the partner. {because}"
+            )
+        }
+        None => format!("Failed without a recorded code. {because}"),
+    }
+}
+
+/// The reason that the last conclusion gave: the evidence's, or a named person's.
+pub fn because(events: &[AttemptEvent]) -> Option<String> {
+    let last = events.iter().rev().find(|event| concludes(event.kind))?;
+    let detail = last.detail.as_ref()?;
+    let text = |name: &str| detail.get(name).and_then(|value| value.as_str()).map(|text| bounded(text, WORDS));
+    match (text("reason"), text("evidence_ref")) {
+        (Some(reason), Some(evidence)) => Some(format!(
+            "{} recorded this: {} Evidence: {}",
+            last.observed_by.as_deref().unwrap_or("Someone"),
+            stopped(&reason),
+            stopped(&evidence)
+        )),
+        _ if held_back(events, last).is_some() => held_back(events, last),
+        // What failed before authorization has its cause.
+        _ => grounds(detail)
+            .map(|text| stopped(&bounded(text, WORDS)))
+            .or_else(|| text("cause").map(|cause| sentence(&cause))),
+    }
+}
+
+/// Why the host sent nothing in the attempt that ended so.
+fn held_back(events: &[AttemptEvent], last: &AttemptEvent) -> Option<String> {
+    let same = events.iter().filter(|event| event.attempt == last.attempt && last.kind == EventKind::Finished);
+    same.filter_map(evidence).find_map(|evidence| match evidence {
+        Evidence::Receipt(receipt) => {
+            receipt.held_back.map(|why| sentence(&format!("nothing was sent: {}", bounded(&why, WORDS))))
+        }
+        _ => None,
+    })
+}
+
+/// The sentence of the conclusion that was recorded: a worker's, recovery's or the reconciler's. What recovery concluded and
+/// did not record is none.
+pub(super) fn grounds(detail: &serde_json::Value) -> Option<&str> {
+    let text = |pointer: &str| detail.pointer(pointer).and_then(|value| value.as_str());
+    let unknown = text("/outcome") == Some(Status::OutcomeUnknown.as_str());
+    text("/proof/because").or_else(|| text("/proof/sentence").filter(|_| !unknown))
+}
+
+/// What this job alone could say to the partner.
+enum Own {
+    /// It is recorded as delivered.
+    Delivered,
+    /// The original's file was found at the partner.
+    OriginalDelivered,
+    /// It is being sent.
+    InProgress,
+    /// It may have arrived.
+    MayHave,
+    /// It has not been sent yet.
+    ToCome,
+    /// It was not sent, and will not be by this job.
+    NotSent,
+    /// It is recorded as not delivered.
+    NotDelivered,
+    /// Its name is taken, by something that was not shown to be this delivery.
+    Occupied,
+}
+
+/// What the partner can be told today, in quotation marks. The partner knows the delivery, not our jobs, so the other
+/// jobs of the key count too; and the partner knows best what it answered.
+pub(super) fn to_the_partner(job: &Job, key: Key, partner: &PartnerSide) -> String {
+    let it = job
+        .expected
+        .as_ref()
+        .map_or_else(|| format!("The delivery {}", job.delivery_key), |file| bounded(&file.name, WORDS));
+    let own = if key.overtaken { Own::NotDelivered } else { own(job) };
+    if let Some(says) = partner.answer.as_ref().and_then(|answer| answered(&own, key, answer, partner.seen_file)) {
+        return format!("\"{it} {says}{}\"", trigger(partner, key));
+    }
+    let trigger = trigger(partner, key);
+    let says = match (own, key.beside) {
+        (Own::Delivered | Own::OriginalDelivered, Beside::MayHave | Beside::Delivered)
+        | (Own::InProgress | Own::MayHave, Beside::Delivered | Beside::Found)
+            if key.publishes > 1 =>
+        {
+            "was delivered. We may have sent it more than once under the same name."
+        }
+        (Own::OriginalDelivered, _) => "was delivered the first time we sent it.",
+        (Own::Delivered, _)
+        | (Own::InProgress | Own::MayHave | Own::ToCome | Own::NotSent, Beside::Delivered | Beside::Found) => {
+            "was delivered."
+        }
+        (Own::NotDelivered | Own::Occupied, Beside::Delivered) => "was delivered in a separate transfer.",
+        (Own::NotDelivered | Own::Occupied, Beside::Found) => {
+            "was recorded as not delivered, but we found it on your server later. Please check whether you have it, and do not delete it."
+        }
+        (Own::InProgress, Beside::Nothing | Beside::ToCome) => {
+            "is being sent right now. We cannot say yet whether it has arrived."
+        }
+        (Own::MayHave, Beside::Nothing | Beside::ToCome | Beside::MayHave)
+        | (Own::InProgress | Own::ToCome | Own::NotSent | Own::NotDelivered | Own::Occupied, Beside::MayHave) => {
+            "may have reached you. Please check whether you have it, and do not delete it."
+        }
+        (Own::ToCome, Beside::Nothing | Beside::ToCome)
+        | (Own::NotSent | Own::NotDelivered | Own::Occupied, Beside::ToCome) => "has not been delivered yet.",
+        (Own::NotSent, Beside::Nothing) => "was not sent, and no delivery is planned at the moment.",
+        (Own::NotDelivered, Beside::Nothing) => "was not delivered.",
+        (Own::Occupied, Beside::Nothing) => {
+            "could not be delivered, because its name is already taken. What do you have under that name? Please do not delete it."
+        }
+    };
+    let awaited = match partner.awaited {
+        Some(awaited) if awaited.over => {
+            format!(" We have not received your answer, which was due within {}.", period(awaited.within))
+        }
+        Some(awaited) => format!(" We expect your answer by {}.", at(awaited.until)),
+        None => String::new(),
+    };
+    format!("\"{it} {says}{trigger}{awaited}\"")
+}
+
+/// What is said of a trigger that is not confirmed, while nothing else shows that the file was delivered.
+fn trigger(partner: &PartnerSide, key: Key) -> String {
+    let Some(triggers) = &partner.triggers else { return String::new() };
+    let asks = match (key.beside, partner.answer.as_ref().map(|answer| answer.kind)) {
+        (Beside::Delivered | Beside::Found, _)
+        | (_, Some(AnswerKind::Refused | AnswerKind::Duplicate | AnswerKind::OtherContent)) => {
+            return String::new();
+        }
+        (_, Some(AnswerKind::Accepted)) => ".",
+        (_, None) => ": please check whether you have that, too.",
+    };
+    format!(" We could not confirm its {}{asks}", triggers.called())
+}
+
+/// What can be said where they answered. None where their answer is about a delivery that another one has followed.
+fn answered(own: &Own, key: Key, answer: &PartnerAnswer, seen: Option<SeenFile>) -> Option<String> {
+    let source = format!("(your answer {}, seen {})", answer.file, answer.seen_at);
+    let said = match (own, answer.kind) {
+        (Own::InProgress | Own::ToCome | Own::NotSent | Own::Occupied, _) => return None,
+        (Own::NotDelivered, _) if matches!(key.beside, Beside::MayHave | Beside::Found | Beside::Delivered) => {
+            return None;
+        }
+        (Own::Delivered, AnswerKind::Accepted) => format!("was delivered, and you accepted it {source}."),
+        (Own::OriginalDelivered, AnswerKind::Accepted) => {
+            format!("was delivered the first time we sent it, and you accepted it {source}.")
+        }
+        (Own::MayHave, AnswerKind::Accepted) => format!(
+            "was accepted by you {source}, but we have not confirmed yet that it arrived. Please do not delete it."
+        ),
+        (Own::NotDelivered, AnswerKind::Accepted) => format!(
+            "is recorded here as not delivered, but you accepted it {source}. Please keep it until we have cleared this up."
+        ),
+        (Own::Delivered | Own::OriginalDelivered | Own::MayHave, AnswerKind::Refused) => {
+            format!("was sent to you, and you refused it {source}.")
+        }
+        (Own::NotDelivered, AnswerKind::Refused) => format!("was not delivered: you refused it {source}."),
+        (Own::Delivered | Own::OriginalDelivered | Own::MayHave | Own::NotDelivered, AnswerKind::Duplicate) => {
+            format!(
+                "was sent to you, and you reported it as a duplicate {source}. What do you have under that name, and since when?"
+            )
+        }
+        (Own::Delivered | Own::OriginalDelivered | Own::MayHave | Own::NotDelivered, AnswerKind::OtherContent) => {
+            format!("was sent to you, but you accepted different content {source}. What do you have?")
+        }
+    };
+    let seen = seen.filter(|_| answer.kind == AnswerKind::Refused).map(|seen| format!(" {}", seen.sentence()));
+    let again = match key.beside {
+        _ if key.publishes > 1 => " We may have sent it more than once under the same name.",
+        Beside::ToCome => " Another delivery of it is planned.",
+        Beside::Nothing | Beside::MayHave | Beside::Found | Beside::Delivered => "",
+    };
+    Some(format!("{said}{}{again}", seen.unwrap_or_default()))
+}
+
+const fn own(job: &Job) -> Own {
+    match job.status {
+        Status::Running if job.stop_request.is_some() => Own::NotSent,
+        Status::Queued | Status::Running => Own::ToCome,
+        Status::Delivering => Own::InProgress,
+        Status::Canceled | Status::Rejected | Status::Stopped => Own::NotSent,
+        Status::Completed => Own::Delivered,
+        Status::OutcomeUnknown => Own::MayHave,
+        Status::Failed => match job.failure_reason {
+            Some(FailureReason::BuildFailed | FailureReason::AttemptsExhausted)
+                if job.delivery_authorized_at.is_none() =>
+            {
+                Own::NotSent
+            }
+            Some(FailureReason::BuildFailed | FailureReason::AttemptsExhausted | FailureReason::NotDelivered)
+            | None => Own::NotDelivered,
+            Some(FailureReason::FinalNameOccupied) => Own::Occupied,
+            Some(FailureReason::OriginalDelivered) => Own::OriginalDelivered,
+        },
+    }
+}
+
+#[cfg(test)]
+pub(super) mod tests;

@@ -1,0 +1,154 @@
+//! A step that a person can take: when it is right, what it is, and what follows from it.
+
+use serde::ser::SerializeMap as _;
+use serde::{Serialize, Serializer};
+
+use crate::action::Action;
+use crate::command_line;
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Step {
+    /// What the person must know to be true, and Waybill cannot.
+    pub condition: Option<Condition>,
+    /// What to do, in whole sentences.
+    pub instruction: String,
+    pub consequences: Vec<Consequence>,
+    /// None if it is done outside Waybill.
+    pub action: Option<Action>,
+}
+
+impl Step {
+    pub(super) fn new(action: Action, instruction: &str) -> Self {
+        Self { action: Some(action), ..Self::elsewhere(instruction) }
+    }
+
+    pub(super) fn elsewhere(instruction: &str) -> Self {
+        Self { condition: None, instruction: instruction.to_owned(), consequences: Vec::new(), action: None }
+    }
+
+    pub(super) fn when(self, condition: Condition) -> Self {
+        Self { condition: Some(condition), ..self }
+    }
+
+    pub(super) fn then(mut self, consequence: impl Into<Option<Consequence>>) -> Self {
+        self.consequences.extend(consequence.into());
+        self
+    }
+
+    /// Condition, instruction and consequences as one text.
+    pub fn sentence(&self) -> String {
+        let start = match self.condition.zip(self.instruction.split_at_checked(1)) {
+            Some((condition, (first, rest))) => format!("{} {}{rest}", condition.clause(), first.to_lowercase()),
+            None => self.instruction.clone(),
+        };
+        self.consequences.iter().fold(start, |text, consequence| text + " " + consequence.sentence())
+    }
+
+    /// Its action as it is typed in a terminal.
+    pub fn command(&self) -> Option<String> {
+        self.action.as_ref().map(command_line::command)
+    }
+}
+
+impl Serialize for Step {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let mut map = serializer.serialize_map(None)?;
+        map.serialize_entry("means", &self.sentence())?;
+        map.serialize_entry("condition", &self.condition)?;
+        map.serialize_entry("consequences", &self.consequences)?;
+        if let Some(action) = &self.action {
+            map.serialize_entry("command", &self.command())?;
+            map.serialize_entry("action", action)?;
+            map.serialize_entry("asks_for", &action.asks_for())?;
+        }
+        map.end()
+    }
+}
+
+/// When a step is the right one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Condition {
+    PartnerHasFile,
+    PartnerLacksFile,
+    RefusedAndClosed,
+    Refused,
+    AcceptedAfterAll,
+    PartnerAnswered,
+    PartnerMissesFile,
+    ShownNotDelivered,
+    ShownDelivered,
+    FileRemoved,
+    PreviousStepDone,
+    StillNeeded,
+    AnotherScopeWanted,
+}
+
+impl Condition {
+    /// The beginning of a sentence that the instruction ends.
+    pub const fn clause(self) -> &'static str {
+        match self {
+            Self::PartnerHasFile => "If they have the file,",
+            Self::PartnerLacksFile => "If they do not have it, and this attempt can no longer deliver it,",
+            Self::RefusedAndClosed => "They refused it, and this attempt can no longer deliver it:",
+            Self::Refused => "They refused it:",
+            Self::AcceptedAfterAll => "Only if they accepted it after all:",
+            Self::PartnerAnswered => "If the partner has answered,",
+            Self::PartnerMissesFile => "If the partner says that they do not have it,",
+            Self::ShownNotDelivered => "Only if the partner shows that they do not have the file:",
+            Self::ShownDelivered => "Only if the partner shows that they have this job's file:",
+            Self::FileRemoved => "If they have removed it,",
+            Self::PreviousStepDone => "After that,",
+            Self::StillNeeded => "If the export is still needed,",
+            Self::AnotherScopeWanted => "To use a different scope,",
+        }
+    }
+}
+
+/// What follows from a step.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Consequence {
+    EndsCompleted,
+    EndsNotDelivered,
+    CorrectedOnce,
+    EndsStopped,
+    StopsIfInTime,
+    CanceledUnlessClaimed,
+    NewVersion,
+    JobsTriedAgain,
+    SettledIfProven,
+    OverwritesNothing,
+    MayArriveTwice,
+    TwiceIfRecordWrong,
+    FirstSending,
+    SameScope,
+}
+
+impl Consequence {
+    /// In whole sentences.
+    pub const fn sentence(self) -> &'static str {
+        match self {
+            Self::EndsCompleted => "The job ends as Completed. This is final; a mistake can be corrected only once.",
+            Self::EndsNotDelivered => {
+                "The job ends as Failed/NotDelivered. This is final; a mistake can be corrected only once."
+            }
+            Self::CorrectedOnce => "This is possible only once, and moves no file.",
+            Self::EndsStopped => "It ends as Stopped once its worker, or recovery, notices the request.",
+            Self::StopsIfInTime => "This works until delivery is authorized; the answer says whether it was in time.",
+            Self::CanceledUnlessClaimed => "If a worker claims it first, the answer says what happened instead.",
+            Self::NewVersion => "Workers then use only the new version.",
+            Self::JobsTriedAgain => "Its jobs are tried again.",
+            Self::SettledIfProven => "It settles the outcome if it finds proof.",
+            Self::OverwritesNothing => "It overwrites nothing without the partner's agreement.",
+            Self::MayArriveTwice => {
+                "Do this only if a second copy does no harm: if the first file arrived, or still arrives, the partner has it twice."
+            }
+            Self::TwiceIfRecordWrong => {
+                "If the record is wrong and the first file did arrive, the partner has it twice."
+            }
+            Self::FirstSending => "The original was never sent.",
+            Self::SameScope => "It also has the same scope: if that caused the failure, the replacement fails too.",
+        }
+    }
+}

@@ -1,0 +1,79 @@
+//! A named person corrects a recorded outcome, once per attempt.
+
+use uuid::Uuid;
+use waybill_rules::job::model::Job;
+use waybill_rules::job::status::{EventKind, FailureReason};
+use waybill_store::{self as store, Corrected, Correction, CorrectionRefused, Pool, StoreError};
+
+use super::decision::{PendingDecision, decided_before};
+use super::read::not_found;
+use crate::action::{Action, Input};
+use crate::error::OperationError;
+use crate::message::Message;
+use crate::{explain, words};
+
+pub async fn correct(pool: &Pool, pending: &PendingDecision, corrected: Corrected) -> Result<(), OperationError> {
+    let (job, attempt, decision) = (&pending.record.job, pending.attempt, pending.decision.clone());
+    match store::correct(pool, Correction { tenant: job.tenant, job: job.id, attempt, corrected, decision }).await {
+        Ok(Ok(())) => Ok(()),
+        Ok(Err(refused)) => Err(refusal(pool, job, attempt, &refused).await?),
+        Err(error) => Err(OperationError::of_write(error, Action::Explain(job.into()))),
+    }
+}
+
+/// What the correction means; it continues "This step".
+pub fn correction_consequence(job: &Job, corrected: Corrected) -> String {
+    let replaced = match (corrected, job.replaces) {
+        (Corrected::ToCompleted, None) => {
+            " A replacement that is not authorized yet will not send anything; one that is already being delivered continues."
+        }
+        (Corrected::ToCompleted, Some(_)) => " This replacement then counts as the delivery, and no other one can.",
+        (Corrected::ToFailed(FailureReason::NotDelivered), None) => " The job can then be replaced.",
+        (Corrected::ToFailed(_), _) => "",
+    };
+    let records = match corrected {
+        Corrected::ToCompleted => "records, in your name, that the partner has this attempt's file.".to_owned(),
+        Corrected::ToFailed(code) => {
+            format!(
+                "records, in your name, that the partner does not have this attempt's file, or refused it ({code})."
+            )
+        }
+    };
+    format!("{records}{replaced} It is possible only once per attempt; it moves no file and starts no work.")
+}
+
+async fn refusal(
+    pool: &Pool,
+    job: &Job,
+    attempt: Uuid,
+    refused: &CorrectionRefused,
+) -> Result<OperationError, StoreError> {
+    let said = words::sentence(&refused.to_string());
+    let (code, message) = match (refused, decided_before(pool, job.id, attempt, EventKind::Corrected).await?) {
+        (CorrectionRefused::Absent, _) => return Ok(not_found(job.into())),
+        (CorrectionRefused::NotAsRecorded(found), None) => {
+            let message = Message::new(format!("The job is {}", words::state(found.status, found.failure_reason)));
+            let message = if found.attempt == Some(attempt) {
+                message.text(", which is not what ").input(Input::RecordedOutcome).text(" says")
+            } else {
+                message.text(format!(", and its current attempt is not {attempt}"))
+            };
+            ("NotAsRecorded", message.text("; nothing was written."))
+        }
+        (CorrectionRefused::NotAsRecorded(_) | CorrectionRefused::AlreadyCorrected, by) => {
+            let said = words::sentence(&CorrectionRefused::AlreadyCorrected.to_string());
+            let by = by.as_deref().unwrap_or("by someone");
+            ("AlreadyCorrected", Message::new(format!("{said} It was corrected {by}; nothing was written now.")))
+        }
+        (CorrectionRefused::NeverAuthorized, _) => ("NeverAuthorized", Message::new(said)),
+        (CorrectionRefused::NeverPublished, _) => ("NeverPublished", Message::new(said)),
+        (CorrectionRefused::SlotTaken, _) => {
+            let family = explain::Family::read(pool, job).await?;
+            let holder = job.replaces.and_then(|original| family.holder(original)).map_or_else(String::new, |holder| {
+                format!(" That one is {}, which is {}.", holder.id, words::state(holder.status, holder.failure_reason))
+            });
+            ("SlotTaken", Message::new(format!("{said}{holder} Nothing was written.")))
+        }
+    };
+    Ok(OperationError::conflict(code, message.see(Action::Explain(job.into()))))
+}

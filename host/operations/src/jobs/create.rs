@@ -1,0 +1,127 @@
+//! A new job for one export.
+
+use std::time::Duration;
+
+use serde::Serialize;
+use time::OffsetDateTime;
+use uuid::Uuid;
+use waybill_store::{self as store, CreatedOnce, Creation, JobFilter, KeyedCreation, NewJob, Pool};
+
+use crate::action::{Action, Input};
+use crate::error::OperationError;
+use crate::message::Message;
+use crate::{destinations, words};
+
+/// How long a request waits for another one with the same key that is still in progress.
+const LOCK_TIMEOUT: Duration = Duration::from_secs(2);
+
+#[derive(Debug)]
+pub struct CreateRequest {
+    /// A name or an id.
+    pub destination: String,
+    pub scope: serde_json::Value,
+    /// Generated if absent.
+    pub delivery_key: Option<String>,
+    pub idempotency_key: Option<String>,
+    pub not_before: Option<OffsetDateTime>,
+    pub priority: i16,
+    pub by: String,
+}
+
+/// The same for a first request and for one that is repeated.
+#[derive(Debug, Serialize)]
+pub struct CreatedJob {
+    pub job: Uuid,
+    pub delivery_key: String,
+}
+
+pub async fn create(pool: &Pool, tenant: Uuid, request: CreateRequest) -> Result<CreatedJob, OperationError> {
+    let no_destination = || {
+        let advice = ". If its bundle is new, start a host that has it first, and wait until it reports that the bundle is served";
+        OperationError::not_found("NoSuchDestination", destinations::missing(tenant, &request.destination).text(advice))
+    };
+    let destination = destinations::resolve(pool, tenant, &request.destination).await?.ok_or_else(no_destination)?;
+    let delivery_key = request.delivery_key.clone().unwrap_or_else(|| Uuid::new_v4().simple().to_string());
+    let forbidden = destinations::accepted_keys(pool, tenant, destination)
+        .await?
+        .filter(|pattern| !pattern.accepts(&delivery_key))
+        .map(|pattern| key_forbidden(&request, &pattern.to_string()));
+    let id = Uuid::now_v7();
+    let job = NewJob {
+        id,
+        tenant,
+        destination,
+        scope: request.scope,
+        not_before: request.not_before,
+        priority: request.priority,
+        delivery_key: delivery_key.clone(),
+        created_by: request.by,
+    };
+    let Some(key) = request.idempotency_key else {
+        forbidden.map_or(Ok(()), Err)?;
+        let advice = Message::new("check with `").action(Action::ListJobs { tenant }).text("` before you try again");
+        return match store::create(pool, job)
+            .await
+            .map_err(|source| OperationError::CreationUnknown { advice, source })?
+        {
+            Creation::Created => Ok(CreatedJob { job: id, delivery_key }),
+            Creation::KeyTaken => Err(key_taken(pool, tenant, &delivery_key).await?),
+            Creation::NoSuchDestination => Err(no_destination()),
+        };
+    };
+    let names_delivery_key = request.delivery_key.is_some();
+    let keyed = KeyedCreation { idempotency_key: key.clone(), job, names_delivery_key, lock_timeout: LOCK_TIMEOUT };
+    let advice = Message::new("repeat the command with the same ").input(Input::IdempotencyKey);
+    let answer = match forbidden {
+        None => store::create_once(pool, keyed)
+            .await
+            .map_err(|source| OperationError::CreationUnknown { advice, source })?,
+        // A request that made its job before the partner had such a pattern keeps its answer.
+        Some(refusal) => store::created_before(pool, &keyed).await?.ok_or(refusal)?,
+    };
+    match answer {
+        CreatedOnce::Created(made) | CreatedOnce::Again(made) => {
+            Ok(CreatedJob { job: made.job, delivery_key: made.delivery_key })
+        }
+        CreatedOnce::OtherContent { used_by } => {
+            let text = format!(
+                "{used_by} already used the idempotency key {key:?} for a different request; nothing was created. Use a new key, or repeat that request unchanged"
+            );
+            Err(OperationError::conflict("OtherContent", Message::new(text)))
+        }
+        CreatedOnce::InFlight => {
+            let text = format!(
+                "another request with the idempotency key {key:?} or this delivery key is still in progress; nothing was created. Repeat the command"
+            );
+            Err(OperationError::try_again("InFlight", Message::new(text)))
+        }
+        CreatedOnce::KeyTaken => Err(key_taken(pool, tenant, &delivery_key).await?),
+        CreatedOnce::NoSuchDestination => Err(no_destination()),
+    }
+}
+
+fn key_forbidden(request: &CreateRequest, pattern: &str) -> OperationError {
+    let key = request.delivery_key.as_ref().map_or_else(|| "a generated one".to_owned(), |key| format!("{key:?}"));
+    let text = format!(
+        "the destination {} accepts only delivery keys that match `{pattern}`, and {key} does not; nothing was created. Set a key that matches with ",
+        request.destination
+    );
+    OperationError::conflict("KeyForbidden", Message::new(text).input(Input::DeliveryKey))
+}
+
+/// The refusal that names the job with this key.
+async fn key_taken(pool: &Pool, tenant: Uuid, key: &str) -> Result<OperationError, store::StoreError> {
+    let filter = JobFilter { delivery_key: Some(key.to_owned()), ..JobFilter::default() };
+    let jobs = store::list_jobs(pool, tenant, &filter, None, store::LARGEST_PAGE).await?.jobs;
+    let refusal = |by: &str, action| {
+        let text = format!(
+            "the delivery key {key:?} is already used{by}; nothing was created. Use another key, or see that job: "
+        );
+        OperationError::conflict("KeyTaken", Message::new(text).action(action))
+    };
+    let Some(job) = jobs.iter().find(|job| job.replaces.is_none()) else {
+        return Ok(refusal("", Action::ListJobs { tenant }));
+    };
+    let by = format!(" by job {}, which is {}", job.id, words::state(job.status, job.failure_reason));
+    Ok(refusal(&by, Action::Show(job.into())).with("job", job.id.to_string()).with("status", job.status.as_str()))
+}

@@ -1,0 +1,59 @@
+//! What reconciliation and correction share: a named person decides about an outcome, and can see the record first.
+
+use uuid::Uuid;
+use waybill_rules::job::status::EventKind;
+use waybill_store::{self as store, Decision, Pool, StoreError};
+
+use super::read::record;
+use crate::action::JobRef;
+use crate::error::OperationError;
+use crate::message::Message;
+use crate::{explain, words};
+
+#[derive(Debug)]
+pub struct DecisionRequest {
+    /// The job's current attempt if absent.
+    pub attempt: Option<Uuid>,
+    pub by: String,
+    pub reason: String,
+    pub evidence: String,
+}
+
+/// A decision that is complete and not written yet, with the record that it is about.
+#[derive(Debug)]
+pub struct PendingDecision {
+    pub record: explain::Record,
+    pub attempt: Uuid,
+    pub(super) decision: Decision,
+}
+
+/// Reads the record and checks the person's words. Nothing is written.
+pub async fn prepare_decision(
+    pool: &Pool,
+    job: JobRef,
+    request: &DecisionRequest,
+) -> Result<PendingDecision, OperationError> {
+    let record = record(pool, job).await?;
+    let decision = Decision::new(&request.by, &request.reason, &request.evidence).map_err(|missing| {
+        OperationError::conflict("WordsMissing", Message::new(words::sentence(&missing.to_string())))
+    })?;
+    let Some(attempt) = request.attempt.or(record.job.attempt) else {
+        let state = words::state(record.job.status, record.job.failure_reason);
+        let text = format!("The job is {state} and has had no attempt, so there is no outcome to decide about.");
+        return Err(OperationError::conflict("NoAttempt", Message::new(text)));
+    };
+    Ok(PendingDecision { record, attempt, decision })
+}
+
+/// Who recorded an earlier event of this kind for the attempt, and when.
+pub(super) async fn decided_before(
+    pool: &Pool,
+    job: Uuid,
+    attempt: Uuid,
+    kind: EventKind,
+) -> Result<Option<String>, StoreError> {
+    let events = store::events_of(pool, job).await?;
+    Ok(events.into_iter().find(|event| event.kind == kind && event.attempt == attempt).map(|event| {
+        format!("by {} at {}", event.observed_by.as_deref().unwrap_or("someone"), words::at(event.recorded_at))
+    }))
+}

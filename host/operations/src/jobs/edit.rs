@@ -1,0 +1,125 @@
+//! Changes a job that is still queued, if it is still the version that the editor read.
+
+use time::OffsetDateTime;
+use waybill_rules::job::model::Job;
+use waybill_rules::job::status::Status;
+use waybill_store::{self as store, Edit, Pool, TermsEdit, Write};
+
+use super::read::{find, not_found};
+use crate::action::{Action, JobRef};
+use crate::destinations;
+use crate::error::OperationError;
+use crate::message::Message;
+
+/// What is absent stays as it is.
+#[derive(Debug)]
+pub struct EditRequest {
+    /// The version that the editor read.
+    pub version: i32,
+    /// A name or an id.
+    pub destination: Option<String>,
+    pub scope: Option<serde_json::Value>,
+    pub start: Option<StartTime>,
+    pub by: String,
+}
+
+#[derive(Debug, Clone, Copy)]
+pub enum StartTime {
+    Immediately,
+    NotBefore(OffsetDateTime),
+}
+
+/// Answers with the terms that apply now, and their version.
+pub async fn edit(pool: &Pool, target: JobRef, request: EditRequest) -> Result<(TermsEdit, i32), OperationError> {
+    let (tenant, job) = (target.tenant, find(pool, target).await?);
+    let no_such = |typed: &str| {
+        OperationError::conflict(
+            "NoSuchDestination",
+            destinations::missing(tenant, typed).text(". Nothing was changed."),
+        )
+    };
+    let destination = match &request.destination {
+        None => job.destination,
+        Some(typed) => destinations::resolve(pool, tenant, typed).await?.ok_or_else(|| no_such(typed))?,
+    };
+    let terms = TermsEdit {
+        tenant,
+        job: job.id,
+        expected_version: request.version,
+        destination,
+        scope: request.scope.unwrap_or_else(|| job.scope.clone()),
+        not_before: match request.start {
+            None => job.not_before,
+            Some(StartTime::Immediately) => None,
+            Some(StartTime::NotBefore(time)) => Some(time),
+        },
+        edited_by: request.by,
+    };
+    // What is not specified is carried over, and only from the version that the editor read.
+    if job.version != request.version || job.status != Status::Queued {
+        return Err(not_changed(&job, &terms, job.status, job.version));
+    }
+    if destination != job.destination
+        && job.replaces.is_none()
+        && let Some(pattern) = destinations::accepted_keys(pool, tenant, destination).await?
+        && !pattern.accepts(&job.delivery_key)
+    {
+        let text = format!(
+            "That destination accepts only delivery keys that match `{pattern}`, and {:?} does not; nothing was changed. A job's key never changes: to deliver there, create a job with another key, and cancel this one.",
+            job.delivery_key
+        );
+        return Err(OperationError::conflict("KeyForbidden", Message::new(text)));
+    }
+    match store::edit_terms(pool, terms.clone()).await {
+        Ok(Edit::Answered(Write::Written(version))) => Ok((terms, version)),
+        Ok(Edit::Answered(Write::Refused(found))) => Err(not_changed(&job, &terms, found.status, found.version)),
+        Ok(Edit::Answered(Write::Absent)) => Err(not_found(target)),
+        Ok(Edit::NoSuchDestination) => Err(no_such(&destination.to_string())),
+        Err(error) => Err(OperationError::of_write(error, Action::Show(target))),
+    }
+}
+
+/// Why nothing was changed, and what to do.
+fn not_changed(job: &Job, terms: &TermsEdit, status: Status, version: i32) -> OperationError {
+    let (target, read) = (JobRef::from(job), terms.expected_version);
+    let (text, action) = match status {
+        Status::Queued if version != read => (
+            format!(
+                "Someone else edited version {read}; version {version} applies now. Nothing was changed. Check it, then edit that version: "
+            ),
+            Action::Show(target),
+        ),
+        Status::Queued if terms.destination != job.destination && job.replaces.is_some() => (
+            format!(
+                "A replacement must go to its original's destination, {}; nothing was changed. See: ",
+                job.destination
+            ),
+            Action::Show(target),
+        ),
+        Status::Queued => {
+            ("The job changed in the meantime; nothing was changed. See: ".to_owned(), Action::Show(target))
+        }
+        Status::Running => (
+            format!(
+                "A worker has already claimed version {version}; nothing was changed. If it must not be delivered, ask it to stop: "
+            ),
+            Action::Cancel(target),
+        ),
+        Status::Delivering => (
+            format!(
+                "Version {version} is already being delivered and cannot be stopped any more; nothing was changed. Follow it: "
+            ),
+            Action::Watch(target),
+        ),
+        Status::Canceled
+        | Status::Rejected
+        | Status::Stopped
+        | Status::Failed
+        | Status::Completed
+        | Status::OutcomeUnknown => (
+            format!("The job has already ended as {status}; nothing was changed. See what you can do: "),
+            Action::Explain(target),
+        ),
+    };
+    OperationError::conflict("NotChanged", Message::new(text).action(action))
+}

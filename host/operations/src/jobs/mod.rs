@@ -1,0 +1,21 @@
+//! What can be done with a tenant's jobs. Each file asks the store for one transition, and says what came of it.
+
+mod cancel;
+mod correct;
+mod create;
+mod decision;
+mod edit;
+mod look;
+mod read;
+mod reconcile;
+mod replace;
+
+pub use cancel::{CancelAnswer, CancelRequest, cancel};
+pub use correct::{correct, correction_consequence};
+pub use create::{CreateRequest, CreatedJob, create};
+pub use decision::{DecisionRequest, PendingDecision, prepare_decision};
+pub use edit::{EditRequest, StartTime, edit};
+pub use look::{look_result, request_look};
+pub use read::{JobList, JobQuery, JobSummary, list, record, show};
+pub use reconcile::{reconcile, reconciliation_consequence};
+pub use replace::{ReplaceRequest, Replacement, replace};

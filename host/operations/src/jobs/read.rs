@@ -1,0 +1,130 @@
+//! Reading jobs: one, its whole record, or a list.
+
+use serde::Serialize;
+use uuid::Uuid;
+use waybill_rules::job::model::Job;
+use waybill_rules::job::status::{FailureReason, Status};
+use waybill_store::{self as store, JobFilter, Pool};
+
+use crate::action::{Action, JobRef};
+use crate::error::OperationError;
+use crate::message::Message;
+use crate::{destinations, explain, words};
+
+/// A job's current state and terms.
+pub async fn show(pool: &Pool, job: JobRef) -> Result<JobSummary, OperationError> {
+    let job = find(pool, job).await?;
+    let family = explain::Family::read(pool, &job).await?;
+    let partner = explain::read_partner_side(pool, &job, &family).await?;
+    let awaited = partner.awaited.map(explain::Awaited::sentence);
+    Ok(JobSummary { answer: partner.answer, awaited, ..JobSummary::of(&job) })
+}
+
+/// Everything that is recorded about a job, from which [`explain::Story`] is made.
+pub async fn record(pool: &Pool, job: JobRef) -> Result<explain::Record, OperationError> {
+    Ok(Box::pin(explain::Record::read(pool, find(pool, job).await?)).await?)
+}
+
+/// Which jobs to list.
+#[derive(Debug)]
+pub struct JobQuery {
+    pub statuses: Vec<Status>,
+    /// A name or an id.
+    pub destination: Option<String>,
+    pub delivery_key: Option<String>,
+    pub limit: u16,
+}
+
+pub struct JobList {
+    pub jobs: Vec<JobSummary>,
+    pub has_more: bool,
+}
+
+/// A tenant's jobs, newest first.
+pub async fn list(pool: &Pool, tenant: Uuid, query: JobQuery) -> Result<JobList, OperationError> {
+    let mut filter = JobFilter { statuses: query.statuses, delivery_key: query.delivery_key, ..JobFilter::default() };
+    if let Some(typed) = &query.destination {
+        let missing = || OperationError::not_found("NoSuchDestination", destinations::missing(tenant, typed));
+        filter.destination = Some(destinations::resolve(pool, tenant, typed).await?.ok_or_else(missing)?);
+    }
+    let page = store::list_jobs(pool, tenant, &filter, None, query.limit).await?;
+    let mut jobs = Vec::new();
+    for job in &page.jobs {
+        // Only what was to be published can have been answered.
+        let answer = match job.publish_intended_at {
+            Some(_) => explain::PartnerAnswer::of(job, &store::events_of(pool, job.id).await?),
+            None => None,
+        };
+        jobs.push(JobSummary { answer, ..JobSummary::of(job) });
+    }
+    Ok(JobList { jobs, has_more: page.next.is_some() })
+}
+
+pub(super) async fn find(pool: &Pool, job: JobRef) -> Result<Job, OperationError> {
+    store::find_tenant_job(pool, job.tenant, job.id).await?.ok_or_else(|| not_found(job))
+}
+
+/// The tenant has no such job; another tenant's looks the same.
+pub(super) fn not_found(JobRef { tenant, id }: JobRef) -> OperationError {
+    let message = Message::new(format!("the tenant {tenant} has no job {id}; `")).action(Action::ListJobs { tenant });
+    OperationError::not_found("NotFound", message.text("` shows its jobs"))
+}
+
+/// A job as a person or a script reads it.
+#[derive(Serialize)]
+pub struct JobSummary {
+    pub job: Uuid,
+    /// `Failed/NotDelivered`, `Running`: for people.
+    #[serde(skip)]
+    pub state: String,
+    pub status: &'static str,
+    pub failure_reason: Option<&'static str>,
+    pub delivery_key: String,
+    pub destination: Uuid,
+    /// What it exports: the parameters.
+    pub scope: serde_json::Value,
+    pub version: i32,
+    /// Its own start time, if it has one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub not_before: Option<String>,
+    pub attempts: i32,
+    pub file: Option<String>,
+    pub bytes: Option<u64>,
+    pub sha256: Option<String>,
+    /// What the partner answered.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub answer: Option<explain::PartnerAnswer>,
+    /// The agreed answer that has not arrived, in a sentence.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub awaited: Option<String>,
+    pub rejection: Option<serde_json::Value>,
+    pub replaces: Option<Uuid>,
+    pub created_at: String,
+    pub created_by: String,
+}
+
+impl JobSummary {
+    fn of(job: &Job) -> Self {
+        Self {
+            job: job.id,
+            state: words::state(job.status, job.failure_reason),
+            status: job.status.as_str(),
+            failure_reason: job.failure_reason.map(FailureReason::as_str),
+            delivery_key: job.delivery_key.clone(),
+            destination: job.destination,
+            scope: job.scope.clone(),
+            version: job.version,
+            not_before: job.not_before.map(words::at),
+            attempts: job.attempt_count,
+            file: job.expected.as_ref().map(|file| file.name.clone()),
+            bytes: job.expected.as_ref().map(|file| file.bytes),
+            sha256: job.expected.as_ref().map(|file| file.sha256.to_string()),
+            answer: None,
+            awaited: None,
+            rejection: job.rejection.clone(),
+            replaces: job.replaces,
+            created_at: words::at(job.created_at),
+            created_by: job.created_by.clone(),
+        }
+    }
+}

@@ -1,0 +1,96 @@
+//! A named person settles an unknown outcome, once per attempt.
+
+use std::time::Duration;
+
+use waybill_rules::job::status::{EventKind, Status};
+use waybill_store::{self as store, Found, Pool, ReconciliationByHand, Write};
+
+use super::decision::{PendingDecision, decided_before};
+use super::read::not_found;
+use crate::action::{Action, Outcome};
+use crate::error::OperationError;
+use crate::explain;
+use crate::message::Message;
+
+/// After this, a host checks whether an acknowledgment contradicts the record, if the contract has one.
+const LOOK_AFTER: Duration = Duration::from_mins(1);
+
+pub async fn reconcile(pool: &Pool, pending: &PendingDecision, outcome: Outcome) -> Result<(), OperationError> {
+    let (job, attempt) = (&pending.record.job, pending.attempt);
+    let events = store::events_of(pool, job.id).await?;
+    let by_hand = ReconciliationByHand {
+        tenant: job.tenant,
+        job: job.id,
+        attempt,
+        delivered: outcome == Outcome::Completed,
+        decision: pending.decision.clone(),
+        look_after: LOOK_AFTER,
+        acknowledgment_within: explain::acknowledgment_period(pool, job, &events).await?,
+    };
+    match store::reconcile_by_hand(pool, by_hand).await {
+        Ok(Write::Written(())) => Ok(()),
+        Ok(Write::Absent) => Err(not_found(job.into())),
+        Ok(Write::Refused(found)) => {
+            let settled = decided_before(pool, job.id, attempt, EventKind::Reconciled).await?;
+            Err(refusal(pending, outcome, &found, settled))
+        }
+        Err(error) => Err(OperationError::of_write(error, Action::Explain(job.into()))),
+    }
+}
+
+/// What the decision means; it continues "This step".
+pub const fn reconciliation_consequence(outcome: Outcome) -> &'static str {
+    match outcome {
+        Outcome::Completed => {
+            "records, in your name, that the partner has this attempt's file. The job ends as Completed and cannot be replaced. This is final; a \
+                 mistake can be corrected only once."
+        }
+        Outcome::NotDelivered => {
+            "records, in your name, that the partner does not have the file, or refused it, and that this attempt can no longer deliver it. The job ends as \
+                 Failed/NotDelivered and can be replaced: if you are wrong, the partner may get the file twice. This is final; a mistake can be \
+                 corrected only once."
+        }
+    }
+}
+
+fn refusal(pending: &PendingDecision, outcome: Outcome, found: &Found, settled: Option<String>) -> OperationError {
+    let see = |text: String| Message::new(text).see(Action::Explain((&pending.record.job).into()));
+    let (attempt, status) = (pending.attempt, found.status);
+    if let Some(by) = settled {
+        let text = format!(
+            "This attempt's outcome was already settled {by}, which is possible only once; nothing was written. The job is now {status}. If that is wrong, correct the record."
+        );
+        return OperationError::conflict("AlreadyReconciled", see(text));
+    }
+    if found.attempt != Some(attempt) {
+        let current = found.attempt.map_or_else(|| "none".to_owned(), |attempt| attempt.to_string());
+        let text = format!("The job's current attempt is {current}, not {attempt}; nothing was written.");
+        return OperationError::conflict("AnotherAttempt", see(text));
+    }
+    let (code, text) = match status {
+        Status::OutcomeUnknown if !found.publish_intended && outcome == Outcome::Completed => {
+            let text = "This attempt was never cleared to publish, so a file at the partner cannot be from it; nothing \
+                        was written. Only not-delivered is possible.";
+            ("NeverPublished", text.to_owned())
+        }
+        Status::OutcomeUnknown => {
+            return OperationError::try_again(
+                "Moved",
+                see("The job changed in the meantime; nothing was written.".to_owned()),
+            );
+        }
+        Status::Queued | Status::Running | Status::Delivering => (
+            "NotEnded",
+            format!("The job is {status} and has not ended yet; nothing was written. Its outcome will be recorded."),
+        ),
+        Status::Completed | Status::Failed => (
+            "NotUnknown",
+            format!("The job is already {status}; nothing was written. If that is wrong, correct the record."),
+        ),
+        Status::Canceled | Status::Rejected | Status::Stopped => (
+            "NothingSent",
+            format!("The job ended as {status} before anything was sent, so there is no outcome to settle."),
+        ),
+    };
+    OperationError::conflict(code, see(text))
+}

@@ -1,0 +1,188 @@
+//! A named person's decision to deliver a key again.
+
+use uuid::Uuid;
+use waybill_rules::job::model::Job;
+use waybill_store::{self as store, NewReplacement, OpenAttempt, Pool, ReplacementRefused, StoreError};
+
+use super::read::{find, not_found};
+use crate::action::{Action, Input, JobRef};
+use crate::error::OperationError;
+use crate::message::Message;
+use crate::server_check::cannot_overwrite;
+use crate::{explain, words};
+
+#[derive(Debug, Clone)]
+pub struct ReplaceRequest {
+    pub by: String,
+    pub reason: String,
+    /// The person's statement that open attempts can no longer upload their file, and why.
+    pub cannot_upload: Option<String>,
+    /// Where the partner's agreement to an overwrite is recorded.
+    pub overwrite_agreement: Option<String>,
+    /// The partner has removed the file that was last seen under the final name.
+    pub file_removed: bool,
+}
+
+/// A replacement that was created.
+#[derive(Debug)]
+pub struct Replacement {
+    pub id: Uuid,
+    pub original: Uuid,
+    pub delivery_key: String,
+    pub open_attempts: Vec<OpenAttempt>,
+    /// What the person's statements were taken to cover.
+    pub notes: Vec<String>,
+    /// What the replacement will do.
+    pub sentence: String,
+}
+
+/// Replaces a job, or its original if it is a replacement itself.
+pub async fn replace(pool: &Pool, job: JobRef, request: ReplaceRequest) -> Result<Replacement, OperationError> {
+    let job = find(pool, job).await?;
+    let original = JobRef { tenant: job.tenant, id: job.replaces.unwrap_or(job.id) };
+    create(pool, &job, original, request).await.map_err(|error| error.with("job", original.id.to_string()))
+}
+
+async fn create(
+    pool: &Pool,
+    job: &Job,
+    original: JobRef,
+    request: ReplaceRequest,
+) -> Result<Replacement, OperationError> {
+    let mut notes = Vec::new();
+    if original.id != job.id {
+        notes.push(format!("{} is itself a replacement, so its original is replaced: {}.", job.id, original.id));
+    }
+    notes.extend(check_it_can_send(pool, job, &request).await?);
+    let open_attempts = store::open_attempts(pool, job.tenant, original.id).await?;
+    if request.cannot_upload.is_some() && !open_attempts.is_empty() {
+        notes.push(format!("You state that these can no longer upload:\n{}", listed(&open_attempts)));
+    }
+    let (id, delivery_key) = (Uuid::now_v7(), job.delivery_key.clone());
+    let sentence = consequence(id, &delivery_key, request.overwrite_agreement.as_deref());
+    let new = NewReplacement {
+        id,
+        tenant: job.tenant,
+        original: original.id,
+        created_by: request.by,
+        reason: request.reason,
+        overwrite_agreement_ref: request.overwrite_agreement,
+        cannot_upload: request.cannot_upload,
+    };
+    match store::create_replacement(pool, new).await {
+        Ok(Ok(())) => Ok(Replacement { id, original: original.id, delivery_key, open_attempts, notes, sentence }),
+        Ok(Err(refused)) => Err(refusal(pool, job, original, &refused).await?),
+        Err(error) => Err(OperationError::of_write(error, Action::Explain(original))),
+    }
+}
+
+/// Refuses a replacement that is known to send nothing, or notes what the person confirmed. What the store refuses
+/// anyway is left to the store.
+async fn check_it_can_send(pool: &Pool, job: &Job, request: &ReplaceRequest) -> Result<Option<String>, OperationError> {
+    let family = explain::Family::read(pool, job).await?;
+    let original = family.original(job);
+    if !original.status.is_replaceable(original.failure_reason) || family.holder(original.id).is_some() {
+        return Ok(None);
+    }
+    if request.overwrite_agreement.is_some()
+        && let Some(checked) = cannot_overwrite(pool, job.tenant, job.destination).await?
+    {
+        let text = format!(
+            "The server cannot replace a file in one step (checked {checked}), so nothing can be overwritten there, \
+             whatever was agreed. Nothing was created. Have the partner remove the file, then repeat this without "
+        );
+        let message = Message::new(text)
+            .input(Input::OverwriteAgreement)
+            .text(". If their server has changed: ")
+            .action(Action::CheckServer { tenant: job.tenant, destination: job.destination });
+        return Err(OperationError::conflict("CannotOverwrite", message));
+    }
+    let seen = family.seen_file(original).filter(|seen| seen.may_be_ours());
+    // A file that was not shown to be the original's can be overwritten, if that is agreed.
+    let seen = seen.filter(|seen| seen.kind == explain::SeenKind::Ours || request.overwrite_agreement.is_none());
+    let Some(in_the_way) = seen.map(explain::in_the_way) else { return Ok(None) };
+    if request.file_removed {
+        return Ok(Some(format!("You confirm that the file has been removed. {in_the_way}")));
+    }
+    let message =
+        Message::new(format!("{in_the_way} Nothing was created. Once they have removed it, confirm that with "))
+            .input(Input::FileRemoved)
+            .text("; or create a new job with its own key.");
+    Err(OperationError::conflict("FileStillThere", message))
+}
+
+fn consequence(id: Uuid, key: &str, overwrite_agreement: Option<&str>) -> String {
+    let overwrites = match overwrite_agreement {
+        Some(agreement) => {
+            format!("It may overwrite a file under the final name, as agreed in {}", words::stopped(agreement))
+        }
+        None => "It overwrites nothing: if a file that is not the original's has the final name, it ends as \
+                 Failed/FinalNameOccupied."
+            .to_owned(),
+    };
+    format!(
+        "job {id} delivers {key} again. It first checks the partner's server: if the original's file is there, it \
+         sends nothing and ends as Failed/OriginalDelivered. {overwrites}"
+    )
+}
+
+async fn refusal(
+    pool: &Pool,
+    job: &Job,
+    original: JobRef,
+    refused: &ReplacementRefused,
+) -> Result<OperationError, StoreError> {
+    let said = Message::new(words::sentence(&refused.to_string()));
+    Ok(match refused {
+        ReplacementRefused::NotFound => not_found(original),
+        ReplacementRefused::ReasonMissing => {
+            OperationError::conflict("ReasonMissing", said.text(" Add it with ").input(Input::Reason).text("."))
+        }
+        ReplacementRefused::IsReplacement { original: id } => {
+            let action = Action::Replace { job: JobRef { id: *id, ..original }, file_removed: false };
+            OperationError::try_again("IsReplacement", said.text(" ").action(action))
+        }
+        ReplacementRefused::NotReplaceable { .. } => OperationError::conflict(
+            "NotReplaceable",
+            said.text(" Nothing was created. See what you can do: ").action(Action::Explain(original)),
+        ),
+        ReplacementRefused::SlotTaken => {
+            let message = match explain::Family::read(pool, job).await?.holder(original.id) {
+                None => said.text(" It has changed in the meantime; try again."),
+                Some(holder) => {
+                    let state = words::state(holder.status, holder.failure_reason);
+                    said.text(format!(" It is {}, which is {state}.", holder.id)).see(Action::Explain(holder.into()))
+                }
+            };
+            OperationError::conflict("SlotTaken", message)
+        }
+        ReplacementRefused::EarlierAttemptsOpen(open) => {
+            let meaning = " WORDS, you state for the record that none of these can still upload its file, and why: its \
+                           host is shut down for good, its credentials were revoked, or the partner has closed its \
+                           upload. If you are wrong, the partner may get the file twice.";
+            let message = said.text(format!(" Nothing was created.\n{}\nWith ", listed(open)));
+            OperationError::conflict("EarlierAttemptsOpen", message.input(Input::CannotUpload).text(meaning))
+        }
+        ReplacementRefused::Moved => OperationError::try_again("Moved", said),
+    })
+}
+
+/// One line per attempt.
+fn listed(open: &[OpenAttempt]) -> String {
+    let lines: Vec<String> = open
+        .iter()
+        .map(|open| {
+            let attempt = open.attempt.map_or_else(
+                || format!("job {}, which has no attempt yet", open.job),
+                |attempt| format!("attempt {attempt} of job {}", open.job),
+            );
+            let why = if open.publish_intended {
+                "it was cleared to publish, and the removal of its temporary file is not confirmed"
+            } else {
+                "it has not ended, or the database may have lost the record that it was cleared to publish"
+            };
+            format!("  {attempt} ({}): {why}", open.status)
+        })
+        .collect();
+    lines.join("\n")
+}

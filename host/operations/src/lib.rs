@@ -1,0 +1,25 @@
+//! What can be said about jobs and partners, and what can be done with them: the same for every front end.
+//!
+//! An operation takes a pool under the login that may do it, and the tenant on whose behalf it acts. Another tenant's
+//! job or destination looks like a missing one. It answers with a value or with a [`Refusal`], and prints nothing.
+//! [`bundles`] and [`database`] are about the installation as a whole, and so have no tenant.
+//!
+//! What a person can do next is an [`Action`]. A [`Message`] refers to actions and inputs by type, so that a terminal
+//! can show a command where a page shows a button. [`command_line`] is the terminal's notation.
+
+mod action;
+pub mod bundles;
+pub mod command_line;
+pub mod database;
+pub mod destinations;
+mod error;
+pub mod explain;
+pub mod jobs;
+mod message;
+pub mod server_check;
+pub mod tenants;
+pub mod words;
+
+pub use action::{Action, Input, JobRef, Outcome};
+pub use error::{OperationError, Refusal, RefusalKind};
+pub use message::{Message, Segment};

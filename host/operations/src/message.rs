@@ -1,0 +1,47 @@
+//! Sentences that refer to actions and inputs, which each front end shows in its own way.
+
+use crate::action::{Action, Input};
+
+/// Text with references in it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Message(pub Vec<Segment>);
+
+/// A piece of a message. Text may quote people and servers, and is never markup.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Segment {
+    Text(String),
+    Action(Action),
+    Input(Input),
+}
+
+impl Message {
+    pub fn new(text: impl Into<String>) -> Self {
+        Self(vec![Segment::Text(text.into())])
+    }
+
+    #[must_use]
+    pub fn text(self, text: impl Into<String>) -> Self {
+        self.with(Segment::Text(text.into()))
+    }
+
+    #[must_use]
+    pub fn action(self, action: Action) -> Self {
+        self.with(Segment::Action(action))
+    }
+
+    #[must_use]
+    pub fn input(self, input: Input) -> Self {
+        self.with(Segment::Input(input))
+    }
+
+    /// Ends the message with where to read more.
+    #[must_use]
+    pub fn see(self, action: Action) -> Self {
+        self.text(" See: ").action(action)
+    }
+
+    fn with(mut self, segment: Segment) -> Self {
+        self.0.push(segment);
+        self
+    }
+}

@@ -1,0 +1,9 @@
+//! A destination's server held against its contract: checked now, or by the check on record.
+
+mod queries;
+mod recorded;
+mod run;
+
+pub use recorded::{CheckSummary, findings_text};
+pub(crate) use recorded::{agreeing_check, cannot_overwrite, summarize};
+pub use run::{CheckReport, check, check_unrecorded, not_asked, waits};

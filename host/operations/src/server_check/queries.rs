@@ -1,0 +1,50 @@
+//! What the databases say about a destination's queries, as findings. A wrong query fails its jobs; if its database could not be
+//! reached, nothing is known about it, and its jobs return to the queue.
+
+use waybill_remote::{Finding, Standing};
+use waybill_source::{Described, SourceError};
+
+/// One finding per query.
+pub fn findings(described: Vec<Described>) -> Vec<Finding> {
+    described.into_iter().map(finding).collect()
+}
+
+fn finding(described: Described) -> Finding {
+    let about = format!("query {}", described.query);
+    match described.columns {
+        Ok(columns) => {
+            let columns: Vec<String> = columns.iter().map(|column| format!("{} {}", column.name, column.of)).collect();
+            let sentence = format!("valid; it returns {}", columns.join(", "));
+            Finding { about, stands: Standing::Agrees, sentence, next: None }
+        }
+        Err(error) => Finding {
+            about,
+            stands: if error.remedy().is_some() { Standing::NotShown } else { Standing::Contradicts },
+            next: Some(next(&error).to_owned()),
+            sentence: error.to_string(),
+        },
+    }
+}
+
+/// What to do about it.
+fn next(error: &SourceError) -> &'static str {
+    match error {
+        SourceError::Address { .. } => {
+            "set it where this command and the host run, or correct `url_env`, `url_file` or `url` of the query in destinations.toml"
+        }
+        SourceError::BrokenOff { .. } | SourceError::NotDescribed { .. } => "try the check again",
+        SourceError::Unreachable { .. } | SourceError::Lost { .. } | SourceError::Login { .. } => {
+            "check that the database is running there and accepts the login, or correct the query's address in destinations.toml"
+        }
+        SourceError::UnsupportedType { .. } => "cast the column to text in the query's `sql` in destinations.toml",
+        SourceError::Refused { .. } => {
+            "correct the query's `sql` in destinations.toml, or grant its login access to what it reads"
+        }
+        SourceError::UnknownQuery { .. }
+        | SourceError::NoTenant
+        | SourceError::ManyStatements
+        | SourceError::MissingParameter { .. }
+        | SourceError::TenantIsBound { .. }
+        | SourceError::Unreadable { .. } => "correct the query's `sql` in destinations.toml",
+    }
+}

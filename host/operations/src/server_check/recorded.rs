@@ -1,0 +1,137 @@
+//! What is recorded of a destination's server, compared with its contract: the same for every command.
+
+use serde::Serialize;
+use uuid::Uuid;
+use waybill_plugin::NamePatterns;
+use waybill_remote::{About, Finding, Proof, ServerVisibility, Standing, choose_form, contradictions, findings};
+use waybill_rules::job::contract::Contract;
+use waybill_store::{self as store, Pool, RecordedCheck};
+
+use crate::action::Action;
+use crate::error::OperationError;
+use crate::message::Message;
+use crate::words;
+
+/// A recorded check, as it reads under the contract of now.
+#[derive(Debug, Serialize)]
+pub struct CheckSummary {
+    pub finished_at: String,
+    pub requested_by: String,
+    /// The server's identification string.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub banner: Option<String>,
+    /// Why nothing could be proven.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub problem: Option<String>,
+    pub findings: Vec<Finding>,
+}
+
+impl CheckSummary {
+    pub fn contradictions(&self) -> impl Iterator<Item = &Finding> {
+        contradictions(&self.findings)
+    }
+
+    pub fn in_few_words(&self) -> String {
+        let what = match (&self.problem, self.contradictions().count()) {
+            (Some(_), _) => "failed".to_owned(),
+            (None, 0) => "agrees".to_owned(),
+            (None, contradictions) => format!("contradicts the contract ({contradictions})"),
+        };
+        format!("{what} ({}, by {})", self.finished_at, self.requested_by)
+    }
+}
+
+/// Reads a recorded check under a contract. A proof that this version cannot read is a problem: it has to be checked again.
+pub fn summarize(check: &RecordedCheck, contract: &Contract, names: &NamePatterns) -> CheckSummary {
+    let banner = check.server.as_ref().and_then(|server| server.get("banner")).and_then(|banner| banner.as_str());
+    let seen: Option<ServerVisibility> = check.seen.clone().and_then(|seen| serde_json::from_value(seen).ok());
+    let proof: Option<Proof> = check.proof.clone().and_then(|proof| serde_json::from_value(proof).ok());
+    let unreadable = || "it was recorded by another version of this program; run the check again".to_owned();
+    let (problem, findings) = match (&check.problem, proof, seen) {
+        (Some(problem), ..) => (Some(problem.clone()), Vec::new()),
+        (None, None, _) | (None, _, None) => (Some(unreadable()), Vec::new()),
+        (None, Some(proof), Some(seen)) => {
+            let about = About {
+                banner: banner.unwrap_or_default(),
+                proof: &proof,
+                seen: Some(&seen),
+                contract,
+                one_folder: names.one_folder(),
+            };
+            (None, findings(&about))
+        }
+    };
+    CheckSummary {
+        finished_at: words::at(check.finished_at),
+        requested_by: check.requested_by.clone(),
+        banner: banner.map(str::to_owned),
+        problem,
+        findings,
+    }
+}
+
+/// When the destination's server was shown to have no way to replace a file in one step; none if it has one, or if that is not known.
+pub async fn cannot_overwrite(pool: &Pool, tenant: Uuid, destination: Uuid) -> Result<Option<String>, OperationError> {
+    let Some(agreement) = store::agreement_in_force(pool, tenant, destination).await? else { return Ok(None) };
+    let Some(checked) = &agreement.checked else { return Ok(None) };
+    let Some(check) = store::latest_check(pool, destination, checked).await? else { return Ok(None) };
+    let proof: Option<Proof> = check.proof.and_then(|proof| serde_json::from_value(proof).ok());
+    let contract: Option<Contract> = serde_json::from_value(agreement.contract).ok();
+    let none = proof.zip(contract).is_some_and(|(proof, contract)| choose_form(&proof, &contract, true).is_none());
+    Ok(none.then(|| words::at(check.finished_at)))
+}
+
+/// The findings for people: what contradicts first.
+pub fn findings_text(findings: &[Finding]) -> String {
+    let mut lines = Vec::new();
+    for (stands, word) in [
+        (Standing::Contradicts, "CONTRADICTS"),
+        (Standing::Agrees, "agrees"),
+        (Standing::NotShown, "unverified"),
+        (Standing::Noted, "note"),
+    ] {
+        for finding in findings.iter().filter(|finding| finding.stands == stands) {
+            lines.push(format!("  {word:11}  {}: {}", finding.about, finding.sentence));
+            if let Some(next) = &finding.next {
+                lines.push(format!("  {:11}  → {next}", ""));
+            }
+        }
+    }
+    lines.join("\n")
+}
+
+/// The id of the destination's last check, or a refusal unless that check agrees with the contract in force.
+pub async fn agreeing_check(
+    pool: &Pool,
+    tenant: Uuid,
+    destination: Uuid,
+    agreement: &store::AgreementInForce,
+) -> Result<Uuid, OperationError> {
+    let contract: Contract = serde_json::from_value(agreement.contract.clone())?;
+    let names: NamePatterns = serde_json::from_value(agreement.manifest.get("names").cloned().unwrap_or_default())?;
+    let check_first = |text: &str| {
+        OperationError::conflict("Refused", Message::new(text).action(Action::CheckServer { tenant, destination }))
+    };
+    let latest = match &agreement.checked {
+        Some(checked) => store::latest_check(pool, destination, checked).await?,
+        None => None,
+    };
+    let check = latest.ok_or_else(|| check_first("the server in destinations.toml has not been checked yet; run: "))?;
+    let found = summarize(&check, &contract, &names);
+    if let Some(problem) = &found.problem {
+        return Err(check_first(&format!(
+            "the last check ({}) failed: {problem}; fix that, then run: ",
+            found.finished_at
+        )));
+    }
+    let against: Vec<_> = found.contradictions().cloned().collect();
+    if against.is_empty() {
+        return Ok(check.id);
+    }
+    let text = format!(
+        "the contract promises more than the server does ({}):\n{}",
+        found.finished_at,
+        findings_text(&against)
+    );
+    Err(OperationError::conflict("Refused", Message::new(text)).with("findings", serde_json::to_value(against)?))
+}

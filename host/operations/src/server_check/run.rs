@@ -1,0 +1,222 @@
+//! Checks a server on scratch files, and has each query prepared by its database.
+
+use std::time::Duration;
+
+use serde::Serialize;
+use tokio_util::sync::CancellationToken;
+use uuid::Uuid;
+use waybill_plugin::{Destination, Manifest};
+use waybill_remote::{
+    self as remote, About, Finding, ScratchNames, ServerFacts, ServerVisibility, Session, SessionLimits, Standing,
+    contradictions, findings,
+};
+use waybill_rules::job::names::{NamePattern, Parts};
+use waybill_store::{self as store, CheckedServer, DestinationState, FinishedCheck, Pool, Showed};
+
+use super::queries;
+use crate::command_line::resume;
+use crate::error::{OperationError, RefusalKind};
+
+/// How long the database of a query may take to say what it makes of it.
+const QUERY_WITHIN: Duration = Duration::from_secs(20);
+
+/// What a check found, for scripts.
+#[derive(Serialize)]
+pub struct CheckReport {
+    pub destination: Uuid,
+    pub partner: String,
+    /// `Agrees`, `Contradicts`, `NotPossible` (a bundle that is refused has an answer of its own, `Refused`); `QueryRefused` where only that stands against it, and `QueryNotAsked` where the database
+    /// of a query could not be asked and nothing else is wrong.
+    pub outcome: &'static str,
+    /// False: no host has joined this destination yet, so there was nothing to record it with.
+    pub recorded: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub server: Option<ServerFacts>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub seen: Option<ServerVisibility>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub problem: Option<String>,
+    pub findings: Vec<Finding>,
+    /// How its queries stand: each was prepared by its database, and none was run.
+    pub queries: Vec<Finding>,
+    /// The command that releases it, where it needs attention or is paused.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub next: Option<String>,
+    /// None if everything agrees.
+    #[serde(skip)]
+    pub refusal: Option<RefusalKind>,
+    /// What the database has of the destination.
+    #[serde(skip)]
+    pub state: Option<DestinationState>,
+}
+
+/// Checks a destination, and records the result under its tenant.
+pub async fn check(
+    pool: &Pool,
+    destination: &Destination,
+    manifest: &Manifest,
+    by: String,
+) -> Result<CheckReport, OperationError> {
+    let (reached, described) = tokio::join!(reach(destination, manifest), destination.describe_queries(QUERY_WITHIN));
+    let recorded = store::keep_check(pool, finished(destination, by, &reached)?).await?;
+    let state = store::destination_state(pool, destination.id).await?;
+    Ok(report(destination, manifest, reached, queries::findings(described), recorded, state))
+}
+
+/// Checks only the server of a destination that no host knows yet.
+pub async fn check_unrecorded(destination: &Destination, manifest: &Manifest) -> CheckReport {
+    report(destination, manifest, reach(destination, manifest).await, Vec::new(), false, None)
+}
+
+/// How far a check came.
+enum Reached {
+    /// No session; `again`: trying again may help.
+    Nothing {
+        problem: String,
+        again: bool,
+    },
+    /// A session, and nothing proven.
+    Server {
+        facts: ServerFacts,
+        problem: String,
+    },
+    Proven {
+        facts: ServerFacts,
+        check: Box<remote::Check>,
+    },
+}
+
+/// Logs in, looks, and proves.
+async fn reach(destination: &Destination, manifest: &Manifest) -> Reached {
+    let scratch = match scratch(manifest) {
+        Ok(scratch) => scratch,
+        Err(error) => return Reached::Nothing { problem: error.to_string(), again: false },
+    };
+    let session = match Session::connect(&destination.endpoint, &SessionLimits::default()).await {
+        Ok(session) => session,
+        Err(error) => {
+            return Reached::Nothing { problem: error.to_string(), again: !error.needs_attention() };
+        }
+    };
+    let facts = session.server().clone();
+    let answers = manifest.answers_folders();
+    let checked = remote::check(&session, &scratch, &answers, &CancellationToken::new()).await;
+    session.close().await;
+    match checked {
+        Ok(check) => Reached::Proven { facts, check: Box::new(check) },
+        Err(error) => Reached::Server {
+            problem: format!(
+                "the server could not be checked with a scratch file under a temporary name ({}): {error}{}",
+                manifest.names.temporary,
+                if error.says_absent() { absent(manifest, &facts.directory) } else { String::new() }
+            ),
+            facts,
+        },
+    }
+}
+
+/// The folder of temporary names, which is not there.
+fn absent(manifest: &Manifest, directory: &str) -> String {
+    let names = &manifest.names;
+    let whole = names.temporary.to_string().replace("{final}", &names.final_name.to_string());
+    whole.rsplit_once('/').map_or_else(
+        || format!("; the directory {directory:?} does not exist: have the partner create it, or correct `directory` in destinations.toml"),
+        |(folder, _)| format!("; the folder {folder:?} does not exist in {directory:?}: have the partner create it, or correct [names] in partner.toml"),
+    )
+}
+
+/// Temporary names, in the folder in which those of a delivery would lie.
+fn scratch(manifest: &Manifest) -> Result<ScratchNames, Box<dyn std::error::Error + Send + Sync>> {
+    let pattern = NamePattern::parse(&manifest.names.final_name.to_string().replace('*', "check"))?;
+    let final_name = pattern.mint(Parts { key: "check", attempt: "check", final_name: "check" })?;
+    Ok(ScratchNames::mint(&manifest.names.temporary, &final_name)?)
+}
+
+fn finished(destination: &Destination, requested_by: String, reached: &Reached) -> serde_json::Result<FinishedCheck> {
+    let server = |facts: &ServerFacts| -> serde_json::Result<CheckedServer> {
+        Ok(CheckedServer { facts: serde_json::to_value(facts)?, fingerprint: facts.fingerprint() })
+    };
+    let (server, result) = match reached {
+        Reached::Nothing { problem, .. } => (None, Err(problem.clone())),
+        Reached::Server { facts, problem } => (Some(server(facts)?), Err(problem.clone())),
+        Reached::Proven { facts, check } => {
+            let (proof, seen) = (serde_json::to_value(&check.proof)?, serde_json::to_value(&check.seen)?);
+            (Some(server(facts)?), Ok(Showed { proof, seen }))
+        }
+    };
+    let checked = destination.digests.checked.clone();
+    Ok(FinishedCheck { destination: destination.id, checked, requested_by, server, result })
+}
+
+fn report(
+    destination: &Destination,
+    manifest: &Manifest,
+    reached: Reached,
+    queries: Vec<Finding>,
+    recorded: bool,
+    state: Option<DestinationState>,
+) -> CheckReport {
+    let may_pass = matches!(reached, Reached::Nothing { again: true, .. });
+    let (server, seen, problem, findings) = match reached {
+        Reached::Nothing { problem, .. } => (None, None, Some(problem), Vec::new()),
+        Reached::Server { facts, problem } => (Some(facts), None, Some(problem), Vec::new()),
+        Reached::Proven { facts, check } => {
+            let mut found = findings(&About {
+                banner: &facts.banner,
+                proof: &check.proof,
+                seen: Some(&check.seen),
+                contract: &manifest.contract,
+                one_folder: manifest.names.one_folder(),
+            });
+            found.extend(manifest.notes().into_iter().map(|sentence| Finding {
+                about: "acknowledgment".to_owned(),
+                stands: Standing::Noted,
+                sentence,
+                next: None,
+            }));
+            (Some(facts), Some(check.seen), None, found)
+        }
+    };
+    let (outcome, refusal) = match &problem {
+        Some(_) => ("NotPossible", Some(if may_pass { RefusalKind::TryAgain } else { RefusalKind::Conflict })),
+        None if contradictions(&findings).next().is_some() => ("Contradicts", Some(RefusalKind::Conflict)),
+        None if contradictions(&queries).next().is_some() => ("QueryRefused", Some(RefusalKind::Conflict)),
+        None if not_asked(&queries).next().is_some() => ("QueryNotAsked", Some(RefusalKind::TryAgain)),
+        None => ("Agrees", None),
+    };
+    let partner = manifest.partner.clone();
+    let next = state.as_ref().filter(|state| waits(state).is_some()).map(|state| resume(state.id, state.tenant));
+    CheckReport {
+        destination: destination.id,
+        partner,
+        outcome,
+        recorded,
+        server,
+        seen,
+        problem,
+        findings,
+        queries,
+        next,
+        refusal,
+        state,
+    }
+}
+
+/// Why its jobs wait, whatever the check finds.
+pub fn waits(state: &DestinationState) -> Option<String> {
+    match (state.enabled, &state.attention, &state.pause) {
+        (true, Some(_), _) => {
+            Some("The destination still needs attention, and its jobs wait. After fixing it, run".to_owned())
+        }
+        (true, None, Some(pause)) => Some(format!(
+            "The destination is still paused and tried again automatically in {} s. To try all its jobs now, run",
+            pause.left.as_secs()
+        )),
+        (true, None, None) | (false, ..) => None,
+    }
+}
+
+/// Queries of which nothing is known.
+pub fn not_asked(queries: &[Finding]) -> impl Iterator<Item = &Finding> {
+    queries.iter().filter(|finding| finding.stands == Standing::NotShown)
+}

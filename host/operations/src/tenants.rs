@@ -1,0 +1,56 @@
+//! Which tenant a person means: by its id, by its name, or because there is only one.
+
+use uuid::Uuid;
+pub use waybill_store::{Tenant, list_tenants as list};
+
+/// Why it is not clear which tenant is meant.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub enum TenantError {
+    #[error("there is no tenant yet, because no host has served a destination")]
+    NoneYet,
+    #[error("there is no tenant named {name:?}; the tenants are {known}")]
+    Unknown { name: String, known: String },
+    #[error("several tenants could be meant: {candidates}")]
+    Ambiguous { candidates: String },
+}
+
+/// Tenants that an error names at most.
+const MOST_NAMED: usize = 10;
+
+/// The one tenant of this name or, without a name, the only one. It never guesses.
+pub fn choose(tenants: &[Tenant], name: Option<&str>) -> Result<Uuid, TenantError> {
+    let meant = |tenant: &&Tenant| {
+        name.is_none_or(|name| tenant.names.iter().any(|its| its.to_lowercase() == name.to_lowercase()))
+    };
+    match (tenants.iter().filter(meant).collect::<Vec<_>>().as_slice(), name) {
+        ([one], _) => Ok(one.id),
+        ([], Some(name)) if !tenants.is_empty() => {
+            Err(TenantError::Unknown { name: name.to_owned(), known: listed(&Vec::from_iter(tenants)) })
+        }
+        ([], _) => Err(TenantError::NoneYet),
+        (several, _) => Err(TenantError::Ambiguous { candidates: listed(several) }),
+    }
+}
+
+fn listed(tenants: &[&Tenant]) -> String {
+    let shown = |tenant: &&Tenant| match tenant.names.first() {
+        Some(name) => format!("{name} ({})", tenant.id),
+        None => tenant.id.to_string(),
+    };
+    let more = (tenants.len() > MOST_NAMED).then(|| format!("and {} more", tenants.len() - MOST_NAMED));
+    tenants.iter().take(MOST_NAMED).map(shown).chain(more).collect::<Vec<_>>().join(", ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_name_that_two_tenants_have_means_neither() {
+        let tenant = |id, name: &str| Tenant { id: Uuid::from_u128(id), names: vec![name.to_owned()] };
+        let tenants = [tenant(1, "alder"), tenant(2, "Alder"), tenant(3, "birch")];
+        assert_eq!(choose(&tenants, Some("BIRCH")), Ok(Uuid::from_u128(3)));
+        assert!(matches!(choose(&tenants, Some("alder")), Err(TenantError::Ambiguous { .. })));
+        assert!(matches!(choose(&tenants[..1], Some("birch")), Err(TenantError::Unknown { .. })));
+    }
+}

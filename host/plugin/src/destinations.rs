@@ -1,0 +1,301 @@
+//! `destinations.toml`: what the operator says of a partner's destinations. Secrets are references, never values.
+//!
+//! No message about this document repeats a value: someone may have put a secret where none belongs.
+
+use std::collections::{BTreeMap, HashMap};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+use waybill_remote::Endpoint;
+use waybill_rules::job::facts::Sha256;
+use waybill_rules::job::model::Digests;
+use waybill_rules::policy::DestinationRules;
+use waybill_source::{Database, Described, Queries, Query, SourceError, check_query};
+
+use super::check_digest::canonical_digest;
+use super::component_file::builtin_of;
+use super::destination_entry::{At, WrittenDestination, WrittenQuery};
+use super::document::{Document, DocumentError};
+use super::error::PluginError;
+use super::manifest::Manifest;
+use super::measure::Meter;
+use super::open_query::OpenQuery;
+use super::scan::bundle_directories;
+use super::{check_digest, endpoint, files};
+
+pub(super) const FILE: &str = "destinations.toml";
+
+/// One destination, joined from manifest and `destinations.toml`.
+#[derive(Clone)]
+pub struct Destination {
+    pub id: Uuid,
+    /// For people.
+    pub name: String,
+    pub tenant: Uuid,
+    /// What people type in place of the tenant's id.
+    pub tenant_name: Option<String>,
+    pub endpoint: Endpoint,
+    /// What both plugins see: the manifest's options, overridden by the operator's settings.
+    pub settings: Vec<(String, String)>,
+    /// What policy asks of its jobs: windows, rate, allowed scope.
+    pub rules: DestinationRules,
+    /// Names of its queries, in order.
+    pub queries: Vec<String>,
+    /// What an attempt works with; its claim records them.
+    pub digests: Digests,
+    pub(super) source: Arc<dyn OpenQuery>,
+    /// On a rehearsed destination.
+    pub(super) meter: Option<Meter>,
+    /// On a rehearsed one of a bundle without a builder: the file to deliver.
+    pub(super) ready: Option<Arc<[u8]>>,
+}
+
+impl Destination {
+    /// What the databases say of its queries, each within this time.
+    pub async fn describe_queries(&self, within: Duration) -> Vec<Described> {
+        self.source.describe(within).await
+    }
+
+    /// The same destination with rows from elsewhere: for rehearsals and tests.
+    #[must_use]
+    pub fn with_source(mut self, source: Arc<dyn OpenQuery>) -> Self {
+        self.source = source;
+        self
+    }
+}
+
+impl std::fmt::Debug for Destination {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Destination").field("id", &self.id).field("name", &self.name).finish_non_exhaustive()
+    }
+}
+
+/// The digests that one revision of a bundle stands for. A built-in plugin is in them by its name: its bytes belong to
+/// the program, and change with an upgrade. A claim records the digest of the bytes.
+pub fn revision_digests(manifest: &Manifest, destination: &Destination) -> Digests {
+    let mut digests = destination.digests.clone();
+    for (component, digest) in
+        [(&manifest.builder, &mut digests.builder), (&manifest.destination, &mut digests.destination)]
+    {
+        if builtin_of(component).is_some() {
+            digest.clone_from(&component.file);
+        }
+    }
+    digests
+}
+
+/// The tenant of each destination in a partners directory, with its name. Files that cannot be read have none.
+pub fn declared_tenants(partners: &Path) -> Result<Vec<(Uuid, Option<String>)>, PluginError> {
+    let read = |bundle: PathBuf| -> Option<Written> {
+        let bytes = files::read(&bundle.join(FILE), files::DOCUMENT_BYTES).ok()?;
+        Document::parse(FILE, str::from_utf8(&bytes).ok()?, false).ok()?.read().ok()
+    };
+    let entries = bundle_directories(partners)?.into_iter().filter_map(read).flat_map(|file| file.destinations);
+    Ok(entries.map(|entry| (entry.tenant, entry.tenant_name)).collect())
+}
+
+/// The digests that all destinations of a bundle share.
+pub(super) struct Shared<'a> {
+    pub manifest: &'a Manifest,
+    pub builder: Sha256,
+    pub destination: Sha256,
+    /// Relative paths of secrets and addresses start here.
+    pub directory: &'a Path,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Written {
+    #[serde(rename = "destination")]
+    destinations: Vec<WrittenDestination>,
+}
+
+/// Reads and checks the destinations of a bundle.
+pub(super) fn parse(text: &str, shared: &Shared<'_>) -> Result<Vec<Destination>, DocumentError> {
+    let document = Document::parse(FILE, text, false)?;
+    refuse_inline_secrets(&document)?;
+    refuse_lists(&document)?;
+    let written: Written = document.read()?;
+    let mut seen: HashMap<Uuid, usize> = HashMap::new();
+    let mut destinations = Vec::new();
+    for (index, one) in written.destinations.into_iter().enumerate() {
+        let at = At { document: &document, index: index.to_string() };
+        if let Some(first) = seen.insert(one.id, index + 1) {
+            let what = format!(
+                "the id {} is already used by destination number {first} in this file; give each its own",
+                one.id
+            );
+            return Err(at.fault(&["id"], what));
+        }
+        destinations.push(destination(one, &at, shared)?);
+    }
+    if destinations.is_empty() {
+        return Err(document.fault(&["destination"], "there are no destinations; add a [[destination]]"));
+    }
+    Ok(destinations)
+}
+
+/// Keys under which people put a secret itself.
+const INLINE_SECRETS: [&str; 11] = [
+    "password",
+    "passphrase",
+    "passwd",
+    "private_key",
+    "key",
+    "secret",
+    "token",
+    "access_key",
+    "access_key_id",
+    "secret_key",
+    "secret_access_key",
+];
+
+fn refuse_inline_secrets(document: &Document<'_>) -> Result<(), DocumentError> {
+    let Some(list) = document.table().iter().find(|(key, _)| key.get_ref().as_ref() == "destination") else {
+        return Ok(());
+    };
+    for (index, entry) in list.1.get_ref().as_array().into_iter().flatten().enumerate() {
+        let at = At { document, index: index.to_string() };
+        for (key, _) in entry.get_ref().as_table().into_iter().flatten() {
+            let key: &str = key.get_ref().as_ref();
+            if INLINE_SECRETS.contains(&key) {
+                let what = format!(
+                    "`{key}` would put a secret into this file: put it into a separate file that only the service can read, and set key_file or password_file (for an object store, access_key_file and secret_key_file); or use an environment variable with key_env or password_env (access_key_env and secret_key_env)"
+                );
+                return Err(at.fault(&[key], what));
+            }
+        }
+    }
+    Ok(())
+}
+
+fn refuse_lists(document: &Document<'_>) -> Result<(), DocumentError> {
+    let destinations = document.table().iter().find(|(key, _)| key.get_ref().as_ref() == "destination");
+    let count = destinations.and_then(|(_, list)| list.get_ref().as_array()).map_or(0, |list| list.len());
+    for index in 0..count {
+        let index = index.to_string();
+        for table in ["settings", "queries", "rules"] {
+            document.is_one_table(&["destination", &index, table], "")?;
+        }
+    }
+    Ok(())
+}
+
+fn destination(one: WrittenDestination, at: &At<'_>, shared: &Shared<'_>) -> Result<Destination, DocumentError> {
+    if one.name.trim().is_empty() || one.name.chars().any(char::is_control) {
+        return Err(at.fault(&["name"], "`name` must be a single line without tabs, and not empty"));
+    }
+    let usable = |name: &str| {
+        (1..=64).contains(&name.chars().count()) && name.trim() == name && !name.contains(char::is_control)
+    };
+    if one.tenant_name.as_ref().is_some_and(|name| !usable(name) || name.parse::<Uuid>().is_ok()) {
+        return Err(at.fault(
+            &["tenant_name"],
+            "`tenant_name` must have 1 to 64 characters in one line, no blanks around them, and be no UUID",
+        ));
+    }
+    let endpoint = endpoint::endpoint(&one, at, shared.directory)?;
+    let unfiltered = one.queries.iter().filter(|(_, query)| query.all_rows).map(|(name, _)| name.clone()).collect();
+    let mut queries = BTreeMap::new();
+    for (name, query) in one.queries {
+        let path = ["queries", name.as_str()];
+        if let Err(error) = check_query(&query.sql)
+            && !(query.all_rows && matches!(error, SourceError::NoTenant))
+        {
+            return Err(at.fault(&["queries", &name, "sql"], format!("query {name:?}: {error}")));
+        }
+        let database =
+            database(&query, shared.directory).map_err(|what| at.fault(&path, format!("query {name:?} {what}")))?;
+        queries.insert(name, Query { sql: query.sql, database });
+    }
+    let mut settings = shared.manifest.options.clone();
+    settings.extend(one.settings);
+    let digests = digests(shared, &one.name, one.tenant, &endpoint, &settings, &queries)
+        .map_err(|error| at.fault(&[], format!("its digest could not be computed: {error}")))?;
+    Ok(Destination {
+        id: one.id,
+        name: one.name,
+        tenant: one.tenant,
+        tenant_name: one.tenant_name,
+        endpoint,
+        settings: settings.into_iter().collect(),
+        rules: one.rules,
+        queries: queries.keys().cloned().collect(),
+        digests,
+        source: Arc::new(
+            Queries::new(one.tenant, queries).without_tenant(unfiltered).within(shared.manifest.limits.build()),
+        ),
+        meter: None,
+        ready: None,
+    })
+}
+
+fn database(query: &WrittenQuery, directory: &Path) -> Result<Database, String> {
+    let given = [
+        query.url.clone().map(Database::Url),
+        query.url_file.as_ref().map(|path| Database::UrlFile(directory.join(path))),
+        query.url_env.clone().map(Database::UrlEnv),
+    ];
+    let mut given = given.into_iter().flatten();
+    match (given.next(), given.next()) {
+        (Some(Database::Url(url)), None) if carries_password(&url) => Err(
+            "has a password in its url: move the url into a file that only the service can read and set url_file, or use an environment variable with url_env".to_owned(),
+        ),
+        (Some(database), None) => Ok(database),
+        (None, _) => Err("has no database: set one of url_env, url_file, url".to_owned()),
+        (Some(_), Some(_)) => Err("has more than one database: keep one of url_env, url_file, url".to_owned()),
+    }
+}
+
+/// True if a database's address has a password in it.
+pub fn carries_password(url: &str) -> bool {
+    let after_scheme = url.split_once("://").map_or(url, |(_, rest)| rest);
+    let authority = after_scheme.split(['/', '?']).next().unwrap_or("");
+    let in_user = authority.rsplit_once('@').is_some_and(|(user, _)| user.contains(':'));
+    in_user || url.contains("password=")
+}
+
+/// What the settings digest covers. Secrets are references and stay out: a rotated key is not another destination.
+#[derive(Serialize)]
+struct Digested<'a> {
+    name: &'a str,
+    tenant: Uuid,
+    #[serde(flatten)]
+    endpoint: endpoint::Digested<'a>,
+    names: [String; 2],
+    settings: &'a BTreeMap<String, String>,
+    queries: BTreeMap<&'a str, &'a str>,
+}
+
+fn digests(
+    shared: &Shared<'_>,
+    name: &str,
+    tenant: Uuid,
+    endpoint: &Endpoint,
+    settings: &BTreeMap<String, String>,
+    queries: &BTreeMap<String, Query>,
+) -> Result<Digests, serde_json::Error> {
+    let manifest = shared.manifest;
+    let digested = Digested {
+        name,
+        tenant,
+        endpoint: endpoint::Digested::of(endpoint),
+        names: [manifest.names.final_name.to_string(), manifest.names.temporary.to_string()],
+        settings,
+        queries: queries.iter().map(|(name, query)| (name.as_str(), query.sql.as_str())).collect(),
+    };
+    Ok(Digests {
+        builder: shared.builder.to_string(),
+        destination: shared.destination.to_string(),
+        manifest: manifest.sha256.to_string(),
+        settings: canonical_digest(&digested)?,
+        contract: canonical_digest(&manifest.contract)?,
+        checked: check_digest::digest(manifest, endpoint)?,
+    })
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,72 @@
+//! The adapters: a component that is linked, called in the words of the version of the contract that it was built for.
+//!
+//! Calls and answers are in the newest version's types; an earlier version's are converted in its own file and nowhere else. A
+//! later version is one more file here, with a line in [`builder`] and one in [`destination`].
+
+mod v0_1;
+mod v0_2;
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use wasmtime::Store;
+use wasmtime::component::{InstancePre, Resource};
+use waybill_remote::{Reader, Writer};
+
+use super::bindings::evidence::{Listing, Observation, Receipt};
+use super::bindings::types::{Failure, FileFacts, Job};
+use super::component::ContractVersion;
+use super::worlds::State;
+use crate::resources::OutputFile;
+
+/// A call's end: a trap, the plugin's failure, or what it returned.
+type Answer<T> = wasmtime::Result<Result<T, Failure>>;
+/// What a call runs in.
+type In<'a> = &'a mut Store<State>;
+/// What a call is lent.
+type File = Resource<OutputFile>;
+type Look = Resource<Reader>;
+type Put = Resource<Writer>;
+
+/// A builder that is ready to be called.
+#[async_trait]
+pub(super) trait BuilderWorld: Send + Sync {
+    /// The rows that the builder counted.
+    async fn build(&self, store: In<'_>, job: &Job, file: File) -> Answer<u64>;
+}
+
+/// A destination plugin that is ready to be called.
+#[async_trait]
+pub(super) trait DestinationWorld: Send + Sync {
+    async fn final_name(&self, store: In<'_>, job: &Job) -> Answer<String>;
+    async fn baseline(&self, store: In<'_>, job: &Job, name: &str, look: Look) -> Answer<Listing>;
+    async fn deliver(&self, store: In<'_>, of: &Delivery, before: &Listing, look: Look, send: Put) -> Answer<Receipt>;
+    async fn observe(&self, store: In<'_>, of: &Delivery, before: Option<&Listing>, look: Look) -> Answer<Observation>;
+}
+
+/// What `deliver` and `observe` are told of their delivery.
+pub(super) struct Delivery {
+    pub job: Job,
+    pub expected: FileFacts,
+    /// The names of the files beside it, filled, in the manifest's order.
+    pub auxiliary: Vec<String>,
+}
+
+/// Compares every import's type with what it was linked with.
+pub(super) fn builder(version: ContractVersion, of: InstancePre<State>) -> wasmtime::Result<Arc<dyn BuilderWorld>> {
+    Ok(match version {
+        ContractVersion::V0_1_0 => Arc::new(v0_1::BuilderPre::new(of)?),
+        ContractVersion::V0_2_0 => Arc::new(v0_2::BuilderPre::new(of)?),
+    })
+}
+
+/// The same for a destination plugin.
+pub(super) fn destination(
+    version: ContractVersion,
+    of: InstancePre<State>,
+) -> wasmtime::Result<Arc<dyn DestinationWorld>> {
+    Ok(match version {
+        ContractVersion::V0_1_0 => Arc::new(v0_1::DestinationPre::new(of)?),
+        ContractVersion::V0_2_0 => Arc::new(v0_2::DestinationPre::new(of)?),
+    })
+}

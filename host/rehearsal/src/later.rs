@@ -1,0 +1,160 @@
+//! What a later look concludes: the very looks and the very rules of recovery and reconciler, over the record in memory, with
+//! the removal of our temporary file where the contract gives leave and the rules allow it.
+//!
+//! It stands for a look after the contract's `settle` time and inside `keeps`: the simulated server shows at once what it
+//! did, and a rehearsal does not wait for days.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio_util::sync::CancellationToken;
+use waybill_attempt::{
+    AttemptContext, OtherAttempts, add_plugin_report, facts, names_of, observe_attempt, remove_unless_published,
+};
+use waybill_remote::{Names, Reader, Session};
+use waybill_rules::job::contract::Contract;
+use waybill_rules::job::evidence::{Evidence, Receipt};
+use waybill_rules::job::facts::FileFacts;
+use waybill_rules::job::on_record::{AttemptOnRecord, Recorded};
+use waybill_rules::job::status::Status;
+use waybill_rules::job::verdict::{
+    Acceptance, Conclusion, Facts, Leave, Lost, Removal, after_removal, compare, conclude, without_fence,
+    worth_removing,
+};
+
+use super::record::MemoryRecord;
+use super::terms::{self, Promised};
+
+/// What the later looks concluded.
+pub(super) struct Later {
+    pub conclusion: Conclusion,
+    /// Our temporary file was removed to settle it.
+    pub removed: bool,
+    /// What would be concluded if the partner promised more; empty where nothing is left to settle.
+    pub promised: Vec<Promised>,
+}
+
+/// Looks once, and once more if it removed our temporary file.
+pub(super) async fn look(
+    work: &AttemptContext,
+    record: &MemoryRecord,
+    expected: &FileFacts,
+    session: &Session,
+) -> Later {
+    let looking = Looking { work, record, expected, session };
+    let mut looked = looking.once().await;
+    let is_open = |looked: &Looked| matches!(looked.conclude(looked.agreed()), Conclusion::Unknown(_));
+    let removed = is_open(&looked) && looking.remove(&looked).await;
+    if removed {
+        looked = looking.once().await;
+    }
+    let promised = if is_open(&looked) { looked.promised() } else { Vec::new() };
+    Later { conclusion: looked.conclude(looked.agreed()), removed, promised }
+}
+
+struct Looking<'a> {
+    work: &'a AttemptContext,
+    record: &'a MemoryRecord,
+    expected: &'a FileFacts,
+    session: &'a Session,
+}
+
+/// One look, and the record as it was before.
+struct Looked {
+    attempt: AttemptOnRecord,
+    recorded: Recorded,
+    observation: Receipt,
+}
+
+impl Looked {
+    const fn agreed(&self) -> &Contract {
+        &self.recorded.contract
+    }
+
+    fn facts(&self, contract: &Contract) -> Option<Facts> {
+        // Of the key there is no other attempt.
+        let others = OtherAttempts { expected: &[], past_the_fence: 1 };
+        let recorded = Recorded { contract: contract.clone(), ..self.recorded.clone() };
+        facts(&self.attempt, &recorded, &self.observation, others, Duration::ZERO)
+    }
+
+    fn conclude(&self, contract: &Contract) -> Conclusion {
+        let fenced = self.attempt.fenced;
+        match self.facts(contract) {
+            Some(facts) => after_removal(&facts, compare::removal(&self.attempt.evidence)),
+            None => without_fence(Lost { lost: true, fenced, database_unchanged: true }),
+        }
+    }
+
+    /// What it would show under more terms, and with the partner's answer. A removal that more terms allow is taken to succeed.
+    fn promised(&self) -> Vec<Promised> {
+        let agreed = self.agreed();
+        let mut promised = terms::promised(agreed, |contract| match self.facts(contract) {
+            Some(facts) if worth_removing(&facts, leave(contract)) => after_removal(&facts, Removal::Confirmed),
+            Some(_) | None => self.conclude(contract),
+        });
+        let silent = self.facts(agreed).filter(|facts| facts.acceptance == Acceptance::None);
+        let answered = silent.map(|facts| conclude(&Facts { acceptance: Acceptance::Tied, ..facts }));
+        promised.extend(answered.map(|conclusion| Promised::acknowledged(agreed, conclusion)));
+        promised
+    }
+}
+
+const fn leave(contract: &Contract) -> Leave {
+    Leave { may_remove_temporaries: contract.may_remove_temporaries, one_name_space: contract.one_name_space }
+}
+
+impl Looking<'_> {
+    async fn once(&self) -> Looked {
+        let (attempt, recorded) = self.on_record();
+        let names = Arc::new(names_of(&attempt, &recorded, self.expected));
+        let observation = self.observe(&attempt, &recorded, &names).await;
+        self.record.add(Evidence::Observation(observation.clone()));
+        Looked { attempt, recorded, observation }
+    }
+
+    /// The attempt as the store would tell it.
+    fn on_record(&self) -> (AttemptOnRecord, Recorded) {
+        let kept = self.record.kept();
+        let attempt = AttemptOnRecord {
+            job: self.work.job.clone(),
+            status: Status::OutcomeUnknown,
+            expected: Some(self.expected.clone()),
+            folder: None,
+            publish_intended: kept.intended.map(|(form, _)| form),
+            fenced: kept.intended.is_some(),
+            fences_known: true,
+            digests: Some(self.work.destination.digests.clone()),
+            evidence: kept.evidence,
+            weighed: 0,
+            since_intended: kept.intended.map(|(_, at)| at.elapsed()),
+            since_settled: Duration::MAX,
+        };
+        let contract = &self.work.bundle.manifest.contract;
+        let recorded = Recorded::of(&attempt, contract, &self.work.destination.digests.contract);
+        (attempt, recorded)
+    }
+
+    /// The host's looks, with the plugin's observation beside them.
+    async fn observe(&self, attempt: &AttemptOnRecord, recorded: &Recorded, names: &Arc<Names>) -> Receipt {
+        let AttemptContext { bundle, destination, job, .. } = self.work;
+        let read_back = bundle.manifest.limits.read_back_bytes();
+        let mut observation = Receipt::default();
+        observe_attempt(self.session, names, attempt, recorded, read_back, &mut observation).await;
+        let reader = Reader::new(self.session.clone(), Arc::clone(names), CancellationToken::new());
+        let observed = bundle.observe(destination, job, self.expected, recorded.baseline.as_ref(), reader).await;
+        add_plugin_report(&mut observation, observed);
+        observation
+    }
+
+    /// The temporary-name fence, as the reconciler keeps it. True if the file was asked away.
+    async fn remove(&self, looked: &Looked) -> bool {
+        let facts = looked.facts(looked.agreed()).filter(|facts| worth_removing(facts, leave(looked.agreed())));
+        let Some((facts, temporary)) = facts.zip(looked.recorded.temporary.clone()) else { return false };
+        self.record.add(Evidence::RemovalIntended { temporary: temporary.clone() });
+        let answer =
+            remove_unless_published(self.session, &self.expected.name, &temporary, facts.publish_overwrites()).await;
+        self.record.add(Evidence::RemovalAnswered { temporary, answer });
+        true
+    }
+}

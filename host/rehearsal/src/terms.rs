@@ -1,0 +1,104 @@
+//! The terms that would have settled an outcome which stayed unknown: the same looks, weighed by the same rules, under a contract
+//! that promises more.
+
+use waybill_rules::job::contract::Contract;
+use waybill_rules::job::verdict::Conclusion;
+
+use super::fault::Fault;
+use super::truth::{Judged, Truth};
+
+/// A term's name in the manifest, and how a contract promises it.
+type Term = (&'static str, fn(&mut Contract));
+
+/// Terms that conclusions rest on, those that partners agree to most easily first.
+const TERMS: [Term; 8] = [
+    ("publishes_whole", |contract| contract.publishes_whole = true),
+    ("one_name_space", |contract| contract.one_name_space = true),
+    ("may_remove_temporaries", |contract| contract.may_remove_temporaries = true),
+    ("keeps_seconds", |contract| contract.keeps = contract.keeps.or(Some(std::time::Duration::MAX))),
+    ("rename_one_step", |contract| contract.rename_one_step = true),
+    ("name_and_size_identify", |contract| contract.name_and_size_identify = true),
+    ("time_proves_overwrite", |contract| contract.time_proves_overwrite = true),
+    ("collects", |contract| contract.collects = true),
+];
+
+/// Terms that settle something only together.
+const TOGETHER: u32 = 3;
+
+/// What would be concluded if the partner promised more.
+pub(super) struct Promised {
+    terms: Vec<&'static str>,
+    contract: Contract,
+    conclusion: Conclusion,
+}
+
+impl Promised {
+    /// The partner's answer is no promise, but it settles what it speaks of.
+    pub fn acknowledged(agreed: &Contract, conclusion: Conclusion) -> Self {
+        Self { terms: vec!["acknowledgment"], contract: agreed.clone(), conclusion }
+    }
+}
+
+/// What each set of terms that the contract lacks would lead to, the smallest sets first.
+pub(super) fn promised(agreed: &Contract, conclude: impl Fn(&Contract) -> Conclusion) -> Vec<Promised> {
+    let lacks = |(_, promise): &&Term| {
+        let mut contract = agreed.clone();
+        promise(&mut contract);
+        contract != *agreed
+    };
+    let missing: Vec<&Term> = TERMS.iter().filter(lacks).collect();
+    let mut sets: Vec<u32> = (1..1 << missing.len()).filter(|set: &u32| set.count_ones() <= TOGETHER).collect();
+    sets.sort_by_key(|set| set.count_ones());
+    let promised = sets.into_iter().map(|set| {
+        let mut contract = agreed.clone();
+        let chosen = missing.iter().enumerate().filter(|(index, _)| set & (1 << index) != 0);
+        let terms = chosen.map(|(_, (name, promise))| {
+            promise(&mut contract);
+            *name
+        });
+        let terms = terms.collect();
+        let conclusion = conclude(&contract);
+        Promised { terms, contract, conclusion }
+    });
+    promised.collect()
+}
+
+/// The fewest terms that lead to the truth, and that a partner whose server does this can promise. Empty: no term does.
+pub(super) fn settling(promised: &[Promised], fault: Fault, truth: &Truth) -> Vec<&'static str> {
+    let settles = |one: &&Promised| {
+        fault.excluded_by(&one.contract).is_none() && truth.judge_conclusion(one.conclusion) == Judged::True
+    };
+    promised.iter().find(settles).map(|one| one.terms.clone()).unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use waybill_rules::job::verdict::{NotDeliveredProof, WhyUnknown};
+
+    use super::*;
+    use crate::fault::Oddity;
+
+    #[test]
+    fn plg_06_the_fewest_terms_are_named_that_lead_to_the_truth_and_can_be_kept() {
+        let conclude = |contract: &Contract| {
+            if contract.keeps.is_some() && contract.may_remove_temporaries {
+                Conclusion::NotDelivered(NotDeliveredProof::TemporaryRemoved)
+            } else {
+                Conclusion::Unknown(WhyUnknown::UnansweredAndAbsent)
+            }
+        };
+        let (never, whole) = (Truth::default(), Truth { created: 1, whole: true, ..Truth::default() });
+        let lacking = Contract::default();
+        let removable = Contract { may_remove_temporaries: true, ..Contract::default() };
+        for (agreed, oddity, truth, terms) in [
+            (&lacking, Oddity::NeverAnswers, &never, &["may_remove_temporaries", "keeps_seconds"][..]),
+            (&removable, Oddity::NeverAnswers, &never, &["keeps_seconds"]),
+            (&removable, Oddity::NeverAnswers, &whole, &[]),
+            // A partner that takes files at once cannot promise to keep them.
+            (&removable, Oddity::CollectsAtOnce, &never, &[]),
+        ] {
+            let promised = promised(agreed, conclude);
+            assert_eq!(settling(&promised, Fault::Odd(oddity), truth), terms, "{oddity:?}");
+        }
+    }
+}

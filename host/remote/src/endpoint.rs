@@ -1,0 +1,118 @@
+//! Where a destination's server is, how it is known, and where its credential comes from.
+//!
+//! The endpoint holds references to secrets, never secrets: it can be logged, compared and stored.
+
+use std::fmt;
+use std::path::PathBuf;
+
+use serde::{Deserialize, Serialize};
+
+use super::store_address::StoreAddress;
+
+/// One destination's place, as the operator's `destinations.toml` names it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Endpoint {
+    Sftp(SftpEndpoint),
+    Directory(DirectoryEndpoint),
+    Objects(ObjectsEndpoint),
+}
+
+/// A directory on an SFTP server.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SftpEndpoint {
+    pub host: String,
+    pub port: u16,
+    pub user: String,
+    /// The directory that all names are relative to, as the server understands it; `.` is the login's own.
+    pub directory: String,
+    /// OpenSSH public keys or SHA256 fingerprints; the server must present one of them.
+    pub host_keys: Vec<String>,
+    pub secret: SecretRef,
+}
+
+/// A directory of the machine that a worker runs on.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DirectoryEndpoint {
+    /// Absolute. Every worker that serves the destination must see the same directory there.
+    pub path: PathBuf,
+    /// A file that the directory must hold: where it is missing, what belongs there is not mounted.
+    pub marker: Option<String>,
+}
+
+/// A bucket of an object store, or the part of it below a prefix.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ObjectsEndpoint {
+    pub address: StoreAddress,
+    pub region: String,
+    pub bucket: String,
+    /// The part of the bucket that all names are relative to, without a `/` at its end; empty for the whole bucket.
+    pub prefix: String,
+    pub access_key: SecretRef,
+    pub secret_key: SecretRef,
+    /// The certificates of the authorities that may vouch for the store, in place of those that this machine trusts.
+    pub ca_file: Option<PathBuf>,
+}
+
+impl Endpoint {
+    /// What tells the server from others: a final name is given once in it. All directories are in one, and are told apart
+    /// by their paths; a store's buckets are one each, and the parts of a bucket are told apart by their prefixes.
+    pub fn server(&self) -> String {
+        match self {
+            Self::Sftp(endpoint) => endpoint.server(),
+            Self::Directory(_) => "file://".to_owned(),
+            Self::Objects(endpoint) => endpoint.server(),
+        }
+    }
+}
+
+impl SftpEndpoint {
+    pub(super) fn server(&self) -> String {
+        format!("{}:{}", self.host, self.port)
+    }
+}
+
+impl ObjectsEndpoint {
+    pub(super) fn server(&self) -> String {
+        format!("{}/{}", self.address, self.bucket)
+    }
+}
+
+/// For people.
+impl fmt::Display for Endpoint {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Sftp(SftpEndpoint { host, port, user, directory, .. }) => {
+                write!(f, "{user}@{host}:{port}, {directory}")
+            }
+            Self::Directory(DirectoryEndpoint { path, .. }) => write!(f, "{}", path.display()),
+            Self::Objects(endpoint) => write!(f, "{}/{}", endpoint.server(), endpoint.prefix),
+        }
+    }
+}
+
+/// Where the credential is to be found when a connection is made.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum SecretRef {
+    KeyFile(PathBuf),
+    KeyEnv(String),
+    PasswordFile(PathBuf),
+    PasswordEnv(String),
+    /// One of an object store's two keys.
+    StoreKeyFile(PathBuf),
+    StoreKeyEnv(String),
+}
+
+impl fmt::Display for SecretRef {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::KeyFile(path) | Self::StoreKeyFile(path) => write!(f, "key in the file {}", path.display()),
+            Self::KeyEnv(variable) | Self::StoreKeyEnv(variable) => {
+                write!(f, "key in the environment variable {variable}")
+            }
+            Self::PasswordFile(path) => write!(f, "password in the file {}", path.display()),
+            Self::PasswordEnv(variable) => write!(f, "password in the environment variable {variable}"),
+        }
+    }
+}

@@ -1,0 +1,61 @@
+//! The time and size limits of a session.
+
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use super::error::RemoteError;
+
+/// Bounds of a session.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct SessionLimits {
+    /// Each step of connecting.
+    pub connect: Duration,
+    /// Each request.
+    pub request: Duration,
+    /// An upload or a read-back without any progress.
+    pub stall: Duration,
+    /// Reading a whole file back, or listing a directory.
+    pub look: Duration,
+    /// Idle time before a keepalive is sent.
+    pub keepalive: Duration,
+    /// Silence that ends the connection; longer than all keepalives together, so that a healthy idle one survives.
+    pub inactivity: Duration,
+    /// Taking leave.
+    pub goodbye: Duration,
+    /// The bytes of a file that is created by one request of an object store.
+    pub largest_object: u64,
+}
+
+impl SessionLimits {
+    /// When a reading back is late: after it should have been given up, and no answer came for that.
+    pub(super) fn reading_back(&self) -> Duration {
+        self.look.saturating_add(self.stall)
+    }
+
+    /// Gives up a reading back that takes too long. The session goes on: every answer came.
+    pub(super) fn check_reading_back(&self, began: Instant) -> Result<(), RemoteError> {
+        if began.elapsed() < self.look {
+            return Ok(());
+        }
+        Err(RemoteError::Invalid { why: format!("reading it back takes longer than {} s", self.look.as_secs_f32()) })
+    }
+}
+
+impl Default for SessionLimits {
+    fn default() -> Self {
+        Self {
+            connect: Duration::from_secs(20),
+            request: Duration::from_secs(30),
+            stall: Duration::from_secs(60),
+            look: Duration::from_secs(300),
+            keepalive: Duration::from_secs(15),
+            inactivity: Duration::from_secs(90),
+            goodbye: Duration::from_secs(3),
+            largest_object: LARGEST_BYTES,
+        }
+    }
+}
+
+/// What one PUT carries at most, by S3's rules.
+const LARGEST_BYTES: u64 = 5 * 1024 * 1024 * 1024;

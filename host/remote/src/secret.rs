@@ -1,0 +1,120 @@
+//! Fetches a credential from where its reference points, when a connection is made.
+
+use std::io::Read;
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
+
+use super::endpoint::SecretRef;
+use super::error::ConnectError;
+
+/// A credential in hand. It has no `Debug`, so that it cannot be logged by accident.
+pub(super) enum Secret {
+    /// A private key's text.
+    Key(String),
+    Password(String),
+}
+
+/// No private key and no password is longer.
+const LONGEST_SECRET_BYTES: u64 = 64 * 1024;
+
+impl SecretRef {
+    /// Fetches the credential; an error names the file or variable and never its content.
+    pub(super) fn fetch(&self) -> Result<Secret, ConnectError> {
+        let missing = |why: String| ConnectError::SecretMissing { secret: self.clone(), why };
+        let text = match self {
+            Self::KeyFile(path) | Self::PasswordFile(path) | Self::StoreKeyFile(path) => {
+                read_private(path).map_err(missing)?
+            }
+            Self::KeyEnv(variable) | Self::PasswordEnv(variable) | Self::StoreKeyEnv(variable) => {
+                read_variable(variable).map_err(missing)?
+            }
+        };
+        if text.trim().is_empty() {
+            return Err(missing("it is empty; add the secret".to_owned()));
+        }
+        Ok(match self {
+            Self::KeyFile(_) | Self::KeyEnv(_) => Secret::Key(text),
+            Self::PasswordFile(_) | Self::PasswordEnv(_) | Self::StoreKeyFile(_) | Self::StoreKeyEnv(_) => {
+                Secret::Password(
+                    text.strip_suffix('\n').map_or(text.as_str(), |line| line.trim_end_matches('\r')).to_owned(),
+                )
+            }
+        })
+    }
+}
+
+/// Reads a file that nobody but its owner, and its group by reading, has access to.
+fn read_private(path: &Path) -> Result<String, String> {
+    let file = std::fs::File::open(path).map_err(|error| match error.kind() {
+        std::io::ErrorKind::NotFound => "the file does not exist; create it, or correct the path".to_owned(),
+        std::io::ErrorKind::PermissionDenied => "this process cannot read the file; give its user access".to_owned(),
+        _ => format!("the file cannot be opened ({error})"),
+    })?;
+    let metadata = file.metadata().map_err(|error| format!("the file cannot be checked ({error})"))?;
+    if !metadata.is_file() {
+        return Err("it is not a regular file".to_owned());
+    }
+    let mode = metadata.permissions().mode() & 0o777;
+    // Group read stays allowed: orchestrators mount secrets as 0440 with a group of their own.
+    if mode & 0o037 != 0 {
+        return Err(format!("other users can access the file (mode {mode:04o}); run `chmod 600` on it"));
+    }
+    let mut text = String::new();
+    file.take(LONGEST_SECRET_BYTES)
+        .read_to_string(&mut text)
+        .map_err(|error| format!("the file is not readable as text ({})", error.kind()))?;
+    // Some editors begin a file with a byte order mark.
+    Ok(text.trim_start_matches('\u{feff}').to_owned())
+}
+
+#[expect(
+    clippy::disallowed_methods,
+    reason = "a secret is fetched when it is needed, so that it lies in no configuration value"
+)]
+fn read_variable(variable: &str) -> Result<String, String> {
+    std::env::var(variable).map_err(|error| match error {
+        std::env::VarError::NotPresent => "the variable is not set for this process; set it for the service".to_owned(),
+        std::env::VarError::NotUnicode(_) => "the variable's value is not valid text".to_owned(),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn why(secret: &SecretRef) -> String {
+        match secret.fetch() {
+            Err(error) => error.to_string(),
+            Ok(_) => panic!("the secret was accepted"),
+        }
+    }
+
+    #[test]
+    fn a_secret_that_cannot_be_used_is_named_and_never_shown() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("partner.key");
+        assert!(why(&SecretRef::KeyFile(path.clone())).contains("does not exist"));
+        std::fs::write(&path, "canary-7f3a").unwrap();
+        std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o644)).unwrap();
+        let sentence = why(&SecretRef::PasswordFile(path.clone()));
+        assert!(sentence.contains("chmod 600") && sentence.contains("partner.key"), "{sentence}");
+        assert!(!sentence.contains("canary-7f3a"), "{sentence}");
+        std::fs::write(&path, " \n").unwrap();
+        std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o600)).unwrap();
+        assert!(why(&SecretRef::KeyFile(path)).contains("empty"));
+        let sentence = why(&SecretRef::PasswordEnv("WAYBILL_TEST_NOT_SET".to_owned()));
+        assert!(sentence.contains("WAYBILL_TEST_NOT_SET") && sentence.contains("not set"), "{sentence}");
+    }
+
+    #[test]
+    fn what_an_editor_adds_to_a_password_file_is_no_part_of_the_password() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("password");
+        for text in [" s p ", " s p \r\n", "\u{feff} s p \n"] {
+            std::fs::write(&path, text).unwrap();
+            std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o600)).unwrap();
+            let password = SecretRef::PasswordFile(path.clone()).fetch();
+            assert!(matches!(password, Ok(Secret::Password(read)) if read == " s p "), "{text:?}");
+        }
+    }
+}

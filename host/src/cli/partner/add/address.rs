@@ -1,0 +1,80 @@
+//! The address after `--to`. No message repeats it: someone may have put a password into it.
+
+use std::path::PathBuf;
+
+use percent_encoding::percent_decode_str;
+use url::Url;
+
+const FORMS: &str = "write sftp://USER@HOST[:PORT]/DIRECTORY, s3://BUCKET/PREFIX, or a directory's path";
+
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Address {
+    Sftp { user: String, host: String, port: u16, directory: String },
+    Directory(PathBuf),
+    Bucket { bucket: String, prefix: String },
+}
+
+impl Address {
+    pub fn parse(text: &str) -> Result<Self, String> {
+        let text = text.trim();
+        if !text.contains("://") {
+            let like_a_server = text.split('/').next().is_some_and(|first| first.contains([':', '@']));
+            return if like_a_server || text.is_empty() {
+                Err(FORMS.to_owned())
+            } else {
+                Ok(Self::Directory(text.into()))
+            };
+        }
+        let url = Url::parse(text).map_err(|error| format!("{error}; {FORMS}"))?;
+        if url.password().is_some() {
+            return Err("a password does not belong in the address; use --password-file or --password-env".to_owned());
+        }
+        if url.query().is_some() || url.fragment().is_some() {
+            return Err("write `?` as %3F and `#` as %23".to_owned());
+        }
+        let decoded =
+            |part: &str| percent_decode_str(part).decode_utf8().map(String::from).map_err(|_| "write `%` as %25");
+        let (path, host) = (decoded(url.path())?, url.host_str().unwrap_or_default().trim_matches(['[', ']']));
+        match (url.scheme(), host.is_empty()) {
+            ("sftp", false) if url.username().is_empty() => Err(format!("the user is missing; {FORMS}")),
+            ("sftp", false) => {
+                let directory = match path.as_str() {
+                    "" | "/~" | "/~/" => ".",
+                    path => path.strip_prefix("/~/").unwrap_or(path),
+                };
+                let (user, port) = (decoded(url.username())?, url.port().unwrap_or(22));
+                Ok(Self::Sftp { user, host: host.to_lowercase(), port, directory: directory.to_owned() })
+            }
+            ("s3", false) if url.port().is_some() => {
+                Err("name only the bucket here, and its store with --store".to_owned())
+            }
+            ("s3", false) => Ok(Self::Bucket { bucket: host.to_owned(), prefix: path.trim_matches('/').to_owned() }),
+            ("file", true) => Ok(Self::Directory(path.into())),
+            _ => Err(FORMS.to_owned()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_path_is_absolute_unless_it_starts_at_the_home_directory() {
+        for (text, user, host, port, directory) in [
+            ("sftp://u@h", "u", "h", 22, "."),
+            ("SFTP://u@H:2222/in box", "u", "h", 2222, "/in box"),
+            ("sftp://a@b.example@[::1]/~/Köln", "a@b.example", "::1", 22, "Köln"),
+        ] {
+            let expected = Address::Sftp { user: user.into(), host: host.into(), port, directory: directory.into() };
+            assert_eq!(Address::parse(text), Ok(expected));
+        }
+    }
+
+    #[test]
+    fn what_is_no_address_is_not_taken_for_a_directory() {
+        for text in ["u@h:in", "ftp://u@h/in", "sftp://h/in", "sftp://u:canary@h", "sftp://u@h/a#b", ""] {
+            assert!(!Address::parse(text).unwrap_err().contains("canary"), "{text}");
+        }
+    }
+}

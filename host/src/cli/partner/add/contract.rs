@@ -1,0 +1,116 @@
+//! The contract's questions. Only an answer makes a promise; what a check of the server showed makes none.
+
+use toml::Value;
+
+use super::prompt::{Prompt, yes_or_no};
+use crate::cli::arguments::UsageError;
+
+const PUBLISHES_WHOLE: &str = "Does a file under its final name always show complete, never half-written?";
+const ONE_NAME_SPACE: &str = "Is the directory on one file system, so that a rename never copies?";
+const MAY_REMOVE_TEMPORARIES: &str = "May we remove temporary files that we left behind?";
+const COLLECTS: &str = "May the partner take a file away as soon as it appears?";
+const KEEPS: &str = "For how long, at least, does a file stay where we put it? (such as 30m, 12h or 7d)";
+const DONE_FILE: &str = "Does the partner wait for an empty second file, and what is it called? (such as {final}.done)";
+const AGREEMENT: &str = "Where is this agreed? (a document, a mail, a ticket)";
+
+#[derive(Debug, clap::Args)]
+pub(super) struct Answers {
+    #[arg(long, help = PUBLISHES_WHOLE, value_name = "yes|no", value_parser = yes_or_no)]
+    publishes_whole: Option<bool>,
+    #[arg(long, help = ONE_NAME_SPACE, value_name = "yes|no", value_parser = yes_or_no)]
+    one_name_space: Option<bool>,
+    #[arg(long, help = MAY_REMOVE_TEMPORARIES, value_name = "yes|no", value_parser = yes_or_no)]
+    may_remove_temporaries: Option<bool>,
+    #[arg(long, help = COLLECTS, value_name = "yes|no", value_parser = yes_or_no)]
+    collects: Option<bool>,
+    #[arg(long, help = KEEPS, value_name = "TIME", value_parser = seconds)]
+    keeps: Option<u32>,
+    #[arg(long, help = DONE_FILE, value_name = "NAME", value_parser = done_file)]
+    pub done_file: Option<String>,
+    #[arg(long, help = AGREEMENT, value_name = "WORDS")]
+    agreement: Option<String>,
+}
+
+impl Answers {
+    /// Asks what the options left open.
+    pub fn complete(mut self, prompt: Prompt) -> anyhow::Result<Self> {
+        prompt.say(
+            "What has the partner agreed to? Press Enter if you do not know: Waybill then does not rely on it,\n\
+             and more interrupted deliveries wait for a person.",
+        )?;
+        for (answer, question) in [
+            (&mut self.publishes_whole, PUBLISHES_WHOLE),
+            (&mut self.one_name_space, ONE_NAME_SPACE),
+            (&mut self.may_remove_temporaries, MAY_REMOVE_TEMPORARIES),
+            (&mut self.collects, COLLECTS),
+        ] {
+            prompt.fill(answer, &format!("{question} [yes/no]"), yes_or_no)?;
+        }
+        if self.collects != Some(true) {
+            prompt.fill(&mut self.keeps, KEEPS, seconds)?;
+        } else if self.keeps.is_some() {
+            return Err(UsageError(
+                "a partner who may take a file at once does not keep it; leave out --keeps".to_owned(),
+            )
+            .into());
+        }
+        prompt.fill(&mut self.done_file, DONE_FILE, done_file)?;
+        prompt.fill(&mut self.agreement, AGREEMENT, |text| Ok(text.to_owned()))?;
+        Ok(self)
+    }
+
+    /// Each term with its question and its answer.
+    fn terms(&self) -> [(&'static str, &'static str, Option<Value>); 5] {
+        [
+            ("publishes_whole", PUBLISHES_WHOLE, self.publishes_whole.map(Value::from)),
+            ("one_name_space", ONE_NAME_SPACE, self.one_name_space.map(Value::from)),
+            ("may_remove_temporaries", MAY_REMOVE_TEMPORARIES, self.may_remove_temporaries.map(Value::from)),
+            ("collects", COLLECTS, self.collects.map(Value::from)),
+            (
+                "keeps_seconds",
+                "For how many seconds, at least, does a file stay where we put it?",
+                self.keeps.map(Value::from),
+            ),
+        ]
+    }
+
+    /// The `[contract]` of the manifest. An open question stays in it as a comment.
+    pub fn toml(&self) -> String {
+        let mut text =
+            "# Only what the partner agreed to. The host relies on nothing that is missing here.\n[contract]\n"
+                .to_owned();
+        let agreement = ("agreement", AGREEMENT, self.agreement.clone().map(Value::from));
+        for (key, question, answer) in [agreement].into_iter().chain(self.terms()) {
+            text += &match answer {
+                Some(answer) => format!("# {question}\n{key} = {answer}\n"),
+                None => format!("# {question}\n# {key}: not answered\n"),
+            };
+        }
+        if let Some(name) = &self.done_file {
+            text += &format!("\n[[contract.auxiliary]]\nname = {}\ntrigger = true\n", Value::from(name.as_str()));
+        }
+        text
+    }
+
+    /// The terms that were promised.
+    pub fn summary(&self) -> String {
+        let promised =
+            self.terms().into_iter().filter(|(.., answer)| !matches!(answer, None | Some(Value::Boolean(false))));
+        let keys: Vec<&str> = promised.map(|(key, ..)| key).collect();
+        if keys.is_empty() { "nothing; partner.toml lists the open questions".to_owned() } else { keys.join(", ") }
+    }
+}
+
+fn seconds(text: &str) -> Result<u32, String> {
+    let seconds = humantime::parse_duration(text).ok().and_then(|time| u32::try_from(time.as_secs()).ok());
+    seconds
+        .filter(|seconds| *seconds > 0)
+        .ok_or_else(|| "write a time with its unit, such as 30m, 12h or 7d".to_owned())
+}
+
+fn done_file(text: &str) -> Result<String, String> {
+    if text.contains("{final") || text.contains("{key}") {
+        return Ok(text.to_owned());
+    }
+    Err("write its name with {final}, {final.stem} or {key} in it, or nothing if there is no such file".to_owned())
+}

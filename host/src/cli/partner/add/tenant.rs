@@ -1,0 +1,46 @@
+//! Whose data a new partner gets: a tenant of the bundles that are there, or a new one.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use uuid::Uuid;
+use waybill_operations::tenants::{self, Tenant, TenantError};
+
+use crate::cli::arguments::UsageError;
+
+/// The name of a first tenant that nobody named.
+const FIRST: &str = "main";
+
+pub(super) struct ChosenTenant {
+    pub id: Uuid,
+    pub name: Option<String>,
+    /// There is no other, so commands need not name it.
+    pub is_only: bool,
+}
+
+impl ChosenTenant {
+    /// What follows `--tenant`: the name, if a shell takes it as it is.
+    pub fn typed(&self) -> String {
+        let plain = |name: &String| name.chars().all(|c| c.is_alphanumeric() || "-_.".contains(c));
+        self.name.clone().filter(plain).unwrap_or_else(|| self.id.to_string())
+    }
+}
+
+pub(super) fn choose(partners: &Path, typed: Option<&str>) -> anyhow::Result<ChosenTenant> {
+    let mut names: BTreeMap<Uuid, Vec<String>> = BTreeMap::new();
+    for (id, name) in waybill_plugin::declared_tenants(partners)? {
+        names.entry(id).or_default().extend(name);
+    }
+    let known: Vec<Tenant> = names.into_iter().map(|(id, names)| Tenant { id, names }).collect();
+    let (id, name) = match typed.and_then(|typed| typed.parse().ok()).map_or_else(|| tenants::choose(&known, typed), Ok)
+    {
+        Ok(id) => (id, known.iter().find(|tenant| tenant.id == id).and_then(|tenant| tenant.names.first().cloned())),
+        Err(TenantError::NoneYet | TenantError::Unknown { .. }) => {
+            (Uuid::new_v4(), Some(typed.unwrap_or(FIRST).to_owned()))
+        }
+        Err(error @ TenantError::Ambiguous { .. }) => {
+            return Err(UsageError(format!("{error}. Name one with --tenant")).into());
+        }
+    };
+    Ok(ChosenTenant { id, name, is_only: known.iter().all(|tenant| tenant.id == id) })
+}

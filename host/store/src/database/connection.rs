@@ -1,0 +1,117 @@
+//! A connection on which nothing is waited for without an end.
+//!
+//! A database that loses its power answers no more, and its connections stay open on our side: sqlx sets no keepalive, and
+//! waits for ever. So each answer has its time here, a little more than the database itself gives a statement. One that does
+//! not come is an I/O error, which [`StoreError::sort`](crate::database::error::StoreError::sort) takes for a lost answer.
+
+use std::future::Future;
+use std::io;
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use futures::stream::{self, BoxStream, TryStreamExt as _};
+use sqlx::pool::PoolConnection;
+use sqlx::postgres::{PgConnection, PgQueryResult, PgRow, PgStatement, PgTypeInfo, Postgres};
+use sqlx::{Connection as _, Describe, Either, Execute, Executor, SqlStr};
+
+/// An answer that takes the database no work.
+const AT_ONCE: Duration = Duration::from_secs(2);
+/// What it may take beyond its own limit of a statement to say that this was over.
+const BEYOND: Duration = Duration::from_secs(3);
+
+/// A connection of a pool, to which it returns.
+#[derive(Debug)]
+pub(crate) struct Connection {
+    pooled: PoolConnection<Postgres>,
+    answers_within: Duration,
+    in_transaction: bool,
+}
+
+impl Connection {
+    pub fn new(pooled: PoolConnection<Postgres>, statement_timeout: Duration) -> Self {
+        Self { pooled, answers_within: statement_timeout.saturating_add(BEYOND), in_transaction: false }
+    }
+
+    /// Begins a transaction. What is not committed is rolled back, at the latest with the connection's end.
+    pub async fn begin(&mut self) -> Result<(), sqlx::Error> {
+        self.in_transaction = true;
+        self.execute("BEGIN").await.map(drop)
+    }
+
+    pub async fn commit(&mut self) -> Result<(), sqlx::Error> {
+        self.end("COMMIT").await
+    }
+
+    pub async fn rollback(&mut self) -> Result<(), sqlx::Error> {
+        self.end("ROLLBACK").await
+    }
+
+    async fn end(&mut self, how: &'static str) -> Result<(), sqlx::Error> {
+        (&mut *self).execute(how).await?;
+        self.in_transaction = false;
+        Ok(())
+    }
+}
+
+impl Drop for Connection {
+    fn drop(&mut self) {
+        if self.in_transaction {
+            self.pooled.close_on_drop();
+        } else {
+            // Before it keeps a connection, sqlx asks whether the server is still there.
+            tokio::spawn(tokio::time::timeout(AT_ONCE, self.pooled.return_to_pool()));
+        }
+    }
+}
+
+/// Whether the server still answers on a connection that rested.
+pub(crate) async fn answers(connection: &mut PgConnection) -> bool {
+    within(AT_ONCE, connection.ping()).await.is_ok()
+}
+
+async fn within<T>(time: Duration, answer: impl Future<Output = Result<T, sqlx::Error>>) -> Result<T, sqlx::Error> {
+    let late = |_| Err(io::Error::new(io::ErrorKind::TimedOut, "the database did not answer in time").into());
+    tokio::time::timeout(time, answer).await.unwrap_or_else(late)
+}
+
+impl<'c> Executor<'c> for &'c mut Connection {
+    type Database = Postgres;
+
+    fn fetch_many<'e, 'q: 'e, E>(self, query: E) -> BoxStream<'e, Result<Either<PgQueryResult, PgRow>, sqlx::Error>>
+    where
+        'c: 'e,
+        E: 'q + Execute<'q, Postgres>,
+    {
+        let time = self.answers_within;
+        let steps = self.pooled.fetch_many(query);
+        Box::pin(stream::try_unfold(steps, move |mut steps| async move {
+            Ok(within(time, steps.try_next()).await?.map(|step| (step, steps)))
+        }))
+    }
+
+    fn fetch_optional<'e, 'q: 'e, E>(self, query: E) -> BoxFuture<'e, Result<Option<PgRow>, sqlx::Error>>
+    where
+        'c: 'e,
+        E: 'q + Execute<'q, Postgres>,
+    {
+        Box::pin(within(self.answers_within, self.pooled.fetch_optional(query)))
+    }
+
+    fn prepare_with<'e>(
+        self,
+        sql: SqlStr,
+        parameters: &'e [PgTypeInfo],
+    ) -> BoxFuture<'e, Result<PgStatement, sqlx::Error>>
+    where
+        'c: 'e,
+    {
+        Box::pin(within(self.answers_within, self.pooled.prepare_with(sql, parameters)))
+    }
+
+    fn describe<'e>(self, sql: SqlStr) -> BoxFuture<'e, Result<Describe<Postgres>, sqlx::Error>>
+    where
+        'c: 'e,
+    {
+        Box::pin(within(self.answers_within, self.pooled.describe(sql)))
+    }
+}

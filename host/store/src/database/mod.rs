@@ -1,0 +1,11 @@
+//! Connections, migrations, and how a conditional write is run and answered.
+
+pub mod boundary;
+pub mod clock;
+pub mod connection;
+pub mod error;
+pub mod found;
+pub mod migrate;
+pub mod pools;
+pub mod rows;
+pub mod write;

@@ -1,0 +1,34 @@
+//! Who disabled a destination last, and why.
+
+use time::OffsetDateTime;
+use uuid::Uuid;
+
+use crate::database::error::StoreError;
+use crate::database::pools::Pool;
+
+/// A person's switch, as it was recorded.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Disabled {
+    pub by: String,
+    pub reason: String,
+    pub at: OffsetDateTime,
+}
+
+/// Reads it; `None` if nobody ever did. Whether the destination is disabled now is in its state.
+pub async fn disabled(pool: &Pool, destination: Uuid) -> Result<Option<Disabled>, StoreError> {
+    const ACT: &str = "disabled";
+    let mut connection = pool.acquire(ACT).await?;
+    sqlx::query_as!(
+        Disabled,
+        r#"-- store::disabled
+           SELECT actor AS by, coalesce(detail ->> 'reason', '') AS "reason!", recorded_at AS at
+           FROM audit
+           WHERE target = $1 AND action = 'disable_destination'
+           ORDER BY id DESC
+           LIMIT 1"#,
+        destination.to_string()
+    )
+    .fetch_optional(&mut *connection)
+    .await
+    .map_err(|error| StoreError::sort(ACT, error))
+}

@@ -1,0 +1,17 @@
+//! Where jobs go: registration, switches, pauses and checks of servers.
+
+pub mod acknowledgment_period;
+pub mod agreement_in_force;
+pub mod clear_pause;
+pub mod destination_state;
+pub mod disabled;
+pub mod find_check;
+pub mod keep_check;
+pub mod latest_check;
+pub mod list_tenants;
+pub mod mark_attention;
+pub mod pause_destination;
+pub mod resume_destination;
+pub mod switch_destination;
+pub mod take_probe;
+pub mod upsert_destination;

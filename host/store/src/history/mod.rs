@@ -1,0 +1,6 @@
+//! Reading what happened to a job, an attempt or a delivery key.
+
+pub mod attempt_on_record;
+pub mod events_of;
+pub mod key_history;
+pub mod recorded;

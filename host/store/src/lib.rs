@@ -1,0 +1,105 @@
+//! All SQL of the host. A file is a transition, not a table: one public function, its statement, and what a refusal means.
+//!
+//! Neighbours: the actors above call these functions and never see a connection; `job` below holds the words and the
+//! edges, which the schema repeats as constraints and triggers. sqlx stays inside this crate.
+//!
+//! Rules kept here:
+//! - Every write is conditional on what its caller checked, in its own WHERE, and says what became of it
+//!   ([`Write`]). What a refused write reports was found by a second statement: a report, not a proof.
+//! - A transition and the event that proves it are one statement.
+//! - A write whose answer was lost is settled by reading state and ownership together, on a fresh connection and within
+//!   [`REREAD_WITHIN`]. If that fails too, the answer is [`StoreError::MaybeCommitted`], and nobody guesses.
+//! - Only the database's clock is written or compared.
+//!
+//! Not promised: that a function whose future is dropped did nothing. Writes run in tasks of their own, and finish.
+
+mod attempts;
+mod database;
+mod destinations;
+mod history;
+mod jobs;
+mod looks;
+mod outbox;
+mod outcomes;
+mod recovery;
+mod replacements;
+mod restores;
+mod wakeups;
+
+pub use attempts::append_evidence::append_evidence;
+pub use attempts::authorize_delivery::{Authorization, Delivery, authorize_delivery};
+pub use attempts::claim::{Claim, claim};
+pub use attempts::finish_delivery::{DeliveryOutcome, Finish, finish_delivery};
+pub use attempts::finish_failed::finish_failed;
+pub use attempts::finish_stopped::finish_stopped;
+pub use attempts::intend_publish::intend_publish;
+pub use attempts::policy_facts::{PolicyFacts, policy_facts, policy_input};
+pub use attempts::reject::reject;
+pub use attempts::release::{Release, Released, release};
+pub use attempts::renew::renew;
+pub use attempts::watch_stop::watch_stop;
+pub use database::boundary::REREAD_WITHIN;
+pub use database::clock::clock;
+pub use database::error::StoreError;
+pub use database::found::{Found, found};
+pub use database::migrate::{AppliedMigration, MigrateError, Migrated, migrate};
+pub use database::pools::{ConnectOptions, Pool, connect};
+pub use database::write::Write;
+pub use destinations::acknowledgment_period::acknowledgment_period;
+pub use destinations::agreement_in_force::{AgreementInForce, agreement_in_force};
+pub use destinations::clear_pause::clear_pause;
+pub use destinations::destination_state::{
+    Attention, DestinationPause, DestinationState, all_destinations, destination_state, destinations_of,
+};
+pub use destinations::disabled::{Disabled, disabled};
+pub use destinations::find_check::find_check;
+pub use destinations::keep_check::{CheckedServer, FinishedCheck, Showed, keep_check};
+pub use destinations::latest_check::{RecordedCheck, latest_check};
+pub use destinations::list_tenants::{Tenant, list_tenants};
+pub use destinations::mark_attention::mark_attention;
+pub use destinations::pause_destination::{PAUSE_CAP, PAUSE_FIRST, Pausing, pause_destination};
+pub use destinations::resume_destination::{Resumed, resume_destination};
+pub use destinations::switch_destination::{Switch, Switched, disable_destination, enable_destination};
+pub use destinations::take_probe::take_probe;
+pub use destinations::upsert_destination::{
+    JoinedDestination, Joining, differing_digests, upsert_destinations, upsert_named_destinations,
+};
+pub use history::attempt_on_record::attempt_on_record;
+pub use history::events_of::{AttemptEvent, RecordedCancellation, RecordedEdit, cancellations_of, edits_of, events_of};
+pub use history::key_history::{FinalPlace, key_history, key_history_at};
+pub use jobs::create::{Creation, NewJob, create};
+pub use jobs::create_once::{CreatedOnce, KeyedCreation, Made, create_once, created_before};
+pub use jobs::edit_terms::{Edit, TermsEdit, edit_terms};
+pub use jobs::find_job::{find_job, find_tenant_job};
+pub use jobs::list_jobs::{JobCursor, JobFilter, JobPage, LARGEST_PAGE, list_jobs};
+pub use jobs::request_cancellation::{Cancellation, CancellationRequest, request_cancellation};
+pub use looks::claim_look::{DueLook, Purpose, claim_look};
+pub use looks::find_look::{ComingLook, LaterLooks, find_look};
+pub use looks::finish_look::{NextLook, finish_look};
+pub use looks::intend_removal::intend_removal;
+pub use looks::request_look::request_look;
+pub use outbox::claim_outbox::{ClaimedEntry, claim_outbox};
+pub use outbox::complete_outbox::complete_outbox;
+pub use outbox::fail_outbox::{fail_outbox, release_outbox};
+pub use outbox::outbox_answer::OutboxAnswer;
+pub use outcomes::correct::{Corrected, Correction, CorrectionRefused, correct};
+pub use outcomes::decision::{Decision, WordsMissing};
+pub use outcomes::ground::Ground;
+pub use outcomes::reconcile::{Conclusion, Reconciliation, reconcile};
+pub use outcomes::reconcile_by_hand::{ReconciliationByHand, reconcile_by_hand};
+pub use recovery::find_expired::{Case, Expired, ExpiredAfter, Standing, find_expired};
+pub use recovery::take_over;
+pub use replacements::create_replacement::{
+    NewReplacement, OpenAttempt, ReplacementRefused, create_replacement, open_attempts,
+};
+pub use replacements::fence_earlier::{Fencing, fence_earlier, give_back_look};
+pub use replacements::open_earlier_attempts::open_earlier_attempts;
+pub use restores::accept_loss::{Acceptance, Accepted, LossOf, accept_loss};
+pub use restores::database_state::{DatabaseState, HeldBack, database_state};
+pub use wakeups::hand_back_wakeup::hand_back_wakeup;
+pub use wakeups::publish_wakeup::{PublishedWakeup, publish_wakeup};
+pub use wakeups::receive_wakeups::{ReceivedWakeup, receive_wakeups};
+pub use wakeups::settle_wakeup::settle_wakeup;
+pub use wakeups::sweep::{Swept, sweep};
+pub use wakeups::wake_waiting::wake_waiting;
+pub use wakeups::wakeup_hints::{WakeupHint, WakeupHints, hint_wakeup, listen_wakeups};

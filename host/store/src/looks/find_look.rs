@@ -1,0 +1,57 @@
+//! When a host looks at the partner again for an attempt, and until when, as people are told.
+
+use time::OffsetDateTime;
+use uuid::Uuid;
+
+use crate::database::error::StoreError;
+use crate::database::pools::Pool;
+
+/// The later looks at an attempt.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct LaterLooks {
+    pub next: ComingLook,
+    /// Looks so far.
+    pub looks: u32,
+    /// When looking for an acknowledgment ends; none while the outcome is looked for.
+    pub until: Option<OffsetDateTime>,
+}
+
+/// The next look at an attempt.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ComingLook {
+    /// It comes due then.
+    At(OffsetDateTime),
+    /// It waits for a host that can do it.
+    Due,
+    /// A host is at it.
+    UnderWay,
+    /// There is none any more.
+    Never,
+}
+
+/// Reads it. The caller has looked the job up in its tenant before.
+pub async fn find_look(pool: &Pool, job: Uuid, attempt: Uuid) -> Result<LaterLooks, StoreError> {
+    const ACT: &str = "find_look";
+    let mut connection = pool.acquire(ACT).await?;
+    let row = sqlx::query!(
+        r#"-- store::find_look
+           SELECT looks, next_at, ended_at IS NOT NULL AS "ended!", next_at <= clock_timestamp() AS "due!",
+                  token IS NOT NULL AND expires_at >= clock_timestamp() AS "held!",
+                  CASE purpose WHEN 'acknowledgment' THEN until END AS until
+           FROM looks WHERE job_id = $1 AND attempt_id = $2"#,
+        job,
+        attempt
+    )
+    .fetch_optional(&mut *connection)
+    .await
+    .map_err(|error| StoreError::sort(ACT, error))?;
+    let Some(row) = row else { return Ok(LaterLooks { next: ComingLook::Never, looks: 0, until: None }) };
+    let next = match (row.ended, row.held, row.due) {
+        (true, ..) => ComingLook::Never,
+        (false, true, _) => ComingLook::UnderWay,
+        (false, false, true) => ComingLook::Due,
+        (false, false, false) => ComingLook::At(row.next_at),
+    };
+    let looks = u32::try_from(row.looks).map_err(|error| StoreError::unreadable(ACT, error))?;
+    Ok(LaterLooks { next, looks, until: row.until })
+}

@@ -1,0 +1,6 @@
+//! The outbox and its claims.
+
+pub mod claim_outbox;
+pub mod complete_outbox;
+pub mod fail_outbox;
+pub mod outbox_answer;

@@ -1,0 +1,7 @@
+//! Settling an unknown outcome, and correcting a recorded one.
+
+pub mod correct;
+pub mod decision;
+pub mod ground;
+pub mod reconcile;
+pub mod reconcile_by_hand;

@@ -1,0 +1,4 @@
+//! A database that may have lost commits.
+
+pub mod accept_loss;
+pub mod database_state;

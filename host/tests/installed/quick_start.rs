@@ -1,0 +1,26 @@
+//! The README's quick start, run as it stands.
+
+use anyhow::Context as _;
+
+use super::site::{Site, repository};
+
+#[tokio::test]
+async fn the_quick_start_delivers_the_file_that_it_shows() -> anyhow::Result<()> {
+    let site = Site::new()?;
+    let place = site.path("try").display().to_string();
+    let readme = std::fs::read_to_string(repository().join("README.md"))?.replace("/tmp/waybill-try", &place);
+    let section = readme.split("\n## ").find(|section| section.starts_with("Quick start")).context("no quick start")?;
+    let blocks: Vec<_> = section.split("\n```").skip(1).step_by(2).filter_map(|block| block.split_once('\n')).collect();
+    let [("sh", install), ("sh", first), ("sh", second), ("", delivered), ..] = blocks.as_slice() else {
+        anyhow::bail!("the test knows another quick start: {blocks:#?}");
+    };
+    assert!(install.contains("cargo install --locked --path host"), "tests/installed.sh runs another: {install}");
+    assert!(first.lines().chain(second.lines()).filter(|line| !line.ends_with('\\')).count() <= 5);
+
+    let host = site.start(&first.replace("waybill serve", "exec waybill serve"))?;
+    host.logs("the bundle is served bundle=\"acme\"").await?;
+    let said = site.ok(&format!("cd {place}\n{second}")).stdout.replace('\r', "");
+    assert!(said.trim_end().ends_with(delivered), "{said}");
+    host.stop();
+    Ok(())
+}

@@ -1,0 +1,59 @@
+//! What a look says against an outcome that is already recorded.
+//!
+//! What a named person had before them when they recorded the outcome is not held against their decision. Nor is a refusal, if
+//! they recorded that the partner does not have the file. Where the host's own proof says that nothing was published, a refusal
+//! does contradict it: the partner got something.
+
+use std::time::Duration;
+
+use waybill_attempt::{OtherAttempts, facts};
+use waybill_rules::job::evidence::{Acknowledged, Evidence, Receipt};
+use waybill_rules::job::on_record::{AttemptOnRecord, Recorded};
+use waybill_rules::job::status::Status;
+use waybill_rules::job::verdict::contradiction;
+
+/// The contradiction in words; none of an outcome that is not recorded yet.
+pub(super) fn against_record(
+    attempt: &AttemptOnRecord,
+    recorded: &Recorded,
+    observation: &Receipt,
+    others: OtherAttempts<'_>,
+    looked_for: Duration,
+) -> Option<&'static str> {
+    let completed = match attempt.status {
+        Status::Completed => true,
+        Status::Failed => false,
+        Status::Queued
+        | Status::Running
+        | Status::Delivering
+        | Status::Canceled
+        | Status::Rejected
+        | Status::Stopped
+        | Status::OutcomeUnknown => return None,
+    };
+    let (weighed, since) = attempt.evidence.split_at_checked(attempt.weighed)?;
+    let known = answers(weighed);
+    let agrees = |said: &Acknowledged| !completed && attempt.weighed > 0 && said.says == "refused";
+    let mut said = [answers(since), observation.acknowledgments.clone()].concat();
+    said.retain(|said| !agrees(said) && !known.contains(said));
+    let against = |evidence: &[Evidence], observation: Receipt| {
+        let attempt = AttemptOnRecord { evidence: without_answers(evidence), ..attempt.clone() };
+        contradiction(completed, &facts(&attempt, recorded, &observation, others, looked_for)?)
+    };
+    let now = against(&attempt.evidence, Receipt { acknowledgments: said, ..observation.clone() })?;
+    (against(weighed, Receipt::default()) != Some(now)).then_some(now)
+}
+
+fn answers(evidence: &[Evidence]) -> Vec<Acknowledged> {
+    evidence.iter().filter_map(Evidence::look).flat_map(|look| look.acknowledgments.clone()).collect()
+}
+
+fn without_answers(evidence: &[Evidence]) -> Vec<Evidence> {
+    let mut evidence = evidence.to_vec();
+    for one in &mut evidence {
+        if let Evidence::Receipt(look) | Evidence::Observation(look) = one {
+            look.acknowledgments.clear();
+        }
+    }
+    evidence
+}

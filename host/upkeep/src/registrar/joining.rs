@@ -1,0 +1,77 @@
+//! A bundle against the destinations on record: what is joined of it, and what speaks against it there.
+
+use uuid::Uuid;
+use waybill_plugin::{Bundle, BundleFault, Destination, Manifest, revision_digests};
+use waybill_store::{JoinedDestination, Joining};
+
+/// A destination as it is joined into its row.
+pub(super) fn joined(bundle: &Bundle, destination: &Destination) -> serde_json::Result<JoinedDestination> {
+    Ok(JoinedDestination {
+        id: destination.id,
+        tenant: destination.tenant,
+        name: destination.name.clone(),
+        partner: bundle.partner.clone(),
+        revision: i32::try_from(bundle.manifest.revision).unwrap_or(i32::MAX),
+        manifest: serde_json::to_value(&bundle.manifest)?,
+        contract: serde_json::to_value(&bundle.manifest.contract)?,
+        rules: serde_json::to_value(&destination.rules)?,
+        digests: serde_json::to_value(revision_digests(&bundle.manifest, destination))?,
+        endpoint: destination.endpoint.server(),
+    })
+}
+
+/// What came of joining a destination, if that speaks against its bundle.
+pub(super) fn refusal(bundle: &Bundle, id: Uuid, joining: &Joining) -> Option<BundleFault> {
+    let what = registration_problem(&bundle.manifest, bundle.destination(id)?, joining)?;
+    Some(match joining {
+        Joining::NameTaken { .. } => BundleFault::NameTaken { what },
+        _ => BundleFault::OnRecord { what },
+    })
+}
+
+/// The newest revision that the database has of the bundle's destinations, where that is newer than the bundle's own.
+pub(super) fn newer_in_database(bundle: &Bundle, answers: &[(Uuid, Joining)]) -> Option<u32> {
+    let own = answers.iter().filter(|(id, _)| bundle.destination(*id).is_some());
+    let newer = own.filter_map(|(_, joining)| match joining {
+        Joining::Older { in_force } => u32::try_from(*in_force).ok(),
+        _ => None,
+    });
+    newer.max()
+}
+
+/// What speaks against a bundle on record, as one sentence.
+pub fn registration_problem(manifest: &Manifest, destination: &Destination, joining: &Joining) -> Option<String> {
+    let (id, name) = (destination.id, &destination.name);
+    match joining {
+        Joining::Joined | Joining::Older { .. } => None,
+        Joining::SameRevision { differ } => {
+            let changed: Vec<&str> = differ.iter().map(|part| file_of(manifest, part)).collect();
+            Some(format!(
+                "revision {} of {} is already in use with a different {}; raise `revision` in partner.toml (changes to destinations.toml do not need that)",
+                manifest.revision,
+                manifest.partner,
+                changed.join(" and a different ")
+            ))
+        }
+        Joining::Foreign => Some(format!(
+            "the destination {id} ({name}) belongs to another tenant or partner in the database, and an id cannot be reused; give it a new one in destinations.toml"
+        )),
+        Joining::NameTaken { by } => Some(format!(
+            "the tenant {} already has a destination named {name:?}, {by}; choose another name in destinations.toml. If no bundle has that one any more, disable it (`waybill partner disable {by}`): once it has no open jobs, its name is free",
+            destination.tenant
+        )),
+        Joining::Unfit { why } => Some(format!(
+            "the database cannot store the settings of the destination {id} from partner.toml and destinations.toml ({why}); look for a very long value"
+        )),
+    }
+}
+
+/// The file that a digest of this name is about.
+fn file_of<'a>(manifest: &'a Manifest, part: &'a str) -> &'a str {
+    match part {
+        "builder" => &manifest.builder.file,
+        "destination" => &manifest.destination.file,
+        "manifest" => "partner.toml",
+        part => part,
+    }
+}
