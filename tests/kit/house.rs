@@ -24,7 +24,7 @@ use waybill::store::{self, AttemptEvent, Cancellation, CancellationRequest, Conn
 use waybill::upkeep::{Dispatcher, DispatcherSettings, Registered, Registrar};
 
 use crate::services::TestDirectory;
-use crate::{Database, Proxy, SftpServer, Sshd, wait};
+use crate::{Database, Proxy, Reach, wait};
 
 /// The tenant whose jobs a house delivers.
 pub const TENANT: Uuid = Uuid::from_u128(0x7e4a_0001);
@@ -78,44 +78,6 @@ impl Default for Plan {
             limits: SessionLimits::default(),
             query: None,
         }
-    }
-}
-
-/// How a partner's server is reached.
-pub struct Reach {
-    pub port: u16,
-    pub user: String,
-    pub host_key: String,
-    pub directory: String,
-    /// `key_file = …` or `password_file = …`.
-    pub secret: String,
-}
-
-impl Reach {
-    /// A private OpenSSH server, in its own start directory.
-    pub fn openssh(server: &Sshd) -> anyhow::Result<Self> {
-        Ok(Self {
-            port: server.port(),
-            user: server.user().to_owned(),
-            host_key: server.host_key()?,
-            directory: ".".to_owned(),
-            secret: format!("key_file = '{}'", server.client_key().display()),
-        })
-    }
-
-    /// The in-process server, whose password is written to a private file.
-    pub fn in_process(server: &SftpServer, directory: &Path) -> anyhow::Result<Self> {
-        use std::os::unix::fs::PermissionsExt;
-        let file = directory.join("password");
-        std::fs::write(&file, crate::ssh::PASSWORD)?;
-        std::fs::set_permissions(&file, std::fs::Permissions::from_mode(0o600))?;
-        Ok(Self {
-            port: server.port(),
-            user: crate::ssh::USER.to_owned(),
-            host_key: server.host_key().to_owned(),
-            directory: "/".to_owned(),
-            secret: format!("password_file = '{}'", file.display()),
-        })
     }
 }
 
@@ -188,11 +150,15 @@ impl House {
         let place = format!(
             "host = '127.0.0.1'\nport = {port}\nuser = '{user}'\ndirectory = '{directory}'\nhost_keys = ['{host_key}']\n{secret}"
         );
-        Box::pin(Self::at(&place, plan)).await
+        Self::at(&place, plan).await
     }
 
     /// Builds a house whose destination lies where these lines of `destinations.toml` say.
     pub async fn at(place: &str, plan: Plan) -> anyhow::Result<Self> {
+        Box::pin(Self::build(place, plan)).await
+    }
+
+    async fn build(place: &str, plan: Plan) -> anyhow::Result<Self> {
         let directory = TestDirectory::new("house")?;
         let database = Database::fresh().await?;
         let admin = database.admin().await?;

@@ -42,7 +42,7 @@ async fn begin(language: &str) -> anyhow::Result<()> {
     let report = answer(&tested)?;
     assert_eq!((wrong(&report), tested.status.code()), (Vec::new(), Some(0)), "{language}");
     assert_eq!(report.get("passed"), Some(&true.into()));
-    delivers(&bench).await
+    Box::pin(delivers(&bench)).await
 }
 
 #[tokio::test]

@@ -71,7 +71,7 @@ fn gives_up((statement, nth): &(String, usize)) -> bool {
 async fn no_call_is_repeated(moment: Moment) -> anyhow::Result<()> {
     let mut on = OnTheLine::new().await?.proven().await?;
     for cut in path(&on).await? {
-        let (after, job) = deliver(on, &cut, moment).await?;
+        let (after, job) = Box::pin(deliver(on, &cut, moment)).await?;
         on = after;
         let place = format!("{cut:?} was cut {moment:?}");
         assert!(on.server.times_created(&House::final_name(job)) <= 1, "{place}: published twice");

@@ -13,7 +13,7 @@ use crate::delivery::kinds;
 /// Holds a statement, lets recovery take the attempt over, and cuts. Returns the job once the worker has ended, with the
 /// row as recovery left it compared to the row as it is.
 async fn taken_over_while(statement: &str, moment: Moment) -> anyhow::Result<(OnTheLine, Uuid)> {
-    let on = OnTheLine::new().await?.proven().await?;
+    let on = Box::pin(OnTheLine::new().await?.proven()).await?;
     let gate = Gate::default();
     let cut = on.line.at(statement, Fault::cut(moment).held_by(&gate));
     let job = on.house.create().await?;
@@ -22,7 +22,7 @@ async fn taken_over_while(statement: &str, moment: Moment) -> anyhow::Result<(On
     let row = on.row(job).await?;
     gate.open();
     cut.happened().await?;
-    let on = on.worker_ended().await?;
+    let on = Box::pin(on.worker_ended()).await?;
     assert_eq!(on.row(job).await?, row, "the worker wrote to the row");
     assert_eq!(on.house.job(job).await?.status, Status::OutcomeUnknown);
     Ok((on, job))
@@ -60,7 +60,7 @@ async fn lst_04_a_terminal_write_that_comes_too_late_changes_nothing() -> anyhow
 /// A claim that was taken over before its answer came: the requeued job is another attempt's.
 #[tokio::test]
 async fn lst_04_after_a_requeue_the_late_claimer_does_nothing() -> anyhow::Result<()> {
-    let on = OnTheLine::new().await?.proven().await?;
+    let on = Box::pin(OnTheLine::new().await?.proven()).await?;
     let gate = Gate::default();
     let cut = on.line.at("claim", Fault::cut(Moment::After).held_by(&gate));
     let job = on.house.create().await?;
@@ -73,7 +73,7 @@ async fn lst_04_after_a_requeue_the_late_claimer_does_nothing() -> anyhow::Resul
     let row = on.row(job).await?;
     gate.open();
     cut.happened().await?;
-    let on = on.worker_ended().await?;
+    let on = Box::pin(on.worker_ended()).await?;
     assert!(other.stop().await?);
     assert_eq!(on.row(job).await?, row);
     let of_the_first = on.house.events(job).await?;
