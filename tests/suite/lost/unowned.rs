@@ -30,7 +30,7 @@ async fn taken_over_while(statement: &str, moment: Moment) -> anyhow::Result<(On
 
 #[tokio::test]
 async fn lst_04_after_cutoff_two_the_worker_finds_itself_taken_over_and_sends_nothing() -> anyhow::Result<()> {
-    let (on, job) = taken_over_while("authorize_delivery", Moment::After).await?;
+    let (on, job) = Box::pin(taken_over_while("authorize_delivery", Moment::After)).await?;
     let events = on.house.events(job).await?;
     assert_eq!(kinds(&events), [EventKind::Claimed, EventKind::DeliveryAuthorized, EventKind::ResolvedByRecovery]);
     assert_eq!(on.writes_about(job), [], "something was sent");
@@ -39,7 +39,7 @@ async fn lst_04_after_cutoff_two_the_worker_finds_itself_taken_over_and_sends_no
 
 #[tokio::test]
 async fn lst_04_after_the_fence_the_worker_finds_itself_taken_over_and_publishes_nothing() -> anyhow::Result<()> {
-    let (on, job) = taken_over_while("intend_publish", Moment::After).await?;
+    let (on, job) = Box::pin(taken_over_while("intend_publish", Moment::After)).await?;
     let mut expected = vec![EventKind::Claimed, EventKind::DeliveryAuthorized, EventKind::PublishIntended];
     expected.push(EventKind::ResolvedByRecovery);
     assert_eq!(kinds(&on.house.events(job).await?), expected);
@@ -49,7 +49,7 @@ async fn lst_04_after_the_fence_the_worker_finds_itself_taken_over_and_publishes
 
 #[tokio::test]
 async fn lst_04_a_terminal_write_that_comes_too_late_changes_nothing() -> anyhow::Result<()> {
-    let (on, job) = taken_over_while("finish_delivery", Moment::Before).await?;
+    let (on, job) = Box::pin(taken_over_while("finish_delivery", Moment::Before)).await?;
     let events = on.house.events(job).await?;
     assert_eq!(kinds(&events).last(), Some(&EventKind::ResolvedByRecovery));
     assert!(!kinds(&events).contains(&EventKind::Finished));

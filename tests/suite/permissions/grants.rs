@@ -67,7 +67,7 @@ const INSERT: &[(&str, &[Role], &str)] = &[
     (
         "destinations",
         &[Worker],
-        "id tenant_id name partner revision manifest contract rules digests endpoint updated_at",
+        "id tenant_id name partner revision manifest contract rules digests endpoint updated_at tenant_name",
     ),
     ("destination_checks", &[Api, Worker], "id tenant_id destination_id requested_by"),
     ("final_names", &[Worker], "endpoint directory folded_name tenant_id delivery_key job_id reused held_since"),
@@ -109,7 +109,7 @@ const UPDATE: &[(&str, &[Role], &str)] = &[
         "destinations",
         &[Worker],
         "name revision manifest contract rules digests endpoint updated_at attention_since attention_why paused_at
-         paused_until pause_failures probe_job_id probe_until",
+         paused_until pause_failures probe_job_id probe_until tenant_name",
     ),
     (
         "destinations",

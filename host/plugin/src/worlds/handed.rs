@@ -22,7 +22,10 @@ pub(super) const PIECE: usize = 256;
 /// What a builder was handed. Nothing of it can be read, only taken out of a text.
 #[derive(Clone, Default)]
 pub struct Handed {
-    values: VecDeque<String>,
+    /// The values, one after the other. Every value of an export passes through here, so none is allocated by itself.
+    text: String,
+    /// The lengths of those that still count, which are the last `bytes` of the text.
+    lengths: VecDeque<usize>,
     bytes: usize,
 }
 
@@ -67,18 +70,29 @@ impl Handed {
 
     fn keep(&mut self, text: &str) {
         let mut rest = text.trim();
-        while rest.chars().nth(SHORTEST_CHARACTERS - 1).is_some() {
-            let end = rest.char_indices().nth(PIECE).map_or(rest.len(), |(end, _)| end);
-            let (piece, later) = rest.split_at(end);
+        while rest.len() >= SHORTEST_CHARACTERS * char::MAX.len_utf8() || rest.chars().count() >= SHORTEST_CHARACTERS {
+            let cut = if rest.len() > PIECE { rest.char_indices().nth(PIECE) } else { None };
+            let (piece, later) = rest.split_at(cut.map_or(rest.len(), |(end, _)| end));
             self.bytes += piece.len();
-            self.values.push_back(piece.to_owned());
+            self.text.push_str(piece);
+            self.lengths.push_back(piece.len());
             rest = later;
         }
         while self.bytes > MOST_BYTES
-            && let Some(oldest) = self.values.pop_front()
+            && let Some(oldest) = self.lengths.pop_front()
         {
-            self.bytes -= oldest.len();
+            self.bytes -= oldest;
         }
+        if self.text.len() > 2 * MOST_BYTES {
+            self.text.drain(..self.text.len() - self.bytes);
+        }
+    }
+
+    fn values(&self) -> impl Iterator<Item = &str> {
+        self.lengths.iter().scan(self.text.len() - self.bytes, |end, length| {
+            *end += length;
+            self.text.get(*end - length..*end)
+        })
     }
 
     /// The text without the values. One that lies within a name of the host's own (`own`) stays: it says nothing that the host
@@ -87,8 +101,7 @@ impl Handed {
         let own: Vec<Range<usize>> = own.iter().flat_map(|name| places(text, name)).collect();
         let is_own = |place: &Range<usize>| own.iter().any(|own| own.start <= place.start && place.end <= own.end);
         // Each once: a column that holds the same in every row must not cost the host a list of all of them.
-        let values: BTreeSet<&str> =
-            self.values.iter().map(String::as_str).filter(|value| text.contains(value)).collect();
+        let values: BTreeSet<&str> = self.values().filter(|value| text.contains(value)).collect();
         let of = |value| places(text, value).filter(move |place| !is_in_a_number(text, value, place));
         let mut found: Vec<Range<usize>> = values.into_iter().flat_map(of).filter(|place| !is_own(place)).collect();
         found.sort_by_key(|place| place.start);
@@ -139,7 +152,7 @@ mod tests {
     fn plg_03_what_a_text_costs_does_not_grow_with_how_often_a_value_was_handed() {
         let mut handed = Handed::default();
         handed.remember(&[], &vec![vec![Value::Text("----".to_owned())]; MOST_BYTES / 4]);
-        assert_eq!(handed.values.len(), MOST_BYTES / 4);
+        assert_eq!(handed.values().count(), MOST_BYTES / 4);
         assert_eq!(handed.without(&"-".repeat(40_000), &[]), A_VALUE);
     }
 
