@@ -82,6 +82,26 @@ impl Server {
         Ok(Copy(copy))
     }
 
+    /// Stops it, does something with its data directory, and starts it at the same address.
+    pub async fn restart(self, meanwhile: impl AsyncFnOnce(&Path) -> anyhow::Result<()>) -> anyhow::Result<Self> {
+        self.postgres.stop().await?;
+        meanwhile(&self.directory.path().join("data")).await?;
+        Self::start(self.directory).await
+    }
+
+    /// Starts the copy in its place: `promoted` to a new timeline, or else as it is.
+    pub async fn restore(self, copy: Copy, promoted: bool) -> anyhow::Result<Self> {
+        self.restart(async |data| {
+            std::fs::remove_dir_all(data)?;
+            std::fs::rename(copy.0.path().join("data"), data)?;
+            if !promoted {
+                std::fs::remove_file(data.join("recovery.signal"))?;
+            }
+            Ok(())
+        })
+        .await
+    }
+
     pub async fn stop(self) -> anyhow::Result<()> {
         Ok(self.postgres.stop().await?)
     }

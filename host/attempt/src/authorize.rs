@@ -9,6 +9,7 @@ use std::sync::Arc;
 use waybill_plugin::{Built, Handed};
 use waybill_remote::{Names, Proof, Reader, Session};
 use waybill_rules::job::facts::FileFacts;
+use waybill_rules::job::portable_name;
 use waybill_rules::job::status::FailureReason;
 use waybill_rules::job::verdict::Before;
 use waybill_spool::SpoolFile;
@@ -16,7 +17,7 @@ use waybill_spool::SpoolFile;
 use super::context::AttemptContext;
 use super::early_end::{call_failed, failed, stopped};
 use super::record::{Authorization, End, FinalNameLocation, Record, Release};
-use super::{name_check, server_check};
+use super::{name_check, reused_name, server_check};
 
 /// What cutoff 2 authorized.
 pub(super) struct Prepared {
@@ -45,7 +46,9 @@ pub(super) async fn authorized(
     let expected = FileFacts { name, bytes: file.bytes(), sha256: file.sha256() };
     let names = Arc::new(mint(context, &expected.name)?);
     let place = place(context, session, &expected.name);
-    let seen = list(context, record, session, &expected.name, &place).await?;
+    let holder = reused_name::free_after(record, &place).await?;
+    let seen = list(context, record, session, &expected.name, &place).await;
+    let seen = reused_name::unless_overtaken(record, &place, holder.as_ref(), seen).await?;
     // Where the look can tell nothing, the check says why, if it is a word of the contract that is not kept.
     let proof = server_check::proof(context, record, session, &expected.name).await?;
     if seen.answer == Before::CannotTell {
@@ -53,7 +56,8 @@ pub(super) async fn authorized(
     }
     let prepared = Prepared { file, handed, expected, names, place, proof };
     ask_the_plugin(context, session, &prepared).await?;
-    authorize(record, &prepared).await?;
+    let authorized = authorize(record, &prepared).await;
+    reused_name::unless_overtaken(record, &prepared.place, holder.as_ref(), authorized).await?;
     Ok(prepared)
 }
 
@@ -61,8 +65,19 @@ pub(super) async fn authorized(
 fn mint(context: &AttemptContext, final_name: &str) -> Result<Names, End> {
     let manifest = &context.bundle.manifest;
     let (key, attempt) = (&context.job.delivery_key, context.job.attempt.to_string());
-    Names::mint(&manifest.contract, Some(&manifest.names.temporary), final_name, key, &attempt)
-        .map_err(|error| failed(FailureReason::BuildFailed, error.to_string()))
+    let names = Names::mint(&manifest.contract, Some(&manifest.names.temporary), final_name, key, &attempt)
+        .map_err(|error| failed(FailureReason::BuildFailed, error.to_string()))?;
+    for name in
+        [&names.final_name].into_iter().chain(&names.temporary).chain(names.auxiliary.iter().map(|file| &file.name))
+    {
+        if let Some(why) = portable_name::problem(name).filter(|_| !manifest.contract.any_names) {
+            return Err(failed(
+                FailureReason::BuildFailed,
+                format!("the name {name:?} {why}; {}", portable_name::REMEDY),
+            ));
+        }
+    }
+    Ok(names)
 }
 
 /// Lists the final name while a stop request can still win. The recorded baseline comes after cutoff 2.
@@ -139,7 +154,7 @@ async fn authorize(record: &dyn Record, prepared: &Prepared) -> Result<(), End> 
 /// Where the final name lies: its folder, as the server resolves it, and its last part.
 fn place(context: &AttemptContext, session: &Session, name: &str) -> FinalNameLocation {
     FinalNameLocation {
-        endpoint: context.destination.endpoint.server(),
+        endpoint: context.destination.name_space(),
         directory: session.server().folder(name),
         last_part: name.rsplit_once('/').map_or(name, |(_, last)| last).to_owned(),
         reused: context.bundle.manifest.contract.names_reused,

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use tokio_util::sync::CancellationToken;
 use waybill_remote::{Names, Reader, Session};
-use waybill_rules::job::evidence::Evidence;
+use waybill_rules::job::evidence::{Evidence, Receipt};
 use waybill_rules::job::facts::{Found, Listing};
 use waybill_rules::job::on_record::KeyHistory;
 use waybill_rules::job::verdict::{Before, Conclusion, NotDeliveredProof, differences};
@@ -13,15 +13,17 @@ use super::authorize::Prepared;
 use super::context::AttemptContext;
 use super::early_end::never_sent;
 use super::final_look::{self};
-use super::name_check;
 use super::record::{Delivered, End, Record};
+use super::{name_check, old_answer};
 
 /// The recorded baseline, and what it allows.
 pub(super) struct Baseline {
     pub look: Listing,
     pub acknowledgments: Option<Vec<String>>,
     pub overwrite: bool,
-    pub evidence: Evidence,
+    pub old_answer: Option<Listing>,
+    /// All that was recorded before the receipt.
+    pub evidence: Vec<Evidence>,
 }
 
 /// Lists, has it recorded with the name that the temporary file will have, and decides whether to send at all.
@@ -51,7 +53,15 @@ pub(super) async fn take(
         reported,
         contract: Some(Box::new(context.bundle.manifest.contract.clone())),
     };
-    if let Err(error) = record.append(&evidence).await {
+    let there = acknowledgments.as_deref().unwrap_or_default();
+    let old_answer = old_answer::look(session, &context.bundle.manifest.contract, &prepared.names, there).await;
+    let mut recorded = record.append(&evidence).await;
+    if recorded.is_ok() && old_answer.is_some() {
+        recorded = record
+            .append(&Evidence::Observation(Receipt { old_answer: old_answer.clone(), ..Receipt::default() }))
+            .await;
+    }
+    if let Err(error) = recorded {
         tracing::error!(job = %context.job.id, attempt = %context.job.attempt, %error, "the baseline could not be recorded; nothing is sent");
         return Err(End::Delivered(Delivered::Concluded(Conclusion::NotDelivered(NotDeliveredProof::NeverSent))));
     }
@@ -60,7 +70,13 @@ pub(super) async fn take(
             if let Some(name) = existing_auxiliary_file(session, &prepared.names).await {
                 return Err(never_sent(record, auxiliary_name_taken(name)).await);
             }
-            Ok(Baseline { overwrite: seen.answer == Before::GoOver, look: seen.look, acknowledgments, evidence })
+            Ok(Baseline {
+                overwrite: seen.answer == Before::GoOver,
+                look: seen.look,
+                acknowledgments,
+                old_answer,
+                evidence: vec![evidence],
+            })
         }
         Before::FinalNameOccupied => match unread {
             None => Err(End::Delivered(Delivered::Occupied { cause: seen.cause() })),

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use waybill_remote::{Sending, Writer};
-use waybill_rules::job::evidence::{Evidence, Receipt};
+use waybill_remote::{RemoteError, Sending, Writer, upload_result};
+use waybill_rules::job::evidence::{Answer, Evidence, PublishForm, Receipt};
 use waybill_rules::job::facts::Found;
 use waybill_rules::job::on_record::KeyHistory;
 use waybill_rules::job::verdict::compare::{self, OnRecord};
-use waybill_rules::job::verdict::{Conclusion, conclude_own};
+use waybill_rules::job::verdict::{Conclusion, WhyUnknown, conclude_own};
 
 use super::authorize::Prepared;
 use super::baseline::Baseline;
@@ -36,11 +36,12 @@ pub(super) async fn conclude(
     looks: Looks,
     waited: ElapsedTimes,
 ) -> (End, Option<Leftover>) {
+    let same_session = looks.same_session;
     final_look::add_to(&mut receipt, looks);
     let history = record.history(&prepared.place).await.unwrap_or_else(|_| KeyHistory::unreadable());
     let contract = &context.bundle.manifest.contract;
     let publish = sending.publish.as_ref().map(|(form, answer)| (*form, answer));
-    let evidence = [baseline.evidence.clone(), Evidence::Receipt(receipt.clone())];
+    let evidence = [baseline.evidence.as_slice(), &[Evidence::Receipt(receipt.clone())]].concat();
     let facts = compare::facts(&OnRecord {
         expected: &prepared.expected,
         key: &context.job.delivery_key,
@@ -53,15 +54,38 @@ pub(super) async fn conclude(
         looked_after: waited.since_began,
         looked_since_answer: waited.since_answer,
     });
-    let conclusion = conclude_own(&facts, receipt.call.is_some());
+    let mut conclusion = conclude_own(&facts, receipt.call.is_some());
+    let gone = receipt.temporary.as_ref().filter(|look| look.found == Found::Absent && !contract.listing_hidden);
+    match (upload_result(writer), gone) {
+        // The server took all of it, and we neither published nor removed it.
+        (Some(Ok(())), Some(gone)) if sending.publish.is_none() && same_session && owns_job(context, record).await => {
+            conclusion = Conclusion::Unknown(WhyUnknown::TemporaryTaken);
+            let advice =
+                "agree on a name or folder that the partner ignores, and set `temporary` under [names] in partner.toml";
+            record
+                .attention(&format!("the temporary file {:?} vanished before it was published; {advice}", gone.at))
+                .await;
+        }
+        // A full disk, say. The next job would fail in the same way.
+        (Some(Err(RemoteError::Refused { .. })), _) => record.pause().await,
+        _ => {}
+    }
+    if let Some((PublishForm::CreateWhole, Answer::Refused { code, text })) = publish
+        && (RemoteError::Refused { code: *code, text: String::new() }).needs_attention()
+    {
+        record.attention(&format!("the store refused to create {:?}: {text}", prepared.expected.name)).await;
+    }
     let seen_absent = receipt.temporary.as_ref().is_none_or(|look| look.found == Found::Absent);
-    let cleared = contract.may_remove_temporaries && matches!(conclusion, Conclusion::NotDelivered(_)) && !seen_absent;
+    let cleared = contract.may_remove_temporaries
+        && (matches!(conclusion, Conclusion::NotDelivered(_))
+            || (sending.publish.is_none() && context.job.replacement.is_some()))
+        && !seen_absent;
     let leftover = writer
         .leftover()
         .filter(|_| cleared)
         .map(|temporary| Leftover { temporary, never_sent: sending.publish.is_none() });
     receipt.conclusion = Some(conclusion.code().to_owned());
-    if let Some(why) = &receipt.unread {
+    for why in receipt.unread.iter().chain(&receipt.not_understood) {
         tracing::warn!(job = %context.job.id, attempt = %context.job.attempt, why, "the partner's answers could not be read");
     }
     for difference in &receipt.differences {
@@ -75,4 +99,9 @@ pub(super) async fn conclude(
         }
     }
     (End::Delivered(Delivered::Concluded(conclusion)), leftover)
+}
+
+/// False after a takeover, which may have removed the temporary file.
+async fn owns_job(context: &AttemptContext, record: &dyn Record) -> bool {
+    record.renew_now().await || !context.stop.lost().is_cancelled()
 }

@@ -20,6 +20,7 @@ use super::conclude::{ElapsedTimes, conclude};
 use super::context::AttemptContext;
 use super::early_end::never_sent;
 use super::final_look::{self};
+use super::journal::AttemptJournal;
 use super::record::{End, Record};
 use super::{baseline, earlier_attempts};
 
@@ -42,7 +43,7 @@ pub(super) async fn deliver(
         Ok(false) => {}
         Err(why) => return (never_sent(record.as_ref(), why).await, None),
     }
-    let baseline = match baseline::take(context, record.as_ref(), session, prepared).await {
+    let mut baseline = match baseline::take(context, record.as_ref(), session, prepared).await {
         Ok(baseline) => baseline,
         Err(end) => return (end, None),
     };
@@ -70,6 +71,7 @@ pub(super) async fn deliver(
         baseline_showed_file: matches!(baseline.look.found, Found::Present(_)),
     };
     let reader = Reader::new(session.clone(), Arc::clone(&names), CancellationToken::new());
+    let journal = Arc::new(AttemptJournal::new(Arc::clone(record), contract));
     let writer = Writer::new(WriterParts {
         session: session.clone(),
         names: Arc::clone(&names),
@@ -78,7 +80,7 @@ pub(super) async fn deliver(
         listing_hidden: contract.listing_hidden,
         lost: context.stop.lost().clone(),
         fence: Arc::clone(record) as Arc<dyn Fence>,
-        journal: Arc::clone(record) as Arc<dyn Journal>,
+        journal: Arc::clone(&journal) as Arc<dyn Journal>,
     });
     let began = Instant::now();
     let called = context
@@ -96,6 +98,7 @@ pub(super) async fn deliver(
     // A call that was dropped leaves its remote operation running: the journal is read when that has ended.
     let sending = writer.outcome(PATIENCE).await;
     let answered = Instant::now();
+    baseline.evidence.extend(journal.seen().await);
     let mut receipt = receipt(&sending);
     match called {
         Ok(reported) => receipt.reported = serde_json::to_value(&reported).ok(),
@@ -105,7 +108,15 @@ pub(super) async fn deliver(
         settle(context).await;
     }
     let since_answer = answered.elapsed();
-    let looks = final_look::at_the_end(context, session, &names, baseline.acknowledgments.as_deref(), &sending).await;
+    let looks = final_look::at_the_end(
+        context,
+        session,
+        &names,
+        baseline.acknowledgments.as_deref(),
+        baseline.old_answer.as_ref(),
+        &sending,
+    )
+    .await;
     let waited = ElapsedTimes { since_began: began.elapsed(), since_answer };
     conclude(context, record.as_ref(), &writer, &baseline, prepared, sending, receipt, looks, waited).await
 }

@@ -35,13 +35,10 @@ pub(super) async fn close(
         return Ok(false);
     }
     let began = Instant::now();
-    let open = record.open_earlier_attempts().await.map_err(|error| unreadable(&error))?;
-    if open.is_empty() {
-        return Ok(false);
-    }
+    let open = record.earlier_arrivals(true).await.map_err(|error| unreadable(&error))?;
     let history = record.history(place).await.unwrap_or_else(|_| KeyHistory::unreadable());
     let mut removed = false;
-    for attempt in open.iter().filter_map(|earlier| earlier.on_record.as_ref()) {
+    for attempt in open.iter().filter(|earlier| earlier.status.is_terminal()) {
         removed |=
             fence(context, record, session, attempt, &history, began).await.map_err(|error| unreadable(&error))?;
     }

@@ -12,10 +12,11 @@ use waybill_rules::job::contract::{Acknowledgment, Contract};
 use waybill_rules::job::evidence::{Acknowledged, AuxiliaryPut, Receipt};
 use waybill_rules::job::facts::Listing;
 use waybill_rules::job::names::Parts;
-use waybill_rules::job::verdict::acknowledgment::{Before, File, MAX_BYTES, Reader as Acknowledgments};
+use waybill_rules::job::verdict::acknowledgment::{Before, Disregarded, File, MAX_BYTES, Reader as Acknowledgments};
 use waybill_rules::job::verdict::differences;
 
 use super::context::AttemptContext;
+use super::old_answer;
 
 /// How long a fresh session for looking may take.
 const RECONNECT_WITHIN: Duration = Duration::from_secs(20);
@@ -31,6 +32,8 @@ const MOST_KEPT: usize = 20;
 
 /// What the looks at the end of an attempt showed.
 pub(super) struct Looks {
+    /// They were made over the session that sent the file.
+    pub same_session: bool,
     final_name: Listing,
     temporary: Option<Listing>,
     answered: PartnerAnswers,
@@ -58,6 +61,8 @@ pub struct PartnerAnswers {
     /// Acceptances by one of the two contracts alone, or not shown to be new. They complete nothing, and nothing is sent again
     /// beside one of them.
     pub perhaps: Vec<Acknowledged>,
+    /// New files that are too large or match no expression, each in words.
+    pub not_understood: Vec<String>,
 }
 
 /// Looks at everything that the conclusion rests on.
@@ -66,9 +71,11 @@ pub(super) async fn at_the_end(
     session: &Session,
     names: &Arc<Names>,
     there_before: Option<&[String]>,
+    old_answer: Option<&Listing>,
     sending: &Sending,
 ) -> Looks {
     let fresh = if session.is_usable() { None } else { Some(reconnect(context).await) };
+    let same_session = fresh.is_none();
     let session = match &fresh {
         None => session,
         Some(Ok(fresh)) => fresh,
@@ -81,12 +88,13 @@ pub(super) async fn at_the_end(
         None => None,
     };
     let contract = &context.bundle.manifest.contract;
-    let asked = AnswerQuery { then: contract, now: contract, there_before, ours: &sending.put };
+    let there = old_answer::still_old(session, there_before, old_answer).await;
+    let asked = AnswerQuery { then: contract, now: contract, there_before: there.as_deref(), ours: &sending.put };
     let answered = answered(session, names, asked).await;
     if let Some(Ok(fresh)) = fresh {
         fresh.close().await;
     }
-    Looks { final_name, temporary, answered }
+    Looks { same_session, final_name, temporary, answered }
 }
 
 pub(super) async fn reconnect(context: &AttemptContext) -> Result<Session, String> {
@@ -99,6 +107,7 @@ pub(super) async fn reconnect(context: &AttemptContext) -> Result<Session, Strin
 
 fn nothing_known(names: &Arc<Names>, why: &str) -> Looks {
     Looks {
+        same_session: false,
         final_name: Listing::unknown(&names.final_name, why),
         temporary: names.temporary.as_deref().map(|name| Listing::unknown(name, why)),
         answered: PartnerAnswers::default(),
@@ -117,6 +126,7 @@ impl PartnerAnswers {
     pub fn add_to(self, receipt: &mut Receipt) {
         receipt.acknowledgments = self.said;
         receipt.unread = self.unread;
+        receipt.not_understood = self.not_understood;
         receipt.differences = differences::of_report(receipt);
     }
 }
@@ -232,6 +242,22 @@ async fn read_all(
         let file = File { name: &name, bytes: &bytes, before, written_by_us };
         match expressions.read(file, parts) {
             Ok(said) => answered.said.push(said),
+            Err(Disregarded::TooLong) => {
+                // Its beginning may refuse, but the rest could take an acceptance back. No key is cut in two.
+                let end = bytes.iter().take(MAX_BYTES).rposition(u8::is_ascii_whitespace).unwrap_or_default();
+                match expressions.read(File { bytes: bytes.split_at(end).0, ..file }, parts) {
+                    Ok(said) if speaks_against(&said) => answered.said.push(said),
+                    read => {
+                        answered.perhaps.extend(read);
+                        answered
+                            .not_understood
+                            .push(format!("{name:?} is there, but has more than the {MAX_BYTES} bytes that are read"));
+                    }
+                }
+            }
+            Err(Disregarded::SaysNothing) if expressions.perhaps_accepted(file, parts).is_none() => {
+                answered.not_understood.push(format!("{name:?} is there, but matches no expression of the contract"));
+            }
             Err(_) => answered.perhaps.extend(expressions.perhaps_accepted(file, parts)),
         }
     }
@@ -239,6 +265,7 @@ async fn read_all(
     // says more than one that names only the key.
     answered.said.sort_by_key(|said| std::cmp::Reverse((speaks_against(said), names_more(said))));
     answered.said.truncate(MOST_KEPT);
+    answered.not_understood.truncate(MOST_KEPT);
     Ok(())
 }
 

@@ -15,6 +15,7 @@ use waybill_rules::job::verdict::compare::{self, OnRecord};
 use waybill_rules::job::verdict::{Facts, differences};
 
 use super::final_look::{AnswerQuery, PartnerAnswers, answered};
+use super::old_answer;
 
 /// What is recorded of the other attempts of a key, as far as evidence is weighed by it.
 #[derive(Debug, Clone, Copy)]
@@ -40,9 +41,11 @@ pub async fn answers_to(
     recorded: &Recorded,
 ) -> PartnerAnswers {
     let looks = attempt.evidence.iter().filter_map(Evidence::look);
-    let ours: Vec<_> = looks.flat_map(|look| look.auxiliary.clone()).collect();
+    let ours: Vec<_> = looks.clone().flat_map(|look| look.auxiliary.clone()).collect();
     let Recorded { then, now, acknowledgments, .. } = recorded;
-    answered(session, names, AnswerQuery { then, now, there_before: acknowledgments.as_deref(), ours: &ours }).await
+    let old = looks.clone().find_map(|look| look.old_answer.as_ref());
+    let there = old_answer::still_old(session, acknowledgments.as_deref(), old).await;
+    answered(session, names, AnswerQuery { then, now, there_before: there.as_deref(), ours: &ours }).await
 }
 
 /// Looks at final name, temporary name and acknowledgments, one after the other: what was looked at stands in `observation`,
@@ -58,6 +61,13 @@ pub async fn observe_attempt(
     observation.look = Some(remote::look(session, &names.final_name, read_back_up_to).await);
     if let Some(name) = &names.temporary {
         observation.temporary = Some(remote::look(session, name, 0).await);
+    }
+    let puts = attempt.evidence.iter().filter_map(Evidence::look).flat_map(|look| &look.auxiliary);
+    let confirmed: Vec<_> = puts.filter(|put| put.answer == Answer::Acknowledged).map(|put| &put.name).collect();
+    for file in &names.auxiliary {
+        if attempt.fenced && file.trigger && !confirmed.contains(&&file.name) {
+            observation.triggers.push(remote::look(session, &file.name, 0).await);
+        }
     }
     answers_to(session, names, attempt, recorded).await.add_to(observation);
 }

@@ -31,7 +31,10 @@ mod conclude;
 
 // After the last write.
 mod cleanup;
+mod journal;
 mod later_look;
+mod old_answer;
+mod reused_name;
 
 // What the steps share.
 mod context;

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use waybill_remote::{self as remote, Session};
-use waybill_rules::job::facts::{Found, Listing};
-use waybill_rules::job::on_record::{KeyHistory, Recorded};
+use waybill_rules::job::facts::{FileFacts, Found, Listing};
+use waybill_rules::job::on_record::{AttemptOnRecord, KeyHistory, Recorded};
 use waybill_rules::job::remedy::Remedy;
 use waybill_rules::job::verdict::compare::OnRecord;
 use waybill_rules::job::verdict::{Acceptance, Before, Intent, Publish, before_sending, compare};
@@ -36,48 +36,61 @@ pub(super) async fn check(
         None => Intent::Original,
         Some(replacement) => Intent::Replacement { overwrite_agreed: replacement.overwrite_agreed },
     };
-    let original = replacement.and_then(|replacement| replacement.original_expected.as_ref());
     let contract = &context.bundle.manifest.contract;
-    let acknowledged = match original_acknowledged(context, record, session, history).await {
-        Ok(acknowledged) => acknowledged,
+    let earlier = match earlier_files(context, record, session, history).await {
+        Ok(earlier) => earlier,
         Err(why) => {
             let unclear =
                 Some(format!("The partner's answers about the original could not be read ({why}); nothing was sent."));
             return FinalNameCheck { answer: Before::CannotTell, look, unclear };
         }
     };
-    let facts = compare::before(&look, intent, original, acknowledged, history.last.as_ref(), contract);
-    FinalNameCheck { answer: before_sending(&facts), look, unclear: None }
+    let beside =
+        |file, said| before_sending(&compare::before(&look, intent, file, said, history.last.as_ref(), contract));
+    // The most cautious answer that any earlier attempt gives.
+    let answer = earlier.iter().map(|(file, said)| beside(Some(file), *said)).max_by_key(|answer| match answer {
+        Before::Go | Before::GoOver => 0,
+        Before::FinalNameOccupied => 1,
+        Before::CannotTell => 2,
+        Before::OriginalDelivered => 3,
+    });
+    FinalNameCheck { answer: answer.unwrap_or_else(|| beside(None, Acceptance::None)), look, unclear: None }
 }
 
-/// What the partner says about the original of a replacement, read by the host itself. An error where its record or the
-/// files cannot be read: the partner may have taken the original's file, so nothing may be sent then.
-async fn original_acknowledged(
+/// The files of the key's earlier attempts that may have arrived, each with what the partner says of it.
+async fn earlier_files(
     context: &AttemptContext,
     record: &dyn Record,
     session: &Session,
     history: &KeyHistory,
+) -> Result<Vec<(FileFacts, Acceptance)>, String> {
+    let mut files = Vec::new();
+    if context.job.replacement.is_some() {
+        for earlier in record.earlier_arrivals(false).await.map_err(|error| error.to_string())? {
+            let Some(expected) = &earlier.expected else { continue };
+            files.push((expected.clone(), acceptance_of(context, session, history, &earlier, expected).await?));
+        }
+    }
+    Ok(files)
+}
+
+/// What the partner says about an earlier attempt, read by the host itself. An error where the answers cannot be read:
+/// the partner may have taken its file, so nothing may be sent then.
+async fn acceptance_of(
+    context: &AttemptContext,
+    session: &Session,
+    history: &KeyHistory,
+    earlier: &AttemptOnRecord,
+    expected: &FileFacts,
 ) -> Result<Acceptance, String> {
-    if context.job.replacement.is_none() {
-        return Ok(Acceptance::None);
-    }
-    // An original that was never authorized sent nothing that could be acknowledged.
-    let Some(original) = record.original().await.map_err(|error| error.to_string())? else {
-        return Ok(Acceptance::None);
-    };
-    let Some(expected) = &original.expected else { return Ok(Acceptance::None) };
-    // What was shown to have published nothing was not acknowledged either, whatever earlier attempts of the key were.
-    if !original.fenced && original.fences_known {
-        return Ok(Acceptance::None);
-    }
     let contract = &context.bundle.manifest.contract;
-    let recorded = Recorded::of(&original, contract, &context.destination.digests.contract);
-    let names = Arc::new(names_of(&original, &recorded, expected));
-    let answered = answers_to(session, &names, &original, &recorded).await;
+    let recorded = Recorded::of(earlier, contract, &context.destination.digests.contract);
+    let names = Arc::new(names_of(earlier, &recorded, expected));
+    let answered = answers_to(session, &names, earlier, &recorded).await;
     if let Some(why) = answered.unread {
         return Err(why);
     }
-    // The original is one of the others of this attempt; what remains are the others of the original.
+    // It is one of the others of this attempt; what remains are its own others.
     let mut others = history.others.clone();
     if let Some(own) = others.iter().position(|other| other.as_ref() == Some(expected)) {
         others.swap_remove(own);

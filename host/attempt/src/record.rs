@@ -5,7 +5,7 @@ use uuid::Uuid;
 use waybill_remote::{Check, ConnectError, Fence, Journal, Proof, ServerFacts, ServerVisibility};
 use waybill_rules::job::evidence::{Answer, Evidence};
 use waybill_rules::job::facts::FileFacts;
-use waybill_rules::job::on_record::{AttemptOnRecord, KeyHistory};
+use waybill_rules::job::on_record::{AttemptOnRecord, KeyHistory, NameHolder};
 use waybill_rules::job::remedy::Remedy;
 use waybill_rules::job::status::{FailureReason, Status};
 use waybill_rules::job::verdict::Conclusion;
@@ -27,6 +27,27 @@ pub trait Record: Fence + Journal {
     /// The earlier attempts of a replacement's key that may still bring their file; none where its creator said in words
     /// why they cannot.
     fn open_earlier_attempts(&self) -> BoxFuture<'_, Result<Vec<EarlierAttempt>, NotRecorded>>;
+    /// The other attempts of a replacement's key that may have arrived; with `open`, only those whose publish may still
+    /// take effect, whatever a person said of them.
+    fn earlier_arrivals(&self, open: bool) -> BoxFuture<'_, Result<Vec<AttemptOnRecord>, NotRecorded>> {
+        Box::pin(async move {
+            if open {
+                return Ok(self.open_earlier_attempts().await?.into_iter().filter_map(|one| one.on_record).collect());
+            }
+            Ok(self.original().await?.into_iter().filter(|one| one.fenced || !one.fences_known).collect())
+        })
+    }
+    /// The delivery of another key that had this name last, if its contract lets it hand the name on.
+    fn name_holder<'a>(
+        &'a self,
+        _place: &'a FinalNameLocation,
+    ) -> BoxFuture<'a, Result<Option<NameHolder>, NotRecorded>> {
+        Box::pin(async { Ok(None) })
+    }
+    /// Pauses the destination: its server does not take files at the moment.
+    fn pause(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async {})
+    }
     /// Takes the look of an earlier attempt and commits "removal intended" in one; the answer is the look's lease. Without
     /// it the attempt's temporary file must not be asked away: somebody else looks at it, it is closed, or this attempt no
     /// longer owns its own job.
@@ -148,6 +169,10 @@ pub enum Release {
     },
     /// The destination is not what was agreed: a person must mend it.
     Attention {
+        why: String,
+    },
+    /// Another delivery holds the reused name for now.
+    NameBusy {
         why: String,
     },
     ShuttingDown,

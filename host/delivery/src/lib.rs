@@ -5,11 +5,13 @@
 //! what the sequence must have recorded with the store; it does not know how a file is built or sent.
 
 mod error_chain;
+mod fence;
 pub mod keeper;
 mod pause;
 mod places;
 mod reach;
 mod record;
+mod retry;
 pub mod stop_watcher;
 mod worker;
 

@@ -2,17 +2,26 @@
 
 use std::time::Duration;
 
-use waybill_plugin::Destination;
-use waybill_remote::Sessions;
+use waybill_plugin::{NamePatterns, Served};
+use waybill_remote::{RemoteError, Session, Sessions};
+use waybill_rules::job::names::Parts;
 use waybill_rules::job::remedy::Remedy;
 
 /// Longest time for a database to describe one query.
 const DESCRIBED_WITHIN: Duration = Duration::from_secs(10);
 
-/// Connects, and has the queries described; none is run. An error says what keeps every job of the destination from its file.
-pub async fn reach(sessions: &Sessions, destination: &Destination) -> Result<(), (Remedy, String)> {
+/// Connects, writes a scratch file, and has the queries described; none is run. An error says what keeps every job of the destination from its file.
+pub async fn reach(sessions: &Sessions, served: &Served) -> Result<(), (Remedy, String)> {
+    let destination = &served.destination;
     match sessions.checkout(destination.id, &destination.endpoint).await {
-        Ok(session) => sessions.give_back(destination.id, &destination.endpoint, session).await,
+        Ok(session) => {
+            let written = write_scratch(&session, &served.bundle.manifest.names).await;
+            sessions.give_back(destination.id, &destination.endpoint, session).await;
+            written.map_err(|error| {
+                let remedy = if error.needs_attention() { Remedy::Person } else { Remedy::Reachable };
+                (remedy, format!("the server does not take a scratch file: {error}"))
+            })?;
+        }
         Err(error) => {
             let remedy = if error.needs_attention() { Remedy::Person } else { Remedy::Reachable };
             return Err((remedy, error.to_string()));
@@ -25,4 +34,24 @@ pub async fn reach(sessions: &Sessions, destination: &Destination) -> Result<(),
         }
     }
     Ok(())
+}
+
+/// Shows that the server takes bytes: one whose disk is full still lets us log in.
+async fn write_scratch(session: &Session, names: &NamePatterns) -> Result<(), RemoteError> {
+    let id = uuid::Uuid::new_v4().to_string();
+    let parts = Parts { key: &id, attempt: &id, final_name: "" };
+    let final_name = names.final_name.example(parts);
+    // A name that cannot be made fails the job with its own error.
+    let Ok(name) = names.temporary.mint(Parts { final_name: &final_name, ..parts }) else { return Ok(()) };
+    let written = session.create(&name, b"A scratch file of Waybill; it can be removed.\n".to_vec()).await;
+    if written.as_ref().err().is_none_or(|failed| failed.may_exist)
+        && let Err(error) = session.remove(&name).await
+    {
+        tracing::warn!(name, %error, "a scratch file stays at the partner");
+    }
+    match written {
+        // The delivery may make the folder itself.
+        Err(failed) if !failed.error.says_absent() => Err(failed.error),
+        Ok(()) | Err(_) => Ok(()),
+    }
 }

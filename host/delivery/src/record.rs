@@ -1,8 +1,10 @@
 //! The record of one attempt, kept with the store: both fences of the sequence are statements here.
 //!
-//! Every write names the job and the attempt. What a lost answer means is settled in the store; what could not be
-//! settled is passed on as such, and the attempt then writes nothing more to the row.
+//! Every write names the job and the attempt. What a lost answer means is settled in the store; from cutoff 2 on, a
+//! statement is repeated for one lease while the database is away. What could not be settled is passed on as
+//! such, and the attempt then writes nothing more to the row.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
@@ -12,14 +14,14 @@ use waybill_attempt::{
     Authorization, Delivered, EarlierAttempt, End, FinalNameLocation, KnownServer, NotRecorded, Record, Release,
     Terminal,
 };
-use waybill_remote::{Check, Fence, FenceRefused, Journal, ServerFacts};
+use waybill_remote::{Check, Journal, ServerFacts};
 use waybill_rules::job::contract::Contract;
 use waybill_rules::job::evidence::{Answer, Evidence, PublishForm};
 use waybill_rules::job::facts::FileFacts;
-use waybill_rules::job::on_record::{AttemptOnRecord, KeyHistory};
+use waybill_rules::job::on_record::{AttemptOnRecord, KeyHistory, NameHolder};
 use waybill_rules::job::remedy::Remedy;
 use waybill_rules::job::status::{FailureReason, Status};
-use waybill_rules::job::verdict::Conclusion;
+use waybill_rules::job::verdict::{Conclusion, WhyUnknown};
 use waybill_rules::policy::growing_delay;
 use waybill_store::{
     self as store, CheckedServer, DeliveryOutcome, FinishedCheck, Pool, Released, Showed, StoreError, Write,
@@ -28,6 +30,7 @@ use waybill_store::{
 use super::error_chain::chain;
 use super::keeper::Held;
 use super::pause::Pauses;
+use super::retry::until_answered;
 
 /// How long the look of an earlier attempt is kept from others while its temporary file is removed.
 const FENCING: Duration = Duration::from_secs(120);
@@ -61,28 +64,16 @@ pub struct JobRecord {
     pub lease: Held,
     pub pauses: Pauses,
     /// The destination could not be reached lately: reaching it ends its pause.
-    pub was_paused: bool,
+    pub was_paused: AtomicBool,
+    /// For so long a statement is repeated while the database is away.
+    pub lease_length: Duration,
+    /// For the log, which is all that a restore leaves of a later job.
+    pub key: String,
+    pub fence_asked: AtomicBool,
+    /// The fence was refused because the original is Completed.
+    pub original_delivered: AtomicBool,
     /// The publish's answer, while it is not known to be on record.
     pub unrecorded: Mutex<Option<Evidence>>,
-}
-
-impl Fence for JobRecord {
-    fn intend(&self, form: PublishForm) -> BoxFuture<'_, Result<(), FenceRefused>> {
-        Box::pin(async move {
-            match store::intend_publish(&self.pool, self.job, self.attempt, form).await {
-                Ok(Write::Written(())) => {
-                    tracing::info!(job = %self.job, attempt = %self.attempt, ?form, "publish intended");
-                    Ok(())
-                }
-                Ok(Write::Refused(found)) => Err(FenceRefused {
-                    why: format!("the job is {} and this attempt may no longer publish", found.status),
-                }),
-                Ok(Write::Absent) => Err(FenceRefused { why: "the job is not there".to_owned() }),
-                // Whether it was written cannot be told: without a committed fence nothing is sent.
-                Err(error) => Err(FenceRefused { why: chain(&error) }),
-            }
-        })
-    }
 }
 
 impl Journal for JobRecord {
@@ -109,7 +100,7 @@ impl Record for JobRecord {
                 last_part: place.last_part.clone(),
                 reused: place.reused,
             };
-            match store::authorize_delivery(&self.pool, delivery).await {
+            match self.patiently(|| store::authorize_delivery(&self.pool, delivery.clone())).await {
                 Ok(store::Authorization::Authorized) => {
                     tracing::info!(job = %self.job, attempt = %self.attempt, from = "Running", to = "Delivering", "delivery authorized");
                     Authorization::Authorized
@@ -148,7 +139,9 @@ impl Record for JobRecord {
                 directory: &place.directory,
                 last_part: &place.last_part,
             };
-            store::key_history_at(&self.pool, self.job, self.attempt, place).await.map_err(|error| not_recorded(&error))
+            self.patiently(|| store::key_history_at(&self.pool, self.job, self.attempt, place))
+                .await
+                .map_err(|error| not_recorded(&error))
         })
     }
 
@@ -164,8 +157,10 @@ impl Record for JobRecord {
 
     fn open_earlier_attempts(&self) -> BoxFuture<'_, Result<Vec<EarlierAttempt>, NotRecorded>> {
         Box::pin(async move {
-            let open =
-                store::open_earlier_attempts(&self.pool, self.job).await.map_err(|error| not_recorded(&error))?;
+            let open = self
+                .patiently(|| store::open_earlier_attempts(&self.pool, self.job))
+                .await
+                .map_err(|error| not_recorded(&error))?;
             let mut earlier = Vec::with_capacity(open.len());
             for (job, attempt) in open {
                 let on_record = match attempt {
@@ -179,6 +174,37 @@ impl Record for JobRecord {
             }
             Ok(earlier)
         })
+    }
+
+    fn earlier_arrivals(&self, open: bool) -> BoxFuture<'_, Result<Vec<AttemptOnRecord>, NotRecorded>> {
+        let read = move || async move {
+            let mut earlier = Vec::new();
+            for one in store::possible_arrivals(&self.pool, self.job).await? {
+                if one.job != self.job && (one.open || !open) {
+                    earlier.extend(store::attempt_on_record(&self.pool, one.job, one.attempt).await?);
+                }
+            }
+            Ok(earlier)
+        };
+        Box::pin(async move { self.patiently(read).await.map_err(|error| not_recorded(&error)) })
+    }
+
+    fn name_holder<'a>(
+        &'a self,
+        place: &'a FinalNameLocation,
+    ) -> BoxFuture<'a, Result<Option<NameHolder>, NotRecorded>> {
+        let place =
+            store::FinalPlace { endpoint: &place.endpoint, directory: &place.directory, last_part: &place.last_part };
+        Box::pin(async move {
+            self.patiently(|| store::name_holder(&self.pool, self.job, place))
+                .await
+                .map_err(|error| not_recorded(&error))
+        })
+    }
+
+    fn pause(&self) -> BoxFuture<'_, ()> {
+        self.was_paused.store(false, Ordering::SeqCst);
+        Box::pin(self.pauses.unreachable(self.destination, self.job))
     }
 
     fn intend_removal<'a>(
@@ -274,7 +300,7 @@ impl Record for JobRecord {
             self.lease.finish().await;
             match &terminal {
                 Terminal::Written(status) => {
-                    tracing::info!(job = %self.job, attempt = %self.attempt, to = %status, why = %in_words(end), "attempt ended");
+                    tracing::info!(job = %self.job, attempt = %self.attempt, key = self.key, to = %status, why = %in_words(end), "attempt ended");
                 }
                 Terminal::NotOwner => {
                     tracing::warn!(job = %self.job, attempt = %self.attempt, why = %in_words(end), "the job was taken over; its row was left unchanged");
@@ -289,8 +315,18 @@ impl Record for JobRecord {
 }
 
 impl JobRecord {
+    async fn patiently<T, F: Future<Output = Result<T, StoreError>>>(
+        &self,
+        call: impl Fn() -> F,
+    ) -> Result<T, StoreError> {
+        until_answered(self.lease_length, |_| false, call).await
+    }
+
     async fn keep(&self, evidence: &Evidence) -> Result<(), NotRecorded> {
-        match store::append_evidence(&self.pool, self.job, self.attempt, &self.worker, evidence).await {
+        match self
+            .patiently(|| store::append_evidence(&self.pool, self.job, self.attempt, &self.worker, evidence))
+            .await
+        {
             Ok(Write::Written(_)) => Ok(()),
             Ok(Write::Refused(_) | Write::Absent) => {
                 Err(NotRecorded { why: "the job or the attempt is not there".to_owned() })
@@ -343,9 +379,11 @@ impl JobRecord {
                 self.pauses.needs_attention(self.destination, why).await;
                 (why.clone(), self.backoff())
             }
+            Release::NameBusy { why } => (why.clone(), self.backoff()),
             // Nothing is wrong with the partner: another host may go on at once.
             Release::ShuttingDown => ("the host is shutting down".to_owned(), Duration::ZERO),
         };
+        let counts = !matches!(release, Release::ShuttingDown | Release::NameBusy { .. });
         let release = store::Release {
             job: self.job,
             attempt: self.attempt,
@@ -354,7 +392,12 @@ impl JobRecord {
             backoff,
             max_attempts: self.bounds.max_attempts,
         };
-        terminal(self.attempt, store::release(&self.pool, release).await, |released| match released {
+        let written = if counts {
+            store::release(&self.pool, release).await
+        } else {
+            store::release_uncounted(&self.pool, release).await
+        };
+        terminal(self.attempt, written, |released| match released {
             Released::Queued => Status::Queued,
             Released::Stopped => Status::Stopped,
             Released::AttemptsExhausted => Status::Failed,
@@ -368,6 +411,12 @@ impl JobRecord {
 
     async fn delivered(&self, delivered: &Delivered) -> Terminal {
         let (outcome, proof) = match delivered {
+            Delivered::Concluded(
+                Conclusion::NotDelivered(_) | Conclusion::Unknown(WhyUnknown::AcknowledgedThoughNeverSent),
+            ) if self.original_delivered.load(Ordering::SeqCst) => {
+                let because = "The original was recorded as Completed during the upload; nothing was published.";
+                (DeliveryOutcome::Failed(FailureReason::OriginalDelivered), serde_json::json!({ "because": because }))
+            }
             Delivered::Concluded(conclusion) => {
                 let outcome = match conclusion {
                     Conclusion::Completed(_) => DeliveryOutcome::Completed,
@@ -392,8 +441,11 @@ impl JobRecord {
             look_after: self.contract.settle.unwrap_or_default().max(self.bounds.look_after),
             acknowledgment_within,
         };
-        let written = store::finish_delivery(&self.pool, finish).await;
-        if self.was_paused && matches!(written, Ok(Write::Written(()))) {
+        let was_cut =
+            |write: &Write<()>| matches!(write, Write::Refused(found) if found.is(Status::Delivering, self.attempt));
+        let written =
+            until_answered(self.lease_length, was_cut, || store::finish_delivery(&self.pool, finish.clone())).await;
+        if self.was_paused.load(Ordering::SeqCst) && matches!(written, Ok(Write::Written(()))) {
             self.pauses.reached(self.destination).await;
         }
         terminal(self.attempt, written, |()| outcome.status())
@@ -423,7 +475,12 @@ fn in_words(end: &End) -> String {
         End::Stopped { during } => format!("stopped while {during}"),
         End::Failed { reason, cause } => format!("{reason}: {cause}"),
         End::Released(Release::Partner(error)) => error.to_string(),
-        End::Released(Release::LookFailed { why } | Release::Host { why, .. } | Release::Attention { why })
+        End::Released(
+            Release::LookFailed { why }
+            | Release::Host { why, .. }
+            | Release::Attention { why }
+            | Release::NameBusy { why },
+        )
         | End::Nothing { why } => why.clone(),
         End::Released(Release::ShuttingDown) => "the host is shutting down".to_owned(),
         End::Delivered(Delivered::Concluded(conclusion)) => conclusion.sentence().to_owned(),

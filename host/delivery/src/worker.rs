@@ -14,7 +14,7 @@ use tokio_util::task::TaskTracker;
 use uuid::Uuid;
 use waybill_attempt::{self as attempt, AttemptContext, SharedResources, Stop, StopReason, Terminal};
 use waybill_broker::{Receiver, Subscription, Wakeup};
-use waybill_plugin::{Bundle, Destination, Registry, Served};
+use waybill_plugin::{Bundle, Registry, Served};
 use waybill_rules::job::model::ClaimedJob;
 use waybill_rules::job::remedy::Remedy;
 use waybill_rules::job::status::Status;
@@ -253,10 +253,15 @@ impl Shared {
             Decision::Allow => {
                 let is_probe = policy::is_probe(&facts);
                 let Some(served) = served else { return Next::HandBack(LOOK_AGAIN) };
+                // Nothing is claimed that could not be built here: the job keeps its attempts, and another host may take it.
+                if let Err(error) = self.means.spool.create(0) {
+                    tracing::error!(error = chain(&error), "this host takes no jobs until its spool can be used");
+                    return Next::HandBack(PROBE_AGAIN);
+                }
                 if is_probe && !self.takes_the_probe(read.destination, wakeup.job).await {
                     return Next::HandBack(PROBE_AGAIN);
                 }
-                if read.pause.is_some() && !self.answers_again(&served.destination, wakeup.job).await {
+                if read.pause.is_some() && !self.answers_again(&served, wakeup.job).await {
                     return Next::HandBack(PROBE_AGAIN);
                 }
                 self.claim(wakeup, read.version, served, read.pause.is_some()).await
@@ -276,11 +281,12 @@ impl Shared {
     }
 
     /// A paused destination is tried before a job is claimed, so that an outage of days uses up no job's attempts.
-    async fn answers_again(&self, destination: &Destination, job: Uuid) -> bool {
+    async fn answers_again(&self, served: &Served, job: Uuid) -> bool {
+        let destination = &served.destination;
         let tried = tokio::select! {
             biased;
             () = self.shutdown.cancelled() => return false,
-            tried = reach(&self.means.sessions, destination) => tried,
+            tried = reach(&self.means.sessions, served) => tried,
         };
         match tried {
             Ok(()) => return true,
@@ -344,7 +350,11 @@ impl Shared {
             bounds: self.bounds.clone(),
             lease,
             pauses: self.pauses.clone(),
-            was_paused,
+            was_paused: was_paused.into(),
+            lease_length: self.lease,
+            key: job.delivery_key.clone(),
+            fence_asked: false.into(),
+            original_delivered: false.into(),
             unrecorded: tokio::sync::Mutex::default(),
         });
         let work = AttemptContext { job, bundle, destination, means: self.means.clone(), stop: stop.clone() };

@@ -9,7 +9,7 @@ use std::path::Path;
 
 use serde::Serialize;
 use uuid::Uuid;
-use waybill_plugin::{Destination, Examined, Limits, Manifest, examine_all, revision_digests};
+use waybill_plugin::{Destination, Examined, Limits, Manifest, examine_preferring, revision_digests};
 use waybill_store::{self as store, DestinationState, Joining, Pool};
 use waybill_upkeep as upkeep;
 
@@ -28,10 +28,12 @@ impl Bundles {
     /// Reads the partners directory where blocking is allowed.
     pub async fn read(pool: &Pool, partners: &Path, most: Limits) -> Result<Self, OperationError> {
         let partners = partners.to_owned();
-        let all = tokio::task::spawn_blocking(move || examine_all(&partners, &most)).await??;
+        let mut missing = store::all_destinations(pool).await?;
+        let known = missing.clone();
+        let rank = move |bundle: &Examined| upkeep::distance(bundle, &known);
+        let all = tokio::task::spawn_blocking(move || examine_preferring(&partners, &most, rank)).await??;
         let here: HashSet<Uuid> =
             all.iter().flat_map(|bundle| &bundle.destinations).map(|destination| destination.id).collect();
-        let mut missing = store::all_destinations(pool).await?;
         missing.retain(|state| !here.contains(&state.id));
         Ok(Self { all, missing })
     }

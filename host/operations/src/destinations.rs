@@ -171,3 +171,26 @@ pub(crate) async fn disabled_by(pool: &store::Pool, destination: Uuid) -> Result
 pub(crate) fn resumed_by(state: &DestinationState) -> Option<String> {
     (state.enabled && state.attention.is_some()).then(|| command_line::resume(state.id, state.tenant))
 }
+
+/// The id of a destination that the tenant has.
+pub(crate) async fn existing(pool: &Pool, tenant: Uuid, typed: &str) -> Result<Uuid, OperationError> {
+    let all = store::destinations_of(pool, tenant).await?;
+    all.iter()
+        .find(|one| one.name == typed || typed.parse() == Ok(one.id))
+        .map(|one| one.id)
+        .ok_or_else(|| not_found(tenant, typed))
+}
+
+/// Gives a destination the `new` standing order, if any, and answers with the one in force and its number.
+pub async fn standing_order(
+    pool: &Pool,
+    tenant: Uuid,
+    typed: &str,
+    new: Option<&store::StandingOrder>,
+) -> Result<Option<(i64, store::StandingOrder)>, OperationError> {
+    let destination = existing(pool, tenant, typed).await?;
+    if let Some(order) = new {
+        store::give_standing_order(pool, tenant, destination, order).await?;
+    }
+    Ok(store::standing_order(pool, destination).await?)
+}

@@ -60,7 +60,7 @@ pub fn paused(pause: &DestinationPause) -> String {
     let left = pause.left.as_secs() + u64::from(pause.left.subsec_nanos() > 0);
     let times = if pause.failures > 1 { format!(" {} times in a row", pause.failures) } else { String::new() };
     let again = if left == 0 { "trying again now".to_owned() } else { format!("trying again in {left} s") };
-    format!("the partner or a query's database could not be reached{times}; {again}")
+    format!("uploads fail, or the partner or a database could not be reached{times}; {again}")
 }
 
 /// An agreed period, in the largest unit that divides it.
@@ -145,7 +145,7 @@ mod tests {
     fn cli_01_a_pause_says_no_more_than_is_recorded_of_it() {
         let pause = |failures, left| DestinationPause { failures, since: Duration::ZERO, left, probing: None };
         let said = paused(&pause(1, Duration::from_millis(14_200)));
-        assert_eq!(said, "the partner or a query's database could not be reached; trying again in 15 s");
+        assert_eq!(said, "uploads fail, or the partner or a database could not be reached; trying again in 15 s");
         assert!(paused(&pause(3, Duration::ZERO)).ends_with("3 times in a row; trying again now"));
     }
 }

@@ -76,12 +76,20 @@ where
             None => std::future::pending().await,
         }
     };
+    let source_wait = store.data().source_wait.clone();
     let done = tokio::select! {
         biased;
         () = stopped => return Err(CallError::Stopped),
         done = tokio::time::timeout(bounds.timeout, call(store)) => done,
     };
     let Ok((store, outcome)) = done else {
+        if let Some(silence) = source_wait.silence(bounds.timeout) {
+            return Err(CallError::host(format!(
+                "the query's database had sent nothing for {} s when `{}` was used up",
+                silence.as_secs(),
+                bounds.limit
+            )));
+        }
         return Err(CallError::TimedOut { seconds: bounds.timeout.as_secs(), limit: bounds.limit });
     };
     let mut state = store.into_data();

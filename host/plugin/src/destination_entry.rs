@@ -20,6 +20,8 @@ pub(super) struct WrittenDestination {
     pub host: Option<String>,
     pub port: Option<u16>,
     pub user: Option<String>,
+    #[serde(default)]
+    pub shared_names: bool,
     pub directory: Option<String>,
     pub host_keys: Option<Vec<String>>,
     pub key_file: Option<PathBuf>,

@@ -38,6 +38,8 @@ pub struct Destination {
     /// What people type in place of the tenant's id.
     pub tenant_name: Option<String>,
     pub endpoint: Endpoint,
+    /// Other accounts of its server see the same files under the same paths.
+    pub(super) shared_names: bool,
     /// What both plugins see: the manifest's options, overridden by the operator's settings.
     pub settings: Vec<(String, String)>,
     /// What policy asks of its jobs: windows, rate, allowed scope.
@@ -54,6 +56,20 @@ pub struct Destination {
 }
 
 impl Destination {
+    /// Within this, a final name is given once.
+    pub fn name_space(&self) -> String {
+        match &self.endpoint {
+            Endpoint::Sftp(account) if !self.shared_names => format!("{}@{}", account.user, self.endpoint.server()),
+            Endpoint::Sftp(_) | Endpoint::Directory(_) | Endpoint::Objects(_) => self.endpoint.server(),
+        }
+    }
+
+    /// True if it sees the files that were delivered into this name space.
+    pub fn sees(&self, name_space: &str) -> bool {
+        let server = name_space.rsplit('@').next().filter(|_| self.shared_names).unwrap_or(name_space);
+        self.name_space().eq_ignore_ascii_case(name_space) || self.endpoint.server().eq_ignore_ascii_case(server)
+    }
+
     /// What the databases say of its queries, each within this time.
     pub async fn describe_queries(&self, within: Duration) -> Vec<Described> {
         self.source.describe(within).await
@@ -220,6 +236,7 @@ fn destination(one: WrittenDestination, at: &At<'_>, shared: &Shared<'_>) -> Res
         name: one.name,
         tenant: one.tenant,
         tenant_name: one.tenant_name,
+        shared_names: one.shared_names,
         endpoint,
         settings: settings.into_iter().collect(),
         rules: one.rules,

@@ -3,7 +3,8 @@
 //! The host refuses a bundle at its first fault; whoever writes one wants them all. Types are compared by the linker when
 //! the bundle is loaded, so that a bundle without a fault here may still have one there.
 
-use std::path::Path;
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
 
 use wasmtime::Engine;
 use waybill_rules::job::facts::Sha256;
@@ -44,12 +45,37 @@ pub struct ExaminedComponent {
     pub imports: Vec<String>,
 }
 
-/// Examines every bundle of a partners directory, in the order of their names. What two of them have is the earlier one's, as
-/// on a host that starts now; on one that runs it stays with the one that had it first. `most` is what its operator allows.
+/// Examines every bundle of a partners directory, in the order of their names. What two of them have is the earlier one's.
+/// `most` is what the operator allows.
 pub fn examine_all(partners_dir: &Path, most: &Limits) -> Result<Vec<Examined>, PluginError> {
-    let mut all: Vec<Examined> = Vec::new();
+    examine_preferring(partners_dir, most, |_| ())
+}
+
+/// The bundles among these that have the same partner as another, by partner.
+pub fn namesakes(directories: &[PathBuf]) -> Result<Vec<Vec<Examined>>, PluginError> {
+    let mut by_partner: BTreeMap<String, Vec<&Path>> = BTreeMap::new();
+    for directory in directories {
+        if let Ok(Ok(manifest)) = read_text(directory, manifest::FILE).map(|text| Manifest::parse(&text)) {
+            by_partner.entry(manifest.partner).or_default().push(directory);
+        }
+    }
+    let groups = by_partner.into_values().filter(|group| group.len() > 1);
+    groups.map(|group| group.into_iter().map(|directory| examine(directory, true)).collect()).collect()
+}
+
+/// As [`examine_all`], but what two bundles have goes to the one with the lower `rank`.
+pub fn examine_preferring<R: Ord>(
+    partners_dir: &Path,
+    most: &Limits,
+    rank: impl Fn(&Examined) -> R,
+) -> Result<Vec<Examined>, PluginError> {
+    let mut found = Vec::new();
     for directory in bundle_directories(partners_dir)? {
-        let mut examined = examine(&directory, true)?;
+        found.push((examine(&directory, true)?, directory));
+    }
+    found.sort_by_cached_key(|(examined, _)| rank(examined));
+    let mut all: Vec<Examined> = Vec::new();
+    for (mut examined, directory) in found {
         if let Some(manifest) = &examined.manifest
             && let Ok(text) = read_text(&directory, manifest::FILE)
         {
@@ -60,6 +86,7 @@ pub fn examine_all(partners_dir: &Path, most: &Limits) -> Result<Vec<Examined>, 
         examined.problems.extend(taken);
         all.push(examined);
     }
+    all.sort_by(|one, other| one.bundle.cmp(&other.bundle));
     Ok(all)
 }
 

@@ -49,6 +49,7 @@ mod reported;
 mod resources;
 mod scan;
 mod served;
+mod source_wait;
 mod versions;
 mod worlds;
 
@@ -59,7 +60,7 @@ pub use component_file::builtin_of;
 pub use destinations::{Destination, carries_password, declared_tenants, revision_digests};
 pub use document::{DocumentError, with_fix};
 pub use error::{BundleError, BundleFault, PluginError};
-pub use examine::{Examined, ExaminedComponent, examine, examine_all};
+pub use examine::{Examined, ExaminedComponent, examine, examine_all, examine_preferring, namesakes};
 pub use limits::Limits;
 pub use manifest::{Manifest, NamePatterns};
 pub use measure::{Measured, Meter, PluginRequest};

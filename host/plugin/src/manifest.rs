@@ -12,6 +12,7 @@ use waybill_rules::job::delivery_key::KeyPattern;
 use waybill_rules::job::expression::{compile, why_unusable};
 use waybill_rules::job::facts::Sha256;
 use waybill_rules::job::names::{NamePattern, Parts};
+use waybill_rules::job::portable_name;
 
 use super::component_file::{ComponentFile, WrittenComponent};
 use super::document::{Document, DocumentError};
@@ -201,6 +202,13 @@ impl Manifest {
                 "the final name {text:?} may contain only {{key}} and `*`, because it must be the same for every attempt of a job"
             );
             return Err(document.fault(&["names", "final"], what));
+        }
+        let sample = final_name.example(Parts { key: "key", ..Parts::default() });
+        let unportable = portable_name::problem(&sample)
+            .filter(|_| !self.contract.any_names && waybill_rules::job::names::check_name(&sample).is_ok());
+        if let Some(why) = unportable {
+            return Err(document
+                .fault(&["names", "final"], format!("the final name {text:?} {why}; {}", portable_name::REMEDY)));
         }
         if !final_name.names_the_key() && !self.contract.names_reused {
             let what = format!(

@@ -56,6 +56,7 @@ impl Bundle {
             },
             source,
             tenant_name: None,
+            shared_names: false,
             meter: Some(meter),
             ready: None,
         }

@@ -10,7 +10,7 @@ use waybill_attempt::{
     Terminal,
 };
 use waybill_remote::{Check, Fence, FenceRefused, Journal, Proof, ServerFacts};
-use waybill_rules::job::evidence::{Answer, Evidence, PublishForm};
+use waybill_rules::job::evidence::{Answer, Evidence, PublishForm, Receipt};
 use waybill_rules::job::facts::FileFacts;
 use waybill_rules::job::on_record::{AttemptOnRecord, KeyHistory};
 use waybill_rules::job::status::{FailureReason, Status};
@@ -140,11 +140,17 @@ impl Fence for MemoryRecord {
 impl Journal for MemoryRecord {
     fn published(&self, form: PublishForm, answer: &Answer) -> BoxFuture<'_, ()> {
         let evidence = Evidence::Publish { form, answer: answer.clone() };
+        // The look that confirms a link belongs to its publish.
+        let answered = (form, answer) != (PublishForm::Link, &Answer::Acknowledged);
         Box::pin(async move {
             let mut kept = self.kept_now();
             kept.evidence.push(evidence);
-            kept.answered = true;
+            kept.answered = answered;
         })
+    }
+
+    fn saw(&self, _: Receipt) -> BoxFuture<'_, ()> {
+        Box::pin(async { self.kept_now().answered = true })
     }
 }
 
@@ -240,9 +246,12 @@ impl Concluded {
             End::Stopped { .. } => Self::Stopped,
             End::Failed { reason, cause } => Self::Failed { reason: *reason, cause: cause.clone() },
             End::Released(Release::Partner(error)) => Self::Released { why: error.to_string() },
-            End::Released(Release::LookFailed { why } | Release::Host { why, .. } | Release::Attention { why }) => {
-                Self::Released { why: why.clone() }
-            }
+            End::Released(
+                Release::LookFailed { why }
+                | Release::Host { why, .. }
+                | Release::Attention { why }
+                | Release::NameBusy { why },
+            ) => Self::Released { why: why.clone() },
             End::Released(Release::ShuttingDown) => Self::Released { why: "the host is shutting down".to_owned() },
             End::Delivered(Delivered::Concluded(conclusion)) => Self::By(*conclusion),
             End::Delivered(Delivered::Occupied { cause }) => {

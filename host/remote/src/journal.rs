@@ -4,7 +4,7 @@
 //! lies on the other side of the import table, not to be generic.
 
 use futures::future::BoxFuture;
-use waybill_rules::job::evidence::{Answer, PublishForm};
+use waybill_rules::job::evidence::{Answer, PublishForm, Receipt};
 
 /// The publish fence.
 pub trait Fence: Send + Sync {
@@ -25,4 +25,9 @@ pub trait Journal: Send + Sync {
     /// Called once, after the answer. The attempt itself concludes from the answer that it has; what is never recorded is
     /// unanswered for every later look.
     fn published(&self, form: PublishForm, answer: &Answer) -> BoxFuture<'_, ()>;
+
+    /// Called at once with what the partner may take away: the file under its final name, a trigger that was written.
+    fn saw(&self, _seen: Receipt) -> BoxFuture<'_, ()> {
+        Box::pin(async {})
+    }
 }

@@ -57,4 +57,4 @@ pub use server_facts::ServerFacts;
 pub use session::Session;
 pub use sessions::Sessions;
 pub use sftp::connect::presented_host_key;
-pub use writer::{Sending, Sent, Writer, WriterParts};
+pub use writer::{Sending, Sent, Writer, WriterParts, upload_result};

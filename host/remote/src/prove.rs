@@ -139,7 +139,8 @@ pub(super) fn go_on(stop: &CancellationToken) -> Result<(), RemoteError> {
 }
 
 /// The form in which this server publishes, or none if it offers no form that is safe under the contract. Where the contract
-/// lets us not look at final names, a rename comes before a link: its answer counts, and a link's only once it was seen.
+/// hides final names or lets the partner take them at once, a rename comes before a link: its answer counts, and a link's only
+/// once it was seen.
 pub fn choose_form(proof: &Proof, contract: &Contract, overwrite: bool) -> Option<PublishForm> {
     let whole = proof.size_after_close.shown;
     let mut forms = if overwrite {
@@ -157,7 +158,7 @@ pub fn choose_form(proof: &Proof, contract: &Contract, overwrite: bool) -> Optio
             (PublishForm::ExclusiveCreate, contract.exclusive_create && proof.create_refuses.shown),
         ]
     };
-    if contract.listing_hidden && !overwrite {
+    if (contract.listing_hidden || contract.collects) && !overwrite {
         forms.swap(0, 1);
     }
     forms.into_iter().find(|(_, shown)| *shown && whole).map(|(form, _)| form)

@@ -6,14 +6,14 @@
 //! it: it is never replaced, so nothing is ever sent again over another one.
 
 use std::future::Future;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tracing::{info, warn};
-use waybill_rules::job::evidence::{Answer, AuxiliaryPut, PublishForm};
-use waybill_rules::job::facts::{Entry, Found};
+use waybill_rules::job::evidence::{Answer, AuxiliaryPut, PublishForm, Receipt};
+use waybill_rules::job::facts::{Entry, Found, Listing};
 use waybill_spool::SpoolFile;
 
 use super::error::{CreateError, RemoteError};
@@ -71,6 +71,7 @@ struct Inner {
     parts: WriterParts,
     gate: Mutex<Gate>,
     sending: Mutex<Sending>,
+    upload: OnceLock<Result<(), RemoteError>>,
     tasks: TaskTracker,
 }
 
@@ -79,7 +80,15 @@ impl Writer {
         let gate = Mutex::new(Gate::new(Arc::clone(&parts.names), parts.licence));
         // One of its own, which fires at its end too.
         let parts = WriterParts { lost: parts.lost.child_token(), ..parts };
-        Self { inner: Arc::new(Inner { parts, gate, sending: Mutex::default(), tasks: TaskTracker::new() }) }
+        Self {
+            inner: Arc::new(Inner {
+                parts,
+                gate,
+                sending: Mutex::default(),
+                upload: OnceLock::new(),
+                tasks: TaskTracker::new(),
+            }),
+        }
     }
 
     /// Creates a directory of a declared name.
@@ -190,6 +199,11 @@ impl Writer {
     }
 }
 
+/// How the upload under the temporary name ended; none if it was not tried, or has not ended.
+pub fn upload_result(writer: &Writer) -> Option<&Result<(), RemoteError>> {
+    writer.inner.upload.get()
+}
+
 impl Inner {
     /// Commits the fence where the gate asks for it; after a refusal nothing is sent.
     async fn commit_fence(&self, grant: Grant) -> Result<(), RemoteError> {
@@ -202,7 +216,7 @@ impl Inner {
                 }
                 Err(refused) => {
                     self.gate().lost();
-                    Err(RemoteError::NotSent { why: format!("the attempt lost the job: {refused}") })
+                    Err(RemoteError::NotSent { why: format!("the attempt was not cleared to publish: {refused}") })
                 }
             },
         }
@@ -220,7 +234,9 @@ impl Inner {
         };
         let uploaded = self.parts.session.upload(&temporary, &self.parts.file, &self.parts.lost).await;
         *made = uploaded.as_ref().map_or_else(|failed| failed.may_exist, |()| true);
-        uploaded.map_err(|failed| failed.error)?;
+        let uploaded = uploaded.map_err(|failed| failed.error);
+        self.upload.get_or_init(|| uploaded.clone());
+        uploaded?;
         self.still_ours()?;
         let read_back = self.read_back(&temporary, bytes).await?;
         Ok(Sent { temporary: Some(temporary), bytes, read_back })
@@ -244,24 +260,25 @@ impl Inner {
             PublishForm::PosixRename => session.posix_rename(temporary, &names.final_name).await,
             PublishForm::ExclusiveCreate | PublishForm::CreateWhole => self.create_final().await,
         };
-        // A server was found that says yes to a link and makes none: its yes counts once the name is seen.
-        let requested = match (form, requested) {
-            (PublishForm::Link, Ok(())) => self.see_final().await,
-            (_, requested) => requested,
-        };
         let answer = answer(&requested);
         if let Some(answer) = &answer {
             self.sending().publish = Some((form, answer.clone()));
             self.parts.journal.published(form, answer).await;
             info!(?form, ?answer, attempt = %names.attempt, "the publish was answered");
         }
+        // A server was found that says yes to a link and makes none: its yes is recorded, but nothing follows it
+        // until the name is seen.
+        let requested = match (form, requested) {
+            (PublishForm::Link, Ok(())) => self.see_final().await,
+            (_, requested) => requested,
+        };
         if form == PublishForm::Link
             && requested.is_ok()
             && let Err(error) = self.remove_temporary(temporary).await
         {
             warn!(%error, attempt = %names.attempt, "the temporary name of a published file could not be removed");
         }
-        self.gate().published(answer.as_ref());
+        self.gate().published(self::answer(&requested).as_ref());
         requested
     }
 
@@ -271,7 +288,11 @@ impl Inner {
         // Past the fence nothing ends it early: the name is there.
         match self.parts.session.upload(name, &self.parts.file, &CancellationToken::new()).await {
             Ok(()) => {
-                let seen = self.read_back(name, self.parts.file.bytes()).await.map_err(half_done)?;
+                let seen = match self.read_back(name, self.parts.file.bytes()).await {
+                    // A store's yes means the whole object, whatever became of it since; the final look tells that.
+                    Err(_) if self.parts.licence.form == PublishForm::CreateWhole => false,
+                    seen => seen.map_err(half_done)?,
+                };
                 if let Some(sent) = &mut self.sending().sent {
                     sent.read_back = seen;
                 }
@@ -289,7 +310,11 @@ impl Inner {
             Ok(Found::Present(Entry { bytes: Some(bytes), .. })) if bytes != self.parts.file.bytes() => {
                 format!("the server linked the final name, but shows it with {bytes} bytes")
             }
-            Ok(Found::Present(_)) => return Ok(()),
+            Ok(found @ Found::Present(_)) => {
+                let look = Listing { at: name.clone(), found, sha256: None, hashed_by: None };
+                self.parts.journal.saw(Receipt { look: Some(look), ..Receipt::default() }).await;
+                return Ok(());
+            }
             Ok(Found::Absent) => "the server confirmed the link, but shows no file under the final name".to_owned(),
             Ok(Found::NotVisible { why } | Found::Unknown { why }) => {
                 format!("the server confirmed the link, but the final name could not be checked: {why}")
@@ -301,14 +326,25 @@ impl Inner {
 
     async fn put(&self, name: &str, content: Vec<u8>) -> Result<(), RemoteError> {
         let bytes = content.len() as u64;
+        let trigger = self.parts.names.auxiliary.iter().any(|declared| declared.name == name && declared.trigger);
         let result = match self.parts.session.create(name, content).await {
+            // The partner acts on a trigger, and may take it at once. Only another size speaks against the server's yes.
+            Ok(()) if trigger => match self.parts.session.stat(name).await {
+                Ok(Found::Present(Entry { bytes: Some(shown), .. })) if shown != bytes => {
+                    Err(half_done(wrong_size(shown, bytes)))
+                }
+                Ok(_) | Err(_) => Ok(()),
+            },
             Ok(()) => self.read_back(name, bytes).await.map(drop).map_err(half_done),
             Err(CreateError { may_exist: false, error }) => Err(error),
             Err(CreateError { may_exist: true, error }) => Err(half_done(error)),
         };
         if let Some(answer) = answer(&result) {
-            let trigger = self.parts.names.auxiliary.iter().any(|declared| declared.name == name && declared.trigger);
-            self.sending().put.push(AuxiliaryPut { name: name.to_owned(), trigger, answer });
+            let put = AuxiliaryPut { name: name.to_owned(), trigger, answer };
+            self.sending().put.push(put.clone());
+            if trigger {
+                self.parts.journal.saw(Receipt { auxiliary: vec![put], ..Receipt::default() }).await;
+            }
         }
         result
     }
@@ -334,10 +370,7 @@ impl Inner {
         };
         match self.parts.session.stat(name).await? {
             Found::Present(Entry { bytes: Some(shown), .. }) if shown == bytes => Ok(true),
-            Found::Present(Entry { bytes: Some(shown), .. }) => Err(RemoteError::Refused {
-                code: None,
-                text: format!("after the close the server shows {shown} bytes of {bytes}"),
-            }),
+            Found::Present(Entry { bytes: Some(shown), .. }) => Err(wrong_size(shown, bytes)),
             Found::Present(Entry { bytes: None, .. }) => {
                 unseen("the server does not report the stored size".to_owned())
             }
@@ -408,4 +441,8 @@ fn answer(requested: &Result<(), RemoteError>) -> Option<Answer> {
             | RemoteError::Invalid { .. },
         ) => None,
     }
+}
+
+fn wrong_size(shown: u64, bytes: u64) -> RemoteError {
+    RemoteError::Refused { code: None, text: format!("after the close the server shows {shown} bytes of {bytes}") }
 }

@@ -85,7 +85,7 @@ pub async fn connect(config: &Config, embedded: bool, role: Role) -> anyhow::Res
     } else {
         config.database_url()?.to_owned()
     };
-    open(&url, role, 2).await
+    open(config, &url, role, 2).await
 }
 
 /// Most often it runs, and the command looks from elsewhere.
@@ -102,7 +102,31 @@ fn not_running(directory: &Path) -> String {
     )
 }
 
-async fn open(url: &str, role: Role, connections: u32) -> anyhow::Result<Pool> {
+/// A pool on a database that has this program's schema, and has been shown the witness of the data directory.
+async fn open(config: &Config, url: &str, role: Role, connections: u32) -> anyhow::Result<Pool> {
+    let pool = log_in(url, role, connections).await?;
+    let installation = store::installation(&pool).await?;
+    // These two decide nothing about a job.
+    if !matches!(role, Role::Reader | Role::Dispatcher) {
+        store::keep_witness(&pool, &config.directories.data, installation.id).await?;
+    }
+    Ok(pool)
+}
+
+/// Logs what keeps this database from backing the guarantees, or from delivering.
+async fn report_database(pool: &Pool) -> anyhow::Result<()> {
+    if !store::installation(pool).await?.fsync {
+        tracing::error!(
+            "the database runs with fsync = off: after a power failure it may forget deliveries; turn it on"
+        );
+    }
+    if store::installation_is_held(pool).await? {
+        tracing::error!("the database was restored or failed over; all jobs are held back (waybill database show)");
+    }
+    Ok(())
+}
+
+async fn log_in(url: &str, role: Role, connections: u32) -> anyhow::Result<Pool> {
     let options = ConnectOptions {
         connections,
         password: config::password(role),
@@ -136,11 +160,12 @@ impl Host {
     pub async fn start(config: &Config, shutdown: CancellationToken) -> anyhow::Result<Self> {
         let url = config.database_url()?;
         let worker_connections = u32::try_from(config.worker.concurrency).unwrap_or(u32::MAX).saturating_add(4).min(64);
-        let worker_pool = open(url, Role::Worker, worker_connections).await?;
-        let keeper_pool = open(url, Role::Worker, 4).await?;
-        let dispatcher_pool = open(url, Role::Dispatcher, 3).await?;
-        let recovery_pool = open(url, Role::Recovery, 4).await?;
-        let reconciler_pool = open(url, Role::Reconciler, 4).await?;
+        let worker_pool = open(config, url, Role::Worker, worker_connections).await?;
+        let keeper_pool = open(config, url, Role::Worker, 4).await?;
+        let dispatcher_pool = open(config, url, Role::Dispatcher, 3).await?;
+        let recovery_pool = open(config, url, Role::Recovery, 4).await?;
+        let reconciler_pool = open(config, url, Role::Reconciler, 4).await?;
+        report_database(&worker_pool).await?;
         let data = &config.directories.data;
         std::fs::create_dir_all(data)
             .with_context(|| format!("the data directory {} cannot be created", data.display()))?;

@@ -18,6 +18,7 @@ use super::error::SimulatedError;
 
 /// The one password that the simulated servers accept.
 pub const PASSWORD: &str = "in-process-partner";
+/// With the password, further accounts such as `partner-second` log in too.
 pub const USER: &str = "partner";
 
 /// One SFTP channel, with the means to break it.
@@ -159,7 +160,7 @@ impl<Serve: Fn(Opened) + Send + Sync> server::Handler for Handler<Serve> {
     type Error = SimulatedError;
 
     async fn auth_password(&mut self, user: &str, password: &str) -> Result<Auth, SimulatedError> {
-        Ok(if user == USER && password == PASSWORD { Auth::Accept } else { Auth::reject() })
+        Ok(if user.split('-').next() == Some(USER) && password == PASSWORD { Auth::Accept } else { Auth::reject() })
     }
 
     async fn auth_publickey(&mut self, user: &str, _: VerifiedPublicKey<'_>) -> Result<Auth, SimulatedError> {

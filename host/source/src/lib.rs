@@ -106,6 +106,8 @@ pub enum SourceError {
         "the database of the query {query:?} at {at} refuses the login in the query's url ({why}); correct the url, or grant that login access"
     )]
     Login { query: String, at: String, why: String },
+    #[error("the login of the query {query:?} lacks a right ({why}); grant it access to what the query reads")]
+    Forbidden { query: String, why: String },
     #[error(
         "the database of the query {query:?} did not check it within {} s; make sure that it responds and that no other session has locked the tables",
         .within.as_secs()
@@ -129,7 +131,7 @@ impl SourceError {
     /// What another attempt needs; `None` where the query, the data or the plugin is at fault, and it fails the same way again.
     pub fn remedy(&self) -> Option<Remedy> {
         match self {
-            Self::Address { .. } | Self::Login { .. } => Some(Remedy::Person),
+            Self::Address { .. } | Self::Login { .. } | Self::Forbidden { .. } => Some(Remedy::Person),
             Self::Unreachable { .. } | Self::Lost { .. } => Some(Remedy::Reachable),
             Self::BrokenOff { .. } | Self::NotDescribed { .. } => Some(Remedy::AnotherAttempt),
             Self::UnknownQuery { .. }

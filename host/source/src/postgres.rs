@@ -18,6 +18,7 @@ use sqlx::{
     Statement as _,
 };
 use tokio::sync::mpsc;
+use waybill_rules::database_url::without_unused_secrets;
 
 use super::query::Bound;
 use super::value::Reading;
@@ -105,7 +106,17 @@ pub(super) async fn describe(
     bound: &Bound,
     within: Duration,
 ) -> Result<Vec<Column>, SourceError> {
-    let prepared = tokio::time::timeout(within, prepare(query, database, bound, Some(within))).await;
+    let checked = async {
+        let (mut connection, statement) = prepare(query, database, bound, Some(within)).await?;
+        // Rights on tables are tested only when a plan is started. Other errors may come from the missing parameters.
+        let explain = sqlx::query(AssertSqlSafe(format!("EXPLAIN {}", bound.sql)));
+        let explain = bound.values.iter().fold(explain, |explain, _| explain.bind(None::<String>));
+        match explain.execute(&mut connection).await {
+            Err(error) if matches!(Answer::of(&error), Answer::Forbidden) => Err(unprepared(query, &bound.sql, &error)),
+            Ok(_) | Err(_) => Ok((connection, statement)),
+        }
+    };
+    let prepared = tokio::time::timeout(within, checked).await;
     let (connection, statement) =
         prepared.map_err(|_| SourceError::NotDescribed { query: query.to_owned(), within })??;
     let (columns, _) = described(query, &statement)?;
@@ -174,8 +185,9 @@ fn options(query: &str, database: &Database) -> Result<PgConnectOptions, SourceE
         }
     };
     // The parser's own message may repeat the address, and with it a password.
-    let options: PgConnectOptions =
-        url.parse().map_err(|_| failed("it is not of the form postgres://user@host/database".to_owned()))?;
+    let options: PgConnectOptions = without_unused_secrets(&url)
+        .parse()
+        .map_err(|_| failed("it is not of the form postgres://user@host/database".to_owned()))?;
     // A stream lasts as long as its reader takes, which says nothing about the statement; and its text is not ours to log.
     let options = options.disable_statement_logging();
     Ok(options.application_name("waybill-source").options([("default_transaction_read_only", "on")]))
@@ -320,8 +332,10 @@ enum Answer {
     /// The connection is gone, or the server ends it, whatever the statement was: classes 08 and 57P.
     Gone,
     /// The server could not go on with it now: a conflict (40), no resources (53), an operator or a time limit (57), a lock that was
-    /// not to be had, the server's disk (58).
+    /// not to be had, a view that is not filled yet (55000), a transaction's time limit (25P04), the server's disk (58).
     NotNow,
+    /// The login lacks a right (42501).
+    Forbidden,
 }
 
 impl Answer {
@@ -333,8 +347,12 @@ impl Answer {
         };
         if code.starts_with("08") || code.starts_with("57P") {
             Self::Gone
-        } else if ["40", "53", "57", "58"].iter().any(|class| code.starts_with(class)) || code == "55P03" {
+        } else if ["40", "53", "57", "58"].iter().any(|class| code.starts_with(class))
+            || ["55P03", "55000", "25P04"].contains(&&*code)
+        {
             Self::NotNow
+        } else if code == "42501" {
+            Self::Forbidden
         } else {
             Self::No
         }
@@ -349,6 +367,7 @@ fn unprepared(query: &str, sql: &str, error: &sqlx::Error) -> SourceError {
     match Answer::of(error) {
         Answer::Gone => SourceError::Lost { query, row: 0, why },
         Answer::NotNow => SourceError::BrokenOff { query, row: 0, why },
+        Answer::Forbidden => SourceError::Forbidden { query, why },
         Answer::No => {
             let answer = error.as_database_error().and_then(|answer| answer.try_downcast_ref::<PgDatabaseError>());
             if let Some(PgErrorPosition::Original(position)) = answer.and_then(PgDatabaseError::position) {
@@ -377,24 +396,38 @@ fn whereabouts(sql: &str, position: usize) -> String {
 fn broken_off(query: &str, row: u64, error: &sqlx::Error) -> SourceError {
     let query = query.to_owned();
     let why = match error.as_database_error() {
-        Some(answer) => without_values(&answer.code().unwrap_or_default(), answer.message()),
+        Some(answer) => without_values(&answer.code().unwrap_or_default()),
         None => error.to_string(),
     };
     match Answer::of(error) {
         Answer::Gone => SourceError::Lost { query, row, why },
         Answer::NotNow => SourceError::BrokenOff { query, row, why },
+        Answer::Forbidden => SourceError::Forbidden { query, why },
         Answer::No => SourceError::Refused { query, why },
     }
 }
 
-/// While rows are read, the database's messages may quote them (`invalid input syntax for type integer: "Ada"`), and
-/// those of functions, constraints and encodings (22021, 22P05) may carry anything.
-fn without_values(code: &str, message: &str) -> String {
-    if code.starts_with("23") || code.starts_with("P0") || ["22021", "22P05"].contains(&code) {
-        return format!("SQLSTATE {code}; the message may contain data, so it is only in the database server's log");
-    }
-    // Every second piece stood between quotes.
-    let pieces = message.split('"').enumerate();
-    let kept: String = pieces.map(|(at, piece)| if at % 2 == 0 { piece } else { "\"…\"" }).collect();
-    format!("{kept} (SQLSTATE {code})")
+/// While rows are read, any message of the database may quote them, in the quotation marks of any language or in none.
+/// So only its code is kept, with words of our own.
+fn without_values(code: &str) -> String {
+    let meaning = match code {
+        "21000" => "a subquery returned more than one row",
+        "22001" => "a value is too long for its type",
+        "22003" => "a number is out of range",
+        "22007" | "22008" => "a value is no valid date or time",
+        "22012" => "division by zero",
+        "22021" | "22P05" => "a text is not valid in its encoding",
+        "22P02" => "invalid input syntax for a type",
+        "25006" => "it tried to write in a read-only transaction",
+        "25P04" => "the transaction's time limit was reached",
+        "40001" | "40P01" => "a conflict with another transaction, or with recovery",
+        "42501" => "permission denied for something that it reads",
+        "55000" => "something that it reads is not ready, such as a materialized view that was never filled",
+        "55P03" => "a lock was not available",
+        "57014" => "a statement timeout, or a request to cancel it",
+        _ if code.starts_with("57P") => "the server ended the connection",
+        _ if code.starts_with("53") => "the server ran out of memory, disk or another resource",
+        _ => "it failed",
+    };
+    format!("{meaning} (SQLSTATE {code}); the message may contain data, so it is only in the database server's log")
 }

@@ -11,20 +11,33 @@ use waybill_service::config::Config;
 use waybill_store::{self as store, Acceptance, LossOf};
 
 use super::Ended;
-use super::arguments::By;
+use super::arguments::{By, words};
 use super::output::Output;
 
 #[derive(Debug, clap::Subcommand)]
 pub(super) enum DatabaseCommand {
-    /// Show the database's identity, and how many jobs are held back since a restore or failover.
+    /// Show the database's identity, and the jobs that are held back since a restore or failover.
     #[command(after_help = "Example:\n  waybill database show")]
     Show,
+    /// Declare that the database was restored. Every job is then held back until you accept what was lost.
+    #[command(
+        after_help = "Example:\n  waybill database restored --reason 'snapshot of 02:00' --as ada@example.com\n\n\
+Run it after every restore, before a host connects: not every kind of restore can be noticed."
+    )]
+    Restored {
+        /// What was restored, for the record.
+        #[arg(long, value_name = "WORDS", value_parser = words)]
+        reason: String,
+        #[command(flatten)]
+        by: By,
+    },
     /// State what a restored or failed-over database lost, and release the jobs that are held back. This is final.
     #[command(after_help = "Examples:\n  \
 waybill database accept --job 018f… --lost 'nothing: the partner confirmed that the file never came' --fences-intact --as ada@example.com\n  \
 waybill database accept --all --lost 'at most 30 s before 14:05; partners were asked' --as ada@example.com\n  \
 waybill database accept --all --standing --fences-intact --lost 'nothing: the standby is synchronous' --as ada@example.com\n\n\
-Hosts then claim and requeue the jobs again. What happens to interrupted deliveries without a recorded publish depends on \
+Hosts then send the jobs that are queued or running, even if they were delivered in the time that was lost; --dry-run lists \
+them. What happens to interrupted deliveries without a recorded publish depends on \
 --fences-intact. Without it, their outcome stays unknown, because that record may be what was lost. With it, they count as not \
 delivered and may be sent again: if you are wrong, a partner gets a file twice. Use it only if no commit was lost, or after \
 asking the partners.\n\n\
@@ -33,6 +46,7 @@ Exit code 0: recorded; 3: no such job; 4: the job is not held back. To see what 
 }
 
 #[derive(Debug, clap::Args)]
+#[expect(clippy::struct_excessive_bools, reason = "flags of a command")]
 pub(super) struct Accept {
     /// Release only this job.
     #[arg(long, value_name = "UUID", conflicts_with = "all")]
@@ -51,17 +65,24 @@ pub(super) struct Accept {
     /// Also accept later failovers of this system, because its standby is synchronous.
     #[arg(long, conflicts_with = "job")]
     standing: bool,
+    /// Only show which jobs would be sent.
+    #[arg(long)]
+    dry_run: bool,
 }
 
 impl DatabaseCommand {
     pub async fn run(self, config: &Config, embedded: bool, output: Output) -> anyhow::Result<Ended> {
         let role = match &self {
             Self::Show => Role::Reader,
-            Self::Accept(_) => Role::Corrector,
+            Self::Accept(_) | Self::Restored { .. } => Role::Corrector,
         };
         let pool = app::connect(config, embedded, role).await?;
         let ended = match self {
             Self::Show => show(&pool, output).await,
+            Self::Restored { reason, by } => {
+                database::declare_restore(&pool, &reason, &by.name).await?;
+                show(&pool, output).await
+            }
             Self::Accept(command) => command.run(&pool, output).await,
         };
         pool.close().await;
@@ -72,22 +93,28 @@ impl DatabaseCommand {
 async fn show(pool: &store::Pool, output: Output) -> anyhow::Result<Ended> {
     let state = database::state(pool).await?;
     let held = state.held_back;
+    let (jobs, on_hold) = database::held(pool).await?;
     let document = json!({
         "system": state.system.to_string(), "timeline": state.timeline, "standing": state.standing,
         "waiting": { "queued": held.queued, "owned": held.owned, "unproven": held.unproven, "total": held.total() },
+        "on_hold": on_hold, "jobs": jobs,
     });
     output.answer(&document, || {
-        let standing = if state.standing { "accepted automatically" } else { "hold jobs back until someone accepts them" };
-        let waiting = if held.total() == 0 {
+        let standing =
+            if state.standing { "accepted automatically" } else { "hold jobs back until someone accepts them" };
+        let waiting = if held.total() == 0 && !on_hold {
             "no jobs".to_owned()
         } else {
             format!(
-                "{}, created or claimed before a restore or failover: {} queued, {} running or delivering, {} with an unknown outcome\n\
-                 To release them: waybill database accept --help",
+                "{} since a restore or failover: {} queued, {} running or delivering, {} with an unknown outcome{}{}\n\
+                 Each may have been delivered: waybill job explain JOB\n\
+                 To release and send them: waybill database accept --help",
                 counted(held.total().unsigned_abs(), "job"),
                 held.queued,
                 held.owned,
-                held.unproven
+                held.unproven,
+                if on_hold { "; new jobs wait too" } else { "" },
+                listed(&jobs)
             )
         };
         format!(
@@ -106,9 +133,24 @@ impl Accept {
         let of = self.job.map_or(LossOf::All { standing: self.standing }, LossOf::Job);
         let acceptance =
             Acceptance { of, fences_intact: self.fences_intact, statement: self.lost, accepted_by: self.by.name };
+        let sent = database::to_be_sent(pool, of).await?;
+        let about = json!({ "job": self.job, "will_be_sent": sent });
+        let sending = |verb| format!("{} {verb} be sent.{}", counted(sent.len() as u64, "job"), listed(&sent));
+        if self.dry_run {
+            output.outcome("DryRun", &format!("Nothing was written. {}", sending("would")), about)?;
+            return Ok(Ended::Done);
+        }
         let accepted = database::accept(pool, acceptance).await;
         let sentence = accepted.map_err(|error| error.with("job", json!(self.job)))?;
-        output.outcome("Recorded", &sentence, json!({ "job": self.job }))?;
+        output.outcome("Recorded", &format!("{sentence} {}", sending("will")), about)?;
         Ok(Ended::Done)
     }
+}
+
+/// A line for each job, to take to the partners.
+fn listed(jobs: &[store::HeldJob]) -> String {
+    let line = |job: &store::HeldJob| {
+        format!("\n  {}  {}  {}  key {}", job.job, job.status, job.destination_name, job.delivery_key)
+    };
+    jobs.iter().map(line).collect()
 }

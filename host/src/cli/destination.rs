@@ -28,6 +28,14 @@ pub(super) enum DestinationCommand {
     #[command(after_help = "Example:\n  waybill destination resume 0b2… --tenant 6f1… --as ada@example.com\n\n\
 Exit code 0: its jobs are tried again; 3: no such destination; 4: something else still blocks it.")]
     Resume(Resume),
+    /// Show, give or withdraw the order to replace failed jobs of which nothing can have reached the partner.
+    #[command(
+        after_help = "Examples:\n  waybill destination standing-order acme --times 3 --reason 'their line drops at night' --as ada@example.com\n  \
+waybill destination standing-order acme\n\n\
+It covers jobs that fail from now on as NotDelivered or AttemptsExhausted. Each replacement is created in your name.\n\
+Exit code 0: shown or recorded; 3: no such destination."
+    )]
+    StandingOrder(super::standing_order::StandingOrder),
 }
 
 #[derive(Debug, clap::Args)]
@@ -50,11 +58,12 @@ impl DestinationCommand {
     pub async fn run(self, config: &Config, embedded: bool, output: Output) -> anyhow::Result<Ended> {
         let role = match &self {
             Self::List(_) => Role::Reader,
-            Self::Resume(_) => Role::Api,
+            Self::Resume(_) | Self::StandingOrder(_) => Role::Api,
         };
         let pool = app::connect(config, embedded, role).await?;
         let ended = match self {
             Self::List(command) => command.run(&pool, output).await,
+            Self::StandingOrder(command) => command.run(&pool, output).await,
             Self::Resume(command) => command.run(&pool, output).await,
         };
         pool.close().await;

@@ -13,6 +13,7 @@ mod output;
 mod partner;
 mod plugin;
 mod serve;
+mod standing_order;
 mod tenant;
 
 use std::path::PathBuf;

@@ -32,18 +32,19 @@ pub use attempts::claim::{Claim, claim};
 pub use attempts::finish_delivery::{DeliveryOutcome, Finish, finish_delivery};
 pub use attempts::finish_failed::finish_failed;
 pub use attempts::finish_stopped::finish_stopped;
-pub use attempts::intend_publish::intend_publish;
+pub use attempts::intend_publish::{intend_publish, witness_fence};
 pub use attempts::policy_facts::{PolicyFacts, policy_facts, policy_input};
 pub use attempts::reject::reject;
-pub use attempts::release::{Release, Released, release};
+pub use attempts::release::{Release, Released, release, release_uncounted};
 pub use attempts::renew::renew;
 pub use attempts::watch_stop::watch_stop;
 pub use database::boundary::REREAD_WITHIN;
 pub use database::clock::clock;
 pub use database::error::StoreError;
 pub use database::found::{Found, found};
+pub use database::installation::{Installation, SchemaError, installation};
 pub use database::migrate::{AppliedMigration, MigrateError, Migrated, migrate};
-pub use database::pools::{ConnectOptions, Pool, connect};
+pub use database::pools::{ConnectOptions, Pool, connect, keep_witness};
 pub use database::write::Write;
 pub use destinations::acknowledgment_period::acknowledgment_period;
 pub use destinations::agreement_in_force::{AgreementInForce, agreement_in_force};
@@ -53,6 +54,7 @@ pub use destinations::destination_state::{
 };
 pub use destinations::disabled::{Disabled, disabled};
 pub use destinations::find_check::find_check;
+pub use destinations::halted_destinations::halted_destinations;
 pub use destinations::keep_check::{CheckedServer, FinishedCheck, Showed, keep_check};
 pub use destinations::latest_check::{RecordedCheck, latest_check};
 pub use destinations::list_tenants::{Tenant, list_tenants};
@@ -67,6 +69,7 @@ pub use destinations::upsert_destination::{
 pub use history::attempt_on_record::attempt_on_record;
 pub use history::events_of::{AttemptEvent, RecordedCancellation, RecordedEdit, cancellations_of, edits_of, events_of};
 pub use history::key_history::{FinalPlace, key_history, key_history_at};
+pub use history::name_holder::name_holder;
 pub use jobs::create::{Creation, NewJob, create};
 pub use jobs::create_once::{CreatedOnce, KeyedCreation, Made, create_once, created_before};
 pub use jobs::edit_terms::{Edit, TermsEdit, edit_terms};
@@ -94,8 +97,16 @@ pub use replacements::create_replacement::{
 };
 pub use replacements::fence_earlier::{Fencing, fence_earlier, give_back_look};
 pub use replacements::open_earlier_attempts::open_earlier_attempts;
+pub use replacements::possible_arrivals::{Arrival, possible_arrivals};
+pub use replacements::standing_orders::{
+    StandingOrder, carry_out_standing_orders, give_standing_order, standing_order,
+};
+pub use replacements::unsent_deliveries::{UnsentDelivery, unsent_deliveries};
 pub use restores::accept_loss::{Acceptance, Accepted, LossOf, accept_loss};
+pub use restores::close_held::close_held;
 pub use restores::database_state::{DatabaseState, HeldBack, database_state};
+pub use restores::declare_restore::declare_restore;
+pub use restores::held_jobs::{HeldJob, held_jobs, installation_is_held};
 pub use wakeups::hand_back_wakeup::hand_back_wakeup;
 pub use wakeups::publish_wakeup::{PublishedWakeup, publish_wakeup};
 pub use wakeups::receive_wakeups::{ReceivedWakeup, receive_wakeups};

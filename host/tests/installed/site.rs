@@ -139,8 +139,13 @@ impl Running {
     }
 
     /// Ends it as a service manager does.
-    pub fn stop(mut self) {
+    pub fn stop(self) {
         self.signal(Signal::TERM);
+        self.wait();
+    }
+
+    /// Waits for its successful end.
+    pub fn wait(mut self) {
         assert!(self.child.wait().unwrap().success(), "{}", self.log());
     }
 }

@@ -213,7 +213,7 @@ async fn cli_01_a_pause_names_no_cause_that_is_not_known() -> anyhow::Result<()>
     let waiting = stage.queued().await?;
     let job = stage.handed_back("the database of the query \"rows\" could not be reached at db.test:5432").await?;
     let told = stage.advised(job)?;
-    let stands = "the partner or a query's database could not be reached; trying again in ";
+    let stands = "uploads fail, or the partner or a database could not be reached; trying again in ";
     in_order(
         &told,
         &[

@@ -83,7 +83,7 @@ async fn ops_04_what_waits_is_shown_and_a_persons_words_set_it_free() -> anyhow:
     let mut admin = stage.database.admin().await?.acquire().await?.detach();
     sqlx::query("SET session_replication_role = replica").execute(&mut admin).await?;
     sqlx::query("UPDATE export_jobs SET known_timeline = known_timeline + 1").execute(&mut admin).await?;
-    stage.program("database", &["show"])?.says(0, &["1 job, ", "1 queued", "waybill database accept"]);
+    stage.program("database", &["show"])?.says(0, &["1 job since", "1 queued", "waybill database accept"]);
     let shown = stage.program("database", &["show", "--json"])?;
     assert_eq!(shown.json()?["waiting"]["queued"], 1);
     accept(&["--job", "0190a6c4-0000-7000-8000-000000000001"])?.says(3, &["NotFound"]);

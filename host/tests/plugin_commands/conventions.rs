@@ -97,9 +97,7 @@ fn del_10_plg_06_tidewater_deletes_our_file_and_the_host_concludes_nothing_from_
     ] {
         rehearsed.concludes(case, "plain", at_once, Some(later));
     }
-    // Gone before its link was seen: that it was taken is not proven.
-    let unseen = "Unknown(unanswered_and_absent)";
-    rehearsed.concludes("refused", "collects-at-once", unseen, Some(unseen));
+    rehearsed.concludes("refused", "collects-at-once", "Completed(collected)", None);
     Ok(())
 }
 

@@ -8,9 +8,10 @@ use std::time::Duration;
 
 use waybill_attempt::{OtherAttempts, facts};
 use waybill_rules::job::evidence::{Acknowledged, Evidence, Receipt};
+use waybill_rules::job::facts::Found;
 use waybill_rules::job::on_record::{AttemptOnRecord, Recorded};
 use waybill_rules::job::status::Status;
-use waybill_rules::job::verdict::contradiction;
+use waybill_rules::job::verdict::{Acceptance, GONE_EARLY, contradiction};
 
 /// The contradiction in words; none of an outcome that is not recorded yet.
 pub(super) fn against_record(
@@ -38,7 +39,11 @@ pub(super) fn against_record(
     said.retain(|said| !agrees(said) && !known.contains(said));
     let against = |evidence: &[Evidence], observation: Receipt| {
         let attempt = AttemptOnRecord { evidence: without_answers(evidence), ..attempt.clone() };
-        contradiction(completed, &facts(&attempt, recorded, &observation, others, looked_for)?)
+        let facts = facts(&attempt, recorded, &observation, others, looked_for)?;
+        let gone = observation.look.is_some_and(|look| look.found == Found::Absent);
+        let unexplained = attempt.weighed == 0 && facts.acceptance == Acceptance::None;
+        contradiction(completed, &facts)
+            .or((completed && gone && unexplained && facts.promises.keeps_covers).then_some(GONE_EARLY))
     };
     let now = against(&attempt.evidence, Receipt { acknowledgments: said, ..observation.clone() })?;
     (against(weighed, Receipt::default()) != Some(now)).then_some(now)

@@ -15,7 +15,7 @@ use waybill_attempt::{OtherAttempts, add_plugin_report, facts, names_of, observe
 use waybill_plugin::{Bundle, CallError, Destination, Registry, Reported, Served};
 use waybill_remote::{Names, Reader, Session, SessionLimits};
 use waybill_rules::job::contract::Contract;
-use waybill_rules::job::evidence::Receipt;
+use waybill_rules::job::evidence::{PublishForm, Receipt};
 use waybill_rules::job::facts::{FileFacts, Found, Listing};
 use waybill_rules::job::on_record::{AttemptOnRecord, Folder, Recorded};
 use waybill_rules::job::status::Status;
@@ -99,7 +99,7 @@ impl Inspector {
         let recorded = Recorded::of(&attempt, now, &served.destination.digests.contract);
         let names = Arc::new(names_of(&attempt, &recorded, &expected));
         let too_long = format!("looking at the partner took longer than {} s", within.as_secs());
-        let (session, observation) = match self.open(&served.destination, &attempt, &expected.name).await {
+        let (session, observation) = match self.open(pool, &served.destination, &attempt, &expected.name).await {
             Ok(session) => {
                 let mut observation = nothing_known(&names, &too_long);
                 let looking = async {
@@ -137,19 +137,30 @@ impl Inspector {
     /// A session where the attempt's file went, if the destination still lies there.
     async fn open(
         &self,
+        pool: &Pool,
         destination: &Destination,
         attempt: &AttemptOnRecord,
         final_name: &str,
     ) -> Result<Session, String> {
-        let session =
-            match tokio::time::timeout(CONNECT_WITHIN, Session::connect(&destination.endpoint, &self.limits)).await {
-                Ok(session) => session.map_err(|error| error.to_string())?,
-                Err(_) => return Err(format!("no session to look with within {} s", CONNECT_WITHIN.as_secs())),
-            };
-        let Some(Folder { endpoint, directory }) = &attempt.folder else { return Ok(session) };
-        if destination.endpoint.server().eq_ignore_ascii_case(endpoint)
-            && session.server().folder(final_name) == *directory
+        let session = match tokio::time::timeout(CONNECT_WITHIN, Session::connect(&destination.endpoint, &self.limits))
+            .await
         {
+            Ok(Ok(session)) => session,
+            Ok(Err(error)) => {
+                let why = error.to_string();
+                // Further logins could get the account locked.
+                if error.needs_attention() {
+                    tracing::error!(destination = %destination.id, why, "the destination needs attention; its jobs and looks wait");
+                    store::mark_attention(pool, destination.id, &why)
+                        .await
+                        .map_err(|error| format!("{why}; {error}"))?;
+                }
+                return Err(why);
+            }
+            Err(_) => return Err(format!("no session to look with within {} s", CONNECT_WITHIN.as_secs())),
+        };
+        let Some(Folder { endpoint, directory }) = &attempt.folder else { return Ok(session) };
+        if destination.sees(endpoint) && session.server().folder(final_name) == *directory {
             return Ok(session);
         }
         session.close().await;
@@ -174,11 +185,18 @@ fn nothing_known(names: &Names, why: &str) -> Receipt {
     Receipt {
         look: Some(Listing::unknown(&names.final_name, why)),
         temporary: names.temporary.as_deref().map(|name| Listing::unknown(name, why)),
+        unread: (!names.acknowledgments.is_empty()).then(|| why.to_owned()),
         ..Receipt::default()
     }
 }
 
 impl Inspection {
+    /// True if a hard link's temporary name is still there and may be removed. Unlike a rename's, that undoes nothing.
+    pub fn left_a_link(&self) -> bool {
+        let there = self.observation.temporary.as_ref().is_some_and(|look| matches!(look.found, Found::Present(_)));
+        there && self.contract.may_remove_temporaries && self.attempt.publish_intended == Some(PublishForm::Link)
+    }
+
     /// False if the partner's server did not tell what stands under the final name.
     pub fn was_answered(&self) -> bool {
         let found = self.observation.look.as_ref().map(|look| &look.found);

@@ -19,6 +19,7 @@ pub use duty::{keep, within};
 pub use inspection::Inspector;
 pub use reconciler::{Looked, Reconciler, ReconcilerSettings};
 pub use recovery::{Recovered, Recovery, RecoverySettings};
+pub use registrar::rivals::{Distance, distance};
 pub use registrar::{Registered, Registrar, RegistrarError, registration_problem};
 pub use sweeper::Sweeper;
 pub use tasks::{Duties, Periodic, RunningDuties};

@@ -13,13 +13,14 @@ use std::time::Duration;
 
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
+use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 use waybill_attempt::{remove_temporary, remove_unless_published};
 use waybill_rules::job::evidence::Evidence;
 use waybill_rules::job::facts::Found;
 use waybill_rules::job::status::Status;
 use waybill_rules::job::verdict::{
-    Conclusion, Leave, Lost, NotDeliveredProof, after_removal, without_fence, worth_removing,
+    Acceptance, Conclusion, Leave, Lost, NotDeliveredProof, after_removal, without_fence, worth_removing,
 };
 use waybill_rules::policy::growing_delay;
 use waybill_store::{self as store, DueLook, NextLook, Pool, Reconciliation, StoreError, Write};
@@ -54,6 +55,8 @@ pub struct Reconciler {
     pool: Pool,
     inspector: Inspector,
     settings: ReconcilerSettings,
+    /// No look begins after it.
+    pub(crate) stop: CancellationToken,
 }
 
 /// What became of one look.
@@ -77,7 +80,7 @@ pub enum Looked {
 
 impl Reconciler {
     pub fn new(pool: Pool, inspector: Inspector, settings: ReconcilerSettings) -> Self {
-        Self { pool, inspector, settings }
+        Self { pool, inspector, settings, stop: CancellationToken::new() }
     }
 
     /// Does every look that is due, until none is under way and none is left.
@@ -86,7 +89,7 @@ impl Reconciler {
         let (mut under_way, mut partners) = (FuturesUnordered::new(), Vec::new());
         loop {
             // After a failure what was begun at a partner is finished, and nothing else begun.
-            while failed.is_none() && under_way.len() < AT_ONCE {
+            while failed.is_none() && !self.stop.is_cancelled() && under_way.len() < AT_ONCE {
                 match self.claim(&partners).await {
                     Ok(Some((look, partner))) => {
                         partners.extend(partner.clone());
@@ -124,6 +127,8 @@ impl Reconciler {
     async fn claim(&self, under_way: &[String]) -> Result<Option<(DueLook, Option<String>)>, StoreError> {
         // A run may go on for hours, and bundles come and go.
         let mut free = self.inspector.destinations();
+        let halted = store::halted_destinations(&self.pool).await?;
+        free.retain(|(destination, _)| !halted.contains(destination));
         free.retain(|(_, partner)| under_way.iter().filter(|one| *one == partner).count() < AT_ONE_PARTNER);
         let destinations: Vec<Uuid> = free.iter().map(|(destination, _)| *destination).collect();
         let ReconcilerSettings { owner, lease, .. } = &self.settings;
@@ -196,7 +201,7 @@ impl Reconciler {
             Conclusion::Unknown(_) => None,
         };
         if let Some(status) = settled {
-            if matches!(conclusion, Conclusion::NotDelivered(_)) {
+            if matches!(conclusion, Conclusion::NotDelivered(_)) || inspection.left_a_link() {
                 self.clear_up(look, inspection, &run).await;
             }
             return Ok(Looked::Reconciled(status));
@@ -274,7 +279,7 @@ impl Reconciler {
         Ok(true)
     }
 
-    /// Removes what is left of an attempt that was shown to have published nothing and to publish nothing any more. Should the
+    /// Removes what is left of an attempt whose outcome is recorded. Should the
     /// worker of one without a publish fence wake up, the fence stops it all the same.
     async fn clear_up(&self, look: &DueLook, inspection: &Inspection, run: &str) {
         let found = inspection.observation.temporary.as_ref().map(|look| &look.found);
@@ -284,7 +289,7 @@ impl Reconciler {
             return;
         };
         let answer = remove_temporary(session, temporary).await;
-        tracing::info!(job = %look.job, attempt = %look.attempt, temporary, ?answer, "removal of the temporary file of an attempt that published nothing");
+        tracing::info!(job = %look.job, attempt = %look.attempt, temporary, ?answer, "removal of the temporary file of a settled attempt");
         let evidence = Evidence::RemovalAnswered { temporary: temporary.clone(), answer };
         let appended = store::append_evidence(&self.pool, look.job, look.attempt, run, &evidence).await;
         if !appended.as_ref().is_ok_and(Write::is_written) {
@@ -299,7 +304,14 @@ impl Reconciler {
         if let Some(against) = against.filter(|_| new) {
             tracing::error!(job = %look.job, attempt = %look.attempt, against, "evidence contradicts the record; someone must review it (waybill job explain) and correct the record if it is wrong (waybill job correct)");
         }
-        let next = if look.last { NextLook::Never } else { NextLook::After(self.wait(look)) };
+        if inspection.attempt.status == Status::Completed && against.is_none() && inspection.left_a_link() {
+            self.clear_up(look, inspection, &self.run()).await;
+        }
+        // Only a look that could read the answers ends the wait for one.
+        let unread = inspection.observation.unread.is_some();
+        let awaited = inspection.acknowledgment_period.is_some()
+            && inspection.facts.is_some_and(|facts| facts.acceptance == Acceptance::None);
+        let next = if look.last && !(unread && awaited) { NextLook::Never } else { NextLook::After(self.wait(look)) };
         store::finish_look(&self.pool, look, inspection.seen().as_ref(), next).await?;
         Ok(if against.is_some() { Looked::Contradicted } else { Looked::Quiet })
     }
@@ -317,7 +329,7 @@ impl Reconciler {
         }
         let mut observation = inspection.observation.clone();
         observation.differences.extend(against.map(ToOwned::to_owned));
-        if let Some(why) = &observation.unread {
+        for why in observation.unread.iter().chain(&observation.not_understood) {
             tracing::warn!(job = %look.job, attempt = %look.attempt, why, "the partner's answer files could not be read");
         }
         for said in observation.acknowledgments.iter().filter(|said| said.says != "accepted") {

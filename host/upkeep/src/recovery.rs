@@ -203,6 +203,8 @@ impl Recovery {
         let unlooked = if !fenced(expired) {
             // Nothing at the partner is this attempt's, so there is nothing to look for.
             Some("no publish fence")
+        } else if store::halted_destinations(&self.pool).await?.contains(&expired.destination) {
+            Some("its destination is disabled or needs attention")
         } else if silent().contains(&expired.destination) {
             Some("its partner's server did not answer a moment ago")
         } else {
@@ -238,7 +240,9 @@ impl Recovery {
                 Resolution::OutcomeUnknown
             }
         };
-        let within = inspection.acknowledgment_period;
+        // Recovery only reads at the partner; one later look removes what is left.
+        let clean_up = matches!(resolution, Resolution::Completed(_)) && inspection.left_a_link();
+        let within = inspection.acknowledgment_period.or(clean_up.then_some(Duration::ZERO));
         inspection.close().await;
         let write = self.record(by.clone(), resolution, proof.clone(), within).await?;
         match (&write, resolution) {

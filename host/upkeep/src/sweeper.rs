@@ -25,7 +25,7 @@ impl Sweeper {
         Self { pool, older_than }
     }
 
-    /// Wakes every job that is due; answers how many.
+    /// Wakes every job that is due, and answers how many. Then it carries out standing orders.
     pub async fn run_once(&self) -> Result<usize, StoreError> {
         let mut woken = 0;
         loop {
@@ -35,6 +35,7 @@ impl Sweeper {
             }
             woken += swept.len();
             if swept.len() < usize::from(BATCH) {
+                store::carry_out_standing_orders(&self.pool, BATCH).await?;
                 return Ok(woken);
             }
         }

@@ -35,7 +35,8 @@ pub struct RunningDuties {
 
 impl Duties {
     /// Starts them all. They run until `stop`.
-    pub fn spawn(self, stop: &CancellationToken) -> RunningDuties {
+    pub fn spawn(mut self, stop: &CancellationToken) -> RunningDuties {
+        self.reconciler.duty.stop = stop.clone();
         let mut tasks = JoinSet::new();
         macro_rules! spawn {
             ($($name:ident),*) => {$({

@@ -37,6 +37,8 @@ pub enum Fault {
     Answer(u16),
     /// It is done; this is the answer.
     AnswerAfter(u16),
+    /// It is done and answered, and the partner takes the object at once.
+    Collected,
 }
 
 /// How a store is.

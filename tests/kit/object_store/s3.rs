@@ -125,6 +125,11 @@ fn answered(request: &Request, state: &mut State) -> Option<Answer> {
             done(request, key, state);
             Some(Answer::error(status, "Faulty"))
         }
+        Some(Fault::Collected) => {
+            let answer = done(request, key, state);
+            state.objects.remove(&name);
+            Some(answer)
+        }
         None => Some(done(request, key, state)),
     };
     state.log.push(Asked {

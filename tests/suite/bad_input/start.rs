@@ -32,11 +32,10 @@ async fn bad_input_a_partners_directory_without_a_bundle_is_told_with_what_belon
     let partners = config.directories.partners.display().to_string();
     assert_sentence(&refusal(&config).await?, &["partners directory", &partners, "create it"]);
     std::fs::create_dir(&partners)?;
-    let files = ["partner.toml", "builder.wasm", "destination.wasm", "destinations.toml"];
     // It starts, and waits for one.
     let summary = Host::start(&config, CancellationToken::new()).await?.summary();
     let last = summary.trim_end().lines().last().unwrap_or_default();
-    assert_sentence(last, &[&["add a bundle there"], files.as_slice()].concat());
+    assert_sentence(last, &["add a bundle there", "waybill partner add"]);
     assert!(summary.contains(&partners), "{summary}");
     std::fs::create_dir(config.directories.partners.join("acme"))?;
     let summary = Host::start(&config, CancellationToken::new()).await?.summary();

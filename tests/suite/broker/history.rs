@@ -63,7 +63,7 @@ async fn vrd_03_an_attempt_that_went_back_to_the_queue_was_never_authorized() ->
 }
 
 #[tokio::test]
-async fn rec_05_original_and_replacement_see_each_other_once_both_were_authorized() -> anyhow::Result<()> {
+async fn rec_05_original_and_replacement_see_each_other_once_both_passed_the_fence() -> anyhow::Result<()> {
     let world = World::new().await?;
     let original = world.ended(DeliveryOutcome::OutcomeUnknown).await?;
     let replacement = claimed(&world, replacement(&world, original.job).await?).await?;
@@ -74,9 +74,10 @@ async fn rec_05_original_and_replacement_see_each_other_once_both_were_authorize
     assert_eq!(history(&world, original).await?.others, [], "a replacement that only builds wrote nothing");
 
     let replacements = authorize(&world, replacement, &originals.name, 9).await?;
-    assert_eq!(history(&world, original).await?.others, [Some(replacements)]);
+    assert_eq!(history(&world, original).await?.others, []);
     assert_eq!(history(&world, original).await?.past_fence, 1);
     world.intend(replacement).await?.written();
+    assert_eq!(history(&world, original).await?.others, [Some(replacements)]);
     assert_eq!(history(&world, original).await?.past_fence, 2);
     assert_eq!(history(&world, replacement).await?.past_fence, 2);
     Ok(())

@@ -5,7 +5,7 @@ use std::time::Duration;
 use waybill::job::status::{EventKind, Status};
 use waybill_tests::proxy::{Fault, Moment};
 use waybill_tests::sftp_server::Gate;
-use waybill_tests::{House, Plan, Proxy, Reach, Sshd, wait};
+use waybill_tests::{House, Plan, Proxy, Reach, Sshd};
 
 use super::{DELIVERED, OnTheLine};
 use crate::delivery::kinds;
@@ -81,39 +81,20 @@ async fn lst_01_an_authorization_that_never_arrived_is_asked_for_again() -> anyh
     on.assert_delivered_once(job).await
 }
 
-/// Nor has the fence: nothing is published, and the job says so.
 #[tokio::test]
-async fn lst_01_a_fence_that_never_arrived_lets_nothing_out() -> anyhow::Result<()> {
+async fn lst_01_a_fence_or_a_terminal_write_that_never_arrived_is_repeated_and_the_publish_is_not() -> anyhow::Result<()>
+{
     let on = OnTheLine::new().await?;
-    let cut = on.line.at("intend_publish", Fault::cut(Moment::Before));
-    let job = on.house.create().await?;
-    cut.happened().await?;
-    let ended = on.house.until_ended(job).await?;
-    assert_eq!((ended.status, ended.publish_intended_at), (Status::Failed, None));
-    assert_eq!(on.server.times_created(&House::final_name(job)), 0);
-    assert_eq!(
-        kinds(&on.house.events(job).await?),
-        [EventKind::Claimed, EventKind::DeliveryAuthorized, EventKind::Finished]
-    );
+    for statement in ["intend_publish", "finish_delivery"] {
+        let cut = on.line.at(statement, Fault::cut(Moment::Before));
+        let job = on.house.create().await?;
+        cut.happened().await?;
+        assert_eq!(on.house.until_ended(job).await?.status, Status::Completed);
+        assert_eq!(on.server.times_created(&House::final_name(job)), 1);
+        assert_eq!(
+            kinds(&on.house.events(job).await?),
+            [EventKind::Claimed, EventKind::DeliveryAuthorized, EventKind::PublishIntended, EventKind::Finished]
+        );
+    }
     Ok(())
-}
-
-/// Nor has the terminal write. The row is left to recovery; nothing is sent again.
-#[tokio::test]
-async fn lst_01_a_terminal_write_that_never_arrived_is_left_to_recovery() -> anyhow::Result<()> {
-    let on = OnTheLine::new().await?;
-    let cut = on.line.at("finish_delivery", Fault::cut(Moment::Before));
-    let job = on.house.create().await?;
-    cut.happened().await?;
-    let row = on.row(job).await?;
-    let OnTheLine { worker, house, server, .. } = on;
-    assert!(worker.stop().await?, "nothing is under way");
-    let left = house.job(job).await?;
-    assert_eq!((left.status, left.attempt_count), (Status::Delivering, 1), "{row}");
-    assert_eq!(server.times_created(&House::final_name(job)), 1);
-    wait::until("the receipt", async || {
-        let events = house.events(job).await?;
-        Ok((events.last().map(|event| event.kind) == Some(EventKind::DeliveryEvidence)).then_some(()))
-    })
-    .await
 }

@@ -29,6 +29,9 @@ const SELECT: &[(&str, &[Role], &str)] = &[
     ("final_name_uses", BUT_DISPATCHER, ""),
     ("looks", BUT_DISPATCHER, ""),
     ("accepted_losses", BUT_DISPATCHER, ""),
+    ("database_origin", BUT_DISPATCHER, ""),
+    ("restores", BUT_DISPATCHER, ""),
+    ("standing_orders", &[Api, Corrector, Reader], ""),
     ("allowed_transitions", BUT_DISPATCHER, ""),
     ("allowed_event_kinds", BUT_DISPATCHER, ""),
     ("cancellation_requests", &[Api, Corrector, Reader], ""),
@@ -76,6 +79,8 @@ const INSERT: &[(&str, &[Role], &str)] = &[
     ("looks", &[Worker], "owner token expires_at"),
     ("accepted_losses", &[Corrector], "job_id system timeline standing fences_intact statement accepted_by"),
     ("idempotency_keys", &[Api], "tenant_id key operation fingerprint started_by"),
+    ("restores", &[Corrector], "statement declared_by"),
+    ("standing_orders", &[Api], "destination_id times reason ordered_by"),
     ("api_tokens", &[Api], "id name sha256 tenant_id roles created_by expires_at"),
     ("audit", &[Api, Corrector], "tenant_id actor action target detail"),
     ("hosts", &[Api, Worker, Dispatcher, Recovery, Reconciler], "id version roles serves"),
@@ -126,6 +131,7 @@ const UPDATE: &[(&str, &[Role], &str)] = &[
     ("looks", &[Reconciler], "purpose next_at until looks owner token expires_at last_found ended_at"),
     ("looks", &[Corrector], "purpose next_at until ended_at"),
     ("idempotency_keys", &[Api], "answered_at answer"),
+    ("destinations", &[Recovery, Reconciler], "attention_since attention_why"),
     ("api_tokens", &[Api], "revoked_at last_used_at"),
     ("hosts", &[Api, Worker, Dispatcher, Recovery, Reconciler], "roles serves seen_at stopped_at"),
 ];
@@ -182,8 +188,15 @@ async fn prm_01_every_privilege_on_every_column_is_granted_exactly_where_listed(
         for (table, columns) in &tables {
             for column in columns {
                 let generated = column == "id"
-                    && ["export_attempt_events", "outbox_requeues", "audit", "accepted_losses"]
-                        .contains(&table.as_str());
+                    && [
+                        "export_attempt_events",
+                        "outbox_requeues",
+                        "audit",
+                        "accepted_losses",
+                        "restores",
+                        "standing_orders",
+                    ]
+                    .contains(&table.as_str());
                 let overriding = if generated { "OVERRIDING SYSTEM VALUE" } else { "" };
                 for (privilege, list, statement) in [
                     ("SELECT", SELECT, format!("SELECT {column} FROM {table} WHERE false")),

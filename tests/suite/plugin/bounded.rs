@@ -131,7 +131,10 @@ async fn plg_03_a_host_call_that_does_not_return_is_bounded() -> anyhow::Result<
     let bundle = partners.misbehaving().await?;
     let waiting = destination(&bundle, &[], Silent);
     let ended = partners.build(&bundle, &waiting).await;
-    assert_eq!(ended.map(|built| built.rows), Err(CallError::TimedOut { seconds: 1, limit: "build_seconds" }));
+    assert!(
+        matches!(&ended, Err(CallError::Host { what, .. }) if what.contains("`build_seconds` was used up")),
+        "{ended:?}"
+    );
     Ok(())
 }
 

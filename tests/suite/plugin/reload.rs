@@ -267,11 +267,6 @@ async fn plg_02_a_broken_replacement_is_told_in_one_sentence_and_the_old_version
             &["revision 1 of acme", "a different partner.toml", "raise `revision`"],
         ),
         (
-            "builder.wasm",
-            guest("misbehaving-builder"),
-            &["revision 1 of acme", "a different builder.wasm", "raise `revision`"],
-        ),
-        (
             "destinations.toml",
             destinations.replace(&TENANT.to_string(), &Uuid::from_u128(9).to_string()).into(),
             &foreign,

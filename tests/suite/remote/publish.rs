@@ -173,7 +173,7 @@ async fn fen_01_a_fence_that_refuses_leaves_no_publish_in_the_servers_log() -> a
         writer.send().await?;
         record.refuses.store(true, Ordering::SeqCst);
         let lost = publish(&writer, form).await.unwrap_err();
-        assert!(matches!(&lost, RemoteError::NotSent { why } if why.contains("lost the job")), "{lost:?}");
+        assert!(matches!(&lost, RemoteError::NotSent { why } if why.contains("not cleared to publish")), "{lost:?}");
         assert!(publish(&writer, form).await.is_err() && writer.put("k.csv.done", Vec::new()).await.is_err());
         assert_eq!(partner.server.times_created("k.csv") + partner.server.times_created("k.csv.done"), 0);
         assert_eq!(writer.outcome(PATIENCE).await.publish, None, "never sent");
@@ -235,14 +235,14 @@ async fn del_04_a_file_that_appears_before_the_publish_is_not_replaced() -> anyh
 }
 
 #[tokio::test]
-async fn del_05_a_link_that_is_not_seen_is_unanswered_and_its_temporary_stays() -> anyhow::Result<()> {
+async fn del_05_a_link_that_is_not_seen_gets_no_trigger_and_its_temporary_stays() -> anyhow::Result<()> {
     let partner = Partner::start(Behaviour { hard_link: HardLink::Lies, ..Behaviour::default() }).await?;
     let (session, names, record) = (partner.session().await?, names("k")?, Arc::new(Record::default()));
     let file = built(&partner.directory, b"ours").await?;
     let writer = writer(&session, &names, &file, PublishForm::Link, &record);
     writer.send().await?;
     assert!(matches!(writer.publish().await, Err(RemoteError::Unknown { .. })));
-    assert!(matches!(&record.answers()[..], [(PublishForm::Link, Answer::Unanswered { .. })]));
+    assert!(matches!(&record.answers()[..], [(PublishForm::Link, Answer::Acknowledged)]));
     assert!(writer.put("k.csv.done", Vec::new()).await.is_err(), "no trigger for a file that may not be there");
     assert_eq!(partner.server.read(".attempt-k.part").as_deref(), Some(&b"ours"[..]));
     Ok(())
@@ -257,7 +257,7 @@ fn keeps_otherwise(partner: &Partner, name: &'static str, bytes: u64) {
 }
 
 #[tokio::test]
-async fn del_03_a_linked_name_of_another_size_is_no_confirmed_publish_and_its_temporary_stays() -> anyhow::Result<()> {
+async fn del_03_a_linked_name_of_another_size_gets_no_trigger_and_its_temporary_stays() -> anyhow::Result<()> {
     let partner = Partner::start(Behaviour::default()).await?;
     let (session, names, record) = (partner.session().await?, names("k")?, Arc::new(Record::default()));
     let file = built(&partner.directory, b"content").await?;
@@ -267,7 +267,7 @@ async fn del_03_a_linked_name_of_another_size_is_no_confirmed_publish_and_its_te
     let other = writer.publish().await.unwrap_err();
     assert!(matches!(&other, RemoteError::Unknown { why } if why.contains("shows it with 3 bytes")), "{other:?}");
     let answers = record.answers();
-    assert!(matches!(&answers[..], [(PublishForm::Link, Answer::Unanswered { .. })]), "{answers:?}");
+    assert!(matches!(&answers[..], [(PublishForm::Link, Answer::Acknowledged)]), "{answers:?}");
     assert!(writer.put("k.csv.done", Vec::new()).await.is_err(), "no trigger for a file that is not whole");
     assert_eq!(writer.leftover(), None);
     assert_eq!(partner.server.read(".attempt-k.part").as_deref(), Some(&b"content"[..]));

@@ -34,9 +34,11 @@ async fn del_07_a_partner_that_collects_at_once_and_says_so_has_its_renamed_file
 async fn del_07_a_partner_that_collects_at_once_and_never_said_so_leaves_an_unknown_outcome() -> anyhow::Result<()> {
     // The file was there and is gone; a link that nobody saw made proves nothing in either contract.
     let collects = format!("{ONE_STEP}\ncollects = true");
-    for (behaviour, contract) in
-        [(renames(), ONE_STEP), (Behaviour::default(), ONE_STEP), (Behaviour::default(), collects.as_str())]
-    {
+    for (behaviour, contract) in [
+        (renames(), ONE_STEP),
+        (Behaviour::default(), ONE_STEP),
+        (Behaviour { rename_offered: false, ..Behaviour::default() }, collects.as_str()),
+    ] {
         let silent = Silent::ended(takes(behaviour), agreed(contract), |_, _| None).await?;
         assert_eq!(silent.stands().await?, UNKNOWN, "{contract}");
         for _ in 0..3 {

@@ -367,7 +367,7 @@ async fn lse_03_a_takeover_before_the_fence_ends_the_upload_and_removes_its_temp
 }
 
 #[tokio::test]
-async fn rcv_11_rec_05_a_replacement_without_a_baseline_is_unknown_and_the_originals_file_proves_neither()
+async fn rcv_11_rec_05_a_replacement_without_a_baseline_is_unknown_and_the_originals_file_proves_the_original()
 -> anyhow::Result<()> {
     let mut silent = Silent::at(renames(), agreed(ONE_STEP), When::Before, Action::Rename).await?;
     assert_eq!(silent.taken_over().await?.status, Status::OutcomeUnknown);
@@ -389,11 +389,9 @@ async fn rcv_11_rec_05_a_replacement_without_a_baseline_is_unknown_and_the_origi
     silent.house.expire_lease(replacement).await?;
     silent.house.recovery().await?.run_once().await?;
     assert_eq!(silent.house.job(replacement).await?.status, Status::OutcomeUnknown);
-    // The original's very file is there, with the expected size, where names appear only whole: and once a replacement was
-    // authorized, that says nothing about the original.
+    // The replacement never passed the fence, so the file can only be the original's.
     silent.server.collect(&silent.temporary().await?);
-    assert_eq!(silent.looked().await?, [Looked::Open]);
-    assert_eq!(silent.stands().await?, UNKNOWN);
+    assert_eq!(silent.looked().await?, [Looked::Reconciled(Status::Completed)]);
     assert_eq!(silent.looked_at(replacement).await?, [Looked::Reconciled(Status::Failed)]);
     let job = silent.house.job(replacement).await?;
     assert_eq!((job.status, job.failure_reason), NOT_DELIVERED);

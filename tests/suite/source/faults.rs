@@ -41,8 +41,9 @@ async fn source_what_another_attempt_needs_is_told_from_what_the_query_did_wrong
         ("58030", Some(Remedy::AnotherAttempt)),
         ("22012", None),
         ("23505", None),
-        ("42501", None),
-        ("55000", None),
+        ("42501", Some(Remedy::Person)),
+        ("55000", Some(Remedy::AnotherAttempt)),
+        ("25P04", Some(Remedy::AnotherAttempt)),
         ("P0001", None),
     ] {
         let sql = format!("select fail_with('{code}') as name where :tenant is not null");

@@ -87,8 +87,8 @@ async fn ops_04_on_a_promoted_copy_nothing_moves_until_a_person_said_what_was_lo
     assert!(!take_over::resolve(&recovery, resolve(delivering)).await?.is_written());
     assert!(!store::reconcile(&reconciler, never_fenced(unfenced)).await?.is_written());
     assert_eq!(store::database_state(&reader).await?.held_back, there.held_back);
-    // What is created there is not held back.
-    after.running().await?;
+    // What is created there is held back too.
+    assert!(!store::claim(&after.worker, World::claim(after.queued().await?, 1)).await?.is_written());
 
     says(&after, LossOf::All { standing: false }, false).await?;
     assert_eq!(store::database_state(&reader).await?.held_back, HeldBack { queued: 0, owned: 0, unproven: 1 });

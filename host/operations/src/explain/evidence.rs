@@ -47,6 +47,12 @@ fn of_evidence(evidence: &Evidence, observer: &str) -> String {
             format!("The host sent nothing: {}.", bounded(why, WORDS))
         }
         Evidence::Receipt(receipt) => format!("After sending, {}", receipt_in_words(receipt)),
+        Evidence::Observation(Receipt { old_answer: Some(old), .. }) => {
+            format!("The older answer {} counts only if the partner rewrites it.", old.at)
+        }
+        Evidence::Observation(receipt) if receipt.look.is_none() => {
+            format!("After the publish, {}", receipt_in_words(receipt))
+        }
         Evidence::Observation(receipt) => format!("{observer} checked again: {}", receipt_in_words(receipt)),
         Evidence::RemovalIntended { temporary } => {
             format!(
@@ -83,6 +89,8 @@ fn receipt_in_words(receipt: &Receipt) -> String {
             reason.unwrap_or_default()
         ));
     }
+    said.extend(receipt.triggers.iter().map(seen));
+    said.extend(receipt.not_understood.iter().map(|why| format!("ALERT: the answer {}", bounded(why, WORDS))));
     if let Some(unread) = &receipt.unread {
         said.push(format!("the partner's answers could not be read ({})", bounded(unread, WORDS)));
     }

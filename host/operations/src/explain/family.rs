@@ -15,6 +15,8 @@ use super::partner_side::{PartnerAnswer, SeenFile};
 pub struct Family {
     jobs: Vec<Job>,
     events: HashMap<Uuid, Vec<AttemptEvent>>,
+    /// Those whose file may have arrived.
+    arrivals: Vec<Uuid>,
 }
 
 /// What the jobs of a key say together of one of them.
@@ -51,12 +53,23 @@ impl Family {
         for job in &jobs {
             events.insert(job.id, store::events_of(pool, job.id).await?);
         }
-        Ok(Self { jobs, events })
+        let arrivals = store::possible_arrivals(pool, job.id).await?.iter().map(|arrival| arrival.job).collect();
+        Ok(Self { jobs, events, arrivals })
     }
 
     #[cfg(test)]
     pub(super) fn of(jobs: Vec<Job>) -> Self {
-        Self { jobs, events: HashMap::new() }
+        Self { jobs, ..Self::default() }
+    }
+
+    /// The jobs whose file may have arrived.
+    pub(super) fn arrivals(&self) -> impl Iterator<Item = &Job> {
+        self.jobs.iter().filter(|job| self.arrivals.contains(&job.id))
+    }
+
+    /// True if the partner may have this job's file, so that a person can record it as delivered.
+    pub fn may_have_arrived(&self, job: &Job) -> bool {
+        job.publish_intended_at.is_some() || self.arrivals.contains(&job.id)
     }
 
     /// What happened to one of them.
@@ -95,7 +108,7 @@ impl Family {
         let others_say = others().map(|other| if self.overtaken(other) { Beside::Nothing } else { beside(other) });
         Key {
             beside: others_say.max_by_key(|says| *says as u8).unwrap_or(Beside::Nothing),
-            publishes: others().chain([job]).filter(|job| job.publish_intended_at.is_some()).count(),
+            publishes: others().chain([job]).filter(|job| self.may_have_arrived(job)).count(),
             overtaken: self.overtaken(job),
         }
     }

@@ -12,8 +12,10 @@
 //! Every sentence says only what is recorded: never "canceled" of a job that was asked to stop, never "delivered" without the
 //! evidence that completed it, never "not delivered" without its proof.
 
+pub(crate) mod alert;
 mod evidence;
 mod family;
+pub(crate) mod held;
 mod later_looks;
 mod next;
 mod partner_side;
@@ -72,6 +74,8 @@ pub struct Story {
 #[derive(Debug)]
 pub struct Record {
     pub job: Job,
+    /// It has not ended, and waits for a person after a restore or failover.
+    pub held: bool,
     cancellations: Vec<RecordedCancellation>,
     edits: Vec<RecordedEdit>,
     destination: Option<DestinationState>,
@@ -94,7 +98,9 @@ impl Record {
             Some(state) if !state.enabled => disabled_by(pool, state.id).await?,
             Some(_) | None => None,
         };
+        let held = held::is_held(pool, &job).await?;
         Ok(Self {
+            held,
             partner: read_partner_side(pool, &job, &family).await?,
             cancellations: store::cancellations_of(pool, job.tenant, job.id).await?,
             edits: store::edits_of(pool, job.tenant, job.id).await?,
@@ -114,6 +120,9 @@ impl Record {
 
     /// What is true of the job now, and why.
     pub fn status(&self) -> String {
+        if self.held {
+            return held::STATUS.to_owned();
+        }
         let because = status_text::because(self.family.events(self.job.id));
         status_text::status(&self.job, because.as_deref(), &self.queue_reason(), &self.partner)
     }
@@ -155,13 +164,18 @@ pub(crate) async fn read_partner_side(pool: &Pool, job: &Job, family: &Family) -
         within => Awaited::of(job, events, within, store::clock(pool).await?),
     };
     let seen_file = family.seen_file(job);
+    let (answer, later_looks) = (family.answer(job), later_looks::read(pool, job).await?);
+    let due = later_looks.is_some_and(|looks| looks.next == store::ComingLook::Due);
+    let alert = alert::Alert::of(job, events, awaited.map(|awaited| awaited.over && due)).filter(|_| answer.is_none());
+    let awaited = awaited.filter(|_| alert.is_none());
     Ok(PartnerSide {
-        answer: family.answer(job),
+        alert,
+        answer,
         seen_file,
         seen_since: seen_file.is_some_and(|seen| family.concluded(job.id).is_some_and(|then| then < seen.seen_at)),
         awaited,
         triggers: Unconfirmed::of(job, events),
-        later_looks: later_looks::read(pool, job).await?,
+        later_looks,
     })
 }
 
@@ -189,8 +203,16 @@ impl Story {
             answer: record.partner.answer.clone(),
             status: record.status(),
             later_looks: record.partner.later_looks.map(LooksInWords::of),
-            to_the_partner: status_text::to_the_partner(job, record.family.key(job), &record.partner),
-            next: next::steps(job, &record.family, &record.partner, &record.queue_reason()),
+            to_the_partner: if record.held {
+                held::to_the_partner(job)
+            } else {
+                status_text::to_the_partner(job, record.family.key(job), &record.partner)
+            },
+            next: if record.held {
+                held::steps(job)
+            } else {
+                next::steps(job, &record.family, &record.partner, &record.queue_reason())
+            },
         }
     }
 }

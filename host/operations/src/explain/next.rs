@@ -11,6 +11,7 @@ use self::offers::{Scope, correct, create, held_up, look, look_at_original, reco
 pub(crate) use self::replacement::in_the_way;
 use self::replacement::{once_more, replace};
 use self::unsent::{create_anew, with_another_scope};
+use super::alert::Alert;
 use super::family::Family;
 use super::partner_side::{AnswerKind, PartnerAnswer, PartnerSide, SeenKind};
 use super::queue_reason::QueueReason;
@@ -118,8 +119,8 @@ fn unknown(job: &Job, family: &Family, partner: &PartnerSide) -> Vec<Step> {
                 reconcile(job, Outcome::NotDelivered, "Record it as not delivered, so that the host stops checking.")
                     .when(Condition::RefusedAndClosed);
             let mut steps = refused(job, family, partner, record);
-            // Without the fence the store takes no completion from a person: a file found then is somebody else's.
-            if job.publish_intended_at.is_some() {
+            // Of what cannot have arrived the store takes no completion: a file found then is somebody else's.
+            if family.may_have_arrived(job) {
                 steps.push(
                     reconcile(job, Outcome::Completed, "Record it as delivered.").when(Condition::AcceptedAfterAll),
                 );
@@ -145,9 +146,9 @@ fn unknown(job: &Job, family: &Family, partner: &PartnerSide) -> Vec<Step> {
         look(job, partner.later_looks, "Have a host check the partner's server now.")
             .map(|step| step.then(Consequence::SettledIfProven)),
     );
-    // Without the fence the store takes no completion from a person: a file found then is somebody else's.
+    // Of what cannot have arrived the store takes no completion: a file found then is somebody else's.
     let offered = |step: &Step| matches!(step.action, Some(Action::Reconcile { outcome: Outcome::Completed, .. }));
-    if job.publish_intended_at.is_some() && !steps.iter().any(offered) {
+    if family.may_have_arrived(job) && !steps.iter().any(offered) {
         steps.push(reconcile(job, Outcome::Completed, "Record it as delivered.").when(Condition::PartnerHasFile));
     }
     steps.push(reconcile(job, Outcome::NotDelivered, "Record it as not delivered.").when(Condition::PartnerLacksFile));
@@ -185,6 +186,11 @@ fn completed(job: &Job, family: &Family, partner: &PartnerSide, corrected: bool)
         let steps = refused(job, family, partner, record);
         return if corrected { steps.into_iter().take(1).chain([settled_outside()]).collect() } else { steps };
     }
+    if job.delivery_authorized_at.is_none() {
+        return vec![Step::elsewhere(
+            "Nothing: it was closed as delivered after a restore. If that was wrong, create a new job.",
+        )];
+    }
     if corrected {
         return vec![settled_outside()];
     }
@@ -207,12 +213,20 @@ fn completed(job: &Job, family: &Family, partner: &PartnerSide, corrected: bool)
     };
     let look = look(job, partner.later_looks, instruction).map(|step| step.when(condition));
     let correct = correct(job, Outcome::NotDelivered, "Correct the record.").when(Condition::ShownNotDelivered);
-    [Step::elsewhere(&first)].into_iter().chain(look).chain([correct]).collect()
+    [partner.alert.as_ref().map_or_else(|| Step::elsewhere(&first), Alert::step)]
+        .into_iter()
+        .chain(look)
+        .chain([correct])
+        .collect()
 }
 
 fn failed(job: &Job, family: &Family, partner: &PartnerSide, corrected: bool) -> Vec<Step> {
-    let replacement = family.holder(job.id).filter(|holder| holder.id != job.id && holder.status == Status::Completed);
-    if let Some(replacement) = replacement.filter(|_| partner.answer.is_none()) {
+    let replacement = family
+        .holder(job.replaces.unwrap_or(job.id))
+        .filter(|holder| holder.id != job.id && holder.status == Status::Completed);
+    if let Some(replacement) =
+        replacement.filter(|_| partner.answer.is_none() && job.failure_reason != Some(FailureReason::OriginalDelivered))
+    {
         let means = format!("Nothing: its replacement, {}, delivered the file.", replacement.id);
         return vec![Step::new(Action::Explain(replacement.into()), &means)];
     }
@@ -234,7 +248,20 @@ fn failed(job: &Job, family: &Family, partner: &PartnerSide, corrected: bool) ->
                 .map(|step| step.when(Condition::FileRemoved)),
         )
         .collect(),
-        Some(FailureReason::OriginalDelivered) => vec![look_at_original(job), create_anew(job)],
+        Some(FailureReason::OriginalDelivered) => {
+            let see = |earlier: &Job| {
+                Step::new(
+                    Action::Explain(earlier.into()),
+                    "See the earlier job whose file it may be, and settle its record.",
+                )
+            };
+            let mut steps: Vec<_> = family.arrivals().filter(|earlier| earlier.id != job.id).map(see).collect();
+            if steps.is_empty() {
+                steps.push(look_at_original(job));
+            }
+            steps.push(create_anew(job));
+            steps
+        }
     });
     steps.extend(replace(job, family));
     let may_be_ours = match job.failure_reason {
@@ -250,10 +277,12 @@ fn failed(job: &Job, family: &Family, partner: &PartnerSide, corrected: bool) ->
             Some(_) | None => create_anew(job),
         });
     }
-    let another_counts =
-        job.replaces.and_then(|original| family.holder(original)).is_some_and(|holder| holder.id != job.id);
-    // The store refuses it of what never passed the publish fence, and while another replacement counts as the key's delivery.
-    if job.publish_intended_at.is_some() && !another_counts {
+    let another_counts = job
+        .replaces
+        .and_then(|original| family.holder(original))
+        .is_some_and(|holder| holder.id != job.id && holder.status != Status::Failed);
+    // The store refuses it of what cannot have arrived, and while another replacement counts as the key's delivery.
+    if family.may_have_arrived(job) && !another_counts {
         steps.push(if corrected {
             settled_outside()
         } else {

@@ -14,6 +14,7 @@ use waybill_rules::job::model::Job;
 use waybill_rules::job::status::{EventKind, Status};
 use waybill_store::{AttemptEvent, LaterLooks};
 
+use super::alert::Alert;
 use super::evidence::evidence;
 use super::trigger::Unconfirmed;
 use crate::words::{at, bounded, period};
@@ -24,6 +25,7 @@ const NAME: usize = 200;
 /// What is recorded of the partner's side.
 #[derive(Debug, Clone, Default)]
 pub struct PartnerSide {
+    pub alert: Option<Alert>,
     pub answer: Option<PartnerAnswer>,
     pub seen_file: Option<SeenFile>,
     /// True if that was seen after the outcome was recorded.

@@ -73,7 +73,14 @@ impl QueueReason<'_> {
             (None, Some(blocked)) => blocked,
             (None, None) => match self.ruled {
                 Some(ruled) => ruled.to_owned(),
-                None => format!("It is waiting for {}.", self.host()),
+                None => match &self.returned {
+                    Some(own) => format!(
+                        "It is waiting for {}. Its last attempt returned it to the queue: {}",
+                        self.host(),
+                        stopped(&own.why)
+                    ),
+                    None => format!("It is waiting for {}.", self.host()),
+                },
             },
         }
     }

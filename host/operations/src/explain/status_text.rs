@@ -9,6 +9,7 @@ use waybill_rules::job::status::{CancellationOutcome, EventKind, FailureReason, 
 use waybill_rules::job::verdict::WhyUnknown;
 use waybill_store::AttemptEvent;
 
+use super::alert::Alert;
 use super::evidence::evidence;
 use super::family::{Beside, Key, concludes};
 use super::partner_side::{AnswerKind, PartnerAnswer, PartnerSide, SeenFile};
@@ -68,7 +69,8 @@ pub(super) fn status(job: &Job, because: Option<&str>, queue: &QueueReason<'_>, 
         (Some(answer), _) => format!("{recorded} {}.{seen}", answered(answer)),
         (None, awaited) => {
             let awaited = awaited.map(|awaited| format!(" {}", awaited.sentence())).unwrap_or_default();
-            format!("{recorded}{awaited}{}", if partner.seen_since { seen } else { String::new() })
+            let alert = partner.alert.as_ref().map(|alert| alert.sentence() + " ").unwrap_or_default();
+            format!("{alert}{recorded}{awaited}{}", if partner.seen_since { seen } else { String::new() })
         }
     }
 }
@@ -101,7 +103,7 @@ fn recorded(job: &Job, because: Option<&str>, queue: &QueueReason<'_>) -> String
              person's word."
                 .to_owned()
         }
-        Status::OutcomeUnknown if fenced => format!(
+        Status::OutcomeUnknown if fenced || because == Some(WhyUnknown::TemporaryTaken.sentence()) => format!(
             "It is not known whether the file was delivered. {}",
             because.unwrap_or("Its worker stopped responding after it was cleared to publish.")
         ),
@@ -127,7 +129,7 @@ fn failed(reason: Option<FailureReason>, authorized: bool, because: Option<&str>
         }
         Some(FailureReason::OriginalDelivered) => {
             format!(
-                "This replacement was not published, because the original's file was found at the partner. {because}"
+                "This replacement was not published, because the file of an earlier job with its key was found at the partner. {because}"
             )
         }
         None => format!("Failed without a recorded code. {because}"),
@@ -200,6 +202,11 @@ pub(super) fn to_the_partner(job: &Job, key: Key, partner: &PartnerSide) -> Stri
         .expected
         .as_ref()
         .map_or_else(|| format!("The delivery {}", job.delivery_key), |file| bounded(&file.name, WORDS));
+    if let Some(Alert::FileChanged(_)) = partner.alert {
+        return format!(
+            "\"{it} was sent, but it is no longer on your server as we sent it. Did you receive all of it?\""
+        );
+    }
     let own = if key.overtaken { Own::NotDelivered } else { own(job) };
     if let Some(says) = partner.answer.as_ref().and_then(|answer| answered(&own, key, answer, partner.seen_file)) {
         return format!("\"{it} {says}{}\"", trigger(partner, key));
@@ -212,7 +219,7 @@ pub(super) fn to_the_partner(job: &Job, key: Key, partner: &PartnerSide) -> Stri
         {
             "was delivered. We may have sent it more than once under the same name."
         }
-        (Own::OriginalDelivered, _) => "was delivered the first time we sent it.",
+        (Own::OriginalDelivered, _) => "was delivered when we sent it before.",
         (Own::Delivered, _)
         | (Own::InProgress | Own::MayHave | Own::ToCome | Own::NotSent, Beside::Delivered | Beside::Found) => {
             "was delivered."
@@ -270,7 +277,7 @@ fn answered(own: &Own, key: Key, answer: &PartnerAnswer, seen: Option<SeenFile>)
         }
         (Own::Delivered, AnswerKind::Accepted) => format!("was delivered, and you accepted it {source}."),
         (Own::OriginalDelivered, AnswerKind::Accepted) => {
-            format!("was delivered the first time we sent it, and you accepted it {source}.")
+            format!("was delivered when we sent it before, and you accepted it {source}.")
         }
         (Own::MayHave, AnswerKind::Accepted) => format!(
             "was accepted by you {source}, but we have not confirmed yet that it arrived. Please do not delete it."

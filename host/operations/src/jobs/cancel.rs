@@ -63,11 +63,12 @@ pub async fn cancel(pool: &Pool, job: JobRef, request: CancelRequest) -> Result<
         Cancellation::HistoryUnknown => {
             let text = "The database was restored or failed over since this job was written, and may have lost that a \
                         worker took it. So it is not known whether anything was sent, and nothing was recorded. First \
-                        say what was lost: ";
+                        ask the partner whether they have it. To cancel it then, disable its destination, so that it is \
+                        not sent, and say what was lost: ";
             OperationError::conflict("HistoryUnknown", Message::new(text).action(Action::AcceptLoss))
         }
         Cancellation::Busy => {
-            let text = "The job was busy, so it is not known whether it can still be stopped; nothing was recorded. Repeat with ";
+            let text = "The job was busy, so it is not known whether it can still be stopped, nor whether this request was recorded. Repeat with ";
             OperationError::try_again("Busy", Message::new(text).input(Input::RequestId).text(format!(" {id}.")))
         }
     };

@@ -16,6 +16,12 @@ pub async fn correct(pool: &Pool, pending: &PendingDecision, corrected: Correcte
     let (job, attempt, decision) = (&pending.record.job, pending.attempt, pending.decision.clone());
     match store::correct(pool, Correction { tenant: job.tenant, job: job.id, attempt, corrected, decision }).await {
         Ok(Ok(())) => Ok(()),
+        // A restore may have hidden the attempt that was authorized.
+        Ok(Err(CorrectionRefused::NeverAuthorized))
+            if corrected == Corrected::ToCompleted && super::held::try_close(pool, pending).await? =>
+        {
+            Ok(())
+        }
         Ok(Err(refused)) => Err(refusal(pool, job, attempt, &refused).await?),
         Err(error) => Err(OperationError::of_write(error, Action::Explain(job.into()))),
     }
@@ -25,7 +31,7 @@ pub async fn correct(pool: &Pool, pending: &PendingDecision, corrected: Correcte
 pub fn correction_consequence(job: &Job, corrected: Corrected) -> String {
     let replaced = match (corrected, job.replaces) {
         (Corrected::ToCompleted, None) => {
-            " A replacement that is not authorized yet will not send anything; one that is already being delivered continues."
+            " A replacement that is not cleared to publish yet will not be; one that is cleared continues."
         }
         (Corrected::ToCompleted, Some(_)) => " This replacement then counts as the delivery, and no other one can.",
         (Corrected::ToFailed(FailureReason::NotDelivered), None) => " The job can then be replaced.",

@@ -5,6 +5,8 @@ use std::time::Duration;
 use serde::Serialize;
 use time::OffsetDateTime;
 use uuid::Uuid;
+use waybill_rules::job::names::{NamePattern, Parts};
+use waybill_rules::job::portable_name;
 use waybill_store::{self as store, CreatedOnce, Creation, JobFilter, KeyedCreation, NewJob, Pool};
 
 use crate::action::{Action, Input};
@@ -45,7 +47,8 @@ pub async fn create(pool: &Pool, tenant: Uuid, request: CreateRequest) -> Result
     let forbidden = destinations::accepted_keys(pool, tenant, destination)
         .await?
         .filter(|pattern| !pattern.accepts(&delivery_key))
-        .map(|pattern| key_forbidden(&request, &pattern.to_string()));
+        .map(|pattern| key_forbidden(&request, &pattern.to_string()))
+        .or(unportable(pool, tenant, destination, &delivery_key).await?);
     let id = Uuid::now_v7();
     let job = NewJob {
         id,
@@ -98,6 +101,26 @@ pub async fn create(pool: &Pool, tenant: Uuid, request: CreateRequest) -> Result
         CreatedOnce::KeyTaken => Err(key_taken(pool, tenant, &delivery_key).await?),
         CreatedOnce::NoSuchDestination => Err(no_destination()),
     }
+}
+
+/// The refusal of a key that would make a name which the contract does not allow.
+async fn unportable(
+    pool: &Pool,
+    tenant: Uuid,
+    destination: Uuid,
+    key: &str,
+) -> Result<Option<OperationError>, OperationError> {
+    let Some(agreement) = store::agreement_in_force(pool, tenant, destination).await? else { return Ok(None) };
+    let term = |pointer| agreement.manifest.pointer(pointer).cloned().unwrap_or_default();
+    let pattern: Option<NamePattern> = serde_json::from_value(term("/names/final"))?;
+    let Some(pattern) = pattern.filter(|_| term("/contract/any_names") != true) else { return Ok(None) };
+    Ok(portable_name::problem(&pattern.example(Parts { key, ..Parts::default() })).map(|why| {
+        let text = format!(
+            "with the key {key:?} the file's name {why}; nothing was created. Use another key, or, {}",
+            portable_name::REMEDY
+        );
+        OperationError::conflict("KeyForbidden", Message::new(text))
+    }))
 }
 
 fn key_forbidden(request: &CreateRequest, pattern: &str) -> OperationError {

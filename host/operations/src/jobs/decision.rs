@@ -37,7 +37,8 @@ pub async fn prepare_decision(
     let decision = Decision::new(&request.by, &request.reason, &request.evidence).map_err(|missing| {
         OperationError::conflict("WordsMissing", Message::new(words::sentence(&missing.to_string())))
     })?;
-    let Some(attempt) = request.attempt.or(record.job.attempt) else {
+    // The attempt that delivered a held job may be forgotten; the nil id stands for it.
+    let Some(attempt) = request.attempt.or(record.job.attempt).or(record.held.then(Uuid::nil)) else {
         let state = words::state(record.job.status, record.job.failure_reason);
         let text = format!("The job is {state} and has had no attempt, so there is no outcome to decide about.");
         return Err(OperationError::conflict("NoAttempt", Message::new(text)));

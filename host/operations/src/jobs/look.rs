@@ -19,6 +19,19 @@ const EVERY: Duration = Duration::from_millis(500);
 /// Makes a look due, and answers with the record as it was before.
 pub async fn request_look(pool: &Pool, job: JobRef, by: &str) -> Result<explain::Record, OperationError> {
     let before = record(pool, job).await?;
+    if before.held {
+        return Err(OperationError::conflict(
+            "HistoryUnknown",
+            Message::new(before.status()).see(Action::Explain(job)),
+        ));
+    }
+    if before.later_looks().is_some() && store::halted_destinations(pool).await?.contains(&before.job.destination) {
+        let text = "Its destination is disabled or needs attention, so no host contacts that server.";
+        return Err(OperationError::conflict(
+            "DestinationHalted",
+            Message::new(text).see(Action::ListDestinations { tenant: job.tenant }),
+        ));
+    }
     // A job without an attempt has no look.
     match store::request_look(pool, job.tenant, job.id, before.job.attempt.unwrap_or_default(), by).await {
         Ok(true) => Ok(before),

@@ -8,6 +8,7 @@ use waybill_store::{self as store, JobFilter, Pool};
 
 use crate::action::{Action, JobRef};
 use crate::error::OperationError;
+use crate::explain::alert::Alert;
 use crate::message::Message;
 use crate::{destinations, explain, words};
 
@@ -17,7 +18,8 @@ pub async fn show(pool: &Pool, job: JobRef) -> Result<JobSummary, OperationError
     let family = explain::Family::read(pool, &job).await?;
     let partner = explain::read_partner_side(pool, &job, &family).await?;
     let awaited = partner.awaited.map(explain::Awaited::sentence);
-    Ok(JobSummary { answer: partner.answer, awaited, ..JobSummary::of(&job) })
+    let alert = held(pool, &job).await?.or(partner.alert.as_ref().map(Alert::sentence));
+    Ok(JobSummary { answer: partner.answer, awaited, alert, ..JobSummary::of(&job) })
 }
 
 /// Everything that is recorded about a job, from which [`explain::Story`] is made.
@@ -51,13 +53,17 @@ pub async fn list(pool: &Pool, tenant: Uuid, query: JobQuery) -> Result<JobList,
     let mut jobs = Vec::new();
     for job in &page.jobs {
         // Only what was to be published can have been answered.
-        let answer = match job.publish_intended_at {
-            Some(_) => explain::PartnerAnswer::of(job, &store::events_of(pool, job.id).await?),
-            None => None,
-        };
-        jobs.push(JobSummary { answer, ..JobSummary::of(job) });
+        let events = if job.publish_intended_at.is_some() { store::events_of(pool, job.id).await? } else { Vec::new() };
+        let answer = explain::PartnerAnswer::of(job, &events);
+        let alert = Alert::of(job, &events, Some(false)).filter(|_| answer.is_none() && job.status != Status::Failed);
+        let alert = held(pool, job).await?.or(alert.as_ref().map(Alert::sentence));
+        jobs.push(JobSummary { answer, alert, ..JobSummary::of(job) });
     }
     Ok(JobList { jobs, has_more: page.next.is_some() })
+}
+
+async fn held(pool: &Pool, job: &Job) -> Result<Option<String>, OperationError> {
+    Ok(explain::held::is_held(pool, job).await?.then(|| explain::held::STATUS.to_owned()))
 }
 
 pub(super) async fn find(pool: &Pool, job: JobRef) -> Result<Job, OperationError> {
@@ -97,6 +103,9 @@ pub struct JobSummary {
     /// The agreed answer that has not arrived, in a sentence.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub awaited: Option<String>,
+    /// What a person should know before relying on the state.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub alert: Option<String>,
     pub rejection: Option<serde_json::Value>,
     pub replaces: Option<Uuid>,
     pub created_at: String,
@@ -121,6 +130,7 @@ impl JobSummary {
             sha256: job.expected.as_ref().map(|file| file.sha256.to_string()),
             answer: None,
             awaited: None,
+            alert: None,
             rejection: job.rejection.clone(),
             replaces: job.replaces,
             created_at: words::at(job.created_at),

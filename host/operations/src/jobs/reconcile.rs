@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use waybill_rules::job::model::Job;
 use waybill_rules::job::status::{EventKind, Status};
 use waybill_store::{self as store, Found, Pool, ReconciliationByHand, Write};
 
@@ -17,6 +18,9 @@ const LOOK_AFTER: Duration = Duration::from_mins(1);
 
 pub async fn reconcile(pool: &Pool, pending: &PendingDecision, outcome: Outcome) -> Result<(), OperationError> {
     let (job, attempt) = (&pending.record.job, pending.attempt);
+    if pending.record.held {
+        return super::held::close(pool, pending, outcome).await;
+    }
     let events = store::events_of(pool, job.id).await?;
     let by_hand = ReconciliationByHand {
         tenant: job.tenant,
@@ -39,8 +43,11 @@ pub async fn reconcile(pool: &Pool, pending: &PendingDecision, outcome: Outcome)
 }
 
 /// What the decision means; it continues "This step".
-pub const fn reconciliation_consequence(outcome: Outcome) -> &'static str {
+pub const fn reconciliation_consequence(job: &Job, outcome: Outcome) -> &'static str {
     match outcome {
+        Outcome::Completed if job.delivery_authorized_at.is_none() => {
+            "records, in your name, that the partner has this job's file, if the job is held back after a restore. It ends as Completed. This is final, and cannot be corrected."
+        }
         Outcome::Completed => {
             "records, in your name, that the partner has this attempt's file. The job ends as Completed and cannot be replaced. This is final; a \
                  mistake can be corrected only once."

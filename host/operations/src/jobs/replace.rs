@@ -40,7 +40,15 @@ pub struct Replacement {
 pub async fn replace(pool: &Pool, job: JobRef, request: ReplaceRequest) -> Result<Replacement, OperationError> {
     let job = find(pool, job).await?;
     let original = JobRef { tenant: job.tenant, id: job.replaces.unwrap_or(job.id) };
-    create(pool, &job, original, request).await.map_err(|error| error.with("job", original.id.to_string()))
+    let note = job
+        .replaces
+        .map(|original| format!("{} is itself a replacement, so its original is replaced: {original}.", job.id));
+    create(pool, &job, original, request, note.iter().cloned().collect()).await.map_err(|mut error| {
+        if let (OperationError::Refused(refusal), Some(note)) = (&mut error, note) {
+            refusal.message = refusal.message.clone().text(format!("\n{note}"));
+        }
+        error.with("job", original.id.to_string())
+    })
 }
 
 async fn create(
@@ -48,11 +56,8 @@ async fn create(
     job: &Job,
     original: JobRef,
     request: ReplaceRequest,
+    mut notes: Vec<String>,
 ) -> Result<Replacement, OperationError> {
-    let mut notes = Vec::new();
-    if original.id != job.id {
-        notes.push(format!("{} is itself a replacement, so its original is replaced: {}.", job.id, original.id));
-    }
     notes.extend(check_it_can_send(pool, job, &request).await?);
     let open_attempts = store::open_attempts(pool, job.tenant, original.id).await?;
     if request.cannot_upload.is_some() && !open_attempts.is_empty() {
@@ -96,6 +101,18 @@ async fn check_it_can_send(pool: &Pool, job: &Job, request: &ReplaceRequest) -> 
             .text(". If their server has changed: ")
             .action(Action::CheckServer { tenant: job.tenant, destination: job.destination });
         return Err(OperationError::conflict("CannotOverwrite", message));
+    }
+    let another = family.seen_file(original).filter(|seen| seen.kind == explain::SeenKind::Another);
+    if let Some(seen) = another.filter(|_| request.overwrite_agreement.is_none() && !request.file_removed) {
+        let message = Message::new(format!(
+            "{} Nothing was created. Have the partner remove it, and confirm that with ",
+            seen.sentence()
+        ))
+        .input(Input::FileRemoved)
+        .text("; or name their agreement to an overwrite with ")
+        .input(Input::OverwriteAgreement)
+        .text(".");
+        return Err(OperationError::conflict("FileStillThere", message));
     }
     let seen = family.seen_file(original).filter(|seen| seen.may_be_ours());
     // A file that was not shown to be the original's can be overwritten, if that is agreed.

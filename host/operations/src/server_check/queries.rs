@@ -19,7 +19,11 @@ fn finding(described: Described) -> Finding {
         }
         Err(error) => Finding {
             about,
-            stands: if error.remedy().is_some() { Standing::NotShown } else { Standing::Contradicts },
+            stands: if error.remedy().is_some() && !matches!(error, SourceError::Forbidden { .. }) {
+                Standing::NotShown
+            } else {
+                Standing::Contradicts
+            },
             next: Some(next(&error).to_owned()),
             sentence: error.to_string(),
         },
@@ -37,7 +41,7 @@ fn next(error: &SourceError) -> &'static str {
             "check that the database is running there and accepts the login, or correct the query's address in destinations.toml"
         }
         SourceError::UnsupportedType { .. } => "cast the column to text in the query's `sql` in destinations.toml",
-        SourceError::Refused { .. } => {
+        SourceError::Refused { .. } | SourceError::Forbidden { .. } => {
             "correct the query's `sql` in destinations.toml, or grant its login access to what it reads"
         }
         SourceError::UnknownQuery { .. }

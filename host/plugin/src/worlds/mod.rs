@@ -33,6 +33,7 @@ use super::engine::Consumption;
 use super::measure::Usage;
 use super::open_query::OpenQuery;
 use super::reported::{bounded, bounded_lines, bounded_name};
+use crate::source_wait::SourceWait;
 
 /// Host objects that a call may hold at once.
 const OBJECTS: usize = 64;
@@ -43,6 +44,7 @@ const WORDS: [&str; 7] = ["accepted", "refused", "duplicate", "pending", "file",
 
 /// What one call has in its hands.
 pub(super) struct State {
+    pub(crate) source_wait: SourceWait,
     pub(super) table: ResourceTable,
     pub(super) consumption: Consumption,
     pub(super) usage: Usage,
@@ -90,6 +92,7 @@ impl State {
             source: None,
             output: None,
             queries: 0,
+            source_wait: SourceWait::default(),
             reads_all: true,
             let_go: Vec::new(),
             fault: None,

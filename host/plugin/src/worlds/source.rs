@@ -37,7 +37,7 @@ impl Host for State {
         }
         let parameters: Vec<(String, String)> =
             parameters.into_iter().map(|setting| (setting.name, setting.value)).collect();
-        match source.open(&query, &parameters).await {
+        match self.source_wait.during(source.open(&query, &parameters)).await {
             Ok(rows) => {
                 self.queries += 1;
                 self.push(OpenRows { query, rows, ended: false }).map(Ok)
@@ -65,7 +65,7 @@ impl HostRows for State {
             )));
         }
         let open = self.table.get_mut(&rows)?;
-        let batch = open.rows.next(most.min(MOST_ROWS)).await;
+        let batch = self.source_wait.during(open.rows.next(most.min(MOST_ROWS))).await;
         open.ended = batch.as_ref().map_or(true, Vec::is_empty);
         Ok(match batch {
             Ok(batch) => {
@@ -144,6 +144,7 @@ impl State {
             SourceError::Unreadable { .. }
             | SourceError::Address { .. }
             | SourceError::Login { .. }
+            | SourceError::Forbidden { .. }
             | SourceError::Unreachable { .. }
             | SourceError::NotDescribed { .. }
             | SourceError::Lost { .. }

@@ -41,6 +41,9 @@ pub struct Contract {
     pub overwrites_last: Option<String>,
     /// Where the server offers no form that refuses an existing name: exclusive create of the final name plus a trigger file.
     pub exclusive_create: bool,
+    /// The server takes names that Windows does not, such as one with a colon.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub any_names: bool,
     /// The partner's acknowledgment files.
     pub acknowledgment: Option<Acknowledgment>,
     /// Files that the partner expects beside the data file, in order.

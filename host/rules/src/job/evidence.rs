@@ -87,7 +87,7 @@ pub enum Evidence {
     },
     /// What the delivering attempt found at its end.
     Receipt(Receipt),
-    /// What a later look found: by recovery, the reconciler, or for a late acknowledgment.
+    /// What the attempt saw on its way, or what a later look found.
     Observation(Receipt),
     /// The reconciler, or the worker of a replacement, is about to remove the attempt's temporary file, so that it can no longer be
     /// published: committed before it asks.
@@ -135,6 +135,15 @@ pub struct Receipt {
     /// Why the partner's answers could not all be listed or read: what they say is not known then.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub unread: Option<String>,
+    /// Files that should be the partner's answer and could not be made sense of, each in words.
+    #[serde(skip_serializing_if = "Vec::is_empty", default)]
+    pub not_understood: Vec<String>,
+    /// Before sending: an older answer under the very name that this delivery's will have.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub old_answer: Option<Listing>,
+    /// Trigger files whose upload is not confirmed, as a later look saw them.
+    #[serde(skip_serializing_if = "Vec::is_empty", default)]
+    pub triggers: Vec<Listing>,
     /// Of a link that made the final name: whether the server confirmed that we removed the temporary one. False: it was gone, or
     /// its removal was not confirmed.
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -11,6 +11,7 @@ pub mod facts;
 pub mod model;
 pub mod names;
 pub mod on_record;
+pub mod portable_name;
 pub mod remedy;
 pub mod status;
 pub mod verdict;

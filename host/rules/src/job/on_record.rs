@@ -60,6 +60,16 @@ pub struct KeyHistory {
     pub last: Option<FileFacts>,
 }
 
+/// The delivery that had a reused name last.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct NameHolder {
+    pub job: uuid::Uuid,
+    /// None if it is another tenant's.
+    pub key: Option<String>,
+    /// A job of that key has not ended, or its outcome is unknown.
+    pub busy: bool,
+}
+
 impl KeyHistory {
     /// What must be assumed where the record cannot be read: another attempt with the same content, past the fence.
     pub fn unreadable() -> Self {

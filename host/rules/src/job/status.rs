@@ -119,7 +119,7 @@ impl Status {
         }
     }
 
-    /// True of a replacement beside which there can be no other: the condition of the index `uq_export_jobs_one_replacement`.
+    /// True of a replacement beside which there can be no other, as the unique indexes on replacements have it.
     pub const fn holds_slot(self, reason: Option<FailureReason>) -> bool {
         match self {
             Self::Queued | Self::Running | Self::Delivering | Self::Completed | Self::OutcomeUnknown => true,

@@ -49,7 +49,7 @@ impl Deciding {
         };
         let pending = jobs::prepare_decision(pool, self.target.resolve(pool).await?, &request).await?;
         let (record, attempt) = (&pending.record, pending.attempt);
-        if self.attempt.is_none() {
+        if self.attempt.is_none() && !attempt.is_nil() {
             output.say(&format!("Using the job's current attempt, {attempt}."))?;
         }
         let (was, means) = (words::state(record.job.status, record.job.failure_reason), consequence(&record.job));

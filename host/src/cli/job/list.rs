@@ -56,7 +56,7 @@ impl List {
                 table.add_row([
                     row.job.to_string(),
                     row.delivery_key.clone(),
-                    row.state.clone(),
+                    format!("{}{}", row.state, if row.alert.is_some() { " (ALERT)" } else { "" }),
                     row.answer.as_ref().map(|answer| answer.kind.verb().to_owned()).unwrap_or_default(),
                     row.file.clone().unwrap_or_default(),
                     row.bytes.map(|bytes| bytes.to_string()).unwrap_or_default(),

@@ -5,8 +5,10 @@
 use std::time::Duration;
 
 use serde_json::json;
+use waybill_operations::bundles::Bundles;
 use waybill_operations::command_line::command;
 use waybill_operations::{Action, jobs, words};
+use waybill_service::config::Config;
 use waybill_store::Pool;
 
 use crate::cli::Ended;
@@ -25,8 +27,24 @@ pub(in crate::cli) struct Look {
 }
 
 impl Look {
-    pub async fn run(self, pool: &Pool, output: Output) -> anyhow::Result<Ended> {
+    pub async fn run(self, pool: &Pool, config: &Config, output: Output) -> anyhow::Result<Ended> {
         let job = self.target.resolve(pool).await?;
+        let record = jobs::record(pool, job).await?;
+        if record.held {
+            let bundles = Bundles::read(pool, &config.directories.partners, config.plugins.limits).await?;
+            let found = jobs::look_for_held(&bundles, &record.job).await?;
+            let there = if found.is_empty() {
+                "No name at the partner fits its key; they may have taken the file".to_owned()
+            } else {
+                format!("These names at the partner fit its key: {}", found.join(", "))
+            };
+            output.outcome(
+                "Looked",
+                &format!("{there}. {}", record.status()),
+                json!({ "job": job.id, "found": found }),
+            )?;
+            return Ok(Ended::Done);
+        }
         let before = jobs::request_look(pool, job, &self.by.name).await?;
         if self.wait == 0 {
             let sentence = format!(

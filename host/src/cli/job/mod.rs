@@ -11,6 +11,7 @@ mod list;
 mod look;
 mod reconcile;
 mod replace;
+mod replace_unsent;
 mod show;
 mod watch;
 
@@ -94,7 +95,13 @@ Exit code 0: created; 3: no such job; 4: refused, with the reason; 5: result unk
 meantime: check, then try again."
     )]
     Replace(replace::Replace),
-    /// Settle an unknown outcome, after asking the partner. This is final.
+    /// Replace all failed jobs of a destination of which nothing can have reached the partner.
+    #[command(
+        after_help = "Example:\n  waybill job replace-unsent --destination acme --reason 'their disk was full' --as ada@example.com\n\n\
+Exit code 0: replaced, even if there were none; 3: no such destination; 5: result unknown, repeat it."
+    )]
+    ReplaceUnsent(replace_unsent::ReplaceUnsent),
+    /// Settle an unknown outcome, or close a job that is held back as delivered, after asking the partner. This is final.
     #[command(
         after_help = "Example:\n  waybill job reconcile 018f… --tenant 6f1… --outcome completed --reason 'their import log names the file' \
 --evidence 'ticket 4711' --as ada@example.com\n\n\
@@ -124,7 +131,8 @@ impl JobCommand {
             Self::Show(target) => Box::pin(show::show(&pool, &target, output)).await,
             Self::Explain(target) => Box::pin(show::explain(&pool, &target, output)).await,
             Self::Watch(target) => Box::pin(watch::watch(&pool, &target, output)).await,
-            Self::Look(command) => Box::pin(command.run(&pool, output)).await,
+            Self::Look(command) => Box::pin(command.run(&pool, config, output)).await,
+            Self::ReplaceUnsent(command) => Box::pin(command.run(&pool, output)).await,
             Self::Edit(command) => Box::pin(command.run(&pool, output)).await,
             Self::Cancel(command) => Box::pin(command.run(&pool, output)).await,
             Self::Replace(command) => Box::pin(command.run(&pool, output)).await,
@@ -142,7 +150,7 @@ impl JobCommand {
 
     const fn job(&self) -> Option<Uuid> {
         let target = match self {
-            Self::Create(_) | Self::List(_) => return None,
+            Self::Create(_) | Self::List(_) | Self::ReplaceUnsent(_) => return None,
             Self::Show(target) | Self::Explain(target) | Self::Watch(target) => target,
             Self::Look(command) => &command.target,
             Self::Edit(command) => &command.target,
@@ -157,7 +165,7 @@ impl JobCommand {
     /// The login that is allowed to do it.
     const fn role(&self) -> Role {
         match self {
-            Self::Create(_) | Self::Edit(_) | Self::Cancel(_) | Self::Replace(_) => Role::Api,
+            Self::Create(_) | Self::Edit(_) | Self::Cancel(_) | Self::Replace(_) | Self::ReplaceUnsent(_) => Role::Api,
             Self::List(_) | Self::Show(_) | Self::Explain(_) | Self::Watch(_) => Role::Reader,
             Self::Look(_) | Self::Reconcile(_) | Self::Correct(_) => Role::Corrector,
         }

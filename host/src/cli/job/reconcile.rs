@@ -33,6 +33,6 @@ impl Reconcile {
         let write = async |pending: &jobs::PendingDecision| {
             jobs::reconcile(pool, pending, outcome).await.map(|()| ("Reconciled", state.to_owned()))
         };
-        self.deciding.run(pool, output, |_| jobs::reconciliation_consequence(outcome).to_owned(), write).await
+        self.deciding.run(pool, output, |job| jobs::reconciliation_consequence(job, outcome).to_owned(), write).await
     }
 }

@@ -26,6 +26,7 @@ pub(super) async fn show(pool: &Pool, target: &OneJob, output: Output) -> anyhow
         if let (Some(file), Some(bytes), Some(sha256)) = (&shown.file, shown.bytes, &shown.sha256) {
             lines.push(format!("file          {file}, {bytes} bytes, SHA-256 {sha256}"));
         }
+        lines.extend(shown.alert.iter().map(|alert| format!("note          {alert}")));
         if let Some(answer) = &shown.answer {
             lines.push(format!("partner       {}", answer.in_few_words()));
         }

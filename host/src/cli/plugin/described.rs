@@ -126,6 +126,7 @@ fn in_words(contract: &Contract) -> Vec<String> {
         contract.listing_hidden,
         "the server does not show its files, so the host publishes without seeing whether a name is free",
     );
+    say(contract.any_names, "names may have characters that Windows does not take");
     say(contract.names_reused, "file names are reused for later deliveries");
     say(contract.exclusive_create, "files may be created directly under their final name, followed by a trigger file");
     if let Some(reference) = &contract.overwrites_last {

@@ -9,6 +9,7 @@ use waybill_rules::job::evidence::Evidence;
 use crate::database::boundary::{AskTheRow, Boundary};
 use crate::database::error::StoreError;
 use crate::database::pools::Pool;
+use crate::database::storable;
 use crate::database::write::Write;
 
 const ACT: &str = "append_evidence";
@@ -22,7 +23,8 @@ pub async fn append_evidence(
     observed_by: &str,
     evidence: &Evidence,
 ) -> Result<Write<i64>, StoreError> {
-    let detail = serde_json::to_value(evidence).map_err(|error| StoreError::unreadable(ACT, error))?;
+    let detail =
+        storable::document(serde_json::to_value(evidence).map_err(|error| StoreError::unreadable(ACT, error))?);
     let observed_by = observed_by.to_owned();
     let boundary = Boundary {
         act: ACT,

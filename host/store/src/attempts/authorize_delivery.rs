@@ -156,7 +156,8 @@ async fn differing(pool: &Pool, delivery: &Delivery) -> Result<Option<(Uuid, Opt
          WHERE job.id = $1
            AND (earlier.destination_id <> job.destination_id
                 OR earlier.expected_file_name <> $2
-                OR (earlier.status = 'OutcomeUnknown' AND (used.endpoint, used.directory) <> ($3, $4)))
+                OR (earlier.status = 'OutcomeUnknown'
+                    AND NOT (name_spaces_overlap(used.endpoint, $3) AND used.directory = $4)))
          LIMIT 1",
         delivery.job,
         delivery.expected.name,
@@ -177,7 +178,7 @@ async fn holder(pool: &Pool, job: Uuid, place: &Place) -> Result<Option<String>,
          SELECT held.delivery_key
          FROM final_names AS held
          JOIN export_jobs AS job ON job.tenant_id = held.tenant_id
-         WHERE job.id = $1 AND held.endpoint = $2 AND held.directory = $3 AND held.folded_name = $4",
+         WHERE job.id = $1 AND name_spaces_overlap(held.endpoint, $2) AND held.directory = $3 AND held.folded_name = $4",
         job,
         place.endpoint,
         place.directory,

@@ -25,11 +25,12 @@ authorized AS (
                         AND (earlier.destination_id <> job.destination_id
                              OR earlier.expected_file_name <> $3
                              -- Whether its file lies there, nobody sees from here.
-                             OR (earlier.status = 'OutcomeUnknown' AND (used.endpoint, used.directory) <> ($6, $7))))
+                             OR (earlier.status = 'OutcomeUnknown'
+                                 AND NOT (name_spaces_overlap(used.endpoint, $6) AND used.directory = $7))))
     RETURNING job.id, job.tenant_id, job.attempt_id, job.claimed_by, job.delivery_key, job.destination_id,
               job.delivery_authorized_at),
 named AS (
-    -- Held by another key, the update's trigger raises WB006 and takes the whole statement back.
+    -- Held by another key, the table's trigger raises WB006 and takes the whole statement back.
     INSERT INTO final_names AS held (endpoint, directory, folded_name, tenant_id, delivery_key, job_id, reused, held_since)
     SELECT $6, $7, $8, authorized.tenant_id, authorized.delivery_key, authorized.id,
            $9 AND destination.contract @> '{"names_reused": true}', authorized.delivery_authorized_at

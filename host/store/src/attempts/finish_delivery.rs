@@ -9,6 +9,7 @@ use waybill_rules::job::status::{FailureReason, Status};
 use crate::database::boundary::{AskTheRow, Boundary, landed_if};
 use crate::database::error::StoreError;
 use crate::database::pools::Pool;
+use crate::database::storable;
 use crate::database::write::Write;
 
 /// How a delivery ended, by the verdict.
@@ -59,7 +60,7 @@ pub struct Finish {
 pub async fn finish_delivery(pool: &Pool, finish: Finish) -> Result<Write<()>, StoreError> {
     let Finish { job, attempt, outcome, proof, look_after, acknowledgment_within } = finish;
     let (status, reason) = (outcome.status(), outcome.failure_reason());
-    let detail = serde_json::json!({ "outcome": status, "reason": reason, "proof": proof });
+    let detail = storable::document(serde_json::json!({ "outcome": status, "reason": reason, "proof": proof }));
     let boundary = Boundary {
         act: "finish_delivery",
         job,

@@ -6,6 +6,7 @@ use waybill_rules::job::status::{FailureReason, Status};
 use crate::database::boundary::{AskTheRow, Boundary, landed_if};
 use crate::database::error::StoreError;
 use crate::database::pools::Pool;
+use crate::database::storable;
 use crate::database::write::Write;
 
 /// Ends an attempt as Failed with its code. The cause goes into the event; it is for operators and holds no personal data.
@@ -16,7 +17,7 @@ pub async fn finish_failed(
     reason: FailureReason,
     cause: &str,
 ) -> Result<Write<()>, StoreError> {
-    let detail = serde_json::json!({ "reason": reason, "cause": cause });
+    let detail = storable::document(serde_json::json!({ "reason": reason, "cause": cause }));
     let boundary = Boundary {
         act: "finish_failed",
         job,

@@ -1,17 +1,19 @@
 //! The publish fence: the last write before the first request that could create the final name.
 //!
 //! It is an update of the row, so that a takeover that waited for it looks again; a mere lock would let both commit.
-//! `Written` is the leave to send one publish. Refused: a takeover came first, or the fence was passed already, and
-//! nothing may be sent. It is never asked twice for one attempt.
+//! `Written` is the leave to send one publish. Refused: a takeover came first, the job is held back after a restore, its
+//! key is known to be delivered by now, or the fence was passed already; nothing may be sent.
 
 use uuid::Uuid;
 use waybill_rules::job::evidence::PublishForm;
 use waybill_rules::job::status::Status;
 
-use crate::database::boundary::{AskTheRow, Boundary, landed_if};
+use crate::database::boundary::{AskTheRow, Boundary};
+use crate::database::connection::Connection;
 use crate::database::error::StoreError;
 use crate::database::pools::Pool;
 use crate::database::write::Write;
+use crate::restores::witness::CommittedFence;
 
 /// Commits that this attempt is about to publish in this form. After a lost answer the row tells: only this attempt could
 /// have set it, and only once.
@@ -23,26 +25,68 @@ pub async fn intend_publish(pool: &Pool, job: Uuid, attempt: Uuid, form: Publish
         tenant: None,
         // Not `Always`: a second call of the same attempt must not get a second leave.
         ask: AskTheRow::AfterALostAnswer,
-        landed: landed_if(move |found| (found.is(Status::Delivering, attempt) && found.publish_intended).then_some(())),
+        landed: Box::new({
+            let pool = pool.clone();
+            move |connection, found| {
+                Box::pin(async move {
+                    if !(found.is(Status::Delivering, attempt) && found.publish_intended) {
+                        return Ok(None);
+                    }
+                    remember(&pool, connection, job, attempt).await.map(Some)
+                })
+            }
+        }),
     };
+    let witness = pool.witness().cloned();
     boundary
         .run(pool, async move |mut connection| {
-            let row = sqlx::query!(
+            let at = sqlx::query_scalar!(
                 "-- store::intend_publish
-                 WITH intended AS (
+                 -- Whoever records an earlier delivery of the key waits for this lock, or is waited for.
+                 WITH earlier AS MATERIALIZED (
+                     SELECT other.status
+                     FROM export_jobs AS own
+                     JOIN export_jobs AS other USING (tenant_id, delivery_key)
+                     WHERE own.id = $1 AND other.id <> own.id
+                     FOR SHARE OF other),
+                 intended AS (
                      UPDATE export_jobs
                      SET publish_intended_at = clock_timestamp()
                      WHERE id = $1 AND attempt_id = $2 AND status = 'Delivering' AND publish_intended_at IS NULL
+                       AND history_is_known(id, known_system, known_timeline, false)
+                       AND NOT EXISTS (SELECT FROM earlier WHERE earlier.status = 'Completed')
                      RETURNING id, attempt_id, claimed_by, publish_intended_at)
                  INSERT INTO export_attempt_events (job_id, attempt_id, kind, worker_id, detail, recorded_at)
-                 SELECT id, attempt_id, 'PublishIntended', claimed_by, $3, publish_intended_at FROM intended",
+                 SELECT id, attempt_id, 'PublishIntended', claimed_by, $3, publish_intended_at FROM intended
+                 RETURNING recorded_at",
                 job,
                 attempt,
                 detail
             )
-            .execute(&mut *connection)
+            .fetch_optional(&mut *connection)
             .await?;
-            Ok((row.rows_affected() == 1).then_some(()))
+            if let Some((witness, at)) = witness.zip(at) {
+                witness.remember(&CommittedFence { job, attempt, at });
+            }
+            Ok(at.map(drop))
         })
         .await
+}
+
+/// Tells the witness of a fence that the row shows, and whose own answer was lost.
+pub async fn witness_fence(pool: &Pool, job: Uuid, attempt: Uuid) -> Result<(), StoreError> {
+    remember(pool, &mut *pool.acquire("witness_fence").await?, job, attempt).await
+}
+
+async fn remember(pool: &Pool, connection: &mut Connection, job: Uuid, attempt: Uuid) -> Result<(), StoreError> {
+    let Some(witness) = pool.witness() else { return Ok(()) };
+    let at = sqlx::query_scalar!(
+        r#"-- store::witness_fence
+           SELECT clock_timestamp() AS "now!""#
+    )
+    .fetch_one(connection)
+    .await
+    .map_err(|error| StoreError::sort("witness_fence", error))?;
+    witness.remember(&CommittedFence { job, attempt, at });
+    Ok(())
 }

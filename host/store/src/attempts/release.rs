@@ -13,6 +13,7 @@ use crate::database::connection::Connection;
 use crate::database::error::{StoreError, stored};
 use crate::database::found::Found;
 use crate::database::pools::Pool;
+use crate::database::storable;
 use crate::database::write::Write;
 
 const ACT: &str = "release";
@@ -43,8 +44,19 @@ pub enum Released {
 
 /// Releases a job that this attempt owns and has not authorized. Refused: it does not own it, or is past cutoff 2.
 pub async fn release(pool: &Pool, release: Release) -> Result<Write<Released>, StoreError> {
+    write(pool, release, false).await
+}
+
+/// The same for a reason of the host's own, such as its shutdown: the attempt does not count against the cap.
+pub async fn release_uncounted(pool: &Pool, release: Release) -> Result<Write<Released>, StoreError> {
+    write(pool, Release { max_attempts: i32::MAX, ..release }, true).await
+}
+
+async fn write(pool: &Pool, release: Release, uncounted: bool) -> Result<Write<Released>, StoreError> {
     let Release { job, attempt, worker, why, backoff, max_attempts } = release;
-    let detail = serde_json::json!({ "why": why, "backoff_seconds": backoff.as_secs() });
+    let detail = storable::document(
+        serde_json::json!({ "why": why, "backoff_seconds": backoff.as_secs(), "uncounted": uncounted }),
+    );
     let boundary = Boundary {
         act: ACT,
         job,

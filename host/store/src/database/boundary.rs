@@ -23,6 +23,9 @@ pub const REREAD_WITHIN: Duration = Duration::from_secs(5);
 pub(crate) enum AskTheRow {
     /// Only after a lost answer.
     AfterALostAnswer,
+    /// The same, but a row without the effect settles nothing: the statement may still be running. For what people ask
+    /// for, who would act on "nothing was written".
+    OnlyForSuccess,
     /// Also when the statement matched nothing: an earlier call of this very attempt may have committed late.
     Always,
 }
@@ -84,13 +87,14 @@ impl<T: Send + 'static> Boundary<T> {
             }
             Err(error) => match StoreError::sort(self.act, error) {
                 StoreError::MaybeCommitted { act, source } => {
+                    let only_success = self.ask == AskTheRow::OnlyForSuccess;
                     let reread = async {
                         let mut connection = pool.fresh().await.map_err(|error| StoreError::never_sent(act, error))?;
                         self.reread(&mut connection, true).await
                     };
                     match tokio::time::timeout(REREAD_WITHIN, reread).await {
-                        Ok(Ok(answer)) => Ok(answer),
-                        Ok(Err(_)) | Err(_) => Err(StoreError::MaybeCommitted { act, source }),
+                        Ok(Ok(answer)) if answer.is_written() || !only_success => Ok(answer),
+                        Ok(_) | Err(_) => Err(StoreError::MaybeCommitted { act, source }),
                     }
                 }
                 answer => Err(answer),

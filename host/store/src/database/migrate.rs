@@ -9,9 +9,10 @@ use std::error::Error;
 use sqlx::migrate::Migrator;
 use sqlx::postgres::{PgConnectOptions, PgConnection};
 use sqlx::{AssertSqlSafe, Connection};
+use waybill_rules::database_url::without_unused_secrets;
 use waybill_rules::job::status::Role;
 
-static MIGRATIONS: Migrator = sqlx::migrate!("../../migrations");
+pub(super) static MIGRATIONS: Migrator = sqlx::migrate!("../../migrations");
 
 /// Serialises migrations of one database. Any number does, as long as it is always this one.
 const MIGRATION_LOCK: i64 = 0x5761_7962_696c_6c01;
@@ -52,7 +53,7 @@ pub enum MigrateError {
 /// Creates the roles that are missing and applies the migrations that are missing.
 pub async fn migrate(admin_url: &str) -> Result<Migrated, MigrateError> {
     let options: PgConnectOptions =
-        admin_url.parse().map_err(|error: sqlx::Error| MigrateError::Connect(error.into()))?;
+        without_unused_secrets(admin_url).parse().map_err(|error: sqlx::Error| MigrateError::Connect(error.into()))?;
     let mut connection =
         PgConnection::connect_with(&options).await.map_err(|error| MigrateError::Connect(error.into()))?;
     let answer = migrate_on(&mut connection).await;

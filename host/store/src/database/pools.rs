@@ -1,16 +1,20 @@
 //! Connections. A pool logs in as one role, which is what the schema's triggers compare; a process opens only the pools
 //! of the roles that it runs.
 
+use std::path::Path;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
 use sqlx::postgres::{PgConnectOptions, PgListener, PgPool, PgPoolOptions};
-use sqlx::{Connection as _, PgConnection};
+use sqlx::{Connection as _, Executor as _, PgConnection};
 use tokio_util::task::TaskTracker;
+use waybill_rules::database_url::without_unused_secrets;
 use waybill_rules::job::status::Role;
 
 use crate::database::connection::{self, Connection};
 use crate::database::error::StoreError;
+use crate::restores::witness::Witness;
 
 /// How to reach the database.
 #[derive(Clone)]
@@ -44,7 +48,7 @@ impl ConnectOptions {
 
     /// Where the database is, for people: no user and no password.
     pub fn place(&self) -> String {
-        let Ok(settings) = self.url.parse::<PgConnectOptions>() else {
+        let Ok(settings) = without_unused_secrets(&self.url).parse::<PgConnectOptions>() else {
             return "an invalid address (expected postgres://user@host/database)".to_owned();
         };
         let host = settings.get_socket().map_or(settings.get_host().into(), |socket| socket.display().to_string());
@@ -61,6 +65,7 @@ pub struct Pool {
     inner: PgPool,
     statement_timeout: Duration,
     writes: TaskTracker,
+    witness: Arc<OnceLock<Witness>>,
 }
 
 /// Opens a pool that logs in as the role, and proves with one connection that it works.
@@ -76,7 +81,10 @@ fn boxed(role: Role, options: &ConnectOptions) -> BoxFuture<'_, Result<Pool, Sto
 async fn open(role: Role, options: &ConnectOptions) -> Result<Pool, StoreError> {
     const ACT: &str = "connect";
     let settings = session(role, options).map_err(|error| StoreError::never_sent(ACT, error))?;
+    let witness = Arc::new(OnceLock::new());
+    let shared = Arc::clone(&witness);
     let inner = PgPoolOptions::new()
+        .after_connect(move |connection, _| Box::pin(prepare_session(connection, shared.get().cloned())))
         .max_connections(options.connections)
         .acquire_timeout(options.acquire_timeout)
         // A round trip before each statement costs as much as the statement; only a connection that rested is tried.
@@ -93,7 +101,26 @@ async fn open(role: Role, options: &ConnectOptions) -> Result<Pool, StoreError> 
         }
         Err(error) => return Err(StoreError::never_sent(ACT, error)),
     };
-    Ok(Pool { role, inner, statement_timeout: options.statement_timeout, writes: TaskTracker::new() })
+    Ok(Pool { role, inner, statement_timeout: options.statement_timeout, writes: TaskTracker::new(), witness })
+}
+
+/// What each connection does before its first statement.
+async fn prepare_session(connection: &mut PgConnection, witness: Option<Witness>) -> Result<(), sqlx::Error> {
+    // Set for the session even where it is right already, so that a reload of the server's settings cannot weaken it.
+    const DURABLE: &str = "SELECT set_config('synchronous_commit', \
+        CASE current_setting('synchronous_commit') WHEN 'remote_apply' THEN 'remote_apply' ELSE 'on' END, false)";
+    connection.execute(DURABLE).await?;
+    match witness {
+        Some(witness) => witness.present(connection).await,
+        None => Ok(()),
+    }
+}
+
+/// Has a new pool present the witness in this directory, now and with each new connection, and keep its fences there.
+pub async fn keep_witness(pool: &Pool, directory: &Path, installation: i64) -> Result<(), StoreError> {
+    const ACT: &str = "present_witness";
+    let witness = pool.witness.get_or_init(|| Witness::new(directory, installation));
+    witness.present(&mut *pool.acquire(ACT).await?).await.map_err(|error| StoreError::sort(ACT, error))
 }
 
 /// The pool tries until its time is over, and then tells only that. One more try tells why.
@@ -108,7 +135,7 @@ async fn why_none(settings: &PgConnectOptions, within: Duration) -> sqlx::Error 
 const RESTED: Duration = Duration::from_secs(2);
 
 fn session(role: Role, options: &ConnectOptions) -> Result<PgConnectOptions, sqlx::Error> {
-    let settings: PgConnectOptions = options.url.parse()?;
+    let settings: PgConnectOptions = without_unused_secrets(&options.url).parse()?;
     let mut settings = settings.username(role.login()).application_name(&options.application).options([
         ("default_transaction_isolation", "read committed".to_owned()),
         ("statement_timeout", options.statement_timeout.as_millis().to_string()),
@@ -137,6 +164,10 @@ impl Pool {
     /// True while writes run whose callers may be gone.
     pub fn is_writing(&self) -> bool {
         !self.writes.is_empty()
+    }
+
+    pub(crate) fn witness(&self) -> Option<&Witness> {
+        self.witness.get()
     }
 
     pub(crate) fn writes(&self) -> &TaskTracker {

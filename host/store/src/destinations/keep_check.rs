@@ -5,6 +5,7 @@ use uuid::Uuid;
 
 use crate::database::error::StoreError;
 use crate::database::pools::Pool;
+use crate::database::storable;
 
 /// A check that is over.
 #[derive(Debug, Clone, PartialEq)]
@@ -43,8 +44,8 @@ pub async fn keep_check(pool: &Pool, check: FinishedCheck) -> Result<bool, Store
     let FinishedCheck { destination, checked, requested_by, server, result } = check;
     let (facts, fingerprint) = server.map(|server| (server.facts, server.fingerprint)).unzip();
     let (proof, seen, problem) = match result {
-        Ok(Showed { proof, seen }) => (Some(proof), Some(seen), None),
-        Err(problem) => (None, None, Some(problem)),
+        Ok(Showed { proof, seen }) => (Some(storable::document(proof)), Some(storable::document(seen)), None),
+        Err(problem) => (None, None, Some(storable::text(&problem))),
     };
     let mut connection = pool.acquire(ACT).await?;
     let sort = |error| StoreError::sort(ACT, error);
@@ -69,7 +70,7 @@ pub async fn keep_check(pool: &Pool, check: FinishedCheck) -> Result<bool, Store
              checked = $7
          WHERE id = $1",
         id,
-        facts,
+        facts.map(storable::document),
         fingerprint,
         proof,
         problem,

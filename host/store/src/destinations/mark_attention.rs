@@ -5,6 +5,7 @@ use uuid::Uuid;
 
 use crate::database::error::StoreError;
 use crate::database::pools::Pool;
+use crate::database::storable;
 
 /// Marks a destination. The first mark's time stays; the sentence is the latest. False: there is no such destination.
 pub async fn mark_attention(pool: &Pool, destination: Uuid, why: &str) -> Result<bool, StoreError> {
@@ -15,7 +16,7 @@ pub async fn mark_attention(pool: &Pool, destination: Uuid, why: &str) -> Result
          UPDATE destinations SET attention_since = coalesce(attention_since, clock_timestamp()), attention_why = $2
          WHERE id = $1",
         destination,
-        why
+        storable::text(why)
     )
     .execute(&mut *connection)
     .await

@@ -6,6 +6,7 @@ pub mod clear_pause;
 pub mod destination_state;
 pub mod disabled;
 pub mod find_check;
+pub mod halted_destinations;
 pub mod keep_check;
 pub mod latest_check;
 pub mod list_tenants;

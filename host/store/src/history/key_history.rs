@@ -60,12 +60,12 @@ async fn read(pool: &Pool, job: Uuid, attempt: Uuid, place: Option<FinalPlace<'_
     for row in rows {
         let file = file_facts(ACT, row.expected_file_name, row.expected_file_bytes, row.expected_file_sha256)?;
         if row.same_key {
-            history.past_fence += u32::from(row.past_fence) + u32::from(row.may_be_lost && !row.past_fence);
+            history.past_fence += u32::from(row.may_have_arrived || row.may_be_lost);
         }
-        if row.other_name_user && row.completed && history.last.is_none() {
+        if row.other_name_user && row.published && history.last.is_none() {
             history.last.clone_from(&file);
         }
-        if row.other && (row.authorized || row.may_be_lost) {
+        if row.other && (row.may_have_arrived || row.may_be_lost) {
             history.others.push(file);
         } else if !row.other && row.may_be_lost {
             // An earlier attempt of this very job may be among what was lost.

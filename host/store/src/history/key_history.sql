@@ -2,6 +2,7 @@
 WITH place AS (
     SELECT job.tenant_id,
            job.delivery_key,
+           job.destination_id,
            coalesce($3, own.endpoint) AS endpoint,
            coalesce($4, own.directory) AS directory,
            coalesce($5, own.folded_name) AS folded_name
@@ -13,12 +14,16 @@ concerned AS (
     FROM place
     JOIN export_jobs AS job ON job.tenant_id = place.tenant_id AND job.delivery_key = place.delivery_key
     UNION ALL
-    SELECT used.job_id, false, true
+    -- A use in a name space that merely overlaps is a rival, but its file is not ours to replace.
+    SELECT used.job_id, false,
+           used.endpoint = place.endpoint
+               OR place.destination_id = (SELECT destination_id FROM export_jobs WHERE id = used.job_id)
     FROM place
     JOIN final_name_uses AS used
-        ON used.endpoint = place.endpoint AND used.directory = place.directory AND used.folded_name = place.folded_name),
+        ON name_spaces_overlap(used.endpoint, place.endpoint) AND used.directory = place.directory
+       AND used.folded_name = place.folded_name),
 seen AS (
-    SELECT job.*, concerned.same_key, concerned.same_name
+    SELECT job.*, may_have_arrived(job) AS arrived, concerned.same_key, concerned.same_name
     FROM (SELECT id, bool_or(same_key) AS same_key, bool_or(same_name) AS same_name FROM concerned GROUP BY id) AS concerned
     JOIN export_jobs AS job ON job.id = concerned.id)
 SELECT seen.expected_file_name,
@@ -28,9 +33,13 @@ SELECT seen.expected_file_name,
        -- Once it was authorized, a row keeps the attempt that was.
        NOT (seen.id = $1 AND (seen.attempt_id = $2 OR seen.delivery_authorized_at IS NULL)) AS "other!",
        (seen.same_name AND seen.id <> $1) AS "other_name_user!",
-       (seen.delivery_authorized_at IS NOT NULL) AS "authorized!",
-       (seen.publish_intended_at IS NOT NULL) AS "past_fence!",
-       (seen.status = 'Completed') AS "completed!",
+       seen.arrived AS "may_have_arrived!",
+       -- Its file was put there, whatever a person recorded afterwards.
+       (seen.status = 'Completed'
+        OR (NOT seen.same_key
+            AND EXISTS (SELECT FROM export_attempt_events AS event
+                        WHERE event.job_id = seen.id
+                          AND event.detail @> '{"evidence": "publish", "answer": "acknowledged"}'))) AS "published!",
        CASE WHEN seen.same_key
             THEN NOT history_is_known(seen.id, seen.known_system, seen.known_timeline, true)
                  OR EXISTS (SELECT FROM accepted_losses AS accepted

@@ -3,4 +3,5 @@
 pub mod attempt_on_record;
 pub mod events_of;
 pub mod key_history;
+pub mod name_holder;
 pub mod recorded;

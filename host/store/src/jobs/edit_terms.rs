@@ -42,7 +42,7 @@ pub async fn edit_terms(pool: &Pool, edit: TermsEdit) -> Result<Edit, StoreError
         act: "edit_terms",
         job: edit.job,
         tenant: Some(edit.tenant),
-        ask: AskTheRow::AfterALostAnswer,
+        ask: AskTheRow::OnlyForSuccess,
         // Another editor may have raised the version instead; then this one's answer stays unknown.
         landed: landed_if(move |found| {
             (found.status == Status::Queued && found.version == expected + 1).then_some(None)

@@ -109,7 +109,7 @@ pub async fn correct(pool: &Pool, correction: Correction) -> Result<Result<(), C
         detail: Some(detail.clone()),
     };
     let boundary =
-        Boundary { act: ACT, job, tenant: Some(tenant), ask: AskTheRow::AfterALostAnswer, landed: own.landed() };
+        Boundary { act: ACT, job, tenant: Some(tenant), ask: AskTheRow::OnlyForSuccess, landed: own.landed() };
     let answer = boundary
         .run(pool, async move |mut connection| {
             let row = sqlx::query_file!(
@@ -142,9 +142,10 @@ pub async fn correct(pool: &Pool, correction: Correction) -> Result<Result<(), C
             (Some(sqlstate::UNIQUE_VIOLATION), Some("uq_attempt_transition")) => {
                 Ok(Err(CorrectionRefused::AlreadyCorrected))
             }
-            (Some(sqlstate::UNIQUE_VIOLATION), Some("uq_export_jobs_one_replacement")) => {
-                Ok(Err(CorrectionRefused::SlotTaken))
-            }
+            (
+                Some(sqlstate::UNIQUE_VIOLATION),
+                Some("uq_export_jobs_one_replacement" | "uq_export_jobs_none_after_found"),
+            ) => Ok(Err(CorrectionRefused::SlotTaken)),
             _ => Err(error),
         },
     }

@@ -9,10 +9,8 @@ WITH corrected AS (
       AND $5 IN ('Completed', 'Failed')
       AND $5 <> $4
       AND job.delivery_authorized_at IS NOT NULL
-      -- What provably never passed the fence is no delivery, whoever says so.
-      AND ($5 <> 'Completed'
-           OR job.publish_intended_at IS NOT NULL
-           OR NOT history_is_known(job.id, job.known_system, job.known_timeline, true))
+      -- What cannot have arrived is no delivery, whoever says so.
+      AND ($5 <> 'Completed' OR may_have_arrived(job))
     RETURNING job.id, job.attempt_id),
 event AS (
     INSERT INTO export_attempt_events (job_id, attempt_id, kind, observed_by, detail, recorded_at)

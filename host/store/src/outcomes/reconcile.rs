@@ -14,6 +14,7 @@ use waybill_rules::job::status::{EventKind, FailureReason, Status};
 use crate::database::boundary::{AskTheRow, Boundary};
 use crate::database::error::StoreError;
 use crate::database::pools::Pool;
+use crate::database::storable;
 use crate::database::write::Write;
 use crate::history::recorded::OwnEvent;
 use crate::outcomes::ground::Ground;
@@ -80,7 +81,7 @@ pub struct Reconciliation {
 pub async fn reconcile(pool: &Pool, reconciliation: Reconciliation) -> Result<Write<()>, StoreError> {
     let Reconciliation { job, attempt, conclusion, proof, run, look_after, acknowledgment_within } = reconciliation;
     let (status, rests_on) = (conclusion.status(), conclusion.rests_on());
-    let detail = serde_json::json!({ "outcome": status, "rests_on": rests_on, "proof": proof });
+    let detail = storable::document(serde_json::json!({ "outcome": status, "rests_on": rests_on, "proof": proof }));
     let own = OwnEvent {
         act: ACT,
         job,

@@ -7,24 +7,22 @@ WITH reconciled AS (
       AND job.status = 'OutcomeUnknown'
       AND CASE $3
           WHEN 'Completed' THEN
-              (job.publish_intended_at IS NOT NULL
-               OR NOT history_is_known(job.id, job.known_system, job.known_timeline, true))
+              may_have_arrived(job)
               AND CASE $5
                   WHEN 'attempt' THEN true
                   WHEN 'content' THEN NOT EXISTS (
                       SELECT FROM export_jobs AS other
                       WHERE other.tenant_id = job.tenant_id AND other.delivery_key = job.delivery_key AND other.id <> job.id
-                        AND other.expected_file_sha256 = job.expected_file_sha256)
+                        AND other.expected_file_sha256 = job.expected_file_sha256 AND may_have_arrived(other))
                   WHEN 'listing' THEN NOT EXISTS (
                       SELECT FROM export_jobs AS other
                       WHERE other.tenant_id = job.tenant_id AND other.delivery_key = job.delivery_key AND other.id <> job.id
-                        AND other.delivery_authorized_at IS NOT NULL)
+                        AND may_have_arrived(other))
                   ELSE false END
           WHEN 'Failed' THEN
               CASE $5
                   WHEN 'evidence' THEN true
-                  WHEN 'absent_fence' THEN job.publish_intended_at IS NULL
-                      AND history_is_known(job.id, job.known_system, job.known_timeline, true)
+                  WHEN 'absent_fence' THEN NOT may_have_arrived(job)
                   ELSE false END
           ELSE false END
     RETURNING job.id, job.attempt_id),

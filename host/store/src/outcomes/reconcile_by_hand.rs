@@ -52,7 +52,7 @@ pub async fn reconcile_by_hand(pool: &Pool, by_hand: ReconciliationByHand) -> Re
         detail: Some(detail.clone()),
     };
     let boundary =
-        Boundary { act: ACT, job, tenant: Some(tenant), ask: AskTheRow::AfterALostAnswer, landed: own.landed() };
+        Boundary { act: ACT, job, tenant: Some(tenant), ask: AskTheRow::OnlyForSuccess, landed: own.landed() };
     boundary
         .run(pool, async move |mut connection| {
             let row = sqlx::query_file!(

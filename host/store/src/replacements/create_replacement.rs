@@ -87,7 +87,7 @@ pub async fn create_replacement(
         act: ACT,
         job: id,
         tenant: Some(tenant),
-        ask: AskTheRow::AfterALostAnswer,
+        ask: AskTheRow::OnlyForSuccess,
         landed: landed_if(|found| found.original.map(|_| ())),
     };
     let has_words = cannot_upload.is_some();
@@ -113,7 +113,9 @@ pub async fn create_replacement(
         // The new row is absent, as it must be after a refusal: the original tells why.
         Ok(Write::Refused(_) | Write::Absent) => Ok(Err(refusal(pool, tenant, original, has_words).await?)),
         Err(error) if error.code() == Some(sqlstate::UNIQUE_VIOLATION) => match error.constraint() {
-            Some("uq_export_jobs_one_replacement") => Ok(Err(ReplacementRefused::SlotTaken)),
+            Some("uq_export_jobs_one_replacement" | "uq_export_jobs_none_after_found") => {
+                Ok(Err(ReplacementRefused::SlotTaken))
+            }
             _ => Err(error),
         },
         Err(error) => Err(error),

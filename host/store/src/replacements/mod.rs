@@ -3,3 +3,6 @@
 pub mod create_replacement;
 pub mod fence_earlier;
 pub mod open_earlier_attempts;
+pub mod possible_arrivals;
+pub mod standing_orders;
+pub mod unsent_deliveries;

@@ -64,9 +64,12 @@ pub async fn accept_loss(pool: &Pool, acceptance: Acceptance) -> Result<Accepted
          INSERT INTO accepted_losses (job_id, system, timeline, standing, fences_intact, statement, accepted_by)
          SELECT $1, here.system, here.timeline, $2, $3, $4, $5
          FROM database_history() AS here
-         WHERE $2 OR EXISTS (SELECT FROM export_jobs AS job
-                             WHERE ($1::uuid IS NULL OR job.id = $1)
-                               AND (job.known_system, job.known_timeline) IS DISTINCT FROM (here.system, here.timeline))
+         WHERE $2
+            OR ($1::uuid IS NULL AND installation_is_held())
+            OR EXISTS (SELECT FROM export_jobs AS job
+                       WHERE ($1::uuid IS NULL OR job.id = $1)
+                         AND ((job.known_system, job.known_timeline) IS DISTINCT FROM (here.system, here.timeline)
+                              OR installation_is_held()))
          RETURNING system, timeline",
         job,
         standing,

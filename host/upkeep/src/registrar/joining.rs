@@ -75,3 +75,23 @@ fn file_of<'a>(manifest: &'a Manifest, part: &'a str) -> &'a str {
         part => part,
     }
 }
+
+/// True if one revision has two sets of plugins: the served manifest may have come before its own.
+pub(super) fn may_be_a_mixture(served: &Bundle, now: &Bundle) -> bool {
+    let plugins = |bundle: &Bundle| {
+        bundle.destinations.first().map(|one| (one.digests.builder.clone(), one.digests.destination.clone()))
+    };
+    served.manifest.sha256 == now.manifest.sha256 && plugins(served) != plugins(now)
+}
+
+pub(super) fn warn_if_unpinned(bundle: &Bundle) {
+    for component in [&bundle.manifest.builder, &bundle.manifest.destination] {
+        if component.sha256.is_none() && waybill_plugin::builtin_of(component).is_none() {
+            tracing::warn!(
+                bundle = bundle.directory,
+                file = component.file,
+                "this plugin has no `sha256` in partner.toml, so a half-copied update could be served"
+            );
+        }
+    }
+}

@@ -17,6 +17,7 @@
 
 mod changes;
 mod joining;
+pub(crate) mod rivals;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -35,7 +36,7 @@ use waybill_store::{self as store, Joining, Pool, StoreError};
 
 pub use self::changes::Registered;
 pub use self::joining::registration_problem;
-use self::joining::{joined, newer_in_database, refusal};
+use self::joining::{joined, may_be_a_mixture, newer_in_database, refusal, warn_if_unpinned};
 
 /// A registrar over the worker's login.
 pub struct Registrar {
@@ -56,6 +57,8 @@ struct State {
     known: BTreeMap<PathBuf, Known>,
     /// What must be compiled before it can be taken in.
     uncompiled: BTreeMap<PathBuf, Sha256>,
+    /// Bundles that give way to a namesake, and its name.
+    outranked: BTreeMap<String, String>,
     compiling: Option<Compiling>,
     /// A compile that nobody waits for any more. It cannot be ended, and the next begins after it.
     abandoned: Option<JoinHandle<Result<Bundle, BundleError>>>,
@@ -210,6 +213,12 @@ impl Registrar {
             })
             .map(|(directory, contents)| (directory.clone(), *contents))
             .collect();
+        if !(new.is_empty() && gone.is_empty()) {
+            match self.outranked(found.keys().cloned().collect()).await {
+                Ok(outranked) => state.outranked = outranked,
+                Err(error) => return run.fails(error),
+            }
+        }
         // What is gone first: a bundle may have been given another directory name.
         for directory in gone {
             state.known.remove(&directory);
@@ -225,6 +234,13 @@ impl Registrar {
             }
         }
         self.admit_waiting(state, run).await;
+    }
+
+    async fn outranked(&self, directories: Vec<PathBuf>) -> Result<BTreeMap<String, String>, RegistrarError> {
+        let reading = tokio::task::spawn_blocking(move || waybill_plugin::namesakes(&directories));
+        let namesakes = reading.await.map_err(|error| RegistrarError::Interrupted { why: error.to_string() })??;
+        let known = if namesakes.is_empty() { Vec::new() } else { store::all_destinations(&self.pool).await? };
+        Ok(rivals::outranked(&namesakes, &known))
     }
 
     /// What is being compiled; the next one where nothing is.
@@ -305,6 +321,18 @@ impl Registrar {
             };
             // Without it the others are looked at again: what it would have given up, its old version holds.
             let Candidate { directory, contents, bundle } = candidates.remove(index);
+            if state
+                .known
+                .get_mut(&directory)
+                .and_then(|known| known.served.take_if(|served| may_be_a_mixture(served, &bundle)))
+                .is_some()
+            {
+                tracing::error!(
+                    bundle = bundle.directory,
+                    "the served revision has turned up with other plugins, so it may have been read while it was copied; its jobs wait"
+                );
+                self.publish(state);
+            }
             let waits = matches!(
                 fault,
                 BundleFault::NameTaken { .. } | BundleFault::PartnerTaken { .. } | BundleFault::DestinationTaken { .. }
@@ -317,6 +345,7 @@ impl Registrar {
         let mut changed = Vec::new();
         for Candidate { directory, contents, bundle } in candidates {
             let (name, revision) = (name(&directory), bundle.manifest.revision);
+            warn_if_unpinned(&bundle);
             let newer = newer_in_database(&bundle, &answers);
             let known = Known { contents, served: Some(Arc::clone(&bundle)), waits: None };
             let old = state.known.insert(directory, known).and_then(|known| known.served);
@@ -408,6 +437,14 @@ fn conflict(state: &State, candidates: &[Candidate]) -> Option<(usize, BundleFau
     let served = state.known.iter().filter(|(directory, _)| !replaced(directory));
     let served: Vec<&Arc<Bundle>> = served.filter_map(|(_, known)| known.served.as_ref()).collect();
     candidates.iter().enumerate().find_map(|(index, candidate)| {
+        // One that is served keeps its place when it is updated, whatever copy lies beside it.
+        let is_new = state.known.get(&candidate.directory).is_none_or(|known| known.served.is_none());
+        if let Some(holder) = state.outranked.get(&candidate.bundle.directory).filter(|_| is_new) {
+            return Some((
+                index,
+                BundleFault::PartnerTaken { partner: candidate.bundle.partner.clone(), holder: holder.clone() },
+            ));
+        }
         let earlier = candidates.iter().take(index).map(|candidate| &candidate.bundle);
         let others = served.iter().copied().chain(earlier).map(|other| other.holder());
         let own = candidate.bundle.holder();

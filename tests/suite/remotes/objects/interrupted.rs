@@ -63,7 +63,7 @@ async fn del_03_a_create_that_took_effect_and_was_answered_exists_already_is_not
     let (bucket, id) = broken(Fault::AnswerAfter(412)).await?;
     let published = bucket.published(id).await?;
     assert!(matches!(&published, Some((_, Answer::Refused { code: Some(11), .. }))), "{published:?}");
-    assert_eq!(looked(&bucket, id).await?, [Looked::Open], "a refusal was taken for proof");
+    assert_eq!(looked(&bucket, id).await?, [Looked::Reconciled(Status::Completed)], "a refusal was taken for proof");
     assert!(bucket.place.content(&key(id)).is_some());
     Ok(())
 }

@@ -16,6 +16,9 @@ use crate::job::evidence::{Acknowledged, Answer, AuxiliaryPut, Evidence, Publish
 use crate::job::facts::{Entry, FileFacts, Found, Listing, Sha256};
 use crate::job::names::Parts;
 
+/// The status of SFTP, which other protocols are translated to.
+const ALREADY_EXISTS: u32 = 11;
+
 /// Everything that is on record about one attempt, as the host and the database know it.
 #[derive(Debug, Clone, Copy)]
 pub struct OnRecord<'a> {
@@ -111,6 +114,8 @@ pub fn publish_on_record(intended: Option<PublishForm>, evidence: &[Evidence], c
 fn answered(form: Form, answer: &Answer) -> Publish {
     match answer {
         Answer::Acknowledged => Publish::Acknowledged(form),
+        // A proxy may have repeated the request, and met the object of its first try.
+        Answer::Refused { code: Some(ALREADY_EXISTS), .. } if form == Form::CreateWhole => Publish::Unanswered(form),
         Answer::Refused { .. } => Publish::Refused(form),
         Answer::Unanswered { .. } => Publish::Unanswered(form),
     }
@@ -281,7 +286,8 @@ pub fn removal(evidence: &[Evidence]) -> Removal {
     if unclear || intended > answered { Removal::Unclear } else { Removal::NotByUs }
 }
 
-/// Every trigger that the contract names must have been put, and its put acknowledged.
+/// Every trigger that the contract names must have been put, and its put acknowledged. Where the worker ended before it
+/// recorded a put, the trigger counts if a look saw it: nothing is sent while one is there.
 fn trigger(record: &OnRecord<'_>, receipts: &[&Receipt]) -> Trigger {
     let parts = Parts { key: record.key, attempt: record.attempt, final_name: &record.expected.name };
     let puts: Vec<&AuxiliaryPut> = receipts.iter().flat_map(|receipt| &receipt.auxiliary).collect();
@@ -290,7 +296,12 @@ fn trigger(record: &OnRecord<'_>, receipts: &[&Receipt]) -> Trigger {
         return Trigger::NoneAgreed;
     }
     let confirmed = triggers.all(|trigger| {
-        puts.iter().any(|put| put.answer == Answer::Acknowledged && trigger.name.matches(&put.name, parts))
+        let mut puts = puts.iter().filter(|put| trigger.name.matches(&put.name, parts)).peekable();
+        if puts.peek().is_some() {
+            return puts.any(|put| put.answer == Answer::Acknowledged);
+        }
+        let mut looks = receipts.iter().flat_map(|receipt| &receipt.triggers);
+        looks.any(|look| matches!(look.found, Found::Present(_)) && trigger.name.matches(&look.at, parts))
     });
     if confirmed { Trigger::Confirmed } else { Trigger::NotConfirmed }
 }

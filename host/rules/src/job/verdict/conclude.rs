@@ -103,7 +103,9 @@ const fn refused(form: Form, facts: &Facts) -> Conclusion {
     }
     let one_step = match form {
         // There is no temporary that could show that nothing was written.
-        Form::ExclusiveCreate | Form::CreateWhole => return Unknown(WhyUnknown::TemporaryNotWhole),
+        Form::ExclusiveCreate => return Unknown(WhyUnknown::TemporaryNotWhole),
+        // A store keeps no part of an object that it refused.
+        Form::CreateWhole => return NotDelivered(NotDeliveredProof::RefusedAndUnchanged),
         Form::Link => false,
         Form::Rename { one_step } | Form::Over { one_step } => one_step,
     };
@@ -129,12 +131,6 @@ const fn sent(form: Form, acknowledged: bool, facts: &Facts) -> Conclusion {
             return Unknown(WhyUnknown::SizeDiffers);
         }
     }
-    match (facts.trigger, form) {
-        (Trigger::NotConfirmed, _) | (Trigger::NoneAgreed, Form::ExclusiveCreate) => {
-            return Unknown(WhyUnknown::TriggerNotConfirmed);
-        }
-        (Trigger::NoneAgreed | Trigger::Confirmed, _) => {}
-    }
     match facts.acceptance {
         Acceptance::Tied => return Completed(Proof::AcknowledgedAttempt),
         Acceptance::KeyOnly { sole: true } => return Completed(Proof::AcknowledgedKey),
@@ -143,6 +139,12 @@ const fn sent(form: Form, acknowledged: bool, facts: &Facts) -> Conclusion {
         | Acceptance::OtherContent
         | Acceptance::Refused
         | Acceptance::Duplicate => {}
+    }
+    match (facts.trigger, form) {
+        (Trigger::NotConfirmed, _) | (Trigger::NoneAgreed, Form::ExclusiveCreate) => {
+            return Unknown(WhyUnknown::TriggerNotConfirmed);
+        }
+        (Trigger::NoneAgreed | Trigger::Confirmed, _) => {}
     }
     match facts.final_name {
         FinalName::Unknown => Unknown(WhyUnknown::LookFailed),
@@ -240,13 +242,15 @@ const fn by_listing(form: Form, acknowledged: bool, size: Compared, facts: &Fact
     Unknown(WhyUnknown::SizeNotShown)
 }
 
-/// The partner takes files at once, so that nothing has to be left under the final name: the server acknowledged the
-/// rename of a file that was read back whole, and its temporary name is gone. A link leaves the temporary in place,
-/// so its disappearance would say nothing.
+/// The partner takes files at once, so that nothing has to be left under the final name. The server said yes: to the
+/// rename of a file that was read back whole and is gone from its temporary name, to a link that was then seen, or to a
+/// whole object.
 const fn collected(form: Form, acknowledged: bool, facts: &Facts) -> bool {
-    facts.promises.collects
-        && acknowledged
-        && matches!(form, Form::Rename { .. })
-        && matches!(facts.baseline, Baseline::Absent)
-        && matches!(facts.temporary, Temporary::Gone { read_back: true })
+    let whole = match form {
+        Form::Rename { .. } => matches!(facts.temporary, Temporary::Gone { read_back: true }),
+        Form::Link => matches!(facts.final_name, FinalName::Present { size: Compared::Same, .. }),
+        Form::CreateWhole => true,
+        Form::ExclusiveCreate | Form::Over { .. } => false,
+    };
+    facts.promises.collects && acknowledged && matches!(facts.baseline, Baseline::Absent) && whole
 }

@@ -42,7 +42,7 @@ reasons! {
         AcknowledgedKey = "acknowledged_key":
             "The partner acknowledged the delivery key, and only this attempt could have published it.",
         Checksum = "checksum":
-            "The file under the final name has the expected checksum, and it was not there before.",
+            "The file under the final name has the expected checksum, and this attempt put it there.",
         Listing = "listing":
             "The final name was absent before, and the file there now has the expected size; by contract, final names appear only on complete files.",
         NameAndSize = "name_and_size":
@@ -50,7 +50,7 @@ reasons! {
         NewerTime = "newer_time":
             "The replaced file has the expected size and a newer modification time, which by contract proves the overwrite.",
         Collected = "collected":
-            "The server acknowledged the rename of the complete file, the temporary name is gone, and by contract the partner collects files immediately.",
+            "The server acknowledged the publish of the complete file, and by contract the partner collects files immediately.",
     }
 }
 
@@ -60,7 +60,7 @@ reasons! {
         NeverSent = "never_sent":
             "No request to publish was sent; whatever is under the final name is not from this attempt.",
         RefusedAndUnchanged = "refused_and_unchanged":
-            "The server refused to publish, the final name is unchanged, and our temporary file is still complete.",
+            "The server refused to publish, the final name is unchanged, and our temporary file, if there is one, is still complete.",
         TemporaryRemoved = "temporary_removed":
             "We removed the temporary file before it was published, and the final name is unchanged: the unanswered publish did not happen and no longer can.",
         NoFence = "no_fence":
@@ -89,6 +89,8 @@ reasons! {
             "An agreed trigger file could not be confirmed.",
         Interrupted = "interrupted":
             "The delivery was interrupted after the request to publish; a later check looks for evidence at the partner.",
+        TemporaryTaken = "temporary_taken":
+            "Nothing was published, but the uploaded file is gone from its temporary name: the partner may have taken it.",
         LookFailed = "look_failed":
             "The final name could not be checked, or only too early to count.",
         NotVisible = "not_visible":

@@ -4,6 +4,9 @@
 
 use super::facts::{Acceptance, Baseline, Compared, Facts, FinalName, Others, Since};
 
+pub const ANOTHER_FILE: &str = "The file under the final name is not the one recorded as delivered.";
+pub const GONE_EARLY: &str = "The delivered file is gone, although the partner agreed to keep it for longer.";
+
 /// The contradiction of a Completed (`completed`) or Failed delivery, in words.
 pub const fn contradiction(completed: bool, facts: &Facts) -> Option<&'static str> {
     if completed { of_completed(facts) } else { of_failed(facts) }
@@ -24,9 +27,7 @@ const fn of_completed(facts: &Facts) -> Option<&'static str> {
     }
     match (facts.final_name, facts.others) {
         // Another attempt may have put its own file there since.
-        (FinalName::Present { .. }, Others::None) if facts.final_name.differs() => {
-            Some("The file under the final name is not the one recorded as delivered.")
-        }
+        (FinalName::Present { .. }, Others::None) if facts.final_name.differs() => Some(ANOTHER_FILE),
         _ => None,
     }
 }

@@ -31,7 +31,7 @@ mod tests;
 pub use before_sending::{Before, BeforeFacts, Intent, Likeness, Standing, before_sending};
 pub use conclude::{Lost, conclude, conclude_own, without_fence};
 pub use conclusion::{Conclusion, NotDeliveredProof, Proof, WhyUnknown};
-pub use contradiction::contradiction;
+pub use contradiction::{ANOTHER_FILE, GONE_EARLY, contradiction};
 pub use facts::{
     Acceptance, Baseline, Compared, Facts, FinalName, Form, Others, Promises, Publish, Since, Temporary, Trigger,
 };

@@ -38,6 +38,7 @@ pub fn stricter(then: &Contract, now: &Contract) -> Contract {
         names_reused: then.names_reused || now.names_reused,
         overwrites_last: now.overwrites_last.clone().filter(|_| agreed_equally),
         exclusive_create: both(|contract| contract.exclusive_create),
+        any_names: both(|contract| contract.any_names),
         acknowledgment: now.acknowledgment.clone().filter(|_| then.acknowledgment == now.acknowledgment),
         auxiliary: demanded(&then.auxiliary, &now.auxiliary),
     }
@@ -69,6 +70,7 @@ mod tests {
 
     fn generous() -> Contract {
         Contract {
+            any_names: true,
             agreement: "2026-01".to_owned(),
             publishes_whole: true,
             rename_one_step: true,

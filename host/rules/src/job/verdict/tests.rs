@@ -170,10 +170,14 @@ fn vrd_01_completed_never_stands_without_evidence_of_a_kind_named() {
                     && facts.promises.time_proves_overwrite
             }
             Proof::Collected => {
-                matches!(facts.publish, Publish::Acknowledged(Form::Rename { .. }))
-                    && facts.temporary == Temporary::Gone { read_back: true }
-                    && facts.baseline == Baseline::Absent
-                    && facts.promises.collects
+                let whole = match facts.publish {
+                    Publish::Acknowledged(Form::Rename { .. }) => {
+                        facts.temporary == Temporary::Gone { read_back: true }
+                    }
+                    Publish::Acknowledged(Form::Link) => size_is(facts, Same),
+                    other => other == Publish::Acknowledged(Form::CreateWhole),
+                };
+                whole && facts.baseline == Baseline::Absent && facts.promises.collects
             }
         };
         assert!(holds, "{conclusion} of {facts:?}");
@@ -192,6 +196,7 @@ fn vrd_01_not_delivered_never_stands_without_a_proof_named() {
                 let one_step = match facts.publish {
                     Publish::Refused(Form::Rename { one_step } | Form::Over { one_step }) => one_step,
                     Publish::Refused(Form::Link) => false,
+                    Publish::Refused(Form::CreateWhole) if as_before => return,
                     _ => panic!("{conclusion} of {facts:?}"),
                 };
                 as_before && facts.temporary == Temporary::Whole && (one_step || facts.promises.keeps_covers)
@@ -366,10 +371,10 @@ fn vrd_03_an_acknowledgment_of_the_key_counts_only_for_the_sole_attempt_past_the
 }
 
 #[test]
-fn vrd_04_without_its_agreed_trigger_nothing_completes() {
+fn vrd_04_without_its_agreed_trigger_only_an_acceptance_completes() {
     everywhere(|facts, conclusion| {
         let bare = form_of(facts.publish) == Some(Form::ExclusiveCreate) && facts.trigger != Trigger::Confirmed;
-        if bare || facts.trigger == Trigger::NotConfirmed {
+        if (bare || facts.trigger == Trigger::NotConfirmed) && !facts.acceptance.is_of_the_delivery() {
             assert!(!matches!(conclusion, Conclusion::Completed(_)), "{conclusion} of {facts:?}");
         }
     });

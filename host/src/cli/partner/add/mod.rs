@@ -163,10 +163,11 @@ fn added(draft: &Draft, bundle: &Path, embedded: bool) -> String {
         create += &format!(" --scope {parameter}=VALUE");
     }
     format!(
-        "\nAdded: {bundle}\n  files     {}\n  tenant    {} (:tenant in queries is {})\n  promised  {}\n\
+        "\nAdded: {bundle}\n  files     {}\n  tenant    {} ({}:tenant in queries is {})\n  promised  {}\n\
          Next:\n  waybill serve{embedded}    # a host that is running picks it up by itself\n  {create} --as YOU --wait",
         draft.file_name(),
         tenant.typed(),
+        if tenant.is_new { "new; " } else { "" },
         tenant.id,
         draft.contract.summary()
     )

@@ -16,6 +16,7 @@ pub(super) struct ChosenTenant {
     pub name: Option<String>,
     /// There is no other, so commands need not name it.
     pub is_only: bool,
+    pub is_new: bool,
 }
 
 impl ChosenTenant {
@@ -42,5 +43,10 @@ pub(super) fn choose(partners: &Path, typed: Option<&str>) -> anyhow::Result<Cho
             return Err(UsageError(format!("{error}. Name one with --tenant")).into());
         }
     };
-    Ok(ChosenTenant { id, name, is_only: known.iter().all(|tenant| tenant.id == id) })
+    Ok(ChosenTenant {
+        id,
+        name,
+        is_new: known.iter().all(|tenant| tenant.id != id),
+        is_only: known.iter().all(|tenant| tenant.id == id),
+    })
 }

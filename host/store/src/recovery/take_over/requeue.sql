@@ -6,7 +6,7 @@ WITH requeued AS (
       AND job.attempt_id = $2
       AND job.status = 'Running'
       AND job.stop_request_id IS NULL
-      AND job.attempt_count < $3
+      AND spent_attempts(job.id, job.attempt_count) < $3
       AND job.lease_expires_at < clock_timestamp()
       AND history_is_known(job.id, job.known_system, job.known_timeline, false)
     RETURNING job.id, job.priority, job.woken_at),

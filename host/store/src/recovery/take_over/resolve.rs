@@ -11,6 +11,7 @@ use waybill_rules::job::status::{EventKind, Status};
 use super::TakeOver;
 use crate::database::error::StoreError;
 use crate::database::pools::Pool;
+use crate::database::storable;
 use crate::database::write::Write;
 use crate::outcomes::ground::Ground;
 
@@ -58,7 +59,9 @@ pub struct Resolve {
 /// fits.
 pub async fn resolve(pool: &Pool, resolve: Resolve) -> Result<Write<()>, StoreError> {
     let Resolve { take_over, resolution, proof, look_after, acknowledgment_within } = resolve;
-    let detail = serde_json::json!({ "outcome": resolution.status(), "ground": resolution.ground(), "proof": proof });
+    let detail = storable::document(
+        serde_json::json!({ "outcome": resolution.status(), "ground": resolution.ground(), "proof": proof }),
+    );
     let boundary = take_over.boundary("take_over::resolve", EventKind::ResolvedByRecovery, Some(detail.clone()));
     let TakeOver { job, attempt, run } = take_over;
     boundary

@@ -15,11 +15,11 @@ WITH resolved AS (
                   WHEN 'content' THEN NOT EXISTS (
                       SELECT FROM export_jobs AS other
                       WHERE other.tenant_id = job.tenant_id AND other.delivery_key = job.delivery_key AND other.id <> job.id
-                        AND other.expected_file_sha256 = job.expected_file_sha256)
+                        AND other.expected_file_sha256 = job.expected_file_sha256 AND may_have_arrived(other))
                   WHEN 'listing' THEN NOT EXISTS (
                       SELECT FROM export_jobs AS other
                       WHERE other.tenant_id = job.tenant_id AND other.delivery_key = job.delivery_key AND other.id <> job.id
-                        AND other.delivery_authorized_at IS NOT NULL)
+                        AND may_have_arrived(other))
                   ELSE false END
           ELSE false END
     RETURNING job.id, job.attempt_id, job.status),

@@ -1,0 +1,49 @@
+//! Records at once what the attempt sees on its way, and keeps it for the verdict.
+
+use std::sync::Arc;
+
+use futures::future::BoxFuture;
+use tokio::sync::Mutex;
+use waybill_remote::Journal;
+use waybill_rules::job::contract::Contract;
+use waybill_rules::job::evidence::{Answer, Evidence, PublishForm, Receipt};
+
+use super::record::Record;
+
+pub(super) struct AttemptJournal {
+    record: Arc<dyn Record>,
+    /// Otherwise the final look sees the file too, and a commit is saved.
+    file_may_go: bool,
+    seen: Mutex<Vec<Evidence>>,
+}
+
+impl AttemptJournal {
+    pub fn new(record: Arc<dyn Record>, contract: &Contract) -> Self {
+        let file_may_go = contract.collects || contract.auxiliary.iter().any(|file| file.trigger);
+        Self { record, file_may_go, seen: Mutex::default() }
+    }
+
+    pub async fn seen(&self) -> Vec<Evidence> {
+        self.seen.lock().await.clone()
+    }
+}
+
+impl Journal for AttemptJournal {
+    fn published(&self, form: PublishForm, answer: &Answer) -> BoxFuture<'_, ()> {
+        self.record.published(form, answer)
+    }
+
+    fn saw(&self, seen: Receipt) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            self.record.saw(seen.clone()).await;
+            if !self.file_may_go {
+                return;
+            }
+            let evidence = Evidence::Observation(seen);
+            match self.record.append(&evidence).await {
+                Ok(()) => self.seen.lock().await.push(evidence),
+                Err(error) => tracing::error!(%error, "what the attempt saw could not be recorded, and does not count"),
+            }
+        })
+    }
+}

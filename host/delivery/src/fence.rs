@@ -1,0 +1,64 @@
+//! The publish fence of an attempt, kept with the store.
+
+use std::sync::atomic::Ordering;
+
+use futures::future::BoxFuture;
+use waybill_remote::{Fence, FenceRefused};
+use waybill_rules::job::evidence::PublishForm;
+use waybill_rules::job::status::Status;
+use waybill_store::{self as store, Found, StoreError, Write};
+
+use super::error_chain::chain;
+use super::record::JobRecord;
+use super::retry::until_answered;
+
+impl Fence for JobRecord {
+    fn intend(&self, form: PublishForm) -> BoxFuture<'_, Result<(), FenceRefused>> {
+        Box::pin(async move {
+            // From here on, a fence that the row shows can only be this call's.
+            if self.fence_asked.swap(true, Ordering::SeqCst) {
+                return Err(FenceRefused { why: "this attempt has asked before".to_owned() });
+            }
+            let was_cut = |write: &Write<()>| matches!(write, Write::Refused(found) if self.obstacle(found).is_none());
+            let why = match until_answered(self.lease_length, was_cut, || self.commit_fence(form)).await {
+                Ok(Write::Written(())) => {
+                    tracing::info!(job = %self.job, attempt = %self.attempt, destination = %self.destination, key = self.key, ?form, "publish intended");
+                    return Ok(());
+                }
+                Ok(Write::Refused(found)) => {
+                    self.original_delivered.store(found.original == Some(Status::Completed), Ordering::SeqCst);
+                    self.obstacle(&found).unwrap_or_else(|| "the database did not record it".to_owned())
+                }
+                Ok(Write::Absent) => "the job is not there".to_owned(),
+                // Whether it was written cannot be told: without a committed fence nothing is sent.
+                Err(error) => chain(&error),
+            };
+            Err(FenceRefused { why })
+        })
+    }
+}
+
+impl JobRecord {
+    async fn commit_fence(&self, form: PublishForm) -> Result<Write<()>, StoreError> {
+        match store::intend_publish(&self.pool, self.job, self.attempt, form).await? {
+            // An earlier try was committed, and its answer lost.
+            Write::Refused(found) if found.publish_intended && self.obstacle(&found).is_none() => {
+                store::witness_fence(&self.pool, self.job, self.attempt).await.map(Write::Written)
+            }
+            write => Ok(write),
+        }
+    }
+
+    /// Why this attempt may not publish, by its row.
+    fn obstacle(&self, found: &Found) -> Option<String> {
+        if !found.is(Status::Delivering, self.attempt) {
+            Some(format!("the job is {} and this attempt may no longer publish", found.status))
+        } else if !found.history_known {
+            Some("the job is held back after a restore or failover".to_owned())
+        } else if found.original == Some(Status::Completed) {
+            Some("the original is recorded as Completed by now".to_owned())
+        } else {
+            None
+        }
+    }
+}

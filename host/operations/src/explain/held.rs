@@ -1,0 +1,34 @@
+//! What is said of a job that is held back after a restore or failover. Its state says nothing about its file.
+
+use waybill_rules::job::model::Job;
+use waybill_store::{self as store, Pool, StoreError};
+
+use super::step::{Condition, Step};
+use crate::action::{Action, Outcome};
+
+pub(crate) const STATUS: &str = "It is held back, and may have been delivered: the database was restored or failed over, \
+                                 and may have forgotten what became of it, or of an earlier job with its key.";
+
+pub(super) fn to_the_partner(job: &Job) -> String {
+    format!("\"The delivery {} may have reached you. Can you tell us whether you have it?\"", job.delivery_key)
+}
+
+pub(super) fn steps(job: &Job) -> Vec<Step> {
+    vec![
+        Step::new(Action::Look(job.into()), "Look for its file at the partner."),
+        Step::elsewhere("Ask the partner whether they have a file for its delivery key."),
+        Step::new(
+            Action::Reconcile { job: job.into(), attempt: job.attempt, outcome: Outcome::Completed },
+            "Record it as delivered.",
+        )
+        .when(Condition::PartnerHasFile),
+        Step::new(
+            Action::AcceptLoss,
+            "If they do not have it, release the job. One that is queued or running is then sent.",
+        ),
+    ]
+}
+
+pub(crate) async fn is_held(pool: &Pool, job: &Job) -> Result<bool, StoreError> {
+    Ok(!job.status.is_terminal() && store::found(pool, job.id).await?.is_some_and(|found| !found.history_known))
+}

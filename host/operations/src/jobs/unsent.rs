@@ -1,0 +1,58 @@
+//! Replaces all failed deliveries of a destination that cannot have arrived. Repeating it replaces what is left.
+
+use uuid::Uuid;
+use waybill_store::{self as store, NewReplacement, Pool, UnsentDelivery};
+
+use crate::action::Action;
+use crate::destinations;
+use crate::error::OperationError;
+
+#[derive(Debug)]
+pub struct BulkRequest {
+    /// Its name or id.
+    pub destination: String,
+    pub since: Option<time::OffsetDateTime>,
+    pub by: String,
+    pub reason: String,
+    pub dry_run: bool,
+}
+
+#[derive(Debug, serde::Serialize)]
+pub struct BulkReplacement {
+    #[serde(flatten)]
+    pub unsent: UnsentDelivery,
+    /// None in a dry run, and where it was refused.
+    pub replacement: Option<Uuid>,
+    pub refused: Option<String>,
+}
+
+pub async fn replace_unsent(
+    pool: &Pool,
+    tenant: Uuid,
+    request: &BulkRequest,
+) -> Result<Vec<BulkReplacement>, OperationError> {
+    let destination = destinations::existing(pool, tenant, &request.destination).await?;
+    let mut all = Vec::new();
+    for unsent in store::unsent_deliveries(pool, tenant, destination, request.since).await? {
+        let (id, original) = (Uuid::now_v7(), unsent.job);
+        let mut one = BulkReplacement { unsent, replacement: None, refused: None };
+        if !request.dry_run {
+            let new = NewReplacement {
+                id,
+                tenant,
+                original,
+                created_by: request.by.clone(),
+                reason: request.reason.clone(),
+                overwrite_agreement_ref: None,
+                cannot_upload: None,
+            };
+            match store::create_replacement(pool, new).await {
+                Ok(Ok(())) => one.replacement = Some(id),
+                Ok(Err(refused)) => one.refused = Some(refused.to_string()),
+                Err(error) => return Err(OperationError::of_write(error, Action::ListJobs { tenant })),
+            }
+        }
+        all.push(one);
+    }
+    Ok(all)
+}

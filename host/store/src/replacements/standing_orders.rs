@@ -1,0 +1,74 @@
+//! A person's decision, made in advance, to replace a destination's unsent deliveries.
+
+use uuid::Uuid;
+
+use crate::database::error::StoreError;
+use crate::database::pools::Pool;
+
+#[derive(Debug, Clone, PartialEq, Eq, serde::Serialize)]
+pub struct StandingOrder {
+    /// Most replacements of one delivery; 0 withdraws the order before.
+    pub times: i32,
+    pub reason: String,
+    pub by: String,
+}
+
+/// Puts an order in force, if the tenant has this destination.
+pub async fn give_standing_order(
+    pool: &Pool,
+    tenant: Uuid,
+    destination: Uuid,
+    order: &StandingOrder,
+) -> Result<(), StoreError> {
+    const ACT: &str = "give_standing_order";
+    let mut connection = pool.acquire(ACT).await?;
+    sqlx::query!(
+        "-- store::give_standing_order
+         INSERT INTO standing_orders (destination_id, times, reason, ordered_by)
+         SELECT id, $3, $4, $5 FROM destinations WHERE tenant_id = $1 AND id = $2",
+        tenant,
+        destination,
+        order.times,
+        order.reason,
+        order.by
+    )
+    .execute(&mut *connection)
+    .await
+    .map_err(|error| StoreError::sort(ACT, error))
+    .map(drop)
+}
+
+/// The order in force, with its number.
+pub async fn standing_order(pool: &Pool, destination: Uuid) -> Result<Option<(i64, StandingOrder)>, StoreError> {
+    const ACT: &str = "standing_order";
+    let mut connection = pool.acquire(ACT).await?;
+    let row = sqlx::query!(
+        "-- store::standing_order
+         SELECT id, times, reason, ordered_by FROM standing_orders WHERE destination_id = $1 ORDER BY id DESC LIMIT 1",
+        destination
+    )
+    .fetch_optional(&mut *connection)
+    .await
+    .map_err(|error| StoreError::sort(ACT, error))?;
+    Ok(row
+        .filter(|row| row.times > 0)
+        .map(|row| (row.id, StandingOrder { times: row.times, reason: row.reason, by: row.ordered_by })))
+}
+
+/// Creates at most `most` of the replacements that are due.
+pub async fn carry_out_standing_orders(pool: &Pool, most: u16) -> Result<(), StoreError> {
+    const ACT: &str = "carry_out_standing_orders";
+    let mut connection = pool.acquire(ACT).await?;
+    let created = sqlx::query!(
+        r#"-- store::carry_out_standing_orders
+           SELECT job AS "job!", replaces AS "replaces!", standing_order FROM carry_out_standing_orders($1)"#,
+        i32::from(most)
+    )
+    .fetch_all(&mut *connection)
+    .await
+    .map_err(|error| StoreError::sort(ACT, error))?;
+    for row in created {
+        tracing::info!(job = %row.job, replaces = %row.replaces, order = row.standing_order, "replaced by a standing order");
+    }
+    Ok(())
+}

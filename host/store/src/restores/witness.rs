@@ -1,0 +1,73 @@
+//! A host's latest publish fence, kept in a file outside the database. A database that does not know it has forgotten.
+//!
+//! Each new connection presents it before any other statement, so a restore under a running host is noticed too. The
+//! file is written before the publish is sent. It is not flushed: if this machine loses power, an older fence may be
+//! all that it remembers.
+
+use std::io::{self, Write as _};
+use std::path::{Path, PathBuf};
+
+use serde::{Deserialize, Serialize};
+use sqlx::PgExecutor;
+use time::OffsetDateTime;
+use uuid::Uuid;
+
+#[derive(Debug, Clone)]
+pub(crate) struct Witness {
+    file: PathBuf,
+}
+
+#[derive(Serialize, Deserialize)]
+pub(crate) struct CommittedFence {
+    pub job: Uuid,
+    pub attempt: Uuid,
+    #[serde(with = "time::serde::rfc3339")]
+    pub at: OffsetDateTime,
+}
+
+impl Witness {
+    /// `installation` survives every restore, and keeps one installation's witness from accusing another.
+    pub fn new(directory: &Path, installation: i64) -> Self {
+        Self { file: directory.join(format!("witness-{installation}.json")) }
+    }
+
+    pub fn remember(&self, fence: &CommittedFence) {
+        let write = || -> io::Result<()> {
+            // One write of one length in place: the file is never empty, and a full disk does not prevent it.
+            let line = format!("{:<255}\n", serde_json::to_string(fence)?);
+            std::fs::File::options()
+                .write(true)
+                .create(true)
+                .truncate(false)
+                .open(&self.file)?
+                .write_all(line.as_bytes())
+        };
+        if let Err(error) = write() {
+            tracing::error!(file = %self.file.display(), %error, "the witness cannot be written; a restore may go unnoticed");
+        }
+    }
+
+    pub async fn present(&self, connection: impl PgExecutor<'_>) -> Result<(), sqlx::Error> {
+        let fence: CommittedFence = match std::fs::read(&self.file)
+            .and_then(|bytes| Ok(serde_json::from_slice(&bytes)?))
+        {
+            Ok(fence) => fence,
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+            Err(error) => {
+                tracing::warn!(file = %self.file.display(), %error, "the witness cannot be read; a restore may go unnoticed");
+                return Ok(());
+            }
+        };
+        let forgotten = sqlx::query_scalar!(
+            r#"-- store::present_witness
+               SELECT present_witness($1, $2, $3) AS "forgotten!""#,
+            fence.job,
+            fence.attempt,
+            fence.at
+        );
+        if forgotten.fetch_one(connection).await? {
+            tracing::error!(job = %fence.job, "the database has forgotten a delivery of this host; all jobs are held back (waybill database show)");
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,196 @@
+//! An installation with one partner, whose SFTP server can hold, refuse or collect at a chosen request.
+
+use std::ops::Deref;
+use std::time::Duration;
+
+use anyhow::Context as _;
+use waybill_tests::sftp_server::{Action, Behaviour, Fault, Gate, When};
+use waybill_tests::{Database, Reach, SftpServer, failover, wait};
+
+use super::site::{ROWS, Ran, Running, Site};
+
+pub const KEEPS: &str =
+    "publishes_whole = true\none_name_space = true\nmay_remove_temporaries = true\nkeeps_seconds = 3600";
+pub const ANSWERS: &str = r"acknowledgment = { name = '{final}.ack', accept = '^OK (?P<key>\S+)', refuse = '^NO (?P<key>\S+)', period_seconds = 600 }";
+pub const TRIGGER: &str = "auxiliary = [{ name = '{final}.done', trigger = true }]";
+pub const REUSED: &str = "names_reused = true\noverwrites_last = 'their mail'";
+/// What a person's decision needs.
+pub const DECIDED: &str = "--reason asked --evidence ticket";
+
+const IMPATIENT: &str = "
+plugins = { every_seconds = 1 }
+worker = { lease_seconds = 60, renew_seconds = 1, first_backoff_seconds = 1, longest_backoff_seconds = 1 }
+dispatcher = { poll_milliseconds = 100 }
+recovery = { every_seconds = 1 }
+reconciler = { every_seconds = 1, first_wait_seconds = 1, longest_wait_seconds = 1 }
+sweeper = { every_seconds = 1 }
+";
+
+pub struct Acme {
+    site: Site,
+    pub server: SftpServer,
+    pub database: Database,
+}
+
+impl Deref for Acme {
+    type Target = Site;
+    fn deref(&self) -> &Site {
+        &self.site
+    }
+}
+
+impl Acme {
+    /// Its files are called `KEY.csv`, or `feed.csv` where the contract reuses the name.
+    pub async fn new(contract: &[&str]) -> anyhow::Result<Self> {
+        Self::on(Database::empty("UTF8").await?, contract).await
+    }
+
+    /// With a PostgreSQL of its own.
+    pub async fn with_postgres(contract: &[&str]) -> anyhow::Result<(Self, failover::Server)> {
+        let postgres = failover::Server::primary().await?;
+        let first = postgres.database();
+        Site::on(&first)?.ok("psql $DB -c 'CREATE DATABASE acme'");
+        Ok((Self::on(Database::of_server(first.address(), "acme"), contract).await?, postgres))
+    }
+
+    async fn on(database: Database, contract: &[&str]) -> anyhow::Result<Self> {
+        let mut site = Site::on(&database)?;
+        std::fs::write(site.path("waybill.toml"), IMPATIENT)?;
+        site.environment.push(("WAYBILL_CONFIG", "waybill.toml".to_owned()));
+        let acme = Self { site, server: SftpServer::start(Behaviour::default()).await?, database };
+        acme.ok("waybill migrate --admin-url $DB");
+        acme.add("acme", &login(&Reach::in_process(&acme.server, &acme.path(""))?), contract);
+        Ok(acme)
+    }
+
+    pub fn add(&self, name: &str, to: &str, contract: &[&str]) {
+        let trigger = if contract.contains(&TRIGGER) { "--done-file '{final}.done'" } else { "" };
+        self.ok(&format!("waybill partner add {name} {to} {ROWS} {trigger} --file-name '{{key}}.csv' --no-check"));
+        let manifest = format!("partners/{name}/partner.toml");
+        self.edit(&manifest, "[contract]", &format!("[contract]\n{}", contract.join("\n").replace(TRIGGER, "")));
+        if contract.contains(&REUSED) {
+            self.edit(&manifest, "{key}.csv", "feed.csv");
+        }
+    }
+
+    #[track_caller]
+    pub fn edit(&self, file: &str, old: &str, new: &str) {
+        let text = self.read(file).unwrap();
+        assert!(text.contains(old), "{text}");
+        std::fs::write(self.path(file), text.replace(old, new)).unwrap();
+    }
+
+    pub fn set_query(&self, sql: &str) {
+        self.edit(
+            "partners/acme/destinations.toml",
+            "SELECT * FROM (VALUES (1, 'Ann'), (2, 'Jürg')) t (id, name)",
+            sql,
+        );
+    }
+
+    /// For a host that will be killed.
+    pub fn short_leases(&self) {
+        self.edit("waybill.toml", "lease_seconds = 60", "lease_seconds = 4");
+    }
+
+    /// From now on the partner's server is looked at only when a person asks.
+    pub fn no_looks(&self) {
+        self.edit("waybill.toml", "wait_seconds = 1", "wait_seconds = 3600");
+    }
+
+    /// Starts a host, and has the server checked, so that no scratch file meets a fault.
+    pub async fn host(&self) -> anyhow::Result<Running> {
+        let host = self.serve(&["acme"]).await?;
+        self.ok("waybill partner check acme");
+        Ok(host)
+    }
+
+    #[track_caller]
+    pub fn create(&self, key: &str) -> String {
+        self.create_at("acme", key)
+    }
+
+    #[track_caller]
+    pub fn create_at(&self, destination: &str, key: &str) -> String {
+        self.ok(&format!("waybill job create --destination {destination} --key {key} --json")).json()["job"]
+            .as_str()
+            .unwrap()
+            .to_owned()
+    }
+
+    #[track_caller]
+    pub fn replace(&self, job: &str, options: &str) -> String {
+        self.ok(&format!("waybill job replace {job} --reason again {options} --json")).json()["replacement"]
+            .as_str()
+            .unwrap()
+            .to_owned()
+    }
+
+    pub fn explain(&self, job: &str) -> Ran {
+        self.ok(&format!("waybill job explain {job}"))
+    }
+
+    /// Repeats a command until it says this.
+    pub async fn until(&self, script: &str, text: &str) -> anyhow::Result<Ran> {
+        let said = wait::until(text, async || {
+            tokio::time::sleep(Duration::from_millis(200)).await;
+            Ok(Some(self.run(script)).filter(|ran| ran.said.contains(text)))
+        });
+        said.await.with_context(|| self.run(script).said)
+    }
+
+    pub async fn tells(&self, job: &str, text: &str) -> anyhow::Result<Ran> {
+        self.until(&format!("waybill job explain {job}"), text).await
+    }
+
+    /// Waits for this state, and fails at once at another that is final.
+    pub async fn becomes(&self, job: &str, state: &str) -> anyhow::Result<()> {
+        let reached = wait::until(state, async || {
+            tokio::time::sleep(Duration::from_millis(200)).await;
+            let story = self.ok(&format!("waybill job explain {job} --json")).json();
+            let now = story["state"].as_str().unwrap();
+            anyhow::ensure!(now == state || !(now == "Completed" || now.starts_with("Failed")), "not {state}");
+            Ok((now == state).then_some(()))
+        });
+        reached.await.with_context(|| self.explain(job).said)
+    }
+
+    pub async fn delivered(&self, key: &str) -> anyhow::Result<String> {
+        let job = self.create(key);
+        self.becomes(&job, "Completed").await.map(|()| job)
+    }
+
+    /// A job whose line drops during the upload.
+    pub async fn unsent(&self, key: &str) -> anyhow::Result<String> {
+        self.server.once(When::Before, Action::Write, Fault::Cut);
+        let job = self.create(key);
+        self.becomes(&job, "Failed/NotDelivered").await.map(|()| job)
+    }
+
+    /// From now on the partner takes files with this ending as soon as they appear.
+    pub fn collects(&self, ending: &'static str) {
+        self.server.set_behaviour(Behaviour::default().collecting(move |name| name.ends_with(ending)));
+    }
+
+    /// Holds the answer to the close of a file with this ending.
+    pub fn hold_close(&self, ending: &'static str) -> Gate {
+        let gate = Gate::default();
+        let mut fault = Some(Fault::Wait(gate.clone()));
+        self.server.hook(move |event| {
+            fault
+                .take_if(|_| (event.when, event.action) == (When::After, Action::Close) && event.path.ends_with(ending))
+        });
+        gate
+    }
+
+    /// By the server's own log.
+    pub fn publishes(&self, key: &str) -> usize {
+        self.server.times_written(&format!("/{key}.csv"))
+    }
+}
+
+/// Options of `partner add` for a server with a password.
+pub fn login(reach: &Reach) -> String {
+    let Reach { user, port, host_key, secret, .. } = reach;
+    format!("--to sftp://{user}@127.0.0.1:{port} --host-key '{host_key}' --{}", secret.replace("_file =", "-file"))
+}

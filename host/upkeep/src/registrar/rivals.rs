@@ -1,0 +1,44 @@
+//! Of two bundles with one partner's name, the one that the database knows is served, in whatever order they are read.
+
+use std::collections::BTreeMap;
+
+use waybill_plugin::{Examined, revision_digests};
+use waybill_store::{DestinationState, differing_digests};
+
+/// How far a bundle is from what the database has; the nearest first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Distance {
+    Same,
+    OtherSettings,
+    Newer,
+    Unknown,
+}
+
+pub fn distance(bundle: &Examined, known: &[DestinationState]) -> Distance {
+    let distances = bundle.destinations.iter().filter_map(|destination| {
+        let manifest = bundle.manifest.as_ref().filter(|_| bundle.problems.is_empty())?;
+        let state = known.iter().find(|state| state.id == destination.id)?;
+        let digests = serde_json::to_value(revision_digests(manifest, destination)).ok()?;
+        Some(if digests == state.digests {
+            Distance::Same
+        } else if differing_digests(&digests, &state.digests).is_empty() {
+            Distance::OtherSettings
+        } else if i64::from(manifest.revision) > i64::from(state.revision) {
+            Distance::Newer
+        } else {
+            Distance::Unknown
+        })
+    });
+    distances.max().unwrap_or(Distance::Unknown)
+}
+
+/// For each bundle that has a nearer namesake, that one; both by their directory's name.
+pub(super) fn outranked(namesakes: &[Vec<Examined>], known: &[DestinationState]) -> BTreeMap<String, String> {
+    let mut outranked = BTreeMap::new();
+    for group in namesakes {
+        let Some(nearest) = group.iter().min_by_key(|bundle| distance(bundle, known)) else { continue };
+        let farther = group.iter().filter(|bundle| distance(bundle, known) > distance(nearest, known));
+        outranked.extend(farther.map(|bundle| (bundle.bundle.clone(), nearest.bundle.clone())));
+    }
+    outranked
+}
