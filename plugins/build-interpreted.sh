@@ -86,6 +86,7 @@ use_node() {
     }
 }
 
+# shellcheck disable=SC2317 # Called by the name of its language.
 javascript() {
     local tool
     tool=$(tools_of javascript plugins/javascript/package-lock.json)
@@ -93,6 +94,7 @@ javascript() {
         --disable http fetch-event stdio random clocks --out "$3"
 }
 
+# shellcheck disable=SC2317 # Called by the name of its language.
 python() {
     local tool
     tool=$(tools_of python plugins/python/requirements.txt)

@@ -241,6 +241,7 @@ schema() {
         -c 'DROP DATABASE IF EXISTS waybill_prepare WITH (FORCE)' -c 'CREATE DATABASE waybill_prepare' >&2
     # Roles belong to the cluster, and migrations only grant to them; so they name them all.
     local role
+    # shellcheck disable=SC2013 # Each line is one word.
     for role in $(grep -oh 'waybill_[a-z]*' migrations/*.sql | sort -u); do
         "${run[@]}" -d waybill_prepare -c "DO \$\$ BEGIN CREATE ROLE $role LOGIN NOINHERIT; EXCEPTION WHEN duplicate_object THEN NULL; END \$\$" >&2
     done

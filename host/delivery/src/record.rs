@@ -4,6 +4,8 @@
 //! statement is repeated for one lease while the database is away. What could not be settled is passed on as
 //! such, and the attempt then writes nothing more to the row.
 
+mod end;
+
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
@@ -11,22 +13,16 @@ use futures::future::BoxFuture;
 use tokio::sync::Mutex;
 use uuid::Uuid;
 use waybill_attempt::{
-    Authorization, Delivered, EarlierAttempt, End, FinalNameLocation, KnownServer, NotRecorded, Record, Release,
-    Terminal,
+    Authorization, EarlierAttempt, End, FinalNameLocation, KnownServer, NotRecorded, Record, Terminal,
 };
 use waybill_remote::{Check, Journal, ServerFacts};
 use waybill_rules::job::contract::Contract;
 use waybill_rules::job::evidence::{Answer, Evidence, PublishForm};
 use waybill_rules::job::facts::FileFacts;
 use waybill_rules::job::on_record::{AttemptOnRecord, KeyHistory, NameHolder};
-use waybill_rules::job::remedy::Remedy;
-use waybill_rules::job::status::{FailureReason, Status};
-use waybill_rules::job::verdict::{Conclusion, WhyUnknown};
-use waybill_rules::policy::growing_delay;
-use waybill_store::{
-    self as store, CheckedServer, DeliveryOutcome, FinishedCheck, Pool, Released, Showed, StoreError, Write,
-};
+use waybill_store::{self as store, CheckedServer, FinishedCheck, Pool, Showed, StoreError, Write};
 
+use self::end::in_words;
 use super::error_chain::chain;
 use super::keeper::Held;
 use super::pause::Pauses;
@@ -70,6 +66,8 @@ pub struct JobRecord {
     /// For the log, which is all that a restore leaves of a later job.
     pub key: String,
     pub fence_asked: AtomicBool,
+    /// The receipt shows that the temporary file may still be there.
+    pub leftover: AtomicBool,
     /// The fence was refused because the original is Completed.
     pub original_delivered: AtomicBool,
     /// The publish's answer, while it is not known to be on record.
@@ -122,6 +120,9 @@ impl Record for JobRecord {
 
     fn append<'a>(&'a self, evidence: &'a Evidence) -> BoxFuture<'a, Result<(), NotRecorded>> {
         Box::pin(async move {
+            if let Evidence::Receipt(receipt) = evidence {
+                self.leftover.store(receipt.may_show_a_leftover(), Ordering::SeqCst);
+            }
             // What comes after the publish would mislead without its answer: that we removed the temporary file, say.
             let mut unrecorded = self.unrecorded.lock().await;
             if let Some(publish) = unrecorded.as_ref() {
@@ -334,156 +335,8 @@ impl JobRecord {
             Err(error) => Err(not_recorded(&error)),
         }
     }
-
-    async fn write(&self, end: &End) -> Terminal {
-        match end {
-            End::Nothing { why } => Terminal::Unwritten { why: why.clone() },
-            End::Stopped { during } => {
-                terminal(self.attempt, store::finish_stopped(&self.pool, self.job, self.attempt, during).await, |()| {
-                    Status::Stopped
-                })
-            }
-            End::Failed { reason, cause } => terminal(
-                self.attempt,
-                store::finish_failed(&self.pool, self.job, self.attempt, *reason, cause).await,
-                |()| Status::Failed,
-            ),
-            End::Released(release) => self.release(release).await,
-            End::Delivered(delivered) => self.delivered(delivered).await,
-        }
-    }
-
-    async fn release(&self, release: &Release) -> Terminal {
-        let (why, backoff) = match release {
-            Release::Partner(error) => {
-                if error.needs_attention() {
-                    self.pauses.needs_attention(self.destination, &error.to_string()).await;
-                } else {
-                    self.pauses.unreachable(self.destination, self.job).await;
-                }
-                (error.to_string(), self.backoff())
-            }
-            Release::LookFailed { why } => {
-                self.pauses.unreachable(self.destination, self.job).await;
-                (why.clone(), self.backoff())
-            }
-            Release::Host { why, remedy } => {
-                match remedy {
-                    Remedy::Person => self.pauses.needs_attention(self.destination, why).await,
-                    Remedy::Reachable => self.pauses.unreachable(self.destination, self.job).await,
-                    Remedy::AnotherAttempt => {}
-                }
-                (why.clone(), self.backoff())
-            }
-            Release::Attention { why } => {
-                self.pauses.needs_attention(self.destination, why).await;
-                (why.clone(), self.backoff())
-            }
-            Release::NameBusy { why } => (why.clone(), self.backoff()),
-            // Nothing is wrong with the partner: another host may go on at once.
-            Release::ShuttingDown => ("the host is shutting down".to_owned(), Duration::ZERO),
-        };
-        let counts = !matches!(release, Release::ShuttingDown | Release::NameBusy { .. });
-        let release = store::Release {
-            job: self.job,
-            attempt: self.attempt,
-            worker: self.worker.clone(),
-            why,
-            backoff,
-            max_attempts: self.bounds.max_attempts,
-        };
-        let written = if counts {
-            store::release(&self.pool, release).await
-        } else {
-            store::release_uncounted(&self.pool, release).await
-        };
-        terminal(self.attempt, written, |released| match released {
-            Released::Queued => Status::Queued,
-            Released::Stopped => Status::Stopped,
-            Released::AttemptsExhausted => Status::Failed,
-        })
-    }
-
-    fn backoff(&self) -> Duration {
-        let attempts = u32::try_from(self.attempt_count).unwrap_or(1);
-        growing_delay(attempts, self.bounds.first_backoff, self.bounds.longest_backoff)
-    }
-
-    async fn delivered(&self, delivered: &Delivered) -> Terminal {
-        let (outcome, proof) = match delivered {
-            Delivered::Concluded(
-                Conclusion::NotDelivered(_) | Conclusion::Unknown(WhyUnknown::AcknowledgedThoughNeverSent),
-            ) if self.original_delivered.load(Ordering::SeqCst) => {
-                let because = "The original was recorded as Completed during the upload; nothing was published.";
-                (DeliveryOutcome::Failed(FailureReason::OriginalDelivered), serde_json::json!({ "because": because }))
-            }
-            Delivered::Concluded(conclusion) => {
-                let outcome = match conclusion {
-                    Conclusion::Completed(_) => DeliveryOutcome::Completed,
-                    Conclusion::NotDelivered(_) => DeliveryOutcome::Failed(FailureReason::NotDelivered),
-                    Conclusion::Unknown(_) => DeliveryOutcome::OutcomeUnknown,
-                };
-                (outcome, serde_json::json!({ "code": conclusion.code(), "because": conclusion.sentence() }))
-            }
-            Delivered::Occupied { cause } => {
-                (DeliveryOutcome::Failed(FailureReason::FinalNameOccupied), serde_json::json!({ "because": cause }))
-            }
-            Delivered::OriginalThere { cause } => {
-                (DeliveryOutcome::Failed(FailureReason::OriginalDelivered), serde_json::json!({ "because": cause }))
-            }
-        };
-        let acknowledgment_within = self.contract.acknowledgment.as_ref().map(|acknowledgment| acknowledgment.period);
-        let finish = store::Finish {
-            job: self.job,
-            attempt: self.attempt,
-            outcome,
-            proof,
-            look_after: self.contract.settle.unwrap_or_default().max(self.bounds.look_after),
-            acknowledgment_within,
-        };
-        let was_cut =
-            |write: &Write<()>| matches!(write, Write::Refused(found) if found.is(Status::Delivering, self.attempt));
-        let written =
-            until_answered(self.lease_length, was_cut, || store::finish_delivery(&self.pool, finish.clone())).await;
-        if self.was_paused.load(Ordering::SeqCst) && matches!(written, Ok(Write::Written(()))) {
-            self.pauses.reached(self.destination).await;
-        }
-        terminal(self.attempt, written, |()| outcome.status())
-    }
-}
-
-fn terminal<T>(attempt: Uuid, written: Result<Write<T>, StoreError>, status: impl FnOnce(T) -> Status) -> Terminal {
-    match written {
-        Ok(Write::Written(value)) => Terminal::Written(status(value)),
-        // Its line was cut before the commit. The attempt still owns the row, and recovery will find it.
-        Ok(Write::Refused(found)) if found.attempt == Some(attempt) && !found.status.is_terminal() => {
-            Terminal::Unwritten {
-                why: format!("the last write did not take effect, and the job is still {}", found.status),
-            }
-        }
-        Ok(Write::Refused(_) | Write::Absent) => Terminal::NotOwner,
-        Err(error) => Terminal::Unwritten { why: chain(&error) },
-    }
 }
 
 fn not_recorded(error: &StoreError) -> NotRecorded {
     NotRecorded { why: chain(error) }
-}
-
-fn in_words(end: &End) -> String {
-    match end {
-        End::Stopped { during } => format!("stopped while {during}"),
-        End::Failed { reason, cause } => format!("{reason}: {cause}"),
-        End::Released(Release::Partner(error)) => error.to_string(),
-        End::Released(
-            Release::LookFailed { why }
-            | Release::Host { why, .. }
-            | Release::Attention { why }
-            | Release::NameBusy { why },
-        )
-        | End::Nothing { why } => why.clone(),
-        End::Released(Release::ShuttingDown) => "the host is shutting down".to_owned(),
-        End::Delivered(Delivered::Concluded(conclusion)) => conclusion.sentence().to_owned(),
-        End::Delivered(Delivered::Occupied { cause } | Delivered::OriginalThere { cause }) => cause.clone(),
-    }
 }

@@ -354,6 +354,7 @@ impl Shared {
             lease_length: self.lease,
             key: job.delivery_key.clone(),
             fence_asked: false.into(),
+            leftover: false.into(),
             original_delivered: false.into(),
             unrecorded: tokio::sync::Mutex::default(),
         });

@@ -4,7 +4,7 @@ use rustix::process::Signal;
 use waybill_tests::sftp_server::{Action, Behaviour, Fault, Gate, When};
 use waybill_tests::{Reach, SftpServer};
 
-use super::acme::{ANSWERS, Acme, KEEPS};
+use super::acme::{ANSWERS, Acme, DECIDED, KEEPS};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_restart_of_the_database_at_the_fence_costs_no_delivery() -> anyhow::Result<()> {
@@ -175,5 +175,23 @@ async fn a_frozen_worker_does_not_blame_the_partner_for_a_temporary_file_that_we
     acme.tells(&job, "After sending").await?.says(0, &["conclusion: never_sent"]);
     acme.run("waybill destination list").says(0, &["ready"]);
     assert_eq!(acme.publishes("a"), 0);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_later_look_clears_what_a_worker_or_a_persons_decision_left() -> anyhow::Result<()> {
+    let acme = Acme::new(&[KEEPS]).await?;
+    let _host = acme.host().await?;
+    let cleared = ".part was acknowledged by the server";
+    acme.server.once(When::Before, Action::Remove, Fault::refuse(4, "busy"));
+    acme.tells(&acme.delivered("a").await?, cleared).await?;
+    acme.server.once(When::Before, Action::Remove, Fault::refuse(4, "busy"));
+    acme.tells(&acme.unsent("b").await?, cleared).await?;
+    acme.collects("c.csv");
+    let job = acme.create("c");
+    acme.becomes(&job, "OutcomeUnknown").await?;
+    acme.ok(&format!("waybill job reconcile {job} --outcome completed {DECIDED}"));
+    acme.until(&format!("waybill job look {job}; waybill job explain {job}"), cleared).await?;
+    assert_eq!((acme.server.names_in("/").len(), ["a", "b", "c"].map(|key| acme.publishes(key))), (1, [1, 0, 1]));
     Ok(())
 }

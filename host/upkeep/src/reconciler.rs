@@ -304,7 +304,7 @@ impl Reconciler {
         if let Some(against) = against.filter(|_| new) {
             tracing::error!(job = %look.job, attempt = %look.attempt, against, "evidence contradicts the record; someone must review it (waybill job explain) and correct the record if it is wrong (waybill job correct)");
         }
-        if inspection.attempt.status == Status::Completed && against.is_none() && inspection.left_a_link() {
+        if against.is_none() && (inspection.attempt.status == Status::Failed || inspection.left_a_link()) {
             self.clear_up(look, inspection, &self.run()).await;
         }
         // Only a look that could read the answers ends the wait for one.

@@ -107,7 +107,7 @@ async fn del_09_after_an_unanswered_publish_and_without_leave_nobody_removes_it_
 async fn del_09_a_linked_file_whose_temporary_name_stays_is_delivered_and_the_name_is_on_record() -> anyhow::Result<()>
 {
     // A line that is cut there ends the plugin's call too, and a later look completes it.
-    for (fault, first, removals) in [(Fault::refuse(4, "not today"), COMPLETED, 1), (Fault::Cut, UNKNOWN, 2)] {
+    for (fault, first) in [(Fault::refuse(4, "not today"), COMPLETED), (Fault::Cut, UNKNOWN)] {
         let told = fault.clone();
         let silent = Silent::ended(Behaviour::default(), agreed(ONE_STEP), move |_, event| {
             (event.when == When::Before && event.action == Action::Remove).then(|| told.clone())
@@ -120,7 +120,7 @@ async fn del_09_a_linked_file_whose_temporary_name_stays_is_delivered_and_the_na
         silent.looked().await?;
         assert_eq!(silent.stands().await?, COMPLETED, "{fault:?}");
         assert!(silent.server.read(&temporary).is_some(), "{fault:?}");
-        assert_eq!((silent.server.times_written(&silent.name()), silent.removals().await?), (1, removals), "{fault:?}");
+        assert_eq!((silent.server.times_written(&silent.name()), silent.removals().await?), (1, 2), "{fault:?}");
     }
     Ok(())
 }

@@ -216,3 +216,13 @@ impl Story {
         }
     }
 }
+
+/// True if the latest look may have left a temporary file that the contract lets a host remove.
+pub(crate) fn needs_cleanup(job: &Job, events: &[AttemptEvent]) -> bool {
+    let latest = events
+        .iter()
+        .rev()
+        .find_map(|event| evidence::evidence(event)?.look().filter(|look| look.temporary.is_some()).cloned());
+    evidence::contract(job, events).is_some_and(|contract| contract.may_remove_temporaries)
+        && latest.is_none_or(|look| look.may_show_a_leftover())
+}

@@ -13,7 +13,7 @@ use crate::error::OperationError;
 use crate::explain;
 use crate::message::Message;
 
-/// After this, a host checks whether an acknowledgment contradicts the record, if the contract has one.
+/// After this, a host checks whether an acknowledgment contradicts the record, and clears up.
 const LOOK_AFTER: Duration = Duration::from_mins(1);
 
 pub async fn reconcile(pool: &Pool, pending: &PendingDecision, outcome: Outcome) -> Result<(), OperationError> {
@@ -22,6 +22,7 @@ pub async fn reconcile(pool: &Pool, pending: &PendingDecision, outcome: Outcome)
         return super::held::close(pool, pending, outcome).await;
     }
     let events = store::events_of(pool, job.id).await?;
+    let one_look = explain::needs_cleanup(job, &events).then_some(Duration::ZERO);
     let by_hand = ReconciliationByHand {
         tenant: job.tenant,
         job: job.id,
@@ -29,7 +30,7 @@ pub async fn reconcile(pool: &Pool, pending: &PendingDecision, outcome: Outcome)
         delivered: outcome == Outcome::Completed,
         decision: pending.decision.clone(),
         look_after: LOOK_AFTER,
-        acknowledgment_within: explain::acknowledgment_period(pool, job, &events).await?,
+        acknowledgment_within: explain::acknowledgment_period(pool, job, &events).await?.or(one_look),
     };
     match store::reconcile_by_hand(pool, by_hand).await {
         Ok(Write::Written(())) => Ok(()),

@@ -6,7 +6,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::contract::Contract;
-use super::facts::Listing;
+use super::facts::{Found, Listing};
 
 /// How a final name comes into being.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
@@ -163,6 +163,13 @@ pub struct Receipt {
     /// What the host concluded and why.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub conclusion: Option<String>,
+}
+
+impl Receipt {
+    /// True unless the temporary name was seen to be gone, or there is none.
+    pub fn may_show_a_leftover(&self) -> bool {
+        self.temporary_removed != Some(true) && self.temporary.as_ref().is_some_and(|look| look.found != Found::Absent)
+    }
 }
 
 /// One auxiliary file that was put beside the data file.
