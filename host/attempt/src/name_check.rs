@@ -103,7 +103,8 @@ async fn acceptance_of(
         publish: Publish::NeverSent,
         evidence: &[],
         others: &others,
-        attempts_past_the_fence: history.past_fence,
+        // An acceptance of the key stops a replacement, whichever earlier attempt it is about.
+        attempts_past_the_fence: 1,
         looked_after: Duration::MAX,
         looked_since_answer: Duration::ZERO,
     };

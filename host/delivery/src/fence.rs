@@ -19,6 +19,11 @@ impl Fence for JobRecord {
             if self.fence_asked.swap(true, Ordering::SeqCst) {
                 return Err(FenceRefused { why: "this attempt has asked before".to_owned() });
             }
+            let accepted = self.patiently(|| store::accepted_meanwhile(&self.pool, self.job));
+            if self.is_replacement && accepted.await.map_err(|error| FenceRefused { why: chain(&error) })? {
+                self.original_delivered.store(true, Ordering::SeqCst);
+                return Err(FenceRefused { why: "the partner has accepted an earlier attempt by now".to_owned() });
+            }
             let was_cut = |write: &Write<()>| matches!(write, Write::Refused(found) if self.obstacle(found).is_none());
             let why = match until_answered(self.lease_length, was_cut, || self.commit_fence(form)).await {
                 Ok(Write::Written(())) => {

@@ -65,10 +65,11 @@ pub struct JobRecord {
     pub lease_length: Duration,
     /// For the log, which is all that a restore leaves of a later job.
     pub key: String,
+    pub is_replacement: bool,
     pub fence_asked: AtomicBool,
     /// The receipt shows that the temporary file may still be there.
     pub leftover: AtomicBool,
-    /// The fence was refused because the original is Completed.
+    /// The fence was refused because the key is known to be delivered.
     pub original_delivered: AtomicBool,
     /// The publish's answer, while it is not known to be on record.
     pub unrecorded: Mutex<Option<Evidence>>,
@@ -316,7 +317,7 @@ impl Record for JobRecord {
 }
 
 impl JobRecord {
-    async fn patiently<T, F: Future<Output = Result<T, StoreError>>>(
+    pub(crate) async fn patiently<T, F: Future<Output = Result<T, StoreError>>>(
         &self,
         call: impl Fn() -> F,
     ) -> Result<T, StoreError> {

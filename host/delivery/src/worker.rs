@@ -353,6 +353,7 @@ impl Shared {
             was_paused: was_paused.into(),
             lease_length: self.lease,
             key: job.delivery_key.clone(),
+            is_replacement: job.replacement.is_some(),
             fence_asked: false.into(),
             leftover: false.into(),
             original_delivered: false.into(),

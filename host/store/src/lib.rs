@@ -92,6 +92,7 @@ pub use outcomes::reconcile::{Conclusion, Reconciliation, reconcile};
 pub use outcomes::reconcile_by_hand::{ReconciliationByHand, reconcile_by_hand};
 pub use recovery::find_expired::{Case, Expired, ExpiredAfter, Standing, find_expired};
 pub use recovery::take_over;
+pub use replacements::accepted_meanwhile::accepted_meanwhile;
 pub use replacements::create_replacement::{
     NewReplacement, OpenAttempt, ReplacementRefused, create_replacement, open_attempts,
 };

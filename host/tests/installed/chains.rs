@@ -152,3 +152,32 @@ async fn a_standing_order_replaces_later_unsent_jobs_so_many_times_in_its_givers
     acme.run(&format!("{order} --times 0 --reason mended")).says(0, &["NoOrder"]);
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn an_acceptance_that_fits_two_attempts_stops_a_third_before_or_during_its_upload() -> anyhow::Result<()> {
+    let acme = Acme::new(&[KEEPS, ANSWERS]).await?;
+    let _host = acme.host().await?;
+    acme.collects(".csv");
+    for key in ["before", "during"] {
+        let accept = || acme.server.put(&format!("/{key}.csv.ack"), format!("OK {key}"));
+        let original = acme.create(key);
+        acme.becomes(&original, "OutcomeUnknown").await?;
+        let first = acme.replace(&original, "--cannot-upload surely");
+        acme.becomes(&first, "OutcomeUnknown").await?;
+        acme.ok(&format!("waybill job reconcile {first} --outcome not-delivered {DECIDED}"));
+        let upload = (key == "during").then(|| acme.hold_close(".part"));
+        if upload.is_none() {
+            accept()?;
+        }
+        let second = acme.replace(&original, "--cannot-upload surely");
+        if let Some(upload) = upload {
+            upload.reached().await?;
+            accept()?;
+            acme.tells(&original, "says accepted").await?;
+            upload.open();
+        }
+        acme.becomes(&second, "Failed/OriginalDelivered").await?;
+        assert_eq!(acme.publishes(key), 2);
+    }
+    Ok(())
+}

@@ -95,7 +95,8 @@ impl JobRecord {
             Delivered::Concluded(
                 Conclusion::NotDelivered(_) | Conclusion::Unknown(WhyUnknown::AcknowledgedThoughNeverSent),
             ) if self.original_delivered.load(Ordering::SeqCst) => {
-                let because = "The original was recorded as Completed during the upload; nothing was published.";
+                let because =
+                    "An earlier job of its key turned out to be delivered during the upload; nothing was published.";
                 (DeliveryOutcome::Failed(FailureReason::OriginalDelivered), serde_json::json!({ "because": because }))
             }
             Delivered::Concluded(conclusion) => {

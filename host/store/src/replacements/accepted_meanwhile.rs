@@ -1,0 +1,27 @@
+//! An acceptance that came during a replacement's upload, and completed no job: a person had settled that one, or it
+//! fits several.
+
+use uuid::Uuid;
+
+use crate::database::error::StoreError;
+use crate::database::pools::Pool;
+
+/// True if one was recorded for another job of the key that may have arrived, since this one was authorized.
+pub async fn accepted_meanwhile(pool: &Pool, job: Uuid) -> Result<bool, StoreError> {
+    const ACT: &str = "accepted_meanwhile";
+    let mut connection = pool.acquire(ACT).await?;
+    sqlx::query_scalar!(
+        r#"-- store::accepted_meanwhile
+           SELECT EXISTS (
+               SELECT FROM export_jobs AS own
+               JOIN export_jobs AS other USING (tenant_id, delivery_key)
+               JOIN export_attempt_events AS event ON event.job_id = other.id
+               WHERE own.id = $1 AND other.id <> own.id AND may_have_arrived(other)
+                 AND event.recorded_at > own.delivery_authorized_at
+                 -- What speaks against a delivery stands first.
+                 AND event.detail #>> '{acknowledgments,0,says}' = 'accepted'
+                 AND coalesce(event.detail #>> '{acknowledgments,0,sha256}' = encode(other.expected_file_sha256, 'hex'), true)
+           ) AS "accepted!""#,
+        job
+    ).fetch_one(&mut *connection).await.map_err(|error| StoreError::sort(ACT, error))
+}
