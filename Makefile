@@ -2,7 +2,7 @@
 SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := help
-.PHONY: help demo test check mutants-sql services plugins prepare lint clean-services
+.PHONY: help demo test check mutants-sql services plugins prepare lint clean-services package package-check hosts-check scale-check bench-api
 
 help: ## This list.
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## (.*)/  make \1|\2/' | column -t -s '|'
@@ -16,6 +16,25 @@ test: ## All set-up, then all tests. Stops at the end what it started.
 
 check: ## Formatting, lints and unit tests of the crates that you changed, or of CRATES="store rules".
 	@tests/check.sh $(CRATES)
+
+package: ## A Debian package, in target/package.
+	@cargo build --release --locked --bin waybill
+	@deploy/package.sh
+
+package-check: package ## Installs it in a new Debian root, and delivers a file there. Needs root.
+	@deploy/package-check.sh
+
+hosts-check: ## Three hosts deliver 2,000 jobs under faults, once with each broker.
+	@tests/setup.sh packages
+	@cargo nextest run --release --profile long --run-ignored only --no-capture hosts_check::
+
+scale-check: ## The pages that the frequent statements read at ten million jobs.
+	@tests/setup.sh packages
+	@cargo nextest run --release --profile long --run-ignored only --no-capture store::large::
+
+bench-api: ## Creations a second over HTTP, beside pgbench.
+	@cargo build --release --bin waybill
+	@tests/bench/creations.sh
 
 mutants-sql: ## Takes each predicate of each SQL statement out and expects a test to fail. Long; goes on where it stopped.
 	@tests/setup.sh
@@ -38,7 +57,11 @@ lint: ## Formatting and lints; nothing is changed.
 	@cargo fmt --manifest-path plugins/openpgp-builder/Cargo.toml --check
 	@cargo clippy --release --all-targets -- -D warnings
 	@plugins/lint.sh
-	@shellcheck .ci/run tests/*.sh plugins/*.sh
+	@shellcheck .ci/run tests/*.sh tests/bench/*.sh plugins/*.sh deploy/*.sh deploy/debian/{postinst,prerm,waybill-admin}
+	@promtool check rules deploy/alerts.yml
+	@tests/setup.sh tools
+	@target/tools/python/bin/ruff check --quiet --no-cache tests/tools
+	@target/tools/node/node_modules/.bin/biome lint --error-on-warnings tests/tools host/web/src
 
 clean-services: ## Stops the tests' PostgreSQL and removes its data.
 	@tests/setup.sh clean

@@ -22,3 +22,15 @@ else
 fi
 # The plugins' own tests, compiled for this machine.
 cargo test --quiet -p waybill-guest -p '*-builder' -p '*-destination' </dev/null
+
+# The store's tests again, on the newest PostgreSQL.
+if [ $# -gt 0 ]; then exit; fi
+if [ -z "${CI:-}" ] && ! { command -v micromamba && cargo nextest --version; } >/dev/null 2>&1; then
+    echo "test: PostgreSQL 18 was not tried; that needs micromamba and cargo-nextest" >&2
+    exit
+fi
+newest=$(tests/setup.sh newest)
+tests/setup.sh clean
+trap 'tests/setup.sh clean' EXIT
+TEST_POSTGRES=$newest tests/setup.sh services
+cargo nextest run --release --profile newest-postgres </dev/null

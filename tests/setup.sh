@@ -5,6 +5,8 @@
 #   tests/setup.sh packages   only the packages: installs them as root, else says what to install
 #   tests/setup.sh plugins    only the plugins, into target/plugins
 #   tests/setup.sh servers    only the servers that are Python packages, into target/servers
+#   tests/setup.sh tools      only the linters, the fuzzer and the provider of sign-ins, into target/tools
+#   tests/setup.sh newest     prints where the newest PostgreSQL is, for TEST_POSTGRES; it needs micromamba
 #   tests/setup.sh services   starts the tests' PostgreSQL, if it does not run
 #   tests/setup.sh stop       stops it
 #   tests/setup.sh clean      stops it and removes its data
@@ -17,6 +19,10 @@ step() { printf 'setup: %s\n' "$*" >&2; }
 fail() { printf 'setup: %s\n' "$*" >&2; exit 1; }
 
 postgres_programs() {
+    if [ -n "${TEST_POSTGRES:-}" ]; then
+        echo "$TEST_POSTGRES"
+        return
+    fi
     local found
     found=$(printf '%s\n' /usr/lib/postgresql/*/bin/postgres | sort -t/ -k5 -rn | head -n 1)
     if [ ! -x "$found" ]; then found=$(command -v postgres) || return 0; fi
@@ -38,6 +44,10 @@ packages() {
     [ -x /usr/sbin/proftpd ] || missing+=(proftpd-core)
     [ -e /usr/lib/proftpd/mod_sftp.so ] || missing+=(proftpd-mod-crypto)
     command -v shellcheck >/dev/null || missing+=(shellcheck)
+    [ -x /usr/sbin/nats-server ] || missing+=(nats-server)
+    [ -x /usr/sbin/pgbouncer ] || missing+=(pgbouncer)
+    [ -x /usr/bin/promtool ] || missing+=(prometheus)
+    [ -x /usr/bin/curl ] || missing+=(curl ca-certificates)
     command -v rclone >/dev/null || missing+=(rclone)
     # Without ensurepip a virtual environment has no pip.
     python3 -c 'import venv, ensurepip' 2>/dev/null || missing+=(python3 python3-venv)
@@ -70,6 +80,9 @@ packages() {
     if [ -d /run/systemd/system ]; then
         case " ${missing[*]} " in *" openssh-server "*) systemctl --quiet disable ssh.service ;; esac
         case " ${missing[*]} " in *" proftpd-core "*) systemctl --quiet disable proftpd.service ;; esac
+        for package in nats-server pgbouncer prometheus; do
+            case " ${missing[*]} " in *" $package "*) systemctl --quiet disable "$package.service" ;; esac
+        done
     fi
     if [ "$(trap -p EXIT)" ]; then
         rm -f /usr/sbin/policy-rc.d
@@ -101,17 +114,42 @@ plugins() {
     if [ -d target/cache/waybill/compiled ]; then find target/cache/waybill/compiled -type f -mtime +7 -delete; fi
 }
 
-# Servers that are Python packages, installed once for each list of them: the file `complete` comes last.
-servers() {
-    local list=tests/servers/requirements.txt directory=target/servers/python digest
+# The Python packages of tests/$1, installed once for each list of them: the file `complete` comes last.
+python_packages() {
+    local list=tests/$1/requirements.txt directory=target/$1/python digest
     digest=$(sha256sum <"$list")
     if [ "$(cat "$directory/complete" 2>/dev/null)" = "$digest" ]; then return; fi
-    step "installing AsyncSSH, Paramiko and moto into $directory"
+    step "installing $list into $directory"
     rm -rf "$directory"
     mkdir -p "$directory"
     python3 -m venv "$directory"
-    "$directory/bin/python" -m pip install --quiet --disable-pip-version-check --require-hashes --no-deps -r "$list" >&2
+    "$directory/bin/python" -m pip install --quiet --disable-pip-version-check --no-deps -r "$list" >&2
     printf '%s\n' "$digest" >"$directory/complete"
+}
+
+tools() {
+    python_packages tools
+    local directory=target/tools/node
+    mkdir -p "$directory"
+    cp tests/tools/{*.js,package*.json} "$directory"
+    ln -sf "$(node --print process.execPath)" "$directory/node"
+    if cmp -s tests/tools/package-lock.json "$directory/complete"; then return; fi
+    step "installing tests/tools/package.json into $directory"
+    npm ci --silent --ignore-scripts --no-audit --no-fund --prefix "$directory" >&2
+    cp tests/tools/package-lock.json "$directory/complete"
+}
+
+# Outside the repository, which the server's account may be unable to enter.
+newest() {
+    local prefix=${XDG_CACHE_HOME:-$HOME/.cache}/waybill-postgresql-18
+    if [ "$(id -u)" -eq 0 ]; then prefix=/var/cache/waybill-postgresql-18; fi
+    if [ ! -e "$prefix/complete" ]; then
+        step "installing PostgreSQL 18 into $prefix"
+        rm -rf "$prefix"
+        micromamba create --quiet --yes --prefix "$prefix" --channel conda-forge postgresql=18 >&2
+        touch "$prefix/complete"
+    fi
+    echo "$prefix/bin"
 }
 
 # PostgreSQL refuses to run as root.
@@ -255,13 +293,15 @@ schema() {
 }
 
 case "${1:-all}" in
-    all) packages; servers; plugins ;;
+    all) packages; python_packages servers; tools; plugins ;;
     packages) packages ;;
     plugins) plugins ;;
-    servers) servers ;;
+    servers) python_packages servers ;;
+    tools) tools ;;
+    newest) newest ;;
     services) start_services ;;
     stop) stop_services ;;
     clean) clean_services ;;
     schema) schema ;;
-    *) fail "unknown: $1 (packages, plugins, servers, services, stop, clean, schema, or nothing for all set-up)" ;;
+    *) fail "unknown: $1 (packages, plugins, servers, tools, newest, services, stop, clean, schema, or nothing for all set-up)" ;;
 esac

@@ -3,6 +3,7 @@
 use std::io::IsTerminal as _;
 
 use tracing_subscriber::EnvFilter;
+use tracing_subscriber::prelude::*;
 
 /// How logs are written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -14,17 +15,26 @@ pub enum LogFormat {
 /// Starts logging to standard error. `filter` is in the syntax of `RUST_LOG`; an unusable one is reported and `info` taken.
 pub fn start(format: LogFormat, filter: &str) {
     // Host keys, handshakes and statements of the libraries are noise at `info`.
-    let quiet = "russh=warn,russh_sftp=off,sqlx=warn,wasmtime=warn,cranelift=warn";
+    let quiet = "async_nats=warn,opentelemetry=warn,russh=warn,russh_sftp=off,sqlx=warn,wasmtime=warn,cranelift=warn";
     let (filter, wrong) = match EnvFilter::try_new(format!("{quiet},{}", with_crate_names(filter))) {
         Ok(filter) => (filter, None),
         Err(error) => (EnvFilter::new(format!("{quiet},info")), Some(error)),
     };
     let colours = std::io::stderr().is_terminal();
-    let builder = tracing_subscriber::fmt().with_env_filter(filter).with_ansi(colours).with_writer(std::io::stderr);
-    let started = match format {
-        LogFormat::Text => builder.try_init(),
-        LogFormat::Json => builder.json().flatten_event(true).try_init(),
+    let lines = tracing_subscriber::fmt::layer().with_ansi(colours).with_writer(std::io::stderr);
+    let lines = match format {
+        LogFormat::Text => lines.boxed(),
+        LogFormat::Json => lines.json().flatten_event(true).boxed(),
     };
+    waybill_web::client::choose_tls_provider();
+    let (spans, failed) = match waybill_telemetry::trace::layer() {
+        Ok(spans) => (spans, None),
+        Err(error) => (None, Some(error)),
+    };
+    let started = tracing_subscriber::registry().with(spans).with(lines.with_filter(filter)).try_init();
+    if let Some(error) = failed {
+        tracing::error!(%error, "no traces are exported; check the variables OTEL_EXPORTER_OTLP_*");
+    }
     if let (Ok(()), Some(error)) = (started, wrong) {
         tracing::warn!(%error, "the log filter cannot be used; logging at info");
     }

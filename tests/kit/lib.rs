@@ -8,6 +8,7 @@ pub mod database;
 pub mod failover;
 pub mod house;
 pub mod moto;
+pub mod nats;
 pub mod object_store;
 pub mod operations;
 pub mod partner_server;

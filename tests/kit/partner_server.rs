@@ -126,7 +126,7 @@ impl Product {
 }
 
 /// A program that ends with the thread that starts it, also where a test is killed.
-fn bound_to_the_test(program: impl AsRef<OsStr>) -> Command {
+pub(crate) fn bound_to_the_test(program: impl AsRef<OsStr>) -> Command {
     let mut command = Command::new("setpriv");
     command.args(["--pdeathsig", "KILL", "--"]).arg(program);
     command

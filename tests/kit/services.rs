@@ -126,3 +126,9 @@ fn lock(path: &Path) -> anyhow::Result<fs::File> {
     flock(&file, FlockOperation::LockExclusive).with_context(|| format!("locking {}", path.display()))?;
     Ok(file)
 }
+
+/// A port below those that the system hands out by itself, so that it stays free until a server takes it.
+pub fn free_port() -> anyhow::Result<u16> {
+    let mut ports = std::iter::repeat_with(|| rand::random_range(10_000..32_000)).take(100);
+    ports.find(|port| std::net::TcpListener::bind(("127.0.0.1", *port)).is_ok()).context("no port is free")
+}

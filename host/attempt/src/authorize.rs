@@ -88,7 +88,8 @@ async fn list(
     final_name: &str,
     place: &FinalNameLocation,
 ) -> Result<name_check::FinalNameCheck, End> {
-    let history = record.history(place).await.map_err(|error| End::Nothing { why: error.to_string() })?;
+    let history =
+        name_check::history(context, record, place).await.map_err(|error| End::Nothing { why: error.to_string() })?;
     let seen = tokio::select! {
         biased;
         () = context.stop.token().cancelled() => return Err(stopped(context, "listing")),

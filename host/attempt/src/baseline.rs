@@ -34,7 +34,7 @@ pub(super) async fn take(
     prepared: &Prepared,
 ) -> Result<Baseline, End> {
     // Without the record of the others nothing under the final name is identified, which is the cautious side.
-    let history = record.history(&prepared.place).await;
+    let history = name_check::history(context, record, &prepared.place).await;
     let (history, unread) = history.map_or_else(|why| (KeyHistory::unreadable(), Some(why)), |read| (read, None));
     let seen = name_check::check(context, record, session, &prepared.expected.name, &history).await;
     let acknowledgments = final_look::acknowledgments_there(context, session, &prepared.names).await;

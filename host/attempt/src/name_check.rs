@@ -13,6 +13,7 @@ use waybill_rules::job::verdict::{Acceptance, Before, Intent, Publish, before_se
 use super::context::AttemptContext;
 use super::later_look::{answers_to, names_of};
 use super::record::{Record, Release};
+use crate::record::{FinalNameLocation, NotRecorded};
 
 /// A look at the final name, and the answer.
 pub(super) struct FinalNameCheck {
@@ -20,6 +21,18 @@ pub(super) struct FinalNameCheck {
     pub answer: Before,
     /// Why it cannot be told, where that was not the look itself.
     unclear: Option<String>,
+}
+
+/// What [`check`] needs of other attempts. To an original under a name of its own, any file there is in the way.
+pub(super) async fn history(
+    context: &AttemptContext,
+    record: &dyn Record,
+    place: &FinalNameLocation,
+) -> Result<KeyHistory, NotRecorded> {
+    if context.job.replacement.is_none() && !context.bundle.manifest.contract.names_reused {
+        return Ok(KeyHistory::default());
+    }
+    record.history(place).await
 }
 
 /// Looks at the final name and decides.

@@ -12,67 +12,12 @@
 //!
 //! Not promised: that a wake-up is received only once, or that it still means anything when it is.
 
-mod postgres;
+mod nats;
+mod publisher;
+mod receiver;
+mod wakeup;
 
-use std::error::Error;
-
-pub use postgres::{Publisher, Receiver, Subscription};
-use uuid::Uuid;
-use waybill_store::StoreError;
-
-/// A wake-up that this worker holds.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Wakeup {
-    pub message: Uuid,
-    pub job: Uuid,
-    /// The job's destination when it was published. The row tells the present one.
-    pub destination: Uuid,
-    /// Receipts so far, this one included.
-    pub deliveries: i32,
-    /// Proves the hold.
-    token: Uuid,
-}
-
-/// What the broker said to a publish. Each means that the outbox entry is done.
-#[must_use]
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub enum Published {
-    Accepted,
-    /// It has this message id already.
-    Duplicate,
-    /// The job is gone or not queued; whatever queues it again writes a wake-up of its own.
-    NothingToWake,
-}
-
-/// Why the broker did not do what was asked. Each may be tried again.
-#[derive(Debug, thiserror::Error)]
-pub enum BrokerError {
-    #[error(
-        "{act}: the broker could not be reached, and nothing was sent; check that it is running and accepts this login"
-    )]
-    Unreachable { act: &'static str, source: Box<dyn Error + Send + Sync> },
-    #[error("{act}: the broker's answer was lost; it may have been done")]
-    Unanswered { act: &'static str, source: Box<dyn Error + Send + Sync> },
-    #[error("{act}: the broker refused it; the broker's log says why")]
-    Refused { act: &'static str, source: Box<dyn Error + Send + Sync> },
-}
-
-impl BrokerError {
-    /// A stable code for the outbox and for metrics.
-    pub const fn code(&self) -> &'static str {
-        match self {
-            Self::Unreachable { .. } => "broker_unreachable",
-            Self::Unanswered { .. } => "broker_unanswered",
-            Self::Refused { .. } => "broker_refused",
-        }
-    }
-
-    fn of(act: &'static str, error: StoreError) -> Self {
-        let source = Box::new(error);
-        match *source {
-            StoreError::NeverSent { .. } => Self::Unreachable { act, source },
-            StoreError::MaybeCommitted { .. } => Self::Unanswered { act, source },
-            StoreError::Answered { .. } | StoreError::Unreadable { .. } => Self::Refused { act, source },
-        }
-    }
-}
+pub use nats::Nats;
+pub use publisher::{Publisher, publish_page, publisher_over};
+pub use receiver::{Receiver, Subscription, receiver_over};
+pub use wakeup::{BrokerError, Published, Wakeup, row_of};

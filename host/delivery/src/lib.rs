@@ -7,6 +7,7 @@
 mod error_chain;
 mod fence;
 pub mod keeper;
+mod measure;
 mod pause;
 mod places;
 mod reach;
@@ -15,5 +16,6 @@ mod retry;
 pub mod stop_watcher;
 mod worker;
 
+pub use measure::register_metrics;
 pub use record::Bounds;
 pub use worker::{Worker, WorkerParts, policy_input, spawn_worker};

@@ -5,7 +5,11 @@
 //! credential that is refused, or is not there, needs a person. Policy reads both. What cannot be recorded here is only logged: the job
 //! itself was handed back with a wake-up of its own.
 
+use std::time::Duration;
+
+use tokio::time::Instant;
 use uuid::Uuid;
+use waybill_remote::ConnectError;
 use waybill_store::{self as store, Pool};
 
 use super::error_chain::chain;
@@ -14,11 +18,26 @@ use super::error_chain::chain;
 #[derive(Clone)]
 pub struct Pauses {
     pool: Pool,
+    worker: String,
+    session_idle: Duration,
 }
 
 impl Pauses {
-    pub fn new(pool: Pool) -> Self {
-        Self { pool }
+    pub fn new(pool: Pool, worker: String, session_idle: Duration) -> Self {
+        Self { pool, worker, session_idle }
+    }
+
+    /// True if a login, tried after `began`, was refused while another of our sessions had that account.
+    pub async fn was_crowded_out(&self, destination: Uuid, job: Uuid, began: Instant, error: &ConnectError) -> bool {
+        if !matches!(error, ConnectError::Credential { .. }) {
+            return false;
+        }
+        let login =
+            store::RefusedLogin { destination, attempt: Some((job, &self.worker)), began, idle: self.session_idle };
+        store::blame_other_session(&self.pool, &login).await.unwrap_or_else(|error| {
+            tracing::warn!(%destination, error = chain(&error), "could not ask for our other sessions");
+            false
+        })
     }
 
     /// A person must mend it.

@@ -1,50 +1,92 @@
-//! How many of a worker's attempts one partner may have at once: not all of them, so that a slow one keeps no other waiting.
+//! Shares a worker's attempts fairly: no tenant, partner or destination gets all of them while another one is served.
 //!
-//! It is counted by partner and not by destination, because what is slow is a partner's server or its plugin, which its
-//! destinations share.
+//! It also remembers for a moment which destinations are at a limit, so that their backlog is not received in vain.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
-/// Attempts under way, by partner: each holds a clone of its partner's entry.
+use tokio::time::Instant;
+use uuid::Uuid;
+use waybill_plugin::{Bundle, Destination, Served};
+
+/// How long a destination at its limit is left out, unless one of our attempts there ends.
+const FULL_FOR: Duration = Duration::from_millis(900);
+/// For this long afterwards, wake-ups are received one by one: most of a batch would be refused.
+const NARROW_FOR: Duration = Duration::from_secs(10);
+
 pub struct Places {
     most: usize,
-    taken: Mutex<HashMap<String, Arc<()>>>,
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+struct State {
+    /// Each attempt under way holds a clone of the entries of its groups.
+    taken: HashMap<Group, Arc<()>>,
+    full_until: HashMap<Uuid, Instant>,
+}
+
+#[derive(Clone, PartialEq, Eq, Hash)]
+enum Group {
+    Tenant(Uuid),
+    Partner(String),
+    Destination(Uuid),
+}
+
+fn groups(bundle: &Bundle, destination: &Destination) -> [Group; 3] {
+    [Group::Tenant(destination.tenant), Group::Partner(bundle.partner.clone()), Group::Destination(destination.id)]
 }
 
 impl Places {
     /// Of so many attempts at once a quarter, and at least one, is left to others.
     pub fn of(concurrency: usize) -> Self {
         let others = (concurrency / 4).max(1);
-        Self { most: concurrency.saturating_sub(others).max(1), taken: Mutex::default() }
+        Self { most: concurrency.saturating_sub(others).max(1), state: Mutex::default() }
     }
 
-    /// How many more this partner may have.
-    pub fn left(&self, partner: &str) -> usize {
-        let taken = self.taken.lock().unwrap_or_else(PoisonError::into_inner);
-        let under_way = taken.get(partner).map_or(0, |taken| Arc::strong_count(taken) - 1);
-        self.most.saturating_sub(under_way)
-    }
-
-    /// Counts an attempt of this partner until what is returned is dropped.
-    pub fn take(&self, partner: &str) -> Arc<()> {
-        let mut taken = self.taken.lock().unwrap_or_else(PoisonError::into_inner);
-        Arc::clone(taken.entry(partner.to_owned()).or_default())
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn plg_03_a_partner_may_have_one_attempt_at_least_and_never_all_of_several() {
-        for (concurrency, most) in [(1, 1), (2, 1), (3, 2), (4, 3), (8, 6), (32, 24)] {
-            let places = Places::of(concurrency);
-            let mut taken: Vec<_> = (0..most).map(|_| places.take("slow")).collect();
-            assert_eq!((places.left("slow"), places.left("other")), (0, most), "of {concurrency}");
-            taken.pop();
-            assert_eq!(places.left("slow"), 1);
+    /// How many more attempts each destination may begin.
+    pub fn left(&self, bundles: &[Arc<Bundle>]) -> Vec<(Uuid, usize)> {
+        let all: Vec<_> = bundles
+            .iter()
+            .flat_map(|bundle| bundle.destinations.iter().map(|one| (one.id, groups(bundle, one))))
+            .collect();
+        let mut members: HashMap<&Group, usize> = HashMap::new();
+        for group in all.iter().flat_map(|(_, groups)| groups) {
+            *members.entry(group).or_default() += 1;
         }
+        let (state, now) = (self.state(), Instant::now());
+        let left = |(id, groups): &(Uuid, [Group; 3])| {
+            let by_limit = match state.full_until.get(id) {
+                Some(until) if now < *until => 0,
+                Some(until) if now < *until + NARROW_FOR => 1,
+                Some(_) | None => usize::MAX,
+            };
+            // A group that has all destinations keeps nobody waiting.
+            let rivals = groups.iter().filter(|group| members.get(group) != Some(&all.len()));
+            let under_way = rivals.map(|group| state.taken.get(group).map_or(0, |taken| Arc::strong_count(taken) - 1));
+            (*id, under_way.map(|count| self.most.saturating_sub(count)).fold(by_limit, usize::min))
+        };
+        all.iter().map(left).collect()
+    }
+
+    /// Counts an attempt until what is returned is dropped.
+    pub fn take(&self, served: &Served) -> [Arc<()>; 3] {
+        let mut state = self.state();
+        groups(&served.bundle, &served.destination).map(|group| Arc::clone(state.taken.entry(group).or_default()))
+    }
+
+    /// A claim was refused at a limit.
+    pub fn is_full(&self, destination: Uuid) {
+        self.state().full_until.insert(destination, Instant::now() + FULL_FOR);
+    }
+
+    /// One of our sessions there has ended.
+    pub fn has_room(&self, destination: Uuid) {
+        self.state().full_until.entry(destination).and_modify(|until| *until = Instant::now());
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

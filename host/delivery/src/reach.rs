@@ -7,11 +7,19 @@ use waybill_remote::{RemoteError, Session, Sessions};
 use waybill_rules::job::names::Parts;
 use waybill_rules::job::remedy::Remedy;
 
+use crate::pause::Pauses;
+
 /// Longest time for a database to describe one query.
 const DESCRIBED_WITHIN: Duration = Duration::from_secs(10);
 
 /// Connects, writes a scratch file, and has the queries described; none is run. An error says what keeps every job of the destination from its file.
-pub async fn reach(sessions: &Sessions, served: &Served) -> Result<(), (Remedy, String)> {
+pub async fn reach(
+    sessions: &Sessions,
+    pauses: &Pauses,
+    served: &Served,
+    job: uuid::Uuid,
+) -> Result<(), (Remedy, String)> {
+    let began = tokio::time::Instant::now();
     let destination = &served.destination;
     match sessions.checkout(destination.id, &destination.endpoint).await {
         Ok(session) => {
@@ -23,7 +31,8 @@ pub async fn reach(sessions: &Sessions, served: &Served) -> Result<(), (Remedy, 
             })?;
         }
         Err(error) => {
-            let remedy = if error.needs_attention() { Remedy::Person } else { Remedy::Reachable };
+            let lasts = error.needs_attention() && !pauses.was_crowded_out(destination.id, job, began, &error).await;
+            let remedy = if lasts { Remedy::Person } else { Remedy::Reachable };
             return Err((remedy, error.to_string()));
         }
     }

@@ -63,6 +63,7 @@ pub struct JobRecord {
     pub was_paused: AtomicBool,
     /// For so long a statement is repeated while the database is away.
     pub lease_length: Duration,
+    pub began: tokio::time::Instant,
     /// For the log, which is all that a restore leaves of a later job.
     pub key: String,
     pub is_replacement: bool,

@@ -5,21 +5,26 @@
 //! answer was lost, so that it comes again.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinSet;
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
+use tracing::Instrument;
 use uuid::Uuid;
 use waybill_attempt::{self as attempt, AttemptContext, SharedResources, Stop, StopReason, Terminal};
 use waybill_broker::{Receiver, Subscription, Wakeup};
-use waybill_plugin::{Bundle, Registry, Served};
+use waybill_plugin::{Registry, Served};
+use waybill_remote::{close_kept_session, session_idle_time};
 use waybill_rules::job::model::ClaimedJob;
 use waybill_rules::job::remedy::Remedy;
 use waybill_rules::job::status::Status;
 use waybill_rules::policy::{self, Decision, DestinationRules, Facts};
-use waybill_store::{self as store, Claim, PolicyFacts, Pool, Write};
+use waybill_store::{self as store, Claim, PolicyFacts, Pool, SessionSlot, Write};
+use waybill_telemetry::trace;
 
 use super::error_chain::chain;
 use super::keeper::{Keeper, Renew, Renewal};
@@ -69,6 +74,8 @@ struct Shared {
     watcher: StopWatcher,
     pauses: Pauses,
     places: Places,
+    /// The last look left a destination out, so the end of an attempt is a reason to look again.
+    has_left_out: AtomicBool,
     bounds: Bounds,
     /// Ends preparation; deliveries go on within the shutdown's bound.
     shutdown: CancellationToken,
@@ -76,6 +83,8 @@ struct Shared {
 
 /// Wait before a job is looked at again that stayed queued although policy allowed it.
 const LOOK_AGAIN: Duration = Duration::from_mins(1);
+/// A job is judged again after this at the latest, since the rules may have changed.
+const LONGEST_DEFERRAL: Duration = Duration::from_mins(30);
 /// Wait of a job that would have probed a paused destination, had not another one been faster.
 const PROBE_AGAIN: Duration = Duration::from_secs(15);
 
@@ -87,9 +96,10 @@ pub fn spawn_worker(worker: Worker, shutdown: CancellationToken, grace: Duration
 impl Worker {
     pub fn new(parts: WorkerParts) -> Self {
         let shared = Shared {
-            name: parts.name,
+            name: parts.name.clone(),
+            has_left_out: AtomicBool::new(false),
             watcher: StopWatcher::start(stop_requests(parts.pool.clone()), parts.watch_stop_every),
-            pauses: Pauses::new(parts.pool.clone()),
+            pauses: Pauses::new(parts.pool.clone(), parts.name, session_idle_time(&parts.means.sessions)),
             pool: parts.pool,
             receiver: parts.receiver,
             registry: parts.registry,
@@ -116,13 +126,11 @@ impl Worker {
             for (wakeup, permit) in received {
                 let (shared, again) = (Arc::clone(&self.shared), subscription.again());
                 let served = shared.registry.find(wakeup.destination);
-                let partner = served.map(|served| served.bundle.partner.clone()).unwrap_or_default();
-                let place = shared.places.take(&partner);
+                let place = served.map(|served| shared.places.take(&served));
                 self.attempts.spawn(async move {
-                    shared.handle(wakeup).await;
-                    let was_left_out = shared.places.left(&partner) == 0;
+                    Box::pin(shared.handle(wakeup)).await;
                     drop((place, permit));
-                    if was_left_out {
+                    if shared.has_left_out.load(Ordering::Relaxed) {
                         again.notify_one();
                     }
                 });
@@ -173,42 +181,50 @@ impl Worker {
 }
 
 impl Shared {
-    /// The partners that are served, each with the attempts that it may still begin. One that is alone keeps no other waiting.
-    fn partners(&self) -> Vec<(Arc<Bundle>, usize)> {
-        let bundles = self.registry.bundles();
-        let alone = bundles.len() == 1;
-        let with_left = |bundle: Arc<Bundle>| {
-            let left = if alone { usize::MAX } else { self.places.left(&bundle.partner) };
-            (bundle, left)
-        };
-        bundles.into_iter().map(with_left).collect()
-    }
-
     /// Where wake-ups are received for.
     fn receives_for(&self) -> Vec<Uuid> {
-        let partners = self.partners();
-        let with_room = partners.iter().filter(|(_, left)| *left > 0);
-        with_room.flat_map(|(bundle, _)| bundle.destinations.iter().map(|destination| destination.id)).collect()
+        let left = self.places.left(&self.registry.bundles());
+        self.has_left_out.store(left.iter().any(|(_, left)| *left == 0), Ordering::Relaxed);
+        left.into_iter().filter(|(_, left)| *left > 0).map(|(destination, _)| destination).collect()
     }
 
-    /// So many wake-ups are too many for no partner, should all be for the same one.
+    /// So many wake-ups are too many for no destination, should all be for the same one.
     fn most_at_once(&self) -> usize {
-        self.partners().into_iter().map(|(_, left)| left.max(1)).min().unwrap_or(1)
+        self.places.left(&self.registry.bundles()).into_iter().map(|(_, left)| left.max(1)).min().unwrap_or(1)
     }
 
     async fn handle(&self, wakeup: Wakeup) {
         match self.consider(&wakeup).await {
             Next::Settle => self.settle(&wakeup).await,
             Next::HandBack(after) => {
+                if !after.is_zero()
+                    && let Err(error) = store::defer(&self.pool, wakeup.job, after).await
+                {
+                    tracing::debug!(job = %wakeup.job, error = chain(&error), "the sweeper may wake this job early");
+                }
                 if let Err(error) = self.receiver.hand_back(&wakeup, after).await {
                     tracing::warn!(job = %wakeup.job, error = chain(&error), "could not return a wake-up to the queue; it will come back by itself");
                 }
             }
             Next::LeaveIt => {}
-            Next::Run { job, served, was_paused } => {
-                self.settle(&wakeup).await;
-                self.attempt(*job, served, was_paused).await;
+            Next::Run { job, served, facts, slot } => {
+                if waybill_broker::row_of(&wakeup).is_none() {
+                    self.settle(&wakeup).await;
+                }
+                let span =
+                    trace::continued(tracing::info_span!("attempt", job = %job.id), facts.trace_parent.as_deref());
+                self.attempt(*job, served, facts.pause.is_some()).instrument(span).await;
+                self.give_back(facts.destination, slot).await;
             }
+        }
+    }
+
+    /// Where sessions are limited, none is kept open: the next one may be another host's.
+    async fn give_back(&self, destination: Uuid, slot: Option<SessionSlot>) {
+        if let Some(slot) = slot {
+            close_kept_session(&self.means.sessions, destination).await;
+            slot.release().await;
+            self.places.has_room(destination);
         }
     }
 
@@ -248,7 +264,7 @@ impl Shared {
             }
             Decision::Later { after, code, sentence } => {
                 tracing::debug!(job = %wakeup.job, ?after, code, sentence, "deferred by policy");
-                Next::HandBack(after)
+                Next::HandBack(after.min(LONGEST_DEFERRAL))
             }
             Decision::Allow => {
                 let is_probe = policy::is_probe(&facts);
@@ -261,10 +277,10 @@ impl Shared {
                 if is_probe && !self.takes_the_probe(read.destination, wakeup.job).await {
                     return Next::HandBack(PROBE_AGAIN);
                 }
-                if read.pause.is_some() && !self.answers_again(&served, wakeup.job).await {
+                if read.pause.is_some() && !self.answers_again(&served, wakeup.job, read.sessions_limited).await {
                     return Next::HandBack(PROBE_AGAIN);
                 }
-                self.claim(wakeup, read.version, served, read.pause.is_some()).await
+                self.claim(wakeup, read, served).await
             }
         }
     }
@@ -281,13 +297,22 @@ impl Shared {
     }
 
     /// A paused destination is tried before a job is claimed, so that an outage of days uses up no job's attempts.
-    async fn answers_again(&self, served: &Served, job: Uuid) -> bool {
+    async fn answers_again(&self, served: &Served, job: Uuid, sessions_limited: bool) -> bool {
         let destination = &served.destination;
+        let slot = match SessionSlot::wait(&self.pool, destination.id, Duration::ZERO).await {
+            Ok(Some(slot)) => sessions_limited.then_some(slot),
+            Ok(None) => return false,
+            Err(error) => {
+                tracing::warn!(destination = %destination.id, error = chain(&error), "could not ask for a session");
+                return false;
+            }
+        };
         let tried = tokio::select! {
             biased;
             () = self.shutdown.cancelled() => return false,
-            tried = reach(&self.means.sessions, served) => tried,
+            tried = reach(&self.means.sessions, &self.pauses, served, job) => tried,
         };
+        self.give_back(destination.id, slot).await;
         match tried {
             Ok(()) => return true,
             Err((Remedy::Person, why)) => self.pauses.needs_attention(destination.id, &why).await,
@@ -300,8 +325,11 @@ impl Shared {
     }
 
     /// Cutoff 1.
-    async fn claim(&self, wakeup: &Wakeup, version: i32, served: Served, was_paused: bool) -> Next {
-        let attempt = Uuid::now_v7();
+    async fn claim(&self, wakeup: &Wakeup, facts: PolicyFacts, served: Served) -> Next {
+        let (attempt, version) = (Uuid::now_v7(), facts.version);
+        // The claim takes it, possibly also when it is refused.
+        let slot =
+            facts.sessions_limited.then(|| SessionSlot::keep(&self.pool, facts.destination, attempt, self.lease));
         let claim = Claim {
             job: wakeup.job,
             version,
@@ -310,13 +338,17 @@ impl Shared {
             lease: self.lease,
             digests: served.destination.digests.clone(),
         };
-        match store::claim(&self.pool, claim).await {
+        match store::claim_and_settle(&self.pool, claim, waybill_broker::row_of(wakeup)).await {
             Ok(Write::Written(claimed)) => {
                 tracing::info!(job = %claimed.id, attempt = %attempt, count = claimed.attempt_count, from = "Queued", to = "Running", "claimed");
-                Next::Run { job: Box::new(claimed), served, was_paused }
+                Next::Run { job: Box::new(claimed), served, facts: Box::new(facts), slot }
             }
             // Still queued on the same terms, for a reason that policy did not see: the wake-up must not be lost.
             Ok(Write::Refused(found)) if found.status == Status::Queued && found.version == version => {
+                if found.due && found.destination_enabled && found.history_known {
+                    self.places.is_full(facts.destination);
+                    return Next::HandBack(Duration::ZERO);
+                }
                 tracing::warn!(job = %wakeup.job, due = found.due, enabled = found.destination_enabled, history_known = found.history_known,
                     "the claim was refused and the job is still queued; trying again later");
                 Next::HandBack(LOOK_AGAIN)
@@ -334,7 +366,7 @@ impl Shared {
     /// From the confirmed claim to the attempt's last write.
     async fn attempt(&self, job: ClaimedJob, served: Served, was_paused: bool) {
         let Served { bundle, destination } = served;
-        let stop = Stop::new();
+        let (stop, began) = (Stop::new(), Instant::now());
         let lease = self.keeper.keep(job.id, job.attempt, stop.clone());
         let _watched = self.watcher.watch(job.attempt, stop.clone());
         let record: Arc<dyn attempt::Record> = Arc::new(JobRecord {
@@ -352,6 +384,7 @@ impl Shared {
             pauses: self.pauses.clone(),
             was_paused: was_paused.into(),
             lease_length: self.lease,
+            began,
             key: job.delivery_key.clone(),
             is_replacement: job.replacement.is_some(),
             fence_asked: false.into(),
@@ -370,6 +403,7 @@ impl Shared {
             terminal = run => terminal,
             () = shutting_down => return,
         };
+        crate::measure::attempt_ended(&work.destination, &terminal, began.elapsed());
         tracing::debug!(job = %work.job.id, attempt = %work.job.attempt, ?terminal, "attempt finished");
     }
 }
@@ -382,9 +416,8 @@ enum Next {
     HandBack(Duration),
     /// Nothing is known: it comes again by itself.
     LeaveIt,
-    /// Claimed, to be worked on with what was served then. `was_paused`: its destination could not be reached lately, and
-    /// this job tries it.
-    Run { job: Box<ClaimedJob>, served: Served, was_paused: bool },
+    /// Claimed, to be worked on with what was served then.
+    Run { job: Box<ClaimedJob>, served: Served, facts: Box<PolicyFacts>, slot: Option<SessionSlot> },
 }
 
 /// What was read, as policy sees it. `unserved`: the rules of a destination that is not served here.

@@ -73,7 +73,11 @@ impl Told {
 
     /// Prints it; an error if anything that it says does not hold.
     pub fn print(&self, output: Output) -> anyhow::Result<()> {
-        let text = if output.json { serde_json::to_string_pretty(self)? } else { self.text() };
+        let text = if output.json {
+            serde_json::to_string_pretty(&waybill_operations::command_line::document(self)?)?
+        } else {
+            self.text()
+        };
         (output.print)(text.trim_end())?;
         if self.wrong.is_empty() {
             return Ok(());

@@ -1,11 +1,12 @@
 //! What a person can ask Waybill to do, with all that is already known about it.
 
-use serde::Serialize;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 use waybill_rules::job::model::Job;
 
 /// A job of a tenant.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct JobRef {
     pub tenant: Uuid,
     #[serde(rename = "job")]
@@ -19,15 +20,15 @@ impl From<&Job> for JobRef {
 }
 
 /// What a person records about a delivery.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Outcome {
     Completed,
     NotDelivered,
 }
 
-/// An operation that is offered. [`Action::asks_for`] says what the person has to add.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+/// An operation that is offered.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(tag = "kind", rename_all = "snake_case")]
 pub enum Action {
     Show(JobRef),
@@ -93,9 +94,10 @@ pub enum Action {
 }
 
 /// Something that a person gives to an operation.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Input {
+    Tenant,
     Destination,
     Scope,
     DeliveryKey,

@@ -7,7 +7,8 @@
 use std::collections::HashSet;
 use std::path::Path;
 
-use serde::Serialize;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 use waybill_plugin::{Destination, Examined, Limits, Manifest, examine_preferring, revision_digests};
 use waybill_store::{self as store, DestinationState, Joining, Pool};
@@ -19,6 +20,7 @@ use crate::server_check::{CheckSummary, summarize};
 
 /// The bundles of a partners directory, and the destinations in the database.
 pub struct Bundles {
+    pub directory: std::path::PathBuf,
     pub all: Vec<Examined>,
     /// In the database, and in no `destinations.toml` here that can be read.
     missing: Vec<DestinationState>,
@@ -27,7 +29,7 @@ pub struct Bundles {
 impl Bundles {
     /// Reads the partners directory where blocking is allowed.
     pub async fn read(pool: &Pool, partners: &Path, most: Limits) -> Result<Self, OperationError> {
-        let partners = partners.to_owned();
+        let (directory, partners) = (partners.to_owned(), partners.to_owned());
         let mut missing = store::all_destinations(pool).await?;
         let known = missing.clone();
         let rank = move |bundle: &Examined| upkeep::distance(bundle, &known);
@@ -35,7 +37,7 @@ impl Bundles {
         let here: HashSet<Uuid> =
             all.iter().flat_map(|bundle| &bundle.destinations).map(|destination| destination.id).collect();
         missing.retain(|state| !here.contains(&state.id));
-        Ok(Self { all, missing })
+        Ok(Self { directory, all, missing })
     }
 
     /// The destinations in the database that a bundle had whose `destinations.toml` cannot be read: those of its partner, or, where
@@ -82,17 +84,17 @@ impl Bundles {
 }
 
 /// How a destination stands.
-#[derive(Debug, Serialize)]
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct DestinationStatus {
     pub destination: Uuid,
     pub name: String,
     pub tenant: Uuid,
-    #[serde(skip_serializing_if = "String::is_empty")]
+    #[serde(default, skip_serializing_if = "String::is_empty")]
     pub server: String,
     /// `ready`, `disabled`, `needs attention`, `paused`; `not joined`, `refused`, `older version serves`, `older than the database's`
     /// if the directory and the database differ, and `no bundle here` if the directory has none.
     #[serde(rename = "stands")]
-    pub how: &'static str,
+    pub how: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub why: Option<String>,
     /// The revision that the database has.
@@ -135,7 +137,7 @@ impl DestinationStatus {
             name: destination.name.clone(),
             tenant: destination.tenant,
             server: destination.endpoint.to_string(),
-            how,
+            how: how.to_owned(),
             why,
             in_database: state.as_ref().map(|state| state.revision),
             next: state.as_ref().and_then(resumed_by),
@@ -157,13 +159,13 @@ impl DestinationStatus {
     /// Of a bundle whose `destinations.toml` cannot be read.
     fn unread(bundle: &Examined, state: &DestinationState) -> Self {
         let why = bundle.problems.first().map(|problem| format!("{problem}{}{}", goes_on(Some(state)), also(state)));
-        Self { how: "refused", why, next: resumed_by(state), ..Self::of_database(state) }
+        Self { how: "refused".to_owned(), why, next: resumed_by(state), ..Self::of_database(state) }
     }
 
     /// Of a destination that no bundle of the directory has.
     pub fn without_bundle(state: &DestinationState) -> Self {
         let why = "its jobs wait until the bundle is back, unless a host still serves an older version";
-        Self { how: "no bundle here", why: Some(why.to_owned()), ..Self::of_database(state) }
+        Self { how: "no bundle here".to_owned(), why: Some(why.to_owned()), ..Self::of_database(state) }
     }
 
     /// What the database alone has.
@@ -173,7 +175,7 @@ impl DestinationStatus {
             name: state.name.clone(),
             tenant: state.tenant,
             server: String::new(),
-            how: "",
+            how: String::new(),
             why: None,
             in_database: Some(state.revision),
             next: None,

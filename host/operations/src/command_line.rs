@@ -1,5 +1,6 @@
 //! Actions and inputs as they are typed in a terminal. What is in capital letters is for the person to fill in.
 
+use serde_json::Value;
 use uuid::Uuid;
 
 use crate::action::{Action, Input, JobRef, Outcome};
@@ -72,6 +73,7 @@ fn known_part(action: &Action) -> String {
 /// An input's option, and the placeholder for its value.
 const fn option(input: Input) -> (&'static str, &'static str) {
     match input {
+        Input::Tenant => ("--tenant or WAYBILL_TENANT", "TENANT"),
         Input::Destination => ("--destination", "DESTINATION"),
         Input::Scope => ("--scope", "NAME=VALUE"),
         Input::DeliveryKey => ("--key", "ANOTHER_KEY"),
@@ -84,5 +86,28 @@ const fn option(input: Input) -> (&'static str, &'static str) {
         Input::OverwriteAgreement => ("--overwrite-agreement", "REF"),
         Input::FileRemoved => ("--file-removed", ""),
         Input::Actor => ("--as", "YOU"),
+    }
+}
+
+/// A document as commands print it: their times have a space in place of RFC 3339's `T`, and no fractions.
+pub fn document(value: &impl serde::Serialize) -> serde_json::Result<Value> {
+    let mut document = serde_json::to_value(value)?;
+    respell_times("", &mut document);
+    Ok(document)
+}
+
+fn respell_times(key: &str, value: &mut Value) {
+    match value {
+        Value::String(text) if ["at", "until", "not_before"].contains(&key) || key.ends_with("_at") => {
+            if let Ok(time) = waybill_store::Timestamp::try_from(text.clone()) {
+                *text = time.to_string();
+            }
+        }
+        Value::Array(items) => items.iter_mut().for_each(|item| respell_times(key, item)),
+        // These are other people's documents.
+        Value::Object(members) if !["scope", "manifest", "detail"].contains(&key) => {
+            members.iter_mut().for_each(|(key, member)| respell_times(key, member));
+        }
+        _ => {}
     }
 }

@@ -1,6 +1,7 @@
 //! A tenant's destinations: their status, and resuming, enabling and disabling one.
 
-use serde::Serialize;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 use waybill_rules::job::delivery_key::KeyPattern;
 use waybill_store::{self as store, DestinationState, Pool, StoreError, Switch, Switched};
@@ -14,14 +15,14 @@ use crate::{command_line, server_check, words};
 pub const DISABLED: &str = "disabled";
 
 /// A destination as a person or a script reads it.
-#[derive(Serialize)]
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 pub struct DestinationSummary {
     pub destination: Uuid,
     pub partner: String,
     pub name: String,
     /// `ready`, `disabled`, `needs attention`, `paused`.
     #[serde(rename = "stands")]
-    pub status: &'static str,
+    pub status: String,
     pub why: Option<String>,
     /// The command that resumes it, if a person has to.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -37,7 +38,7 @@ pub async fn list(pool: &Pool, tenant: Uuid) -> Result<Vec<DestinationSummary>, 
             destination: state.id,
             partner: state.partner,
             name: state.name,
-            status,
+            status: status.to_owned(),
             why,
             next,
         });
@@ -135,7 +136,12 @@ pub(crate) async fn resolve(pool: &store::Pool, tenant: Uuid, typed: &str) -> Re
         return Ok(Some(id));
     }
     let all = store::destinations_of(pool, tenant).await?;
-    Ok(all.iter().find(|one| one.name == typed).map(|one| one.id))
+    match all.iter().find(|one| one.name == typed) {
+        None if all.iter().any(|one| crate::ids::begins(one.id, typed)) => {
+            crate::ids::choose(typed, all.iter().map(|one| one.id))
+        }
+        named => Ok(named.map(|one| one.id)),
+    }
 }
 
 /// The delivery keys that a destination's partner accepts; `None`: any, or there is no such destination.
@@ -173,12 +179,10 @@ pub(crate) fn resumed_by(state: &DestinationState) -> Option<String> {
 }
 
 /// The id of a destination that the tenant has.
-pub(crate) async fn existing(pool: &Pool, tenant: Uuid, typed: &str) -> Result<Uuid, OperationError> {
+pub async fn existing(pool: &Pool, tenant: Uuid, typed: &str) -> Result<Uuid, OperationError> {
+    let id = resolve(pool, tenant, typed).await?;
     let all = store::destinations_of(pool, tenant).await?;
-    all.iter()
-        .find(|one| one.name == typed || typed.parse() == Ok(one.id))
-        .map(|one| one.id)
-        .ok_or_else(|| not_found(tenant, typed))
+    all.iter().find(|one| id == Some(one.id)).map(|one| one.id).ok_or_else(|| not_found(tenant, typed))
 }
 
 /// Gives a destination the `new` standing order, if any, and answers with the one in force and its number.

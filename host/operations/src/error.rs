@@ -1,5 +1,7 @@
 //! Why an operation was not done.
 
+use std::error::Error as _;
+
 use serde_json::{Map, Value};
 use waybill_store::StoreError;
 
@@ -27,24 +29,45 @@ pub enum OperationError {
 }
 
 /// What a person asked for and was not done.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct Refusal {
     pub kind: RefusalKind,
     /// Stable, for programs.
-    pub code: &'static str,
+    pub code: String,
     /// Why, and what to do next.
     pub message: Message,
     /// What else programs read.
     pub details: Map<String, Value>,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub enum RefusalKind {
     NotFound,
     /// Not possible in the current state.
     Conflict,
     /// The same request may succeed later.
     TryAgain,
+    /// The request itself is wrong.
+    Invalid,
+    Forbidden,
+    /// The database or the host failed.
+    Unavailable,
+}
+
+impl From<OperationError> for Refusal {
+    /// For a client elsewhere, who is told what failed but not the causes behind it. Those are logged.
+    fn from(error: OperationError) -> Self {
+        let cause = std::iter::successors(error.source(), |&cause| cause.source()).last().map(ToString::to_string);
+        let message = match error {
+            OperationError::Refused(refusal) => return refusal,
+            OperationError::CreationUnknown { advice, .. } => {
+                Message([Message::new("it is not known whether the job was created; ").0, advice.0].concat())
+            }
+            error => Message::new(error.to_string()),
+        };
+        tracing::error!(error = command_line::message(&message), cause, "a request failed");
+        Self { kind: RefusalKind::Unavailable, code: "Unavailable".to_owned(), message, details: Map::new() }
+    }
 }
 
 impl OperationError {
@@ -60,8 +83,12 @@ impl OperationError {
         Self::refused(RefusalKind::NotFound, code, message)
     }
 
-    fn refused(kind: RefusalKind, code: &'static str, message: Message) -> Self {
-        Self::Refused(Refusal { kind, code, message, details: Map::new() })
+    pub fn invalid(why: impl Into<String>) -> Self {
+        Self::refused(RefusalKind::Invalid, "Invalid", Message::new(why))
+    }
+
+    pub fn refused(kind: RefusalKind, code: &'static str, message: Message) -> Self {
+        Self::Refused(Refusal { kind, code: code.to_owned(), message, details: Map::new() })
     }
 
     /// Adds a detail to a refusal, unless it has one of that name.

@@ -5,17 +5,21 @@
 //! [`bundles`] and [`database`] are about the installation as a whole, and so have no tenant.
 //!
 //! What a person can do next is an [`Action`]. A [`Message`] refers to actions and inputs by type, so that a terminal
-//! can show a command where a page shows a button. [`command_line`] is the terminal's notation.
+//! can show a command where a page shows a button. [`command_line`] is the terminal's notation, [`http`] the API's.
 
 mod action;
 pub mod bundles;
 pub mod command_line;
 pub mod database;
 pub mod destinations;
+pub mod doctor;
 mod error;
 pub mod explain;
+pub mod http;
+pub mod ids;
 pub mod jobs;
 mod message;
+pub mod partners;
 pub mod server_check;
 pub mod tenants;
 pub mod words;

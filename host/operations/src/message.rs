@@ -3,11 +3,11 @@
 use crate::action::{Action, Input};
 
 /// Text with references in it.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct Message(pub Vec<Segment>);
 
 /// A piece of a message. Text may quote people and servers, and is never markup.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub enum Segment {
     Text(String),
     Action(Action),

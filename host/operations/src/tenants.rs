@@ -20,7 +20,10 @@ const MOST_NAMED: usize = 10;
 /// The one tenant of this name or, without a name, the only one. It never guesses.
 pub fn choose(tenants: &[Tenant], name: Option<&str>) -> Result<Uuid, TenantError> {
     let meant = |tenant: &&Tenant| {
-        name.is_none_or(|name| tenant.names.iter().any(|its| its.to_lowercase() == name.to_lowercase()))
+        name.is_none_or(|name| {
+            tenant.names.iter().any(|its| its.to_lowercase() == name.to_lowercase())
+                || crate::ids::begins(tenant.id, name)
+        })
     };
     match (tenants.iter().filter(meant).collect::<Vec<_>>().as_slice(), name) {
         ([one], _) => Ok(one.id),

@@ -8,16 +8,24 @@ use waybill_store::DestinationPause;
 
 /// A time of the database, in UTC to the second.
 pub fn at(time: OffsetDateTime) -> String {
-    let time = time.to_offset(time::UtcOffset::UTC);
-    format!(
-        "{:04}-{:02}-{:02} {:02}:{:02}:{:02}Z",
-        time.year(),
-        u8::from(time.month()),
-        time.day(),
-        time.hour(),
-        time.minute(),
-        time.second()
-    )
+    waybill_store::Timestamp(time).to_string()
+}
+
+/// A state as people type it.
+pub fn status(typed: &str) -> Result<Status, String> {
+    let others =
+        [("unknown", Status::OutcomeUnknown), ("cancelled", Status::Canceled), ("delivered", Status::Completed)];
+    let mut names = Status::ALL.iter().map(|status| (status.as_str(), *status)).chain(others);
+    names.find(|(name, _)| same_word(name, typed)).map(|(_, status)| status).ok_or_else(|| {
+        format!("the states are {}", Status::ALL.iter().map(|status| status.as_str()).collect::<Vec<_>>().join(", "))
+    })
+}
+
+/// True if they differ only in case, blanks, hyphens and underscores.
+pub fn same_word(name: &str, typed: &str) -> bool {
+    typed
+        .replace(|character: char| character.is_whitespace() || "-_".contains(character), "")
+        .eq_ignore_ascii_case(name)
 }
 
 /// `Failed/NotDelivered`, `Running`.

@@ -314,5 +314,14 @@ fn digests(
     })
 }
 
+/// Runs one of a destination's queries, as a builder would.
+pub async fn open_query(
+    destination: &Destination,
+    name: &str,
+    parameters: &[(String, String)],
+) -> Result<Box<dyn waybill_source::Rows>, waybill_source::SourceError> {
+    destination.source.open(name, parameters).await
+}
+
 #[cfg(test)]
 mod tests;

@@ -57,7 +57,7 @@ pub use bundle::{Built, Bundle};
 pub use call_error::{CallError, FailureKind, LimitKind};
 pub use component::{ContractVersion, check_component};
 pub use component_file::builtin_of;
-pub use destinations::{Destination, carries_password, declared_tenants, revision_digests};
+pub use destinations::{Destination, carries_password, declared_tenants, open_query, revision_digests};
 pub use document::{DocumentError, with_fix};
 pub use error::{BundleError, BundleFault, PluginError};
 pub use examine::{Examined, ExaminedComponent, examine, examine_all, examine_preferring, namesakes};

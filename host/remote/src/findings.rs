@@ -4,6 +4,7 @@
 //! A contradiction is a word of the contract that the server was seen not to keep, or a need of every delivery that it
 //! does not meet. What cannot be seen from outside is not shown, and rests on the partner's word.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use waybill_rules::job::contract::Contract;
 use waybill_rules::job::evidence::PublishForm;
@@ -12,7 +13,7 @@ use super::check::ServerVisibility;
 use super::prove::{Proof, choose_form};
 
 /// How one point stands.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Standing {
     Agrees,
@@ -24,7 +25,7 @@ pub enum Standing {
 }
 
 /// One point.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Finding {
     /// The contract's word, or the need, that it is about.
     pub about: String,

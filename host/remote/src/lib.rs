@@ -55,6 +55,6 @@ pub use prove::{Proof, ScratchNames, Shown, choose_form, prove};
 pub use reader::Reader;
 pub use server_facts::ServerFacts;
 pub use session::Session;
-pub use sessions::Sessions;
+pub use sessions::{Sessions, close_kept_session, session_idle_time};
 pub use sftp::connect::presented_host_key;
 pub use writer::{Sending, Sent, Writer, WriterParts, upload_result};

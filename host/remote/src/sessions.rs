@@ -113,3 +113,16 @@ impl Shared {
         self.kept.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
+
+/// Closes the session that is kept for a destination, if there is one.
+pub async fn close_kept_session(sessions: &Sessions, destination: Uuid) {
+    let kept = sessions.kept().remove(&destination);
+    if let Some(kept) = kept {
+        kept.session.close().await;
+    }
+}
+
+/// How long an unused session is kept.
+pub fn session_idle_time(sessions: &Sessions) -> Duration {
+    sessions.shared.idle
+}

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
-use tracing::{info, warn};
+use tracing::{Instrument, info, warn};
 use waybill_rules::job::evidence::{Answer, AuxiliaryPut, PublishForm, Receipt};
 use waybill_rules::job::facts::{Entry, Found, Listing};
 use waybill_spool::SpoolFile;
@@ -182,7 +182,7 @@ impl Writer {
         let grant = self.inner.gate().ask(call)?;
         self.run(|inner| async move {
             inner.commit_fence(grant).await?;
-            inner.publish().await
+            inner.publish().instrument(tracing::info_span!("publish")).await
         })
         .await
     }
@@ -193,7 +193,7 @@ impl Writer {
         T: Send + 'static,
         F: Future<Output = Result<T, RemoteError>> + Send + 'static,
     {
-        let task = self.inner.tasks.spawn(work(Arc::clone(&self.inner)));
+        let task = self.inner.tasks.spawn(work(Arc::clone(&self.inner)).in_current_span());
         task.await
             .unwrap_or_else(|error| Err(RemoteError::Unknown { why: format!("the call was interrupted: {error}") }))
     }

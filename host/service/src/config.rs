@@ -5,14 +5,17 @@
 //! come from the environment (`WAYBILL_PASSWORD_WORKER` and so on) or from PostgreSQL's own password file.
 
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use serde::Deserialize;
-use waybill_plugin::Limits;
 use waybill_rules::job::status::Role;
+use waybill_web::settings::{Http, Webhook};
+
+pub use crate::tables::{
+    Broker, Database, Directories, Dispatcher, Host, Plugins, Reconciler, Recovery, Retention, Sweeper, Worker,
+};
 
 /// Everything that `waybill serve` needs to know.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize, schemars::JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct Config {
     pub database: Database,
@@ -23,170 +26,11 @@ pub struct Config {
     pub sweeper: Sweeper,
     pub recovery: Recovery,
     pub reconciler: Reconciler,
-}
-
-/// `[database]`
-#[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
-#[serde(deny_unknown_fields, default)]
-pub struct Database {
-    /// A PostgreSQL URL; its user is replaced by the role's login. `WAYBILL_DATABASE_URL` overrides it.
-    pub url: Option<String>,
-}
-
-/// `[directories]`
-#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
-#[serde(deny_unknown_fields, default)]
-pub struct Directories {
-    /// One sub-directory a partner. `WAYBILL_PARTNERS` overrides it.
-    pub partners: PathBuf,
-    /// Spool, compiled plugins, and the embedded database. `WAYBILL_DATA` overrides it.
-    pub data: PathBuf,
-    /// Compiled plugins, if not below `data`. `WAYBILL_PLUGIN_CACHE` overrides it.
-    pub compiled: Option<PathBuf>,
-}
-
-/// `[plugins]`
-#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
-#[serde(deny_unknown_fields, default)]
-pub struct Plugins {
-    /// How often the partners directory is looked at. A change takes effect once two looks found it the same.
-    pub every_seconds: u64,
-    /// `[plugins.limits]`: the most that a manifest may ask for in its `[limits]`.
-    #[serde(with = "MostLimits")]
-    pub limits: Limits,
-}
-
-impl Default for Plugins {
-    fn default() -> Self {
-        Self { every_seconds: 2, limits: Limits::most() }
-    }
-}
-
-/// How `[plugins.limits]` is read: by the keys of a manifest's table, and with other defaults.
-#[derive(Deserialize)]
-#[serde(remote = "Limits", deny_unknown_fields, default = "Limits::most")]
-struct MostLimits {
-    build_seconds: u32,
-    call_seconds: u32,
-    deliver_seconds: u32,
-    memory_mib: u32,
-    output_mib: u32,
-    read_back_mib: u32,
-}
-
-/// `[worker]`
-#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
-#[serde(deny_unknown_fields, default)]
-pub struct Worker {
-    /// Attempts at once on this host.
-    pub concurrency: usize,
-    /// How long a lease lasts after a renewal. Expiry only makes a takeover possible.
-    pub lease_seconds: u64,
-    /// How often it is renewed: it must fit twice into a lease, and three times leaves room for a slow answer.
-    pub renew_seconds: u64,
-    /// How often stop requests are looked for. Cutoff 2 refuses without it.
-    pub stop_poll_milliseconds: u64,
-    /// Attempts of a job before it is given up.
-    pub max_attempts: i32,
-    /// Wait before a job that was handed back is woken, doubled with each attempt up to the longest.
-    pub first_backoff_seconds: u64,
-    pub longest_backoff_seconds: u64,
-    /// How long a shutdown waits for deliveries and upkeep under way.
-    pub shutdown_seconds: u64,
-    /// How long a session with a partner is kept open without a job.
-    pub session_idle_seconds: u64,
-}
-
-/// `[dispatcher]`
-#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
-#[serde(deny_unknown_fields, default)]
-pub struct Dispatcher {
-    /// Outbox rows that are claimed at once.
-    pub page: u32,
-    /// How often the outbox is looked at.
-    pub poll_milliseconds: u64,
-    /// How long a page is claimed.
-    pub lease_seconds: u64,
-}
-
-/// `[recovery]`
-#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
-#[serde(deny_unknown_fields, default)]
-pub struct Recovery {
-    /// How often it looks for attempts whose lease has expired. After the database was away it waits one lease
-    /// (`[worker] lease_seconds`) before it takes anything over.
-    pub every_seconds: u64,
-}
-
-impl Default for Recovery {
-    fn default() -> Self {
-        Self { every_seconds: 10 }
-    }
-}
-
-/// `[reconciler]`
-#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
-#[serde(deny_unknown_fields, default)]
-pub struct Reconciler {
-    /// How often it asks which looks are due.
-    pub every_seconds: u64,
-    /// When an unknown outcome is first looked at, and the wait after that look; doubled with each further one.
-    pub first_wait_seconds: u64,
-    /// The longest wait between two looks.
-    pub longest_wait_seconds: u64,
-    /// How long a look is kept from other reconcilers. Longer than reading a whole file back takes.
-    pub lease_seconds: u64,
-}
-
-impl Default for Reconciler {
-    fn default() -> Self {
-        Self { every_seconds: 5, first_wait_seconds: 60, longest_wait_seconds: 3600, lease_seconds: 600 }
-    }
-}
-
-/// `[sweeper]`
-#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
-#[serde(deny_unknown_fields, default)]
-pub struct Sweeper {
-    /// A queued job is woken again when its last wake-up is older. Above the longest wait that a job may have in the
-    /// queue; shorter ones cost evaluations and no more.
-    pub threshold_seconds: u64,
-    /// How often it looks.
-    pub every_seconds: u64,
-}
-
-impl Default for Sweeper {
-    fn default() -> Self {
-        Self { threshold_seconds: 1800, every_seconds: 60 }
-    }
-}
-
-impl Default for Directories {
-    fn default() -> Self {
-        Self { partners: PathBuf::from("partners"), data: PathBuf::from("data"), compiled: None }
-    }
-}
-
-impl Default for Worker {
-    fn default() -> Self {
-        Self {
-            concurrency: 8,
-            lease_seconds: 60,
-            renew_seconds: 20,
-            stop_poll_milliseconds: 1000,
-            max_attempts: 5,
-            first_backoff_seconds: 30,
-            longest_backoff_seconds: 1800,
-            shutdown_seconds: 60,
-            session_idle_seconds: 60,
-        }
-    }
-}
-
-impl Default for Dispatcher {
-    fn default() -> Self {
-        Self { page: 10, poll_milliseconds: 500, lease_seconds: 60 }
-    }
+    pub host: Host,
+    pub http: Http,
+    pub webhook: Vec<Webhook>,
+    pub broker: Broker,
+    pub retention: Retention,
 }
 
 /// Why the configuration cannot be used.
@@ -219,6 +63,7 @@ impl Config {
         if let Some(url) = variable("WAYBILL_DATABASE_URL") {
             config.database.url = Some(url);
         }
+        config.broker.nats_url = variable("WAYBILL_NATS_URL").or(config.broker.nats_url);
         if let Some(partners) = variable("WAYBILL_PARTNERS") {
             config.directories.partners = partners.into();
         }
@@ -263,7 +108,13 @@ impl Config {
         if let Some((name, least, most)) = self.plugins.limits.out_of_range() {
             return wrong(&format!("[plugins.limits] {name} must be from {least} to {most}"));
         }
+        let mut names = std::collections::BTreeSet::new();
+        if !self.webhook.iter().all(|webhook| (1..=100).contains(&webhook.name.len()) && names.insert(&webhook.name)) {
+            return wrong("each [[webhook]] needs a name of its own, of at most 100 bytes");
+        }
         let seconds = [
+            ("[dispatcher] max_claims", self.dispatcher.max_claims.into()),
+            ("[dispatcher] max_failures", self.dispatcher.max_failures.into()),
             ("[plugins] every_seconds", self.plugins.every_seconds),
             ("[sweeper] every_seconds", self.sweeper.every_seconds),
             ("[recovery] every_seconds", self.recovery.every_seconds),
@@ -283,16 +134,8 @@ impl Config {
     }
 }
 
-impl Worker {
-    pub const fn lease(&self) -> Duration {
-        Duration::from_secs(self.lease_seconds)
-    }
-    pub const fn renew(&self) -> Duration {
-        Duration::from_secs(self.renew_seconds)
-    }
-    pub const fn shutdown(&self) -> Duration {
-        Duration::from_secs(self.shutdown_seconds)
-    }
+pub fn partners_directory(config: &Config) -> waybill_api::PartnersDirectory {
+    waybill_api::PartnersDirectory { path: config.directories.partners.clone(), limits: config.plugins.limits }
 }
 
 /// The password of a role's login, where the environment gives one.
@@ -306,12 +149,14 @@ pub fn password_variable(role: Role) -> String {
 }
 
 #[expect(clippy::disallowed_methods, reason = "this is the place that reads the environment")]
-fn variable(name: &str) -> Option<String> {
+pub fn variable(name: &str) -> Option<String> {
     std::env::var(name).ok().filter(|value| !value.is_empty())
 }
 
 #[cfg(test)]
 mod tests {
+    use waybill_plugin::Limits;
+
     use super::*;
 
     #[test]

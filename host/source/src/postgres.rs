@@ -18,7 +18,6 @@ use sqlx::{
     Statement as _,
 };
 use tokio::sync::mpsc;
-use waybill_rules::database_url::without_unused_secrets;
 
 use super::query::Bound;
 use super::value::Reading;
@@ -134,13 +133,13 @@ async fn prepare(
     within: Option<Duration>,
 ) -> Result<(PgConnection, PgStatement), SourceError> {
     let query = query.to_owned();
-    let options = options(&query, database)?;
-    let at = place(&options);
+    let (options, connect_timeout) = options(&query, database)?;
+    let at = waybill_postgres::place(&options);
     let unreachable = |why: String| SourceError::Unreachable { query: query.clone(), at: at.clone(), why };
-    let mut connection: PgConnection = match tokio::time::timeout(CONNECT_TIMEOUT, options.connect()).await {
+    let mut connection: PgConnection = match tokio::time::timeout(connect_timeout, options.connect()).await {
         Ok(Ok(connection)) => connection,
         Ok(Err(error)) => return Err(unconnected(&query, &at, &error)),
-        Err(_) => return Err(unreachable(format!("no answer within {} s", CONNECT_TIMEOUT.as_secs()))),
+        Err(_) => return Err(unreachable(format!("no answer within {} s", connect_timeout.as_secs()))),
     };
     (&mut connection).execute(AS_STORED).await.map_err(|error| unreachable(error.to_string()))?;
     if let Some(within) = within {
@@ -168,7 +167,7 @@ fn at_most(setting: &'static str, time: Duration) -> AssertSqlSafe<String> {
     ))
 }
 
-fn options(query: &str, database: &Database) -> Result<PgConnectOptions, SourceError> {
+fn options(query: &str, database: &Database) -> Result<(PgConnectOptions, Duration), SourceError> {
     let failed = |why: String| SourceError::Address { query: query.to_owned(), why };
     let url = match database {
         Database::Url(url) => url.clone(),
@@ -184,19 +183,10 @@ fn options(query: &str, database: &Database) -> Result<PgConnectOptions, SourceE
             value.map_err(|_| failed(format!("the environment variable {name} is not set; set it for the service")))?
         }
     };
-    // The parser's own message may repeat the address, and with it a password.
-    let options: PgConnectOptions = without_unused_secrets(&url)
-        .parse()
-        .map_err(|_| failed("it is not of the form postgres://user@host/database".to_owned()))?;
+    let address = waybill_postgres::parse(&url, None).map_err(|error| failed(error.to_string()))?;
     // A stream lasts as long as its reader takes, which says nothing about the statement; and its text is not ours to log.
-    let options = options.disable_statement_logging();
-    Ok(options.application_name("waybill-source").options([("default_transaction_read_only", "on")]))
-}
-
-/// Where the database is, without user and password.
-fn place(options: &PgConnectOptions) -> String {
-    let host = options.get_socket().map_or(options.get_host().into(), |socket| socket.display().to_string());
-    format!("{host}:{}/{}", options.get_port(), options.get_database().unwrap_or_default())
+    let options = address.options.disable_statement_logging().application_name("waybill-source");
+    Ok((options.options([("default_transaction_read_only", "on")]), address.connect_timeout.unwrap_or(CONNECT_TIMEOUT)))
 }
 
 fn described(query: &str, statement: &PgStatement) -> Result<(Vec<Column>, Vec<Reading>), SourceError> {
@@ -320,7 +310,7 @@ fn unconnected(query: &str, at: &str, error: &sqlx::Error) -> SourceError {
             answer.code().is_some_and(|code| code.starts_with("28") || code.starts_with("3D") || code == "42501")
         }
         sqlx::Error::Configuration(_) => true,
-        _ => false,
+        _ => waybill_postgres::is_tls_failure(error),
     };
     if refused { SourceError::Login { query, at, why } } else { SourceError::Unreachable { query, at, why } }
 }

@@ -1,12 +1,6 @@
 //! Arguments that several commands have, and how they are read.
 
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
-use uuid::Uuid;
-use waybill_operations::JobRef;
-use waybill_operations::tenants::{self, TenantError};
-use waybill_rules::job::status::Status;
-use waybill_store::Pool;
+use waybill_store::Timestamp;
 
 /// Arguments that turn out to be wrong only after they were parsed. The exit code is that of any wrong argument.
 #[derive(Debug, thiserror::Error)]
@@ -21,47 +15,25 @@ pub(super) struct Tenant {
 }
 
 impl Tenant {
-    /// The tenant that is meant. An id is not looked up.
-    pub async fn resolve(&self, pool: &Pool) -> anyhow::Result<Uuid> {
-        let typed = self.typed.as_deref().map(str::trim);
-        if let Some(Ok(id)) = typed.map(str::parse) {
-            return Ok(id);
-        }
-        tenants::choose(&tenants::list(pool).await?, typed).map_err(|error| {
-            let advice = match error {
-                TenantError::NoneYet => {
-                    "Add one with `waybill partner add`, and wait until `waybill serve` reports it as served"
-                }
-                TenantError::Unknown { .. } | TenantError::Ambiguous { .. } => {
-                    "Name one with --tenant or WAYBILL_TENANT"
-                }
-            };
-            UsageError(format!("{error}. {advice}")).into()
-        })
-    }
+    /// For a request that is not about one tenant.
+    pub const NONE: Self = Self { typed: None };
 }
 
 /// The job that a command is about.
 #[derive(Debug, clap::Args)]
 pub(super) struct OneJob {
-    /// The job's id.
+    /// The job's id, or enough of its beginning.
     #[arg(value_parser = job_id)]
-    pub job: Uuid,
+    pub job: String,
     #[command(flatten)]
-    tenant: Tenant,
-}
-
-impl OneJob {
-    pub async fn resolve(&self, pool: &Pool) -> anyhow::Result<JobRef> {
-        Ok(JobRef { tenant: self.tenant.resolve(pool).await?, id: self.job })
-    }
+    pub tenant: Tenant,
 }
 
 #[derive(Debug, Clone, clap::Args)]
 pub(super) struct By {
-    /// Your name, for the record.
+    /// Your name, for the record. Over the API, your token's name is recorded instead.
     #[arg(id = "as", long, env = "WAYBILL_AS", value_name = "WHO", value_parser = words)]
-    pub name: String,
+    pub name: Option<String>,
 }
 
 /// What was typed, without blanks around it.
@@ -84,8 +56,10 @@ pub(super) fn own(text: &str) -> Result<String, String> {
 }
 
 /// A job's id.
-pub(super) fn job_id(text: &str) -> Result<Uuid, String> {
-    text.parse().map_err(|_| "use the job's id (a UUID), not its key; `waybill job list` shows both".to_owned())
+pub(super) fn job_id(text: &str) -> Result<String, String> {
+    waybill_operations::ids::range(text).map(|_| text.trim().to_owned()).map_err(|_| {
+        "use the job's id (a UUID) or its beginning, not its key; `waybill job list` shows both".to_owned()
+    })
 }
 
 pub(super) fn pair(text: &str) -> Result<(String, String), String> {
@@ -93,14 +67,35 @@ pub(super) fn pair(text: &str) -> Result<(String, String), String> {
     if name.is_empty() { Err("the name is missing".to_owned()) } else { Ok((name.to_owned(), value.to_owned())) }
 }
 
-pub(super) fn timestamp(text: &str) -> Result<OffsetDateTime, String> {
-    OffsetDateTime::parse(text, &Rfc3339)
-        .map_err(|_| "write it in RFC 3339, for example 2026-12-01T06:00:00Z".to_owned())
+/// A time as people type and paste it. Its zone is never guessed.
+pub(super) fn timestamp(text: &str) -> Result<Timestamp, String> {
+    const FORM: &str =
+        r"^(\d{4}-\d\d-\d\d)(?:(?:T|\s+)(\d\d?):(\d\d)(?::(\d\d(?:\.\d+)?))?)?\s*(Z|UTC|GMT)?(?:([+-]\d\d):?(\d\d)?)?$";
+    const EXAMPLE: &str = "write it like 2026-12-01T06:00Z or '2026-12-01 07:00 +01:00'";
+    let text = text.trim().to_uppercase().replace(',', ".").replace(['−', '–'], "-");
+    let found = regex::Regex::new(FORM).map_err(|error| error.to_string())?.captures(&text);
+    let found =
+        found.ok_or_else(|| format!("other orders of day and month, and names of zones, are ambiguous; {EXAMPLE}"))?;
+    if found.get(5).or(found.get(6)).is_none() {
+        return Err(format!("it has no time zone, so it is ambiguous; {EXAMPLE}"));
+    }
+    let part = |index| found.get(index).map_or(if index == 6 { "+00" } else { "00" }, |part| part.as_str());
+    format!("{}T{:0>2}:{}:{}{}:{}", part(1), part(2), part(3), part(4), part(6), part(7)).try_into()
 }
 
-pub(super) fn status(text: &str) -> Result<Status, String> {
-    text.parse().map_err(|_| {
-        let known: Vec<&str> = Status::ALL.iter().map(|status| status.as_str()).collect();
-        format!("the states are {}", known.join(", "))
-    })
+/// A length of time, such as `90d` or `12 hours`.
+pub(super) fn duration(text: &str) -> Result<std::time::Duration, String> {
+    if text.trim_end().strip_suffix(['m', 'M']).is_some() {
+        return Err("`m` is ambiguous; write `min` or `months`".to_owned());
+    }
+    match humantime::parse_duration(text.trim()) {
+        Ok(length) if (1..=100 * 366 * 86_400).contains(&length.as_secs()) => Ok(length),
+        Ok(_) => Err("it must be from one second to 100 years".to_owned()),
+        Err(error) => Err(format!("{error}; write it like 90d or '12 hours'")),
+    }
+}
+
+/// One of a few words, in any case.
+pub(super) fn word<T: serde::de::DeserializeOwned>(text: &str) -> Result<T, serde_json::Error> {
+    serde_json::from_value(text.trim().to_lowercase().into())
 }

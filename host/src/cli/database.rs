@@ -1,18 +1,13 @@
 //! `waybill database`: after a restore or failover, which jobs are held back, and releasing them.
 
-use anyhow::bail;
-use serde_json::json;
 use uuid::Uuid;
-use waybill_operations::database;
+use waybill_api::requests::database;
+use waybill_api::requests::fields::Words;
 use waybill_operations::words::counted;
-use waybill_rules::job::status::Role;
-use waybill_service::app;
-use waybill_service::config::Config;
-use waybill_store::{self as store, Acceptance, LossOf};
 
-use super::Ended;
-use super::arguments::{By, words};
-use super::output::Output;
+use crate::cli::arguments::{By, Tenant, words};
+use crate::cli::backend::Backend;
+use crate::cli::output::{Ended, Output};
 
 #[derive(Debug, clap::Subcommand)]
 pub(super) enum DatabaseCommand {
@@ -71,50 +66,41 @@ pub(super) struct Accept {
 }
 
 impl DatabaseCommand {
-    pub async fn run(self, config: &Config, embedded: bool, output: Output) -> anyhow::Result<Ended> {
-        let role = match &self {
-            Self::Show => Role::Reader,
-            Self::Accept(_) | Self::Restored { .. } => Role::Corrector,
-        };
-        let pool = app::connect(config, embedded, role).await?;
-        let ended = match self {
-            Self::Show => show(&pool, output).await,
-            Self::Restored { reason, by } => {
-                database::declare_restore(&pool, &reason, &by.name).await?;
-                show(&pool, output).await
+    pub async fn run(self, backend: &Backend, output: Output) -> anyhow::Result<Ended> {
+        match self {
+            Self::Show => show(&backend.ask(&Tenant::NONE, None, database::ShowDatabase {}).await?, output),
+            Self::Restored { reason, by } => show(
+                &backend.ask(&Tenant::NONE, Some(&by), database::DeclareRestore { reason: Words(reason) }).await?,
+                output,
+            ),
+            Self::Accept(Accept { job, all, lost, by, fences_intact, standing, dry_run }) => {
+                anyhow::ensure!(!lost.trim().is_empty(), "--lost must say what was lost; nothing was recorded");
+                let request = database::AcceptLoss { job, all, lost: Words(lost), fences_intact, standing, dry_run };
+                let accepted = backend.ask(&Tenant::NONE, Some(&by), request).await?;
+                output.done(&accepted, &listed(&accepted.about.will_be_sent))
             }
-            Self::Accept(command) => command.run(&pool, output).await,
-        };
-        pool.close().await;
-        ended
+        }
     }
 }
 
-async fn show(pool: &store::Pool, output: Output) -> anyhow::Result<Ended> {
-    let state = database::state(pool).await?;
-    let held = state.held_back;
-    let (jobs, on_hold) = database::held(pool).await?;
-    let document = json!({
-        "system": state.system.to_string(), "timeline": state.timeline, "standing": state.standing,
-        "waiting": { "queued": held.queued, "owned": held.owned, "unproven": held.unproven, "total": held.total() },
-        "on_hold": on_hold, "jobs": jobs,
-    });
-    output.answer(&document, || {
+fn show(state: &database::DatabaseState, output: Output) -> anyhow::Result<Ended> {
+    let (held, on_hold) = (&state.waiting, state.on_hold);
+    output.answer(state, || {
         let standing =
             if state.standing { "accepted automatically" } else { "hold jobs back until someone accepts them" };
-        let waiting = if held.total() == 0 && !on_hold {
+        let waiting = if held.total == 0 && !on_hold {
             "no jobs".to_owned()
         } else {
             format!(
                 "{} since a restore or failover: {} queued, {} running or delivering, {} with an unknown outcome{}{}\n\
                  Each may have been delivered: waybill job explain JOB\n\
                  To release and send them: waybill database accept --help",
-                counted(held.total().unsigned_abs(), "job"),
+                counted(held.total.unsigned_abs(), "job"),
                 held.queued,
                 held.owned,
                 held.unproven,
                 if on_hold { "; new jobs wait too" } else { "" },
-                listed(&jobs)
+                listed(&state.jobs)
             )
         };
         format!(
@@ -125,31 +111,9 @@ async fn show(pool: &store::Pool, output: Output) -> anyhow::Result<Ended> {
     Ok(Ended::Done)
 }
 
-impl Accept {
-    async fn run(self, pool: &store::Pool, output: Output) -> anyhow::Result<Ended> {
-        if self.lost.trim().is_empty() {
-            bail!("--lost must say what was lost; nothing was recorded")
-        }
-        let of = self.job.map_or(LossOf::All { standing: self.standing }, LossOf::Job);
-        let acceptance =
-            Acceptance { of, fences_intact: self.fences_intact, statement: self.lost, accepted_by: self.by.name };
-        let sent = database::to_be_sent(pool, of).await?;
-        let about = json!({ "job": self.job, "will_be_sent": sent });
-        let sending = |verb| format!("{} {verb} be sent.{}", counted(sent.len() as u64, "job"), listed(&sent));
-        if self.dry_run {
-            output.outcome("DryRun", &format!("Nothing was written. {}", sending("would")), about)?;
-            return Ok(Ended::Done);
-        }
-        let accepted = database::accept(pool, acceptance).await;
-        let sentence = accepted.map_err(|error| error.with("job", json!(self.job)))?;
-        output.outcome("Recorded", &format!("{sentence} {}", sending("will")), about)?;
-        Ok(Ended::Done)
-    }
-}
-
 /// A line for each job, to take to the partners.
-fn listed(jobs: &[store::HeldJob]) -> String {
-    let line = |job: &store::HeldJob| {
+fn listed(jobs: &[waybill_store::HeldJob]) -> String {
+    let line = |job: &waybill_store::HeldJob| {
         format!("\n  {}  {}  {}  key {}", job.job, job.status, job.destination_name, job.delivery_key)
     };
     jobs.iter().map(line).collect()

@@ -2,8 +2,8 @@
 
 use std::path::PathBuf;
 
-use super::Ended;
 use super::output::{self, Output};
+use crate::cli::output::Ended;
 
 /// Starts a private PostgreSQL and private OpenSSH servers, loads 50,000 contacts of two tenants, runs 20 jobs for two
 /// partners, kills and pauses workers of a third partner's 6 jobs, and checks everything that it reports.

@@ -2,17 +2,14 @@
 
 use comfy_table::Table;
 use comfy_table::presets::UTF8_HORIZONTAL_ONLY;
-use serde_json::json;
-use waybill_operations::destinations::{self, DestinationSummary, Resumption};
-use waybill_operations::words;
-use waybill_rules::job::status::Role;
-use waybill_service::app;
-use waybill_service::config::Config;
-use waybill_store::{self as store};
+use waybill_api::requests::fields::Words;
+use waybill_api::requests::{destinations, partners};
+use waybill_operations::destinations::DestinationSummary;
+use waybill_operations::words::bounded;
 
-use super::Ended;
-use super::arguments::{By, Tenant};
-use super::output::Output;
+use crate::cli::arguments::{By, Tenant, pair, words};
+use crate::cli::backend::Backend;
+use crate::cli::output::{Ended, Output};
 
 /// Most characters of a reason in the table, so that its lines fit on a wide terminal.
 const WHY: usize = 90;
@@ -28,6 +25,9 @@ pub(super) enum DestinationCommand {
     #[command(after_help = "Example:\n  waybill destination resume 0b2… --tenant 6f1… --as ada@example.com\n\n\
 Exit code 0: its jobs are tried again; 3: no such destination; 4: something else still blocks it.")]
     Resume(Resume),
+    /// Run a destination's query, and show its first rows. Nothing is sent.
+    #[command(after_help = "Example:\n  waybill destination sample acme --scope region=emea --as ada@example.com")]
+    Sample(Sample),
     /// Show, give or withdraw the order to replace failed jobs of which nothing can have reached the partner.
     #[command(
         after_help = "Examples:\n  waybill destination standing-order acme --times 3 --reason 'their line drops at night' --as ada@example.com\n  \
@@ -48,6 +48,9 @@ pub(super) struct List {
 pub(super) struct Resume {
     /// The destination's name or id.
     destination: String,
+    /// What you fixed, for the audit.
+    #[arg(long, value_name = "WORDS", value_parser = words)]
+    reason: Option<String>,
     #[command(flatten)]
     tenant: Tenant,
     #[command(flatten)]
@@ -55,25 +58,19 @@ pub(super) struct Resume {
 }
 
 impl DestinationCommand {
-    pub async fn run(self, config: &Config, embedded: bool, output: Output) -> anyhow::Result<Ended> {
-        let role = match &self {
-            Self::List(_) => Role::Reader,
-            Self::Resume(_) | Self::StandingOrder(_) => Role::Api,
-        };
-        let pool = app::connect(config, embedded, role).await?;
-        let ended = match self {
-            Self::List(command) => command.run(&pool, output).await,
-            Self::StandingOrder(command) => command.run(&pool, output).await,
-            Self::Resume(command) => command.run(&pool, output).await,
-        };
-        pool.close().await;
-        ended
+    pub async fn run(self, backend: &Backend, output: Output) -> anyhow::Result<Ended> {
+        match self {
+            Self::List(command) => command.run(backend, output).await,
+            Self::StandingOrder(command) => command.run(backend, output).await,
+            Self::Resume(command) => command.run(backend, output).await,
+            Self::Sample(command) => command.run(backend, output).await,
+        }
     }
 }
 
 impl List {
-    async fn run(self, pool: &store::Pool, output: Output) -> anyhow::Result<Ended> {
-        let rows = destinations::list(pool, self.tenant.resolve(pool).await?).await?;
+    async fn run(self, backend: &Backend, output: Output) -> anyhow::Result<Ended> {
+        let rows = backend.ask(&self.tenant, None, destinations::ListDestinations {}).await?;
         output.answer(&rows, || {
             if rows.is_empty() {
                 return "no destinations; start a host with the partner's bundle first".to_owned();
@@ -81,12 +78,12 @@ impl List {
             let mut table = Table::new();
             table.load_style(UTF8_HORIZONTAL_ONLY).set_header(["destination", "partner", "name", "status", "reason"]);
             for row in &rows {
-                let why = words::bounded(row.why.as_deref().unwrap_or_default(), WHY);
+                let why = bounded(row.why.as_deref().unwrap_or_default(), WHY);
                 table.add_row([
                     row.destination.to_string(),
                     row.partner.clone(),
                     row.name.clone(),
-                    row.status.to_owned(),
+                    row.status.clone(),
                     why,
                 ]);
             }
@@ -99,43 +96,61 @@ impl List {
 }
 
 impl Resume {
-    async fn run(self, pool: &store::Pool, output: Output) -> anyhow::Result<Ended> {
-        let tenant = self.tenant.resolve(pool).await?;
-        let Resumption { destination, before: found, woken } =
-            destinations::resume(pool, tenant, &self.destination, &self.by.name).await?;
-        let waited = found.attention_why.is_some() || found.was_paused;
-        let document = json!({
-            "destination": destination, "outcome": if waited { "Resumed" } else { "WasReady" },
-            "attention_why": found.attention_why, "was_paused": found.was_paused, "woken": woken,
-        });
-        let tried = jobs_tried(woken);
-        output.answer(&document, || match (found.attention_why, found.was_paused) {
-            (Some(why), _) => format!("Resumed. It had needed attention: {why}\n{tried}"),
-            (None, true) => format!("Resumed. It had been paused. {tried}"),
-            (None, false) if woken.is_none() => tried,
-            (None, false) => format!("It was neither paused nor blocked. {tried}"),
+    pub async fn run(self, backend: &Backend, output: Output) -> anyhow::Result<Ended> {
+        let request = destinations::ResumeDestination {
+            destination: self.destination,
+            reason: self.reason.map(Words),
+            keep_disabled: true,
+        };
+        let resumed = backend.ask(&self.tenant, Some(&self.by), request).await?;
+        output.answer(&resumed, || resumed.sentence.clone())?;
+        Ok(if resumed.about.woken.is_some() { Ended::Done } else { Ended::Refused })
+    }
+}
+
+#[derive(Debug, clap::Args)]
+pub(super) struct Sample {
+    /// The destination's name or id.
+    destination: String,
+    /// The query's name. Not needed if there is only one.
+    #[arg(long)]
+    query: Option<String>,
+    /// A parameter of the query. Repeat for several.
+    #[arg(long, value_name = "NAME=VALUE", value_parser = pair)]
+    scope: Vec<(String, String)>,
+    /// How many rows, up to 100.
+    #[arg(long, default_value_t = 5)]
+    rows: u8,
+    #[command(flatten)]
+    tenant: Tenant,
+    #[command(flatten)]
+    by: By,
+}
+
+impl Sample {
+    pub async fn run(self, backend: &Backend, output: Output) -> anyhow::Result<Ended> {
+        let request = partners::TryQuery {
+            destination: self.destination,
+            query: self.query,
+            scope: self.scope.into_iter().collect(),
+            rows: Some(self.rows),
+        };
+        let sample = backend.ask(&self.tenant, Some(&self.by), request).await?;
+        let rows = sample.rows.iter().map(|row| row.iter().map(|value| value.as_deref().unwrap_or("NULL")));
+        output.answer(&sample, || {
+            Table::new().load_style(UTF8_HORIZONTAL_ONLY).set_header(&sample.columns).add_rows(rows).to_string()
         })?;
-        Ok(if woken.is_some() { Ended::Done } else { Ended::Refused })
+        Ok(Ended::Done)
     }
 }
 
 /// The line below the table with what did not fit into it.
 fn whole_reason(row: &DestinationSummary) -> Option<String> {
     let why = row.why.as_deref().filter(|why| why.chars().nth(WHY).is_some())?;
-    Some(format!("{} {}, {}", row.name, row.status, words::bounded(why, BELOW)))
+    Some(format!("{} {}, {}", row.name, row.status, bounded(why, BELOW)))
 }
 
 /// The line below the table that says how a person resumes it.
 fn resumed_by(row: &DestinationSummary) -> Option<String> {
     row.next.as_deref().map(|command| format!("After fixing {}: {command}", row.name))
-}
-
-/// What became of the jobs that wait for a destination; none while something still blocks it.
-pub(super) fn jobs_tried(woken: Option<i64>) -> String {
-    match woken {
-        None => "Still blocked; `waybill destination list` shows why.".to_owned(),
-        Some(0) => "No jobs are waiting.".to_owned(),
-        Some(1) => "1 waiting job is tried now.".to_owned(),
-        Some(several) => format!("{several} waiting jobs are tried now."),
-    }
 }

@@ -6,19 +6,21 @@ use waybill_service::app;
 use waybill_service::config::Config;
 use waybill_store as store;
 
-use super::Ended;
 use super::output::Output;
+use crate::cli::output::Ended;
 
 /// Creates missing roles and applies missing migrations. Safe to run again.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example:\n  waybill migrate --admin-url postgres://postgres@localhost/waybill\n\n\
-The administrator must be a superuser, or own the database and have CREATEROLE. Each role is a login of its own: give it a \
-password (ALTER ROLE waybill_worker PASSWORD '…') and set WAYBILL_PASSWORD_WORKER and so on, or use peer or certificate \
-authentication.")]
+The administrator must be a superuser, or own the database and have CREATEROLE. Each role is a login of its own: use --passwords, or peer or certificate authentication.")]
 pub(super) struct Migrate {
     /// The database's URL, with an administrator's login.
     #[arg(long, env = "WAYBILL_ADMIN_URL", value_name = "URL", hide_env_values = true)]
     admin_url: Option<String>,
+    /// Give each login the password that this file has for it. Missing ones are generated and added, as
+    /// `WAYBILL_PASSWORD_WORKER=…` and so on.
+    #[arg(long, value_name = "FILE")]
+    passwords: Option<std::path::PathBuf>,
 }
 
 #[derive(Serialize)]
@@ -39,6 +41,12 @@ impl Migrate {
             }
         };
         let did = store::migrate(&url).await.context("the database was not migrated")?;
+        if let Some(file) = &self.passwords {
+            let passwords = super::passwords::complete(file)
+                .with_context(|| format!("{} cannot be used for the passwords", file.display()))?;
+            store::set_passwords(&url, &passwords).await.context("the logins' passwords were not set")?;
+            output.say(&format!("each login has the password that is in {}", file.display()))?;
+        }
         let did = Did {
             roles_created: did.roles_created.iter().map(|role| role.login()).collect(),
             applied: did.applied.iter().map(|one| format!("{:04} {}", one.version, one.description)).collect(),

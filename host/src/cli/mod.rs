@@ -4,27 +4,41 @@
 //! 0 done, 1 failed, 2 wrong arguments, 3 not found, 4 refused in the current state, 5 result unknown: try again.
 
 mod arguments;
+mod audit;
+mod backend;
 mod database;
 pub mod demo;
 mod destination;
+mod doctor;
+mod host;
 mod job;
+mod login;
+mod manual;
 mod migrate;
+mod outbox;
 mod output;
 mod partner;
+mod passwords;
 mod plugin;
+mod profiles;
+mod purge;
 mod serve;
 mod standing_order;
 mod tenant;
+mod token;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use clap::{Args, Parser, Subcommand};
+use clap::{Args, CommandFactory, Parser, Subcommand};
 use output::Output;
 use waybill_operations::{OperationError, RefusalKind, command_line};
 use waybill_service::config::Config;
+use waybill_store::hosts::HostRole;
 
+use crate::cli::backend::Backend;
+use crate::cli::output::Ended;
 use crate::telemetry::{self, LogFormat};
 
 /// Deliver export files to business partners and keep a truthful record of each delivery.
@@ -38,6 +52,7 @@ struct Cli {
 }
 
 #[derive(Debug, Args)]
+#[command(next_help_heading = "Common options")]
 struct Common {
     /// Configuration file (TOML). Environment variables override its settings.
     #[arg(long, global = true, env = "WAYBILL_CONFIG", value_name = "FILE")]
@@ -55,6 +70,9 @@ struct Common {
     /// Use a private PostgreSQL in the data directory instead of the configured database.
     #[arg(long, global = true, env = "WAYBILL_EMBEDDED", value_parser = clap::builder::FalseyValueParser::new())]
     embedded: bool,
+    /// Work over the API with this profile of `waybill login`.
+    #[arg(long, global = true, env = "WAYBILL_PROFILE", value_name = "NAME")]
+    profile: Option<String>,
 }
 
 #[derive(Debug, Subcommand)]
@@ -69,7 +87,36 @@ enum Command {
         after_help = "Examples:\n  waybill serve --config waybill.toml\n  waybill serve --embedded     (a private PostgreSQL in the data directory)\n\n\
 Exit code 0: stopped by a signal; 1: it could not start, or its private PostgreSQL stopped; 130: ended by a second signal."
     )]
-    Serve,
+    Serve {
+        /// What this host does, separated by commas: api, worker, upkeep. By default all.
+        #[arg(long, env = "WAYBILL_ROLES", value_delimiter = ',', value_parser = arguments::word::<HostRole>)]
+        roles: Vec<HostRole>,
+    },
+    /// Check the installation, and say what to do about each finding.
+    #[command(
+        after_help = "Example:\n  waybill doctor --json\n\nExit code 0: healthy; 4: it found a problem; 1: it could not ask."
+    )]
+    Doctor,
+    /// List the hosts.
+    #[command(subcommand)]
+    Host(host::HostCommand),
+    /// Create, list and revoke tokens for the API.
+    #[command(subcommand)]
+    Token(token::TokenCommand),
+    /// List and replay wake-ups and webhooks that failed.
+    #[command(subcommand)]
+    Outbox(outbox::OutboxCommand),
+    Audit(audit::Audit),
+    Purge(purge::Purge),
+    Login(login::Login),
+    /// Forget a profile and its token.
+    #[command(after_help = "Example:\n  waybill logout --profile staging")]
+    Logout,
+    /// List the profiles of `waybill login`.
+    #[command(after_help = "Example:\n  waybill profiles")]
+    Profiles,
+    #[command(flatten)]
+    Manual(manual::ManualCommand),
     /// List destinations, and resume one after a fix.
     #[command(subcommand)]
     Destination(destination::DestinationCommand),
@@ -92,36 +139,6 @@ Exit code 0: stopped by a signal; 1: it could not start, or its private PostgreS
     Demo(demo::Demo),
 }
 
-/// How a command ended, for scripts.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Ended {
-    Done,
-    NotFound,
-    Refused,
-    TryAgain,
-}
-
-impl Ended {
-    const fn code(self) -> u8 {
-        match self {
-            Self::Done => 0,
-            Self::NotFound => 3,
-            Self::Refused => 4,
-            Self::TryAgain => 5,
-        }
-    }
-}
-
-impl From<RefusalKind> for Ended {
-    fn from(kind: RefusalKind) -> Self {
-        match kind {
-            RefusalKind::NotFound => Self::NotFound,
-            RefusalKind::Conflict => Self::Refused,
-            RefusalKind::TryAgain => Self::TryAgain,
-        }
-    }
-}
-
 /// How long calls that are still blocked may take at the end.
 const LEAVE_WITHIN: Duration = Duration::from_secs(5);
 
@@ -142,6 +159,7 @@ pub fn main() -> ExitCode {
     let ended = runtime.block_on(run(&common, output, command));
     // A call to a share that hangs keeps its thread, and must not keep the process.
     runtime.shutdown_timeout(LEAVE_WITHIN);
+    waybill_telemetry::trace::flush();
     match ended.or_else(|error| refused(output, error)) {
         Ok(ended) => ExitCode::from(ended.code()),
         Err(error) => failed(output, &error),
@@ -149,24 +167,45 @@ pub fn main() -> ExitCode {
 }
 
 async fn run(common: &Common, output: Output, command: Command) -> anyhow::Result<Ended> {
-    let config = || Config::load(common.config.as_deref());
-    match command {
-        Command::Migrate(command) => Box::pin(command.run(&config()?, common.embedded, output)).await,
-        Command::Serve => Box::pin(serve::run(config()?, common.embedded, output)).await,
-        Command::Destination(command) => Box::pin(command.run(&config()?, common.embedded, output)).await,
-        Command::Partner(command) => Box::pin(command.run(&config()?, common.embedded, output)).await,
-        Command::Database(command) => Box::pin(command.run(&config()?, common.embedded, output)).await,
-        Command::Tenant(command) => Box::pin(command.run(&config()?, common.embedded, output)).await,
-        Command::Job(command) => Box::pin(command.run(&config()?, common.embedded, output)).await,
+    let needs_config = !matches!(command, Command::Plugin(_) | Command::Demo(_) | Command::Manual(_));
+    let config = if needs_config { Config::load(common.config.as_deref())? } else { Config::default() };
+    let (backend, profile) = (Backend::new(config, common.embedded, common.profile.clone()), common.profile.as_deref());
+    let ended = match command {
+        Command::Serve { roles } => Box::pin(serve::run(backend.config.clone(), roles, common.embedded, output)).await,
+        Command::Migrate(command) => Box::pin(command.run(&backend.config, common.embedded, output)).await,
+        Command::Destination(command) => Box::pin(command.run(&backend, output)).await,
+        Command::Partner(command) => Box::pin(command.run(&backend, output)).await,
+        Command::Database(command) => Box::pin(command.run(&backend, output)).await,
+        Command::Tenant(command) => Box::pin(command.run(&backend, output)).await,
+        Command::Job(command) => Box::pin(command.run(&backend, output)).await,
+        Command::Host(command) => Box::pin(command.run(&backend, output)).await,
+        Command::Token(command) => Box::pin(command.run(&backend, output)).await,
+        Command::Outbox(command) => Box::pin(command.run(&backend, output)).await,
+        Command::Audit(command) => Box::pin(command.run(&backend, output)).await,
+        Command::Purge(command) => Box::pin(command.run(&backend, output)).await,
+        Command::Doctor => Box::pin(doctor::run(&backend, output)).await,
+        Command::Login(command) => Box::pin(command.run(profile, output)).await,
+        Command::Logout => login::logout(profile, output),
+        Command::Profiles => login::list(output),
+        Command::Manual(command) => command.run(Cli::command()),
         Command::Plugin(command) => Box::pin(command.run(output)).await,
         Command::Demo(command) => Box::pin(command.run(output)).await,
-    }
+    };
+    backend.close().await;
+    ended
 }
 
 /// An operation's refusal is an answer like any other; every other error stays one.
 fn refused(output: Output, error: anyhow::Error) -> anyhow::Result<Ended> {
     let Some(OperationError::Refused(refusal)) = error.downcast_ref() else { return Err(error) };
-    output.outcome(refusal.code, &command_line::message(&refusal.message), refusal.details.clone().into())?;
+    let text = command_line::message(&refusal.message);
+    match refusal.kind {
+        RefusalKind::Invalid => return Err(arguments::UsageError(text).into()),
+        RefusalKind::Unavailable => anyhow::bail!(text),
+        RefusalKind::NotFound | RefusalKind::Conflict | RefusalKind::TryAgain | RefusalKind::Forbidden => {
+            output.outcome(&refusal.code, &text, refusal.details.clone().into())?;
+        }
+    }
     Ok(refusal.kind.into())
 }
 

@@ -2,8 +2,12 @@
 
 use std::io::Write as _;
 
+use comfy_table::{ColumnConstraint, ContentArrangement, Table, presets};
 use serde::Serialize;
 use serde_json::{Value, json};
+use waybill_api::requests::fields::Done;
+use waybill_operations::RefusalKind;
+use waybill_operations::command_line::document;
 
 /// Where a command's answer goes.
 #[derive(Debug, Clone, Copy)]
@@ -23,7 +27,7 @@ impl Output {
 
     /// Prints the answer: the value for scripts, the text for people.
     pub fn answer<T: Serialize>(self, value: &T, text: impl FnOnce() -> String) -> anyhow::Result<()> {
-        if self.json { line(&serde_json::to_string_pretty(value)?) } else { line(text().trim_end()) }
+        if self.json { line(&serde_json::to_string_pretty(&document(value)?)?) } else { line(text().trim_end()) }
     }
 
     /// Prints one line for people only.
@@ -40,6 +44,12 @@ impl Output {
         self.answer(&document, || format!("{outcome}: {sentence}"))
     }
 
+    /// Prints the outcome of a request, with `more` after its sentence.
+    pub fn done<T: Serialize>(self, done: &Done<T>, more: &str) -> anyhow::Result<Ended> {
+        self.outcome(&done.outcome, &format!("{}{more}", done.sentence), serde_json::to_value(&done.about)?)?;
+        Ok(Ended::Done)
+    }
+
     /// Prints something besides the answer, on standard error. Nothing is left to do if that is closed.
     pub fn notice(self, text: &str) {
         let text = if self.json { json!({ "notice": text }).to_string() } else { text.to_owned() };
@@ -48,7 +58,7 @@ impl Output {
 
     /// Prints one of many answers, each on its own line. False once the reader has gone: then there is no point in going on.
     pub fn follow<T: Serialize>(self, value: &T, text: impl FnOnce() -> String) -> anyhow::Result<bool> {
-        let text = if self.json { serde_json::to_string(value)? } else { text() };
+        let text = if self.json { document(value)?.to_string() } else { text() };
         match written(&text) {
             Ok(()) => Ok(true),
             Err(error) if error.kind() == std::io::ErrorKind::BrokenPipe => Ok(false),
@@ -80,7 +90,53 @@ pub(super) fn line(text: &str) -> anyhow::Result<()> {
 }
 
 fn written(text: &str) -> std::io::Result<()> {
+    // Others have written parts of it, and a terminal obeys control characters.
+    let text = text.replace(|character: char| character.is_ascii_control() && !"\n\t\x7f".contains(character), " ");
     let mut out = std::io::stdout().lock();
     writeln!(out, "{text}")?;
     out.flush()
+}
+
+/// How a command ended, for scripts.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Ended {
+    Done,
+    NotFound,
+    Refused,
+    TryAgain,
+}
+
+impl Ended {
+    pub const fn code(self) -> u8 {
+        match self {
+            Self::Done => 0,
+            Self::NotFound => 3,
+            Self::Refused => 4,
+            Self::TryAgain => 5,
+        }
+    }
+}
+
+impl From<RefusalKind> for Ended {
+    fn from(kind: RefusalKind) -> Self {
+        match kind {
+            RefusalKind::NotFound => Self::NotFound,
+            RefusalKind::Conflict | RefusalKind::Forbidden | RefusalKind::Invalid => Self::Refused,
+            RefusalKind::TryAgain | RefusalKind::Unavailable => Self::TryAgain,
+        }
+    }
+}
+
+/// A table of at most 100 columns. Its first column, which people copy, is never wrapped.
+pub(super) fn table<const N: usize>(header: [&str; N], rows: impl IntoIterator<Item = [String; N]>) -> Table {
+    let mut table = Table::new();
+    table.load_style(presets::NOTHING).set_header(header.map(str::to_uppercase)).add_rows(rows);
+    table
+        .set_content_arrangement(ContentArrangement::Dynamic)
+        .set_width(100)
+        .set_constraints([ColumnConstraint::ContentWidth]);
+    for (index, column) in table.column_iter_mut().enumerate() {
+        column.set_padding((0, if index + 1 < N { 2 } else { 0 }));
+    }
+    table
 }

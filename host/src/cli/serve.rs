@@ -1,23 +1,35 @@
 //! `waybill serve`: this host, until a signal.
 
+use std::net::{Ipv4Addr, SocketAddr};
+
 use anyhow::Context as _;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 use waybill_service::app::{self, Host};
 use waybill_service::config::Config;
 
-use super::Ended;
 use super::output::Output;
 use super::plugin::compiled_directory;
+use crate::cli::output::Ended;
 
 /// Runs this host until SIGTERM or SIGINT.
-pub(super) async fn run(mut config: Config, embedded: bool, output: Output) -> anyhow::Result<Ended> {
+pub(super) async fn run(
+    mut config: Config,
+    roles: Vec<waybill_store::hosts::HostRole>,
+    embedded: bool,
+    output: Output,
+) -> anyhow::Result<Ended> {
+    if !roles.is_empty() {
+        config.host.roles = roles;
+    }
     let shutdown = CancellationToken::new();
     // From the beginning: a signal may come before the start is done.
     let signals = tokio::spawn(signals(Signals::install()?, shutdown.clone()));
     let private = if embedded { Some(app::start_embedded(&config).await?) } else { None };
     if let Some(private) = &private {
         config.database.url = Some(private.url());
+        config.http.listen.get_or_insert(SocketAddr::from((Ipv4Addr::LOCALHOST, 0)));
+        config.http.corrections = true;
         let partners = &config.directories.partners;
         std::fs::create_dir_all(partners).with_context(|| format!("{} cannot be created", partners.display()))?;
         // A trial, on the machine of whoever tests the plugins: what the tests compiled is compiled.
@@ -35,7 +47,12 @@ pub(super) async fn run(mut config: Config, embedded: bool, output: Output) -> a
         output.say("stopped before it was ready; no work in progress")?;
         return Ok(Ended::Done);
     };
-    output.say(&host.summary())?;
+    let link = if embedded { app::sign_in_link(&host).await? } else { None };
+    let sign_in = link.as_ref().map(|link| format!("sign in, once and within an hour: {link}\n")).unwrap_or_default();
+    output.say(&(host.summary() + &sign_in))?;
+    if output.is_json() && link.is_some() {
+        output.notice(sign_in.trim_end());
+    }
     let ended = match private {
         None => host.run().await,
         Some(mut private) => {

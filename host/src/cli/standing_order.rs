@@ -1,13 +1,12 @@
 //! `waybill destination standing-order`.
 
-use serde_json::json;
-use waybill_operations::destinations;
-use waybill_operations::words::counted;
-use waybill_store::{self as store, Pool};
+use waybill_api::requests::fields::Words;
+use waybill_api::requests::replacements;
+use waybill_rules::job::status::Role;
 
-use super::Ended;
-use super::arguments::{Tenant, words};
-use super::output::Output;
+use crate::cli::arguments::{By, Tenant, words};
+use crate::cli::backend::Backend;
+use crate::cli::output::{Ended, Output};
 
 #[derive(Debug, clap::Args)]
 pub(super) struct StandingOrder {
@@ -16,35 +15,25 @@ pub(super) struct StandingOrder {
     #[command(flatten)]
     tenant: Tenant,
     /// How often one delivery is replaced at most, up to 10; 0 withdraws the order.
-    #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(i32).range(0..=10), requires_all = ["reason", "by"])]
-    times: Option<i32>,
+    #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u8).range(0..=10), requires = "reason")]
+    times: Option<u8>,
     /// The reason, for the record.
     #[arg(long, value_name = "WORDS", value_parser = words, requires = "times")]
     reason: Option<String>,
-    /// Your name, for the record.
-    #[arg(long = "as", env = "WAYBILL_AS", value_name = "NAME", value_parser = words)]
-    by: Option<String>,
+    #[command(flatten)]
+    by: By,
 }
 
 impl StandingOrder {
-    pub async fn run(self, pool: &Pool, output: Output) -> anyhow::Result<Ended> {
-        let new = self.times.zip(self.reason).zip(self.by).map(|((times, reason), by)| store::StandingOrder {
-            times,
-            reason,
-            by,
-        });
-        let tenant = self.tenant.resolve(pool).await?;
-        match destinations::standing_order(pool, tenant, &self.destination, new.as_ref()).await? {
-            None => output.outcome("NoOrder", "its failed jobs wait for a person.", json!({ "order": null }))?,
-            Some((id, order)) => {
-                let times = counted(u64::from(order.times.unsigned_abs()), "time");
-                let sentence = format!(
-                    "standing order {id} of {} replaces an unsent delivery up to {times}: {}",
-                    order.by, order.reason
-                );
-                output.outcome("InForce", &sentence, json!({ "id": id, "order": order }))?;
+    pub async fn run(self, backend: &Backend, output: Output) -> anyhow::Result<Ended> {
+        let (destination, order) = (self.destination, self.times.zip(self.reason));
+        let session = backend.open(Role::Api, &self.tenant, order.as_ref().map(|_| &self.by)).await?;
+        let in_force = match order {
+            Some((times, reason)) => {
+                session.call(replacements::GiveStandingOrder { destination, times, reason: Words(reason) }).await?
             }
-        }
-        Ok(Ended::Done)
+            None => session.call(replacements::ShowStandingOrder { destination }).await?,
+        };
+        output.done(&in_force, "")
     }
 }

@@ -1,13 +1,10 @@
 //! `waybill tenant`: the parties whose data is exported.
 
-use serde_json::json;
-use waybill_operations::tenants;
-use waybill_rules::job::status::Role;
-use waybill_service::app;
-use waybill_service::config::Config;
+use waybill_api::requests::installation;
 
-use super::Ended;
-use super::output::Output;
+use crate::cli::arguments::Tenant;
+use crate::cli::backend::Backend;
+use crate::cli::output::{Ended, Output};
 
 #[derive(Debug, clap::Subcommand)]
 pub(super) enum TenantCommand {
@@ -17,14 +14,15 @@ pub(super) enum TenantCommand {
 }
 
 impl TenantCommand {
-    pub async fn run(self, config: &Config, embedded: bool, output: Output) -> anyhow::Result<Ended> {
-        let pool = app::connect(config, embedded, Role::Reader).await?;
-        let tenants = tenants::list(&pool).await?;
-        pool.close().await;
-        let document: Vec<_> = tenants.iter().map(|one| json!({ "tenant": one.id, "names": one.names })).collect();
-        output.answer(&document, || {
-            let lines: Vec<_> = tenants.iter().map(|one| format!("{}  {}", one.id, one.names.join(", "))).collect();
-            if lines.is_empty() { tenants::TenantError::NoneYet.to_string() } else { lines.join("\n") }
+    pub async fn run(self, backend: &Backend, output: Output) -> anyhow::Result<Ended> {
+        let tenants = backend.ask(&Tenant::NONE, None, installation::ListTenants {}).await?;
+        output.answer(&tenants, || {
+            let lines: Vec<_> = tenants.iter().map(|one| format!("{}  {}", one.tenant, one.names.join(", "))).collect();
+            if lines.is_empty() {
+                waybill_operations::tenants::TenantError::NoneYet.to_string()
+            } else {
+                lines.join("\n")
+            }
         })?;
         Ok(Ended::Done)
     }

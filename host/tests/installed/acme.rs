@@ -4,6 +4,7 @@ use std::ops::Deref;
 use std::time::Duration;
 
 use anyhow::Context as _;
+use waybill_tests::nats::NatsServer;
 use waybill_tests::sftp_server::{Action, Behaviour, Fault, Gate, When};
 use waybill_tests::{Database, Reach, SftpServer, failover, wait};
 
@@ -181,6 +182,26 @@ impl Acme {
                 .take_if(|_| (event.when, event.action) == (When::After, Action::Close) && event.path.ends_with(ending))
         });
         gate
+    }
+
+    pub fn rule(&self, partner: &str, rules: &str) {
+        self.edit(&format!("partners/{partner}/destinations.toml"), "scope = []", rules);
+    }
+
+    pub fn count(&self, query: &str) -> usize {
+        self.ok(&format!("psql $DB -Atc \"SELECT count(*) FROM {query}\"")).stdout.trim().parse().unwrap()
+    }
+
+    pub async fn completes(&self, jobs: usize) -> anyhow::Result<()> {
+        let done = wait::until_within(Duration::from_secs(150), "the jobs", async || {
+            tokio::time::sleep(Duration::from_millis(500)).await;
+            Ok((self.count("export_jobs WHERE status = 'Completed'") >= jobs).then_some(()))
+        });
+        done.await.with_context(|| self.run("waybill job list; waybill destination list").said)
+    }
+
+    pub fn use_nats(&self, nats: &NatsServer) {
+        self.edit("waybill.toml", "plugins =", &format!("broker.nats_url = '{}'\nplugins =", nats.url()));
     }
 
     /// By the server's own log.

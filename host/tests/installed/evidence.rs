@@ -190,7 +190,7 @@ async fn no_value_of_a_row_and_no_password_reaches_log_or_history() -> anyhow::R
     let acme = Acme::new(&[]).await?;
     // This message has the value without any quotation marks.
     acme.set_query("SELECT chr(name) FROM (SELECT 98765431 + generate_series(1, 2)) t (name)");
-    let host = acme.start("URL=$DB$([[ $DB = *\\?* ]] && echo '&' || echo '?')sslpassword=canary; DB=$URL WAYBILL_DATABASE_URL=$URL exec waybill serve")?;
+    let host = acme.start("URL=$DB$([[ $DB = *\\?* ]] && echo '&' || echo '?')password=canary; DB=$URL WAYBILL_DATABASE_URL=$URL exec waybill serve")?;
     host.logs("the bundle is served").await?;
     let job = acme.create("a");
     acme.becomes(&job, "Failed/BuildFailed").await?;

@@ -3,17 +3,26 @@
 //! Every state is reached by commands and faults, and what arrived is told by the partner's server.
 #![cfg(test)]
 
+mod access;
 mod acme;
+mod api;
 mod builtins;
 mod bundles;
 mod chains;
+mod command_line;
 mod evidence;
+mod hosts_check;
+mod many_hosts;
+mod monitoring;
 mod names;
 mod outages;
 mod partner_add;
+mod postgres_sites;
 mod private_servers;
 mod quick_start;
 mod released;
 mod restores;
+mod retention;
+mod service;
 mod site;
 mod tenants;

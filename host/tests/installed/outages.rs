@@ -104,6 +104,8 @@ async fn a_silent_source_is_tried_again() -> anyhow::Result<()> {
 async fn looks_stop_at_a_refused_login_and_at_a_disabled_destination() -> anyhow::Result<()> {
     let acme = Acme::new(&[KEEPS, ANSWERS]).await?;
     let other = SftpServer::start(Behaviour::default()).await?;
+    // While a worker may have a session open, a refusal is taken for a limit of sessions.
+    acme.edit("waybill.toml", "worker = {", "worker = { session_idle_seconds = 1,");
     acme.ok("mkdir other");
     acme.add("other", &super::acme::login(&Reach::in_process(&other, &acme.path("other"))?), &[ANSWERS]);
     let _host = acme.serve(&["acme", "other"]).await?;

@@ -11,7 +11,8 @@ async fn the_quick_start_delivers_the_file_that_it_shows() -> anyhow::Result<()>
     let readme = std::fs::read_to_string(repository().join("README.md"))?.replace("/tmp/waybill-try", &place);
     let section = readme.split("\n## ").find(|section| section.starts_with("Quick start")).context("no quick start")?;
     let blocks: Vec<_> = section.split("\n```").skip(1).step_by(2).filter_map(|block| block.split_once('\n')).collect();
-    let [("sh", install), ("sh", first), ("sh", second), ("", delivered), ..] = blocks.as_slice() else {
+    let [("sh", install), ("sh", first), ("sh", second), ("", delivered), ("sh", by_curl), ..] = blocks.as_slice()
+    else {
         anyhow::bail!("the test knows another quick start: {blocks:#?}");
     };
     assert!(install.contains("cargo install --locked --path host"), "tests/installed.sh runs another: {install}");
@@ -21,6 +22,17 @@ async fn the_quick_start_delivers_the_file_that_it_shows() -> anyhow::Result<()>
     host.logs("the bundle is served bundle=\"acme\"").await?;
     let said = site.ok(&format!("cd {place}\n{second}")).stdout.replace('\r', "");
     assert!(said.trim_end().ends_with(delivered), "{said}");
+
+    host.logs("/login/link").await?;
+    let link = host.log().split_whitespace().find(|word| word.contains("/login/link")).context("no link")?.to_owned();
+    let url = link.split("/login").next().context("no address")?;
+    let by_curl =
+        by_curl.replace("LINK", &link).replace("http://127.0.0.1:8470", url).replace("curl -N", "exec curl -N");
+    site.start(&format!("cd {place}\n{by_curl}"))?.logs("\"delivery_key\":\"by-curl\"").await?;
+    let completed = format!("curl -s -b try/cookies '{url}/v1/jobs?status=Completed'");
+    waybill_tests::wait::until("its delivery", async || Ok(site.ok(&completed).stdout.find("by-curl"))).await?;
+    assert_eq!(site.ok("cat try/inbox/*by-curl*").stdout.replace('\r', "").trim_end(), *delivered);
+    site.run(&format!("waybill login {link}")).says(1, &["used already"]);
     host.stop();
     Ok(())
 }

@@ -11,8 +11,8 @@ use serde_json::Value;
 use waybill_tests::{Database, Sshd, wait};
 
 /// All that is on the PATH beside the program.
-const TOOLS: [&str; 12] =
-    ["cat", "cp", "mkdir", "mv", "rm", "sed", "script", "psql", "pg_dump", "sftp", "ssh", "ssh-keygen"];
+const TOOLS: [&str; 13] =
+    ["cat", "curl", "cp", "mkdir", "mv", "rm", "sed", "script", "psql", "pg_dump", "sftp", "ssh", "ssh-keygen"];
 
 /// Options of `partner add` for two rows from the site's own database.
 pub const ROWS: &str =
@@ -136,6 +136,11 @@ impl Running {
 
     pub fn signal(&self, signal: Signal) {
         kill_process(Pid::from_child(&self.child), signal).unwrap();
+    }
+
+    pub fn end_with(&mut self, signal: Signal) {
+        self.signal(signal);
+        self.child.wait().unwrap();
     }
 
     /// Ends it as a service manager does.

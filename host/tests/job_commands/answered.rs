@@ -91,7 +91,7 @@ async fn cor_01_a_refusal_of_what_is_completed_comes_first_and_its_steps_work_in
     }
     stage.waybill(&["show", &id])?.says(0, &["refused it (answers/4711.ack, seen ", "contrary to the record"]);
     assert_eq!(stage.waybill(&["show", &id, "--json"])?.json()?["answer"]["says"], "refused");
-    stage.waybill(&["list"])?.says(0, &["refused it", &format!("key-{id}")]);
+    stage.waybill(&["list", "--wide"])?.says(0, &["refused it", &format!("key-{id}")]);
 
     stage
         .waybill(&[&["correct", &id, "--from", "completed", "--to", "failed"], &WORDS[..]].concat())?
@@ -234,7 +234,9 @@ async fn cli_01_one_failure_is_one_time() -> anyhow::Result<()> {
 async fn cli_01_a_key_in_place_of_an_id_is_told_apart() -> anyhow::Result<()> {
     let stage = Stage::new().await?;
     for command in [&["cancel", "R-CANCEL"][..], &["explain", "R-CANCEL"], &["show", "R-CANCEL"]] {
-        stage.waybill(command)?.says(2, &["the job's id (a UUID), not its key; `waybill job list` shows both"]);
+        stage
+            .waybill(command)?
+            .says(2, &["the job's id (a UUID) or its beginning, not its key; `waybill job list` shows both"]);
     }
     Ok(())
 }

@@ -209,7 +209,9 @@ async fn plg_01_the_switch_is_recorded_with_who_and_why_and_holds_jobs() -> anyh
     enable(&house).await?.says(0, &["Enabled: its jobs can start again"]);
     waybill(&house, &["partner", "list"]).await?.says(0, &["ready"]);
     let rows: Vec<(String, String, String, Value)> =
-        sqlx::query_as("SELECT actor, action, target, detail FROM audit ORDER BY id").fetch_all(&house.admin).await?;
+        sqlx::query_as("SELECT actor, action, target, detail FROM audit WHERE origin IS NULL ORDER BY id")
+            .fetch_all(&house.admin)
+            .await?;
     let [off, .., on] = rows.as_slice() else { panic!("{rows:?}") };
     assert_eq!((off.0.as_str(), off.1.as_str(), off.2.as_str()), ("rosa", "disable_destination", id.as_str()));
     assert_eq!((&off.3["reason"], &off.3["was_enabled"]), (&Value::from("they move their server"), &Value::Bool(true)));

@@ -3,7 +3,11 @@
 use std::error::Error;
 use std::time::Duration;
 
+use tokio::sync::Notify;
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
+use tracing::Instrument;
+use waybill_telemetry::metric::{DUTY_FAILURES, DUTY_SECONDS};
 
 /// Runs a duty at once and then every so often, until it is told to stop; a run under way is finished first. A run that fails is
 /// logged with its causes, and the next one comes at its time.
@@ -13,7 +17,7 @@ pub async fn keep<T, E: Error>(
     stop: &CancellationToken,
     run_once: impl AsyncFn() -> Result<T, E>,
 ) {
-    repeat(duty, every, stop, || run_once()).await;
+    repeat(duty, every, stop, &Notify::new(), || run_once()).await;
 }
 
 /// The same over a plain closure, whose futures the compiler can show to be `Send`.
@@ -21,15 +25,21 @@ pub(super) async fn repeat<T, E: Error, Run: Future<Output = Result<T, E>>>(
     duty: &'static str,
     every: Duration,
     stop: &CancellationToken,
+    woken: &Notify,
     run_once: impl Fn() -> Run,
 ) {
+    metrics::counter!(DUTY_FAILURES, "duty" => duty).increment(0);
     while !stop.is_cancelled() {
-        if let Err(error) = run_once().await {
+        let began = Instant::now();
+        if let Err(error) = run_once().instrument(tracing::info_span!("duty", name = %duty)).await {
+            metrics::counter!(DUTY_FAILURES, "duty" => duty).increment(1);
             let causes: Vec<String> =
                 std::iter::successors(error.source(), |&cause| cause.source()).map(ToString::to_string).collect();
             tracing::warn!(duty, %error, ?causes, "a run failed; trying again");
         }
+        metrics::histogram!(DUTY_SECONDS, "duty" => duty).record(began.elapsed());
         tokio::select! {
+            () = woken.notified() => {}
             () = stop.cancelled() => {}
             () = tokio::time::sleep(every) => {}
         }

@@ -32,6 +32,12 @@ const CONNECT_WITHIN: Duration = Duration::from_secs(20);
 pub struct Inspector {
     registry: Registry,
     limits: SessionLimits,
+    session_idle: Duration,
+}
+
+/// An inspector that knows how long workers keep an unused session, which may be why a server refuses its own.
+pub fn inspector_beside_workers(registry: Registry, session_idle: Duration) -> Inspector {
+    Inspector { registry, limits: SessionLimits::default(), session_idle }
 }
 
 /// What is known of an attempt after a look.
@@ -53,6 +59,7 @@ pub(super) struct Inspection {
     pub temporary: Option<String>,
     /// The session that it looked through, still open.
     pub session: Option<Session>,
+    _slot: store::SessionSlot,
 }
 
 /// Why nothing was looked at.
@@ -62,11 +69,13 @@ pub(super) enum Uninspected {
     NeverAuthorized,
     /// This host does not serve its destination, or not at this moment: a bundle that is replaced by hand is away for a while.
     NotServed,
+    /// All sessions that its server allows are in use.
+    NoTurn,
 }
 
 impl Inspector {
     pub fn new(registry: Registry, limits: SessionLimits) -> Self {
-        Self { registry, limits }
+        Self { registry, limits, session_idle: Duration::ZERO }
     }
 
     /// The destinations that are served at this moment, each with its partner.
@@ -95,6 +104,9 @@ impl Inspector {
         };
         let Some(expected) = attempt.expected.clone() else { return Ok(Err(Uninspected::NeverAuthorized)) };
         let Some(served) = self.registry.find(attempt.job.destination) else { return Ok(Err(Uninspected::NotServed)) };
+        let Some(slot) = store::SessionSlot::wait(pool, attempt.job.destination, within / 3).await? else {
+            return Ok(Err(Uninspected::NoTurn));
+        };
         let now = &served.bundle.manifest.contract;
         let recorded = Recorded::of(&attempt, now, &served.destination.digests.contract);
         let names = Arc::new(names_of(&attempt, &recorded, &expected));
@@ -131,6 +143,7 @@ impl Inspector {
             facts,
             observation,
             session,
+            _slot: slot,
         }))
     }
 
@@ -142,14 +155,22 @@ impl Inspector {
         attempt: &AttemptOnRecord,
         final_name: &str,
     ) -> Result<Session, String> {
+        let login = store::RefusedLogin {
+            destination: destination.id,
+            attempt: None,
+            began: Instant::now(),
+            idle: self.session_idle,
+        };
         let session = match tokio::time::timeout(CONNECT_WITHIN, Session::connect(&destination.endpoint, &self.limits))
             .await
         {
             Ok(Ok(session)) => session,
             Ok(Err(error)) => {
                 let why = error.to_string();
+                let crowded = matches!(error, waybill_remote::ConnectError::Credential { .. })
+                    && store::blame_other_session(pool, &login).await.map_err(|error| format!("{why}; {error}"))?;
                 // Further logins could get the account locked.
-                if error.needs_attention() {
+                if error.needs_attention() && !crowded {
                     tracing::error!(destination = %destination.id, why, "the destination needs attention; its jobs and looks wait");
                     store::mark_attention(pool, destination.id, &why)
                         .await

@@ -56,7 +56,7 @@ pub struct Reconciler {
     inspector: Inspector,
     settings: ReconcilerSettings,
     /// No look begins after it.
-    pub(crate) stop: CancellationToken,
+    stop: CancellationToken,
 }
 
 /// What became of one look.
@@ -76,6 +76,11 @@ pub enum Looked {
     NotOurs,
     /// The database refused, or what is on record could not be read: told in the log, and tried again after the lease.
     Failed,
+}
+
+/// No look begins after `stop`.
+pub fn reconciler_until(reconciler: Reconciler, stop: CancellationToken) -> Reconciler {
+    Reconciler { stop, ..reconciler }
 }
 
 impl Reconciler {
@@ -144,8 +149,8 @@ impl Reconciler {
         let within = self.settings.lease / 4 * 3;
         let inspection = match self.inspector.inspect(&self.pool, look.job, look.attempt, within).await? {
             Ok(inspection) => inspection,
-            // Its bundle went away after the look was claimed.
-            Err(Uninspected::NotServed) => return self.by_the_row(look).await,
+            // Its bundle went away after the look was claimed, or its server is busy with our deliveries.
+            Err(Uninspected::NotServed | Uninspected::NoTurn) => return self.by_the_row(look).await,
             Err(Uninspected::NeverAuthorized) => {
                 store::finish_look(&self.pool, look, None, NextLook::Never).await?;
                 return Ok(Looked::NotOurs);
@@ -302,6 +307,9 @@ impl Reconciler {
         let against = inspection.against_record;
         let new = self.append_if_new(look, inspection, &self.run(), against).await?;
         if let Some(against) = against.filter(|_| new) {
+            // Before the look is finished, so that a crash in between repeats it.
+            store::events::announce_contradiction(&self.pool, look.job, against).await?;
+            metrics::counter!(waybill_telemetry::metric::CONTRADICTIONS).increment(1);
             tracing::error!(job = %look.job, attempt = %look.attempt, against, "evidence contradicts the record; someone must review it (waybill job explain) and correct the record if it is wrong (waybill job correct)");
         }
         if against.is_none() && (inspection.attempt.status == Status::Failed || inspection.left_a_link()) {

@@ -25,6 +25,7 @@ use waybill_store::{self as store, Case, Expired, ExpiredAfter, Pool, Standing, 
 
 use super::conclude::ground;
 use super::inspection::Inspector;
+use crate::inspection::Uninspected;
 
 /// Attempts that one page of the scan holds.
 const PAGE: u16 = 100;
@@ -177,6 +178,9 @@ impl Recovery {
             tracing::warn!(job = %expired.job, attempt = %expired.attempt, "an attempt that stopped responding is left as it is: the database may have lost commits, and someone must state what was lost (waybill database accept)");
             return Ok(false);
         }
+        if fenced(expired) && self.is_anothers(expired.destination).await? {
+            return Ok(false);
+        }
         let by = TakeOver { job: expired.job, attempt: expired.attempt, run: self.run() };
         let max_attempts = self.settings.max_attempts;
         let case = expired.case(max_attempts);
@@ -188,6 +192,7 @@ impl Recovery {
         };
         match &write {
             Write::Written(()) => {
+                metrics::counter!(waybill_telemetry::metric::TAKEOVERS).increment(1);
                 tracing::info!(job = %expired.job, attempt = %expired.attempt, worker = expired.worker, case = name(case), "taken over");
             }
             Write::Refused(found) => {
@@ -196,6 +201,15 @@ impl Recovery {
             Write::Absent => {}
         }
         Ok(write.is_written())
+    }
+
+    /// True if this host cannot look at the destination, and another one that runs recovery can.
+    async fn is_anothers(&self, destination: Uuid) -> Result<bool, StoreError> {
+        if self.inspector.destinations().iter().any(|(served, _)| *served == destination) {
+            return Ok(false);
+        }
+        let hosts = store::hosts::list(&self.pool).await?;
+        Ok(hosts.iter().any(|host| host.runs(store::hosts::HostRole::Upkeep) && host.serves.contains(&destination)))
     }
 
     async fn resolve(&self, expired: &Expired, by: TakeOver, silent: &Silent) -> Result<Write<()>, StoreError> {
@@ -210,14 +224,24 @@ impl Recovery {
         } else {
             None
         };
-        let inspection = match unlooked {
-            None => self.inspector.inspect(&self.pool, expired.job, expired.attempt, LOOKS_WITHIN).await?.ok(),
-            Some(_) => None,
-        };
-        let Some(inspection) = inspection else {
-            let why = unlooked.unwrap_or("no host that runs recovery serves its destination");
-            let proof = serde_json::json!({ "why": why });
-            return self.record(by, Resolution::OutcomeUnknown, proof, None).await;
+        let inspection =
+            match unlooked {
+                Some(why) => Err(why),
+                None => self.inspector.inspect(&self.pool, expired.job, expired.attempt, LOOKS_WITHIN).await?.map_err(
+                    |why| match why {
+                        Uninspected::NotServed => {
+                            "this host does not serve its destination, and no running host reports that it does"
+                        }
+                        Uninspected::NoTurn => "all sessions that its server allows were in use",
+                        Uninspected::NeverAuthorized => "its authorization is not on record",
+                    },
+                ),
+            };
+        let inspection = match inspection {
+            Ok(inspection) => inspection,
+            Err(why) => {
+                return self.record(by, Resolution::OutcomeUnknown, serde_json::json!({ "why": why }), None).await;
+            }
         };
         if !inspection.was_answered() {
             silent().insert(expired.destination);

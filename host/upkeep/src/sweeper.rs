@@ -1,6 +1,6 @@
 //! The sweeper: wakes jobs that are queued longer than any wake-up takes.
 //!
-//! It backs up outbox, dispatcher, broker and workers, and asks none of them: a second wake-up does no harm, since only one
+//! It backs up outbox, dispatcher, broker and workers. A second wake-up does no harm, since only one
 //! claim can win. A job that it has to wake again and again is told, because something else is wrong then.
 
 use std::time::Duration;
@@ -17,23 +17,29 @@ const TOO_OFTEN: i32 = 3;
 pub struct Sweeper {
     pool: Pool,
     older_than: Duration,
+    database_is_broker: bool,
+}
+
+/// Where the database is the broker, a sweeper sees that a job still has its wake-up, and leaves it alone.
+pub fn sweeper_for_broker(pool: Pool, older_than: Duration, database_is_broker: bool) -> Sweeper {
+    Sweeper { pool, older_than, database_is_broker }
 }
 
 impl Sweeper {
     /// Over recovery's pool. `older_than` must exceed the longest wait that a job may have in the queue.
     pub fn new(pool: Pool, older_than: Duration) -> Self {
-        Self { pool, older_than }
+        sweeper_for_broker(pool, older_than, false)
     }
 
     /// Wakes every job that is due, and answers how many. Then it carries out standing orders.
     pub async fn run_once(&self) -> Result<usize, StoreError> {
         let mut woken = 0;
         loop {
-            let swept = store::sweep(&self.pool, self.older_than, BATCH).await?;
-            for job in swept.iter().filter(|job| job.sweep_count >= TOO_OFTEN) {
+            let swept = store::sweep_page(&self.pool, self.older_than, BATCH, self.database_is_broker).await?;
+            for job in swept.iter().flatten().filter(|job| job.sweep_count >= TOO_OFTEN) {
                 tracing::warn!(job = %job.job, sweeps = job.sweep_count, "a queued job had to be woken again; its wake-ups are not getting through");
             }
-            woken += swept.len();
+            woken += swept.iter().flatten().count();
             if swept.len() < usize::from(BATCH) {
                 store::carry_out_standing_orders(&self.pool, BATCH).await?;
                 return Ok(woken);

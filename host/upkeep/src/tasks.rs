@@ -1,58 +1,55 @@
 //! Runs a host's duties, each in a task of its own.
 
+use std::error::Error;
+use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
+use tokio::sync::Notify;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-use super::dispatcher::Dispatcher;
-use super::duty::{repeat, within};
-use super::reconciler::Reconciler;
-use super::recovery::Recovery;
-use super::registrar::Registrar;
-use super::sweeper::Sweeper;
+use crate::duty::{repeat, within};
 
-/// A duty, and the wait between two of its runs.
-pub struct Periodic<D> {
-    pub duty: D,
-    pub every: Duration,
-}
-
-/// The duties of one host.
+/// What a host does beside its worker. Nothing runs before [`Duties::run`].
 pub struct Duties {
-    pub registrar: Periodic<Registrar>,
-    pub dispatcher: Periodic<Dispatcher>,
-    pub recovery: Periodic<Recovery>,
-    pub reconciler: Periodic<Reconciler>,
-    pub sweeper: Periodic<Sweeper>,
-}
-
-/// Duties that run. Dropping this aborts them.
-pub struct RunningDuties {
-    tasks: JoinSet<()>,
+    tasks: Vec<BoxFuture<'static, ()>>,
     stop: CancellationToken,
 }
 
 impl Duties {
-    /// Starts them all. They run until `stop`.
-    pub fn spawn(mut self, stop: &CancellationToken) -> RunningDuties {
-        self.reconciler.duty.stop = stop.clone();
-        let mut tasks = JoinSet::new();
-        macro_rules! spawn {
-            ($($name:ident),*) => {$({
-                let (Periodic { duty, every }, stop) = (self.$name, stop.clone());
-                tasks.spawn(async move { repeat(stringify!($name), every, &stop, || Box::pin(duty.run_once())).await });
-            })*};
-        }
-        spawn!(registrar, dispatcher, recovery, reconciler, sweeper);
-        RunningDuties { tasks, stop: stop.clone() }
+    pub fn until(stop: &CancellationToken) -> Self {
+        Self { tasks: Vec::new(), stop: stop.clone() }
     }
-}
 
-impl RunningDuties {
-    /// Waits for their end, and after the stop no longer than `grace`. True if they ended by themselves. A duty's panic
-    /// is passed on: a host must not go on without one of them.
-    pub async fn join(self, grace: Duration) -> bool {
-        within(&self.stop, grace, self.tasks.join_all()).await
+    /// Adds a periodic duty. What is returned wakes it before its time.
+    pub fn every<D: Send + Sync + 'static, T: 'static, E: Error + 'static>(
+        &mut self,
+        name: &'static str,
+        every: Duration,
+        duty: D,
+        run_once: for<'a> fn(&'a D) -> BoxFuture<'a, Result<T, E>>,
+    ) -> Arc<Notify> {
+        let (stop, wake) = (self.stop.clone(), Arc::new(Notify::new()));
+        let woken = Arc::clone(&wake);
+        self.add(async move { repeat(name, every, &stop, &woken, || run_once(&duty)).await });
+        wake
+    }
+
+    /// Adds a task that ends by itself after the stop.
+    pub fn add(&mut self, task: impl Future<Output = ()> + Send + 'static) {
+        self.tasks.push(Box::pin(task));
+    }
+
+    /// Adds a task that is simply dropped at the stop.
+    pub fn add_endless(&mut self, task: impl Future<Output = ()> + Send + 'static) {
+        let stop = self.stop.clone();
+        self.add(async move { stop.run_until_cancelled(task).await.unwrap_or_default() });
+    }
+
+    /// Runs them all, and after the stop no longer than `grace`. True if they ended by themselves. A duty's panic is
+    /// passed on: a host must not go on without one of them.
+    pub async fn run(self, grace: Duration) -> bool {
+        within(&self.stop, grace, JoinSet::from_iter(self.tasks).join_all()).await
     }
 }

@@ -128,7 +128,7 @@ async fn out_03_a_lease_that_does_not_outlast_a_page_is_refused() -> anyhow::Res
         Dispatcher::new(pool.clone(), Publisher::new(pool.clone()), settings, CancellationToken::new()).err()
     };
     let settings = DispatcherSettings::new("dispatcher-1");
-    let exactly = settings.publish_timeout * settings.page;
+    let exactly = settings.publish_timeout;
     let refused = with(DispatcherSettings { lease: exactly, ..settings.clone() });
     assert!(matches!(refused, Some(DispatcherError::LeaseTooShort { .. })), "{refused:?}");
     assert!(matches!(with(DispatcherSettings { page: 0, ..settings.clone() }), Some(DispatcherError::EmptyPage)));

@@ -1,8 +1,10 @@
 //! Wake-ups from the outbox to a worker, and what a worker reads before and beside an attempt, against a real PostgreSQL
 //! under the roles that do it. Times pass by moving the rows' own times, not by sleeping.
 
+mod both;
 mod destinations;
 mod dispatcher;
+mod drain;
 mod history;
 mod postgres;
 

@@ -36,13 +36,7 @@ async fn lst_03_a_claim_that_committed_is_left_to_recovery_and_its_message_does_
     let on = on.worker_ended_unread().await?;
     let claimed = on.house.job(job).await?;
     assert_eq!((claimed.status, claimed.attempt_count), (Status::Running, 1));
-    assert_eq!(on.wakeups(job).await?, 1, "unsettled");
-    let row = on.row(job).await?;
-
-    // The message comes again, finds the job Running, and is settled without a write to the row.
-    on.redeliver(job).await?;
-    on.until_settled(job).await?;
-    assert_eq!(on.row(job).await?, row);
+    assert_eq!(on.wakeups(job).await?, 0, "the claim has settled it");
     assert_eq!(kinds(&on.house.events(job).await?), [EventKind::Claimed]);
     assert_eq!(on.server.operations(), [], "nothing was asked of the partner");
 

@@ -12,6 +12,8 @@ const INSUFFICIENT_PRIVILEGE: &str = "42501";
 
 use Role::{Api, Corrector, Dispatcher, Reader, Reconciler, Recovery, Worker};
 
+/// It can only be read.
+const VIEW: &str = "destination_limits";
 const ALL: &[Role] = &[Api, Worker, Dispatcher, Recovery, Reconciler, Corrector, Reader];
 const BUT_DISPATCHER: &[Role] = &[Api, Worker, Recovery, Reconciler, Corrector, Reader];
 
@@ -38,8 +40,14 @@ const SELECT: &[(&str, &[Role], &str)] = &[
     ("outbox", &[Api, Dispatcher, Reader], ""),
     ("outbox_claims", &[Api, Dispatcher, Reader], ""),
     ("outbox_requeues", &[Api, Reader], ""),
-    ("wakeups", &[Worker, Dispatcher, Reader], ""),
-    ("audit", &[Api, Corrector, Reader], ""),
+    ("wakeups", &[Worker, Dispatcher, Recovery, Reader], ""),
+    ("worker_requests", &[Api, Worker], ""),
+    ("events", &[Api, Dispatcher, Reader], ""),
+    ("event_stream", &[Api, Dispatcher, Reader], ""),
+    ("webhooks", &[Api, Dispatcher, Reader], ""),
+    ("destination_limits", BUT_DISPATCHER, ""),
+    ("session_slots", &[Worker, Recovery, Reconciler], ""),
+    ("audit", &[Api, Worker, Corrector, Reader], ""),
     ("idempotency_keys", &[Api], ""),
     ("api_tokens", &[Api], ""),
 ];
@@ -74,15 +82,19 @@ const INSERT: &[(&str, &[Role], &str)] = &[
     ),
     ("destination_checks", &[Api, Worker], "id tenant_id destination_id requested_by"),
     ("final_names", &[Worker], "endpoint directory folded_name tenant_id delivery_key job_id reused held_since"),
-    ("final_name_uses", &[Worker], "job_id endpoint directory folded_name"),
-    ("looks", &[Worker, Recovery, Reconciler, Corrector], "job_id attempt_id purpose next_at until"),
+    ("final_name_uses", &[Worker], "job_id endpoint directory folded_name sha256"),
+    ("looks", &[Api, Worker, Recovery, Reconciler, Corrector], "job_id attempt_id purpose next_at until"),
     ("looks", &[Worker], "owner token expires_at"),
     ("accepted_losses", &[Corrector], "job_id system timeline standing fences_intact statement accepted_by"),
-    ("idempotency_keys", &[Api], "tenant_id key operation fingerprint started_by"),
+    ("idempotency_keys", &[Api], "tenant_id key operation fingerprint started_by answered_at answer"),
     ("restores", &[Corrector], "statement declared_by"),
     ("standing_orders", &[Api], "destination_id times reason ordered_by"),
-    ("api_tokens", &[Api], "id name sha256 tenant_id roles created_by expires_at"),
-    ("audit", &[Api, Corrector], "tenant_id actor action target detail"),
+    ("api_tokens", &[Api], "id name sha256 tenant_id roles grants kind created_by expires_at"),
+    ("audit", &[Api, Worker, Corrector], "tenant_id actor action target detail origin outcome request_id"),
+    ("export_jobs", &[Api], "trace_parent"),
+    ("hosts", &[Api, Worker, Recovery], "report"),
+    ("worker_requests", &[Api], "id request subject"),
+    ("webhooks", &[Dispatcher], "name types tenant_id"),
     ("hosts", &[Api, Worker, Dispatcher, Recovery, Reconciler], "id version roles serves"),
 ];
 
@@ -129,14 +141,24 @@ const UPDATE: &[(&str, &[Role], &str)] = &[
     ("final_names", &[Worker], "tenant_id delivery_key job_id reused held_since"),
     ("looks", &[Worker], "owner token expires_at"),
     ("looks", &[Reconciler], "purpose next_at until looks owner token expires_at last_found ended_at"),
-    ("looks", &[Corrector], "purpose next_at until ended_at"),
+    ("looks", &[Api, Corrector], "purpose next_at until ended_at"),
     ("idempotency_keys", &[Api], "answered_at answer"),
     ("destinations", &[Recovery, Reconciler], "attention_since attention_why"),
     ("api_tokens", &[Api], "revoked_at last_used_at"),
+    ("hosts", &[Api, Worker, Recovery], "report"),
+    ("worker_requests", &[Worker], "taken answer"),
+    ("webhooks", &[Dispatcher], "types tenant_id"),
+    ("destinations", &[Api], "one_session_until"),
     ("hosts", &[Api, Worker, Dispatcher, Recovery, Reconciler], "roles serves seen_at stopped_at"),
 ];
 
-const DELETE: &[(&str, &[Role])] = &[("wakeups", &[Worker, Dispatcher])];
+const DELETE: &[(&str, &[Role])] = &[
+    ("wakeups", &[Worker, Dispatcher]),
+    ("idempotency_keys", &[Api]),
+    ("hosts", &[Api, Worker, Recovery]),
+    ("worker_requests", &[Api, Worker]),
+    ("session_slots", &[Worker, Recovery, Reconciler]),
+];
 
 /// Tables with their columns, from the database itself, so that a new one is refused until it is listed.
 async fn tables(connection: &mut PgConnection) -> anyhow::Result<BTreeMap<String, Vec<String>>> {
@@ -187,22 +209,18 @@ async fn prm_01_every_privilege_on_every_column_is_granted_exactly_where_listed(
         let mut connection = world.login(*role).await?;
         for (table, columns) in &tables {
             for column in columns {
-                let generated = column == "id"
-                    && [
-                        "export_attempt_events",
-                        "outbox_requeues",
-                        "audit",
-                        "accepted_losses",
-                        "restores",
-                        "standing_orders",
-                    ]
-                    .contains(&table.as_str());
-                let overriding = if generated { "OVERRIDING SYSTEM VALUE" } else { "" };
                 for (privilege, list, statement) in [
                     ("SELECT", SELECT, format!("SELECT {column} FROM {table} WHERE false")),
-                    ("INSERT", INSERT, format!("INSERT INTO {table} ({column}) {overriding} SELECT NULL WHERE false")),
+                    (
+                        "INSERT",
+                        INSERT,
+                        format!("INSERT INTO {table} ({column}) OVERRIDING SYSTEM VALUE SELECT NULL WHERE false"),
+                    ),
                     ("UPDATE", UPDATE, format!("UPDATE {table} SET {column} = DEFAULT WHERE false")),
                 ] {
+                    if table == VIEW && privilege != "SELECT" {
+                        continue;
+                    }
                     tried += 1;
                     let statement = if privilege == "INSERT" {
                         typed(statement, table, column, &mut admin).await?
@@ -213,6 +231,9 @@ async fn prm_01_every_privilege_on_every_column_is_granted_exactly_where_listed(
                         wrong.push(format!("{} {privilege} {table}.{column}", role.login()));
                     }
                 }
+            }
+            if table == VIEW {
+                continue;
             }
             for (privilege, statement) in
                 [("DELETE", format!("DELETE FROM {table}")), ("TRUNCATE", format!("TRUNCATE {table}"))]

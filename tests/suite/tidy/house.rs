@@ -16,8 +16,8 @@ const LONGEST_FILE_LINES: usize = 500;
 fn lse_09_no_code_reads_the_hosts_clock() -> anyhow::Result<()> {
     let mut wrong = Vec::new();
     for source in sources::product()? {
-        // Log lines carry the host's time; nothing decides by it.
-        if !source.path.starts_with("host/src/telemetry") && reads_clock(&source.syntax()?) {
+        // Signatures and reports carry the host's time; nothing decides by it.
+        if !source.path.starts_with("host/telemetry") && reads_clock(&source.syntax()?) {
             wrong.push(source.path.display().to_string());
         }
     }

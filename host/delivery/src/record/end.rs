@@ -35,7 +35,18 @@ impl JobRecord {
     }
 
     async fn release(&self, release: &Release) -> Terminal {
+        let mut counts = !matches!(release, Release::ShuttingDown | Release::NameBusy { .. });
         let (why, backoff) = match release {
+            Release::Partner(error)
+                if self.pauses.was_crowded_out(self.destination, self.job, self.began, error).await =>
+            {
+                counts = false;
+                self.pauses.unreachable(self.destination, self.job).await;
+                (
+                    "the server refused the login while we had another session with that account".to_owned(),
+                    Duration::ZERO,
+                )
+            }
             Release::Partner(error) => {
                 if error.needs_attention() {
                     self.pauses.needs_attention(self.destination, &error.to_string()).await;
@@ -64,7 +75,6 @@ impl JobRecord {
             // Nothing is wrong with the partner: another host may go on at once.
             Release::ShuttingDown => ("the host is shutting down".to_owned(), Duration::ZERO),
         };
-        let counts = !matches!(release, Release::ShuttingDown | Release::NameBusy { .. });
         let release = store::Release {
             job: self.job,
             attempt: self.attempt,

@@ -1,22 +1,23 @@
 //! When a host checks the partner's server again, and until when it waits for an answer there. Pure, but for `read`.
 
-use serde::Serialize;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
 use waybill_rules::job::model::Job;
 use waybill_rules::job::status::Status;
-use waybill_store::{self as store, ComingLook, LaterLooks, Pool, StoreError};
+use waybill_store::{self as store, ComingLook, LaterLooks, Pool, StoreError, Timestamp};
 
 use crate::words::{at, counted};
 
-/// The same for people and scripts.
-#[derive(Debug, Serialize)]
+/// When a host checks the partner's server again.
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct LooksInWords {
     /// `at`, `due`, `under_way` or `never`.
-    next: &'static str,
+    next: String,
     #[serde(skip_serializing_if = "Option::is_none")]
-    next_at: Option<String>,
+    next_at: Option<Timestamp>,
     /// The end of waiting for an answer.
     #[serde(skip_serializing_if = "Option::is_none")]
-    until: Option<String>,
+    until: Option<Timestamp>,
     so_far: u32,
     pub text: String,
 }
@@ -33,12 +34,18 @@ pub(super) async fn read(pool: &Pool, job: &Job) -> Result<Option<LaterLooks>, S
 impl LooksInWords {
     pub fn of(looks: LaterLooks) -> Self {
         let (next, next_at) = match looks.next {
-            ComingLook::At(time) => ("at", Some(at(time))),
+            ComingLook::At(time) => ("at", Some(Timestamp(time))),
             ComingLook::Due => ("due", None),
             ComingLook::UnderWay => ("under_way", None),
             ComingLook::Never => ("never", None),
         };
-        Self { next, next_at, until: looks.until.map(at), so_far: looks.looks, text: sentence(looks) }
+        Self {
+            next: next.to_owned(),
+            next_at,
+            until: looks.until.map(Timestamp),
+            so_far: looks.looks,
+            text: sentence(looks),
+        }
     }
 }
 

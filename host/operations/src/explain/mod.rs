@@ -20,6 +20,7 @@ mod later_looks;
 mod next;
 mod partner_side;
 mod plain_text;
+pub(crate) mod purged;
 mod queue_reason;
 mod status_text;
 mod step;
@@ -31,9 +32,10 @@ use std::time::Duration;
 pub(crate) use family::Family;
 pub(crate) use next::in_the_way;
 pub use partner_side::{Awaited, PartnerAnswer, PartnerSide, SeenKind};
-use serde::Serialize;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
 pub use status_text::cancellation;
-pub use step::{Condition, Consequence, Step};
+pub use step::{Condition, Consequence, OfferedStep, Step};
 use time::OffsetDateTime;
 pub use timeline::Line;
 use waybill_rules::job::model::Job;
@@ -49,7 +51,7 @@ use crate::destinations::disabled_by;
 use crate::words::state;
 
 /// A job's story.
-#[derive(Debug, Serialize)]
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct Story {
     pub job: String,
     pub state: String,
@@ -67,7 +69,7 @@ pub struct Story {
     /// What the partner can be told today.
     pub to_the_partner: String,
     /// What a person can do now, and what each step would mean.
-    pub next: Vec<Step>,
+    pub next: Vec<OfferedStep>,
 }
 
 /// What is recorded about a job.
@@ -76,6 +78,7 @@ pub struct Record {
     pub job: Job,
     /// It has not ended, and waits for a person after a restore or failover.
     pub held: bool,
+    purged_at: Option<store::Timestamp>,
     cancellations: Vec<RecordedCancellation>,
     edits: Vec<RecordedEdit>,
     destination: Option<DestinationState>,
@@ -101,6 +104,7 @@ impl Record {
         let held = held::is_held(pool, &job).await?;
         Ok(Self {
             held,
+            purged_at: store::retention::purged_at(pool, job.id).await?,
             partner: read_partner_side(pool, &job, &family).await?,
             cancellations: store::cancellations_of(pool, job.tenant, job.id).await?,
             edits: store::edits_of(pool, job.tenant, job.id).await?,
@@ -120,6 +124,9 @@ impl Record {
 
     /// What is true of the job now, and why.
     pub fn status(&self) -> String {
+        if let Some(at) = self.purged_at {
+            return purged::status(at);
+        }
         if self.held {
             return held::STATUS.to_owned();
         }
@@ -196,23 +203,25 @@ pub(crate) async fn acknowledgment_period(
 impl Story {
     pub fn of(record: &Record) -> Self {
         let job = &record.job;
+        let (to_the_partner, next) = if record.purged_at.is_some() {
+            (purged::to_the_partner(job), vec![Step::elsewhere("Look in the purge's export, if one was made.")])
+        } else if record.held {
+            (held::to_the_partner(job), held::steps(job))
+        } else {
+            (
+                status_text::to_the_partner(job, record.family.key(job), &record.partner),
+                next::steps(job, &record.family, &record.partner, &record.queue_reason()),
+            )
+        };
         Self {
             job: job.id.to_string(),
             state: state(job.status, job.failure_reason),
             timeline: record.timeline(),
             answer: record.partner.answer.clone(),
             status: record.status(),
-            later_looks: record.partner.later_looks.map(LooksInWords::of),
-            to_the_partner: if record.held {
-                held::to_the_partner(job)
-            } else {
-                status_text::to_the_partner(job, record.family.key(job), &record.partner)
-            },
-            next: if record.held {
-                held::steps(job)
-            } else {
-                next::steps(job, &record.family, &record.partner, &record.queue_reason())
-            },
+            later_looks: record.partner.later_looks.filter(|_| record.purged_at.is_none()).map(LooksInWords::of),
+            to_the_partner,
+            next: next.into_iter().map(Into::into).collect(),
         }
     }
 }

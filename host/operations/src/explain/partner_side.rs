@@ -6,13 +6,14 @@
 
 use std::time::Duration;
 
-use serde::Serialize;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
 use time::OffsetDateTime;
 use waybill_rules::job::evidence::{Acknowledged, Evidence};
 use waybill_rules::job::facts::{FileFacts, Found, Listing};
 use waybill_rules::job::model::Job;
 use waybill_rules::job::status::{EventKind, Status};
-use waybill_store::{AttemptEvent, LaterLooks};
+use waybill_store::{AttemptEvent, LaterLooks, Timestamp};
 
 use super::alert::Alert;
 use super::evidence::evidence;
@@ -38,7 +39,7 @@ pub struct PartnerSide {
 }
 
 /// What the partner said of a delivery; a later one outweighs an earlier one.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum AnswerKind {
     Accepted,
@@ -49,7 +50,7 @@ pub enum AnswerKind {
 }
 
 /// A partner's answer.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct PartnerAnswer {
     #[serde(rename = "says")]
     pub kind: AnswerKind,
@@ -59,7 +60,7 @@ pub struct PartnerAnswer {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
     /// When a host recorded it.
-    pub seen_at: String,
+    pub seen_at: Timestamp,
     /// True if what is recorded of the job says otherwise.
     pub contradicts_the_record: bool,
 }
@@ -153,7 +154,7 @@ impl PartnerAnswer {
                         kind,
                         file: bounded(&acknowledged.name, NAME),
                         reason: acknowledged.reason.as_ref().map(|reason| bounded(reason, NAME)),
-                        seen_at: at(event.recorded_at),
+                        seen_at: Timestamp(event.recorded_at),
                         contradicts_the_record: kind.contradicts(job.status),
                     });
                 }

@@ -16,8 +16,8 @@ impl fmt::Display for Story {
         writeln!(f, "\nTell the partner: {}", self.to_the_partner)?;
         writeln!(f, "\nWhat you can do next:")?;
         for step in &self.next {
-            writeln!(f, "  - {}", step.sentence())?;
-            if let Some(command) = step.command() {
+            writeln!(f, "  - {}", step.means)?;
+            if let Some(command) = &step.command {
                 writeln!(f, "      {command}")?;
             }
         }

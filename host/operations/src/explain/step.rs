@@ -1,7 +1,7 @@
 //! A step that a person can take: when it is right, what it is, and what follows from it.
 
-use serde::ser::SerializeMap as _;
-use serde::{Serialize, Serializer};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
 
 use crate::action::Action;
 use crate::command_line;
@@ -50,23 +50,42 @@ impl Step {
     }
 }
 
-impl Serialize for Step {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let mut map = serializer.serialize_map(None)?;
-        map.serialize_entry("means", &self.sentence())?;
-        map.serialize_entry("condition", &self.condition)?;
-        map.serialize_entry("consequences", &self.consequences)?;
-        if let Some(action) = &self.action {
-            map.serialize_entry("command", &self.command())?;
-            map.serialize_entry("action", action)?;
-            map.serialize_entry("asks_for", &action.asks_for())?;
+/// A step that is possible now. One without an action is done outside Waybill.
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct OfferedStep {
+    /// Condition, instruction and consequences in words.
+    pub means: String,
+    pub condition: Option<Condition>,
+    pub consequences: Vec<Consequence>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub action: Option<Action>,
+    /// The action in a terminal.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub command: Option<String>,
+    /// The action's method and path.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub request: Option<String>,
+    /// What the person has to add.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub asks_for: Option<Vec<crate::action::Input>>,
+}
+
+impl From<Step> for OfferedStep {
+    fn from(step: Step) -> Self {
+        Self {
+            means: step.sentence(),
+            command: step.command(),
+            request: step.action.as_ref().map(crate::http::request),
+            asks_for: step.action.as_ref().map(Action::asks_for),
+            condition: step.condition,
+            consequences: step.consequences,
+            action: step.action,
         }
-        map.end()
     }
 }
 
 /// When a step is the right one.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Condition {
     PartnerHasFile,
@@ -106,7 +125,7 @@ impl Condition {
 }
 
 /// What follows from a step.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Consequence {
     EndsCompleted,

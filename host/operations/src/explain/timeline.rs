@@ -1,27 +1,27 @@
 //! The timeline of a job: a line for each thing that happened: the creation, the attempts' events, edits, cancellation requests.
 
-use serde::Serialize;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
 use time::OffsetDateTime;
 use waybill_rules::job::model::Job;
 use waybill_rules::job::status::EventKind;
-use waybill_store::{AttemptEvent, RecordedCancellation, RecordedEdit};
+use waybill_store::{AttemptEvent, RecordedCancellation, RecordedEdit, Timestamp};
 
 use super::evidence::{form_in_words, of_document};
 use super::status_text::{cancellation, grounds};
-use crate::words::{at, bounded, short, stopped};
+use crate::words::{bounded, short, stopped};
 
 /// Most characters of one text of a person, a plugin or a server.
 const WORDS: usize = 400;
 
 /// One thing that happened.
-#[derive(Debug, Clone, Serialize)]
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 pub struct Line {
     /// Unique within a job, and the same at every reading.
-    #[serde(skip)]
     pub key: String,
-    pub at: String,
+    pub at: Timestamp,
     /// `Created`, `Edited`, `CancellationRequested`, or the event's kind.
-    pub kind: &'static str,
+    pub kind: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub attempt: Option<String>,
     pub text: String,
@@ -36,13 +36,19 @@ pub(super) fn lines(
 ) -> Vec<Line> {
     let mut lines: Vec<(OffsetDateTime, Line)> = vec![(
         job.created_at,
-        Line { key: "created".to_owned(), at: at(job.created_at), kind: "Created", attempt: None, text: created(job) },
+        Line {
+            key: "created".to_owned(),
+            at: Timestamp(job.created_at),
+            kind: "Created".to_owned(),
+            attempt: None,
+            text: created(job),
+        },
     )];
     lines.extend(events.iter().map(|event| {
         let line = Line {
             key: format!("event {}", event.id),
-            at: at(event.recorded_at),
-            kind: event.kind.as_str(),
+            at: Timestamp(event.recorded_at),
+            kind: event.kind.to_string(),
             attempt: Some(event.attempt.to_string()),
             text: of_event(event),
         };
@@ -51,8 +57,8 @@ pub(super) fn lines(
     lines.extend(cancellations.iter().map(|request| {
         let line = Line {
             key: format!("cancellation {}", request.id),
-            at: at(request.recorded_at),
-            kind: "CancellationRequested",
+            at: Timestamp(request.recorded_at),
+            kind: "CancellationRequested".to_owned(),
             attempt: request.found_attempt.map(|attempt| attempt.to_string()),
             text: of_cancellation(request),
         };
@@ -61,8 +67,8 @@ pub(super) fn lines(
     lines.extend(edits.iter().map(|edit| {
         let line = Line {
             key: format!("edit {}", edit.id),
-            at: at(edit.recorded_at),
-            kind: "Edited",
+            at: Timestamp(edit.recorded_at),
+            kind: "Edited".to_owned(),
             attempt: None,
             text: of_edit(edit),
         };

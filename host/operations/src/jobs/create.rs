@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use serde::Serialize;
 use time::OffsetDateTime;
 use uuid::Uuid;
+use waybill_rules::job::delivery_key::KeyPattern;
 use waybill_rules::job::names::{NamePattern, Parts};
 use waybill_rules::job::portable_name;
 use waybill_store::{self as store, CreatedOnce, Creation, JobFilter, KeyedCreation, NewJob, Pool};
@@ -28,32 +28,32 @@ pub struct CreateRequest {
     pub not_before: Option<OffsetDateTime>,
     pub priority: i16,
     pub by: String,
+    pub from: store::Provenance,
 }
 
-/// The same for a first request and for one that is repeated.
-#[derive(Debug, Serialize)]
-pub struct CreatedJob {
-    pub job: Uuid,
-    pub delivery_key: String,
-}
-
-pub async fn create(pool: &Pool, tenant: Uuid, request: CreateRequest) -> Result<CreatedJob, OperationError> {
+pub async fn create(pool: &Pool, tenant: Uuid, request: CreateRequest) -> Result<store::Made, OperationError> {
     let no_destination = || {
         let advice = ". If its bundle is new, start a host that has it first, and wait until it reports that the bundle is served";
         OperationError::not_found("NoSuchDestination", destinations::missing(tenant, &request.destination).text(advice))
     };
-    let destination = destinations::resolve(pool, tenant, &request.destination).await?.ok_or_else(no_destination)?;
+    let mut terms = store::naming_terms(pool, tenant, &request.destination).await?;
+    if terms.is_none()
+        && let Some(id) = destinations::resolve(pool, tenant, &request.destination).await?
+    {
+        terms = store::naming_terms(pool, tenant, &id.to_string()).await?;
+    }
+    let terms = terms.ok_or_else(no_destination)?;
     let delivery_key = request.delivery_key.clone().unwrap_or_else(|| Uuid::new_v4().simple().to_string());
-    let forbidden = destinations::accepted_keys(pool, tenant, destination)
-        .await?
+    let forbidden = serde_json::from_value::<Option<KeyPattern>>(terms.key_pattern.into())?
         .filter(|pattern| !pattern.accepts(&delivery_key))
         .map(|pattern| key_forbidden(&request, &pattern.to_string()))
-        .or(unportable(pool, tenant, destination, &delivery_key).await?);
+        .or(serde_json::from_value::<Option<NamePattern>>(terms.final_name.into())?
+            .and_then(|name| unportable(&name, &delivery_key)));
     let id = Uuid::now_v7();
     let job = NewJob {
         id,
         tenant,
-        destination,
+        destination: terms.destination,
         scope: request.scope,
         not_before: request.not_before,
         priority: request.priority,
@@ -63,29 +63,27 @@ pub async fn create(pool: &Pool, tenant: Uuid, request: CreateRequest) -> Result
     let Some(key) = request.idempotency_key else {
         forbidden.map_or(Ok(()), Err)?;
         let advice = Message::new("check with `").action(Action::ListJobs { tenant }).text("` before you try again");
-        return match store::create(pool, job)
+        return match store::create_from(pool, job, request.from)
             .await
             .map_err(|source| OperationError::CreationUnknown { advice, source })?
         {
-            Creation::Created => Ok(CreatedJob { job: id, delivery_key }),
+            Creation::Created => Ok(store::Made { job: id, delivery_key }),
             Creation::KeyTaken => Err(key_taken(pool, tenant, &delivery_key).await?),
             Creation::NoSuchDestination => Err(no_destination()),
         };
     };
     let names_delivery_key = request.delivery_key.is_some();
     let keyed = KeyedCreation { idempotency_key: key.clone(), job, names_delivery_key, lock_timeout: LOCK_TIMEOUT };
-    let advice = Message::new("repeat the command with the same ").input(Input::IdempotencyKey);
+    let advice = Message::new("repeat it with the same ").input(Input::IdempotencyKey);
     let answer = match forbidden {
-        None => store::create_once(pool, keyed)
+        None => store::create_once_from(pool, keyed, request.from)
             .await
             .map_err(|source| OperationError::CreationUnknown { advice, source })?,
         // A request that made its job before the partner had such a pattern keeps its answer.
         Some(refusal) => store::created_before(pool, &keyed).await?.ok_or(refusal)?,
     };
     match answer {
-        CreatedOnce::Created(made) | CreatedOnce::Again(made) => {
-            Ok(CreatedJob { job: made.job, delivery_key: made.delivery_key })
-        }
+        CreatedOnce::Created(made) | CreatedOnce::Again(made) => Ok(made),
         CreatedOnce::OtherContent { used_by } => {
             let text = format!(
                 "{used_by} already used the idempotency key {key:?} for a different request; nothing was created. Use a new key, or repeat that request unchanged"
@@ -104,23 +102,14 @@ pub async fn create(pool: &Pool, tenant: Uuid, request: CreateRequest) -> Result
 }
 
 /// The refusal of a key that would make a name which the contract does not allow.
-async fn unportable(
-    pool: &Pool,
-    tenant: Uuid,
-    destination: Uuid,
-    key: &str,
-) -> Result<Option<OperationError>, OperationError> {
-    let Some(agreement) = store::agreement_in_force(pool, tenant, destination).await? else { return Ok(None) };
-    let term = |pointer| agreement.manifest.pointer(pointer).cloned().unwrap_or_default();
-    let pattern: Option<NamePattern> = serde_json::from_value(term("/names/final"))?;
-    let Some(pattern) = pattern.filter(|_| term("/contract/any_names") != true) else { return Ok(None) };
-    Ok(portable_name::problem(&pattern.example(Parts { key, ..Parts::default() })).map(|why| {
+fn unportable(pattern: &NamePattern, key: &str) -> Option<OperationError> {
+    portable_name::problem(&pattern.example(Parts { key, ..Parts::default() })).map(|why| {
         let text = format!(
             "with the key {key:?} the file's name {why}; nothing was created. Use another key, or, {}",
             portable_name::REMEDY
         );
         OperationError::conflict("KeyForbidden", Message::new(text))
-    }))
+    })
 }
 
 fn key_forbidden(request: &CreateRequest, pattern: &str) -> OperationError {

@@ -34,6 +34,7 @@ pub async fn prepare_decision(
     request: &DecisionRequest,
 ) -> Result<PendingDecision, OperationError> {
     let record = record(pool, job).await?;
+    super::read::require_history(pool, &record.job).await?;
     let decision = Decision::new(&request.by, &request.reason, &request.evidence).map_err(|missing| {
         OperationError::conflict("WordsMissing", Message::new(words::sentence(&missing.to_string())))
     })?;

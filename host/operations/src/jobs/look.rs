@@ -1,11 +1,7 @@
 //! Has a host check the partner's server now. This only makes the next look due; a running host makes it.
 
-use std::collections::HashSet;
-use std::time::Duration;
-
-use uuid::Uuid;
 use waybill_rules::job::status::Status;
-use waybill_store::{self as store, ComingLook, Pool, StoreError};
+use waybill_store::{self as store, ComingLook, Pool};
 
 use super::read::record;
 use crate::action::{Action, JobRef};
@@ -13,12 +9,10 @@ use crate::error::OperationError;
 use crate::message::Message;
 use crate::{explain, words};
 
-/// How often it is asked whether the check is over.
-const EVERY: Duration = Duration::from_millis(500);
-
-/// Makes a look due, and answers with the record as it was before.
-pub async fn request_look(pool: &Pool, job: JobRef, by: &str) -> Result<explain::Record, OperationError> {
+/// Makes a look due.
+pub async fn request_look(pool: &Pool, job: JobRef, by: &str) -> Result<(), OperationError> {
     let before = record(pool, job).await?;
+    super::read::require_history(pool, &before.job).await?;
     if before.held {
         return Err(OperationError::conflict(
             "HistoryUnknown",
@@ -34,28 +28,10 @@ pub async fn request_look(pool: &Pool, job: JobRef, by: &str) -> Result<explain:
     }
     // A job without an attempt has no look.
     match store::request_look(pool, job.tenant, job.id, before.job.attempt.unwrap_or_default(), by).await {
-        Ok(true) => Ok(before),
+        Ok(true) => Ok(()),
         Ok(false) => Err(refusal(&record(pool, job).await?)),
         Err(error) => Err(OperationError::of_write(error, Action::Explain(job))),
     }
-}
-
-/// Waits for the look that was requested. Answers with the record after it, and with the lines that are new.
-pub async fn look_result(
-    pool: &Pool,
-    before: &explain::Record,
-    within: Duration,
-) -> Result<(explain::Record, Vec<explain::Line>), OperationError> {
-    let job = JobRef::from(&before.job);
-    let waited = tokio::time::timeout(within, over(pool, job.id, before.job.attempt.unwrap_or_default())).await;
-    waited.map_err(|_| {
-        let text = format!("No host has finished the check within {} s. It stays due until a running host that serves the destination makes it. What it finds appears in: ", within.as_secs());
-        OperationError::try_again("StillDue", Message::new(text).action(Action::Explain(job)))
-    })??;
-    let after = record(pool, job).await?;
-    let known: HashSet<String> = before.timeline().into_iter().map(|line| line.key).collect();
-    let new = after.timeline().into_iter().filter(|line| !known.contains(&line.key)).collect();
-    Ok((after, new))
 }
 
 /// Why no look was made due, by what the job is now.
@@ -93,14 +69,4 @@ fn refusal(now: &explain::Record) -> OperationError {
         ),
     };
     OperationError::conflict(code, Message::new(text).see(explain))
-}
-
-/// Returns once the look that was due is over.
-async fn over(pool: &Pool, job: Uuid, attempt: Uuid) -> Result<(), StoreError> {
-    loop {
-        match store::find_look(pool, job, attempt).await?.next {
-            ComingLook::At(_) | ComingLook::Never => return Ok(()),
-            ComingLook::Due | ComingLook::UnderWay => tokio::time::sleep(EVERY).await,
-        }
-    }
 }

@@ -14,12 +14,12 @@ mod unsent;
 
 pub use cancel::{CancelAnswer, CancelRequest, cancel};
 pub use correct::{correct, correction_consequence};
-pub use create::{CreateRequest, CreatedJob, create};
+pub use create::{CreateRequest, create};
 pub use decision::{DecisionRequest, PendingDecision, prepare_decision};
 pub use edit::{EditRequest, StartTime, edit};
 pub use held::look_for_held;
-pub use look::{look_result, request_look};
-pub use read::{JobList, JobQuery, JobSummary, list, record, show};
+pub use look::request_look;
+pub use read::{JobList, JobQuery, JobSummary, find, list, record, resolve, show};
 pub use reconcile::{reconcile, reconciliation_consequence};
 pub use replace::{ReplaceRequest, Replacement, replace};
 pub use unsent::{BulkReplacement, BulkRequest, replace_unsent};

@@ -1,20 +1,24 @@
 //! Reading jobs: one, its whole record, or a list.
 
-use serde::Serialize;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 use waybill_rules::job::model::Job;
-use waybill_rules::job::status::{FailureReason, Status};
-use waybill_store::{self as store, JobFilter, Pool};
+use waybill_rules::job::status::Status;
+use waybill_store::{self as store, JobFilter, Pool, Timestamp};
 
 use crate::action::{Action, JobRef};
 use crate::error::OperationError;
 use crate::explain::alert::Alert;
 use crate::message::Message;
-use crate::{destinations, explain, words};
+use crate::{destinations, explain, ids, words};
 
 /// A job's current state and terms.
 pub async fn show(pool: &Pool, job: JobRef) -> Result<JobSummary, OperationError> {
     let job = find(pool, job).await?;
+    if let Some(at) = store::retention::purged_at(pool, job.id).await? {
+        return Ok(JobSummary { alert: Some(explain::purged::status(at)), ..JobSummary::of(&job) });
+    }
     let family = explain::Family::read(pool, &job).await?;
     let partner = explain::read_partner_side(pool, &job, &family).await?;
     let awaited = partner.awaited.map(explain::Awaited::sentence);
@@ -34,22 +38,29 @@ pub struct JobQuery {
     /// A name or an id.
     pub destination: Option<String>,
     pub delivery_key: Option<String>,
+    pub created_by: Option<String>,
+    pub after: Option<store::JobCursor>,
     pub limit: u16,
 }
 
 pub struct JobList {
     pub jobs: Vec<JobSummary>,
-    pub has_more: bool,
+    pub next: Option<store::JobCursor>,
 }
 
 /// A tenant's jobs, newest first.
 pub async fn list(pool: &Pool, tenant: Uuid, query: JobQuery) -> Result<JobList, OperationError> {
-    let mut filter = JobFilter { statuses: query.statuses, delivery_key: query.delivery_key, ..JobFilter::default() };
+    let mut filter = JobFilter {
+        statuses: query.statuses,
+        delivery_key: query.delivery_key,
+        created_by: query.created_by,
+        destination: None,
+    };
     if let Some(typed) = &query.destination {
         let missing = || OperationError::not_found("NoSuchDestination", destinations::missing(tenant, typed));
         filter.destination = Some(destinations::resolve(pool, tenant, typed).await?.ok_or_else(missing)?);
     }
-    let page = store::list_jobs(pool, tenant, &filter, None, query.limit).await?;
+    let page = store::list_jobs(pool, tenant, &filter, query.after, query.limit).await?;
     let mut jobs = Vec::new();
     for job in &page.jobs {
         // Only what was to be published can have been answered.
@@ -59,32 +70,52 @@ pub async fn list(pool: &Pool, tenant: Uuid, query: JobQuery) -> Result<JobList,
         let alert = held(pool, job).await?.or(alert.as_ref().map(Alert::sentence));
         jobs.push(JobSummary { answer, alert, ..JobSummary::of(job) });
     }
-    Ok(JobList { jobs, has_more: page.next.is_some() })
+    Ok(JobList { jobs, next: page.next })
 }
 
 async fn held(pool: &Pool, job: &Job) -> Result<Option<String>, OperationError> {
     Ok(explain::held::is_held(pool, job).await?.then(|| explain::held::STATUS.to_owned()))
 }
 
-pub(super) async fn find(pool: &Pool, job: JobRef) -> Result<Job, OperationError> {
+/// The job that an id or its beginning stands for. A whole id is not looked up.
+pub async fn resolve(pool: &Pool, tenant: Uuid, typed: &str) -> Result<JobRef, OperationError> {
+    let (first, last) = ids::range(typed)?.into_inner();
+    let id = if first == last {
+        Some(first)
+    } else {
+        ids::choose(typed, store::job_ids_between(pool, tenant, first, last).await?)?
+    };
+    id.map(|id| JobRef { tenant, id }).ok_or_else(|| no_such(tenant, typed))
+}
+
+/// Nothing can be decided about a job without its history.
+pub(super) async fn require_history(pool: &Pool, job: &Job) -> Result<(), OperationError> {
+    let purged = store::retention::purged_at(pool, job.id).await?;
+    purged.map_or(Ok(()), |at| Err(OperationError::conflict("Purged", Message::new(explain::purged::status(at)))))
+}
+
+pub async fn find(pool: &Pool, job: JobRef) -> Result<Job, OperationError> {
     store::find_tenant_job(pool, job.tenant, job.id).await?.ok_or_else(|| not_found(job))
 }
 
 /// The tenant has no such job; another tenant's looks the same.
 pub(super) fn not_found(JobRef { tenant, id }: JobRef) -> OperationError {
+    no_such(tenant, &id.to_string())
+}
+
+fn no_such(tenant: Uuid, id: &str) -> OperationError {
     let message = Message::new(format!("the tenant {tenant} has no job {id}; `")).action(Action::ListJobs { tenant });
     OperationError::not_found("NotFound", message.text("` shows its jobs"))
 }
 
 /// A job as a person or a script reads it.
-#[derive(Serialize)]
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 pub struct JobSummary {
     pub job: Uuid,
     /// `Failed/NotDelivered`, `Running`: for people.
-    #[serde(skip)]
     pub state: String,
-    pub status: &'static str,
-    pub failure_reason: Option<&'static str>,
+    pub status: String,
+    pub failure_reason: Option<String>,
     pub delivery_key: String,
     pub destination: Uuid,
     /// What it exports: the parameters.
@@ -92,7 +123,7 @@ pub struct JobSummary {
     pub version: i32,
     /// Its own start time, if it has one.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub not_before: Option<String>,
+    pub not_before: Option<Timestamp>,
     pub attempts: i32,
     pub file: Option<String>,
     pub bytes: Option<u64>,
@@ -108,7 +139,7 @@ pub struct JobSummary {
     pub alert: Option<String>,
     pub rejection: Option<serde_json::Value>,
     pub replaces: Option<Uuid>,
-    pub created_at: String,
+    pub created_at: Timestamp,
     pub created_by: String,
 }
 
@@ -117,13 +148,13 @@ impl JobSummary {
         Self {
             job: job.id,
             state: words::state(job.status, job.failure_reason),
-            status: job.status.as_str(),
-            failure_reason: job.failure_reason.map(FailureReason::as_str),
+            status: job.status.to_string(),
+            failure_reason: job.failure_reason.map(|reason| reason.to_string()),
             delivery_key: job.delivery_key.clone(),
             destination: job.destination,
             scope: job.scope.clone(),
             version: job.version,
-            not_before: job.not_before.map(words::at),
+            not_before: job.not_before.map(Timestamp),
             attempts: job.attempt_count,
             file: job.expected.as_ref().map(|file| file.name.clone()),
             bytes: job.expected.as_ref().map(|file| file.bytes),
@@ -133,7 +164,7 @@ impl JobSummary {
             alert: None,
             rejection: job.rejection.clone(),
             replaces: job.replaces,
-            created_at: words::at(job.created_at),
+            created_at: Timestamp(job.created_at),
             created_by: job.created_by.clone(),
         }
     }

@@ -39,6 +39,7 @@ pub struct Replacement {
 /// Replaces a job, or its original if it is a replacement itself.
 pub async fn replace(pool: &Pool, job: JobRef, request: ReplaceRequest) -> Result<Replacement, OperationError> {
     let job = find(pool, job).await?;
+    super::read::require_history(pool, &job).await?;
     let original = JobRef { tenant: job.tenant, id: job.replaces.unwrap_or(job.id) };
     let note = job
         .replaces

@@ -1,5 +1,7 @@
 //! Replaces all failed deliveries of a destination that cannot have arrived. Repeating it replaces what is left.
 
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 use waybill_store::{self as store, NewReplacement, Pool, UnsentDelivery};
 
@@ -17,7 +19,7 @@ pub struct BulkRequest {
     pub dry_run: bool,
 }
 
-#[derive(Debug, serde::Serialize)]
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct BulkReplacement {
     #[serde(flatten)]
     pub unsent: UnsentDelivery,

@@ -3,7 +3,9 @@
 mod queries;
 mod recorded;
 mod run;
+mod text;
 
 pub use recorded::{CheckSummary, findings_text};
 pub(crate) use recorded::{agreeing_check, cannot_overwrite, summarize};
-pub use run::{CheckReport, check, check_unrecorded, not_asked, waits};
+pub use run::{CheckReport, check, check_unrecorded};
+pub use text::in_words;

@@ -1,6 +1,7 @@
 //! What is recorded of a destination's server, compared with its contract: the same for every command.
 
-use serde::Serialize;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 use waybill_plugin::NamePatterns;
 use waybill_remote::{About, Finding, Proof, ServerVisibility, Standing, choose_form, contradictions, findings};
@@ -13,9 +14,9 @@ use crate::message::Message;
 use crate::words;
 
 /// A recorded check, as it reads under the contract of now.
-#[derive(Debug, Serialize)]
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct CheckSummary {
-    pub finished_at: String,
+    pub finished_at: waybill_store::Timestamp,
     pub requested_by: String,
     /// The server's identification string.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -62,7 +63,7 @@ pub fn summarize(check: &RecordedCheck, contract: &Contract, names: &NamePattern
         }
     };
     CheckSummary {
-        finished_at: words::at(check.finished_at),
+        finished_at: check.finished_at.into(),
         requested_by: check.requested_by.clone(),
         banner: banner.map(str::to_owned),
         problem,

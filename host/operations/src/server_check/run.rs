@@ -57,6 +57,13 @@ pub async fn check(
     manifest: &Manifest,
     by: String,
 ) -> Result<CheckReport, OperationError> {
+    let busy = || {
+        OperationError::try_again(
+            "Busy",
+            crate::message::Message::new("deliveries are using all sessions that its server allows; try again"),
+        )
+    };
+    let _slot = store::SessionSlot::wait(pool, destination.id, Duration::from_mins(1)).await?.ok_or_else(busy)?;
     let (reached, described) = tokio::join!(reach(destination, manifest), destination.describe_queries(QUERY_WITHIN));
     let recorded = store::keep_check(pool, finished(destination, by, &reached)?).await?;
     let state = store::destination_state(pool, destination.id).await?;

@@ -208,6 +208,7 @@ pub const EDGES: &[Edge] = {
         (Api, Some(Queued), Queued),
         (Api, Some(Queued), Canceled),
         (Api, Some(Running), Running),
+        (Worker, Some(Queued), Queued),
         (Worker, Some(Queued), Rejected),
         (Worker, Some(Queued), Running),
         (Worker, Some(Running), Running),

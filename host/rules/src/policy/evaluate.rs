@@ -105,6 +105,8 @@ pub struct Clock {
 const MENDED: Duration = Duration::from_mins(5);
 /// How often a job looks whether another one's probe has ended.
 const PROBE: Duration = Duration::from_secs(15);
+/// The most that is added to a wait where the destination has windows.
+const WINDOW_JITTER: Duration = Duration::from_secs(2);
 /// The least delay, so that a limit at its edge does not make a worker spin.
 const LEAST: Duration = Duration::from_secs(1);
 
@@ -118,8 +120,11 @@ pub fn evaluate(facts: &Facts<'_>) -> Decision {
             sentence: "The job is scheduled for later.".to_owned(),
         };
     }
+    // A window may be open for one minute after a wait of days.
+    let has_windows = facts.destination.as_ref().is_some_and(|destination| !destination.rules.windows.is_empty());
+    let spread = if has_windows { WINDOW_JITTER } else { Duration::MAX };
     let later = |after: Duration, code, sentence| Decision::Later {
-        after: with_jitter(after.max(LEAST), facts.jitter),
+        after: with_jitter(after.max(LEAST), facts.jitter).min(after.saturating_add(spread)),
         code,
         sentence,
     };

@@ -1,13 +1,12 @@
 //! `waybill job cancel`: requests a cancellation, and says truthfully what came of it.
 
-use serde_json::json;
 use uuid::Uuid;
-use waybill_operations::jobs;
-use waybill_store::Pool;
+use waybill_api::requests::job_changes;
+use waybill_rules::job::status::Role;
 
-use crate::cli::Ended;
 use crate::cli::arguments::{By, OneJob, own};
-use crate::cli::output::Output;
+use crate::cli::backend::Backend;
+use crate::cli::output::{Ended, Output};
 
 #[derive(Debug, clap::Args)]
 pub(in crate::cli) struct Cancel {
@@ -24,10 +23,13 @@ pub(in crate::cli) struct Cancel {
 }
 
 impl Cancel {
-    pub async fn run(self, pool: &Pool, output: Output) -> anyhow::Result<Ended> {
-        let (job, id) = (self.target.resolve(pool).await?, self.request_id.unwrap_or_else(Uuid::new_v4));
-        let answer = jobs::cancel(pool, job, jobs::CancelRequest { id, by: self.by.name, reason: self.reason }).await?;
-        output.outcome(answer.outcome.as_str(), &answer.sentence, json!({ "job": job.id, "request_id": id }))?;
-        Ok(Ended::Done)
+    pub async fn run(self, backend: &Backend, output: Output) -> anyhow::Result<Ended> {
+        let session = backend.open(Role::Api, &self.target.tenant, Some(&self.by)).await?;
+        output.done(
+            &session
+                .call(job_changes::CancelJob { job: self.target.job, reason: self.reason, request_id: self.request_id })
+                .await?,
+            "",
+        )
     }
 }

@@ -1,14 +1,15 @@
 //! `waybill job create`: a new job for one export.
 
-use time::OffsetDateTime;
+use waybill_api::requests::job_changes;
+use waybill_operations::Action;
 use waybill_operations::command_line::command;
-use waybill_operations::{Action, JobRef, jobs};
 use waybill_rules::job::delivery_key::check_delivery_key;
-use waybill_store::Pool;
+use waybill_rules::job::status::Role;
+use waybill_store::Timestamp;
 
-use crate::cli::Ended;
 use crate::cli::arguments::{By, Tenant, pair, timestamp};
-use crate::cli::output::Output;
+use crate::cli::backend::Backend;
+use crate::cli::output::{Ended, Output};
 
 #[derive(Debug, clap::Args)]
 pub(in crate::cli) struct Create {
@@ -27,9 +28,9 @@ pub(in crate::cli) struct Create {
     /// Your own id for this request, unique within the tenant. Repeating the request with it creates no second job.
     #[arg(long, value_name = "KEY", value_parser = idempotency_key)]
     idempotency_key: Option<String>,
-    /// Do not start before this time (RFC 3339, for example 2026-12-01T06:00:00Z).
+    /// Do not start before this time (with its zone, for example 2026-12-01T06:00Z).
     #[arg(long, value_parser = timestamp)]
-    not_before: Option<OffsetDateTime>,
+    not_before: Option<Timestamp>,
     /// Jobs with a higher priority start first.
     #[arg(long, default_value_t = 0, allow_negative_numbers = true)]
     priority: i16,
@@ -41,25 +42,22 @@ pub(in crate::cli) struct Create {
 }
 
 impl Create {
-    pub async fn run(self, pool: &Pool, output: Output) -> anyhow::Result<Ended> {
-        let tenant = self.tenant.resolve(pool).await?;
-        let request = jobs::CreateRequest {
+    pub async fn run(self, backend: &Backend, output: Output) -> anyhow::Result<Ended> {
+        let session = backend.open(Role::Api, &self.tenant, Some(&self.by)).await?;
+        let request = job_changes::CreateJob {
             destination: self.destination,
             scope: self.scope.into_iter().collect(),
             delivery_key: self.key,
-            idempotency_key: self.idempotency_key,
             not_before: self.not_before,
             priority: self.priority,
-            by: self.by.name,
         };
-        let created = jobs::create(pool, tenant, request).await?;
-        let job = JobRef { tenant, id: created.job };
-        let text = format!("created job {}\ndelivery key  {}", created.job, created.delivery_key);
+        let created = session.call_once(request, self.idempotency_key).await?;
+        let text = format!("created job {}\ndelivery key  {}", created.job.id, created.delivery_key);
         if self.wait {
             output.follow(&created, || text)?;
-            return super::watch::until_delivered(pool, job, output).await;
+            return super::watch::until_delivered(&session, created.job.id.to_string(), output).await;
         }
-        output.answer(&created, || format!("{text}\nfollow it with: {}", command(&Action::Watch(job))))?;
+        output.answer(&created, || format!("{text}\nfollow it with: {}", command(&Action::Watch(created.job))))?;
         Ok(Ended::Done)
     }
 }

@@ -1,15 +1,15 @@
 //! What reconciliation and correction share: a named person decides about an outcome, and sees before it is written what
 //! is recorded and what the decision means.
 
-use serde_json::json;
 use uuid::Uuid;
-use waybill_operations::{OperationError, jobs, words};
-use waybill_rules::job::model::Job;
-use waybill_store::Pool;
+use waybill_api::Operation;
+use waybill_api::requests::decisions;
+use waybill_api::requests::fields::Done;
+use waybill_rules::job::status::Role;
 
-use crate::cli::Ended;
 use crate::cli::arguments::{By, OneJob, own};
-use crate::cli::output::Output;
+use crate::cli::backend::Backend;
+use crate::cli::output::{Ended, Output};
 
 #[derive(Debug, clap::Args)]
 pub(in crate::cli) struct Deciding {
@@ -32,43 +32,28 @@ pub(in crate::cli) struct Deciding {
 }
 
 impl Deciding {
-    /// Shows the record and the `consequence`, then has the decision written, unless this is a dry run. `write` answers
-    /// with the outcome's code and the job's new state.
-    pub async fn run(
-        self,
-        pool: &Pool,
+    /// Shows the record and what the step means, then has it written. `request` is given the attempt, and whether it is a dry run.
+    pub async fn run<O: Operation<Answer = Done<decisions::Decision>>>(
+        &self,
+        backend: &Backend,
         output: Output,
-        consequence: impl FnOnce(&Job) -> String,
-        write: impl AsyncFnOnce(&jobs::PendingDecision) -> Result<(&'static str, String), OperationError>,
+        request: impl Fn(Option<Uuid>, bool) -> O,
     ) -> anyhow::Result<Ended> {
-        let request = jobs::DecisionRequest {
-            attempt: self.attempt,
-            by: self.by.name,
-            reason: self.reason,
-            evidence: self.evidence,
-        };
-        let pending = jobs::prepare_decision(pool, self.target.resolve(pool).await?, &request).await?;
-        let (record, attempt) = (&pending.record, pending.attempt);
+        let session = backend.open(Role::Corrector, &self.target.tenant, Some(&self.by)).await?;
+        let preview = session.call(request(self.attempt, true)).await?;
+        let decisions::Decision { attempt, was, stood, told, means, .. } = &preview.about;
         if self.attempt.is_none() && !attempt.is_nil() {
             output.say(&format!("Using the job's current attempt, {attempt}."))?;
         }
-        let (was, means) = (words::state(record.job.status, record.job.failure_reason), consequence(&record.job));
         output.say(&format!("Recorded so far ({was}):"))?;
-        for line in record.timeline() {
+        for line in told {
             output.say(&format!("  {line}"))?;
         }
-        output.say(&format!("  Status: {}\nThis step {means}\n", record.status()))?;
-        let (outcome, sentence) = if self.dry_run {
-            ("DryRun", "Nothing was written. Repeat without --dry-run to record it.".to_owned())
+        output.say(&format!("  Status: {stood}\nThis step {means}\n"))?;
+        if self.dry_run {
+            output.done(&preview, "")
         } else {
-            let (outcome, state) = write(&pending).await?;
-            (outcome, format!("The job is now recorded as {state}, in your name."))
-        };
-        let about = json!({
-            "job": record.job.id, "attempt": attempt, "was": was, "stood": record.status(),
-            "told": record.timeline(), "means": means,
-        });
-        output.outcome(outcome, &sentence, about)?;
-        Ok(Ended::Done)
+            output.done(&session.call(request(Some(*attempt), false)).await?, "")
+        }
     }
 }

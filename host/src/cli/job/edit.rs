@@ -1,16 +1,13 @@
 //! `waybill job edit`: changes a job that is still queued, if it is still the version that the editor read.
 
-use std::fmt::Write as _;
+use waybill_api::requests::fields::job_tag;
+use waybill_api::requests::job_changes;
+use waybill_rules::job::status::{Role, Status};
+use waybill_store::Timestamp;
 
-use serde_json::json;
-use time::OffsetDateTime;
-use waybill_operations::jobs::StartTime;
-use waybill_operations::{jobs, words};
-use waybill_store::{Pool, TermsEdit};
-
-use crate::cli::Ended;
-use crate::cli::arguments::{By, OneJob, pair, timestamp};
-use crate::cli::output::Output;
+use crate::cli::arguments::{By, OneJob, own, pair, timestamp};
+use crate::cli::backend::Backend;
+use crate::cli::output::{Ended, Output};
 
 #[derive(Debug, clap::Args)]
 #[command(group(clap::ArgGroup::new("change").required(true).multiple(true)))]
@@ -26,48 +23,42 @@ pub(in crate::cli) struct Edit {
     /// A parameter of the new scope. Repeat for several; together they replace the whole scope.
     #[arg(long, group = "change", value_name = "NAME=VALUE", value_parser = pair)]
     scope: Vec<(String, String)>,
-    /// Do not start before this time (RFC 3339, for example 2026-12-01T06:00:00Z).
+    /// Do not start before this time (with its zone, for example 2026-12-01T06:00Z).
     #[arg(long, group = "change", value_parser = timestamp, conflicts_with = "no_not_before")]
-    not_before: Option<OffsetDateTime>,
+    not_before: Option<Timestamp>,
     /// Start as soon as the destination's rules allow.
     #[arg(long, group = "change")]
     no_not_before: bool,
+    /// The reason, for the audit.
+    #[arg(long, value_parser = own)]
+    reason: Option<String>,
     #[command(flatten)]
     by: By,
 }
 
 impl Edit {
-    pub async fn run(self, pool: &Pool, output: Output) -> anyhow::Result<Ended> {
-        let job = self.target.resolve(pool).await?;
-        let request = jobs::EditRequest {
-            version: self.version,
+    pub async fn run(self, backend: &Backend, output: Output) -> anyhow::Result<Ended> {
+        let session = backend.open(Role::Api, &self.target.tenant, Some(&self.by)).await?;
+        let request = job_changes::EditJob {
+            job: self.target.job,
+            if_match: job_tag(self.version, Status::Queued.as_str()),
             destination: self.destination,
             scope: (!self.scope.is_empty()).then(|| self.scope.into_iter().collect()),
-            start: self.not_before.map(StartTime::NotBefore).or(self.no_not_before.then_some(StartTime::Immediately)),
-            by: self.by.name,
+            not_before: self.not_before,
+            start_now: self.no_not_before,
+            reason: self.reason,
         };
-        let (terms, version) = jobs::edit(pool, job, request).await?;
-        let about = json!({
-            "job": job.id, "version": version, "destination": terms.destination, "scope": terms.scope,
-            "not_before": terms.not_before.map(words::at),
-        });
-        output.outcome("Changed", &changed(&terms, version), about)?;
-        Ok(Ended::Done)
+        let changed = session.call(request).await?;
+        output.done(&changed, &terms(&changed.about))
     }
 }
 
-/// The terms that apply now.
-fn changed(edit: &TermsEdit, version: i32) -> String {
-    let mut text = format!("version {version} applies now.\n  destination  {}", edit.destination);
-    let scope = edit.scope.as_object().into_iter().flatten();
-    for (name, value) in scope {
-        // Writing to a string cannot fail.
-        let _ =
-            write!(text, "\n  scope        {name}={}", value.as_str().map_or_else(|| value.to_string(), str::to_owned));
+fn terms(terms: &job_changes::Terms) -> String {
+    let mut text = format!("\n  destination  {}", terms.destination);
+    for (name, value) in terms.scope.as_object().into_iter().flatten() {
+        text += &format!("\n  scope        {name}={}", value.as_str().map_or_else(|| value.to_string(), str::to_owned));
     }
-    let _ = match edit.not_before {
-        Some(time) => write!(text, "\n  not before   {}", words::at(time)),
-        None => write!(text, "\n  not before   as soon as the destination's rules allow"),
-    };
-    text
+    let start =
+        terms.not_before.map_or_else(|| "as soon as the destination's rules allow".to_owned(), |time| time.to_string());
+    format!("{text}\n  not before   {start}")
 }

@@ -1,14 +1,16 @@
 //! `waybill job list`: a tenant's jobs, newest first.
 
-use comfy_table::Table;
-use comfy_table::presets::UTF8_HORIZONTAL_ONLY;
-use waybill_operations::jobs;
-use waybill_rules::job::status::Status;
-use waybill_store::Pool;
+use std::collections::HashSet;
 
-use crate::cli::Ended;
-use crate::cli::arguments::{Tenant, status};
-use crate::cli::output::Output;
+use waybill_api::requests::fields::Limit;
+use waybill_api::requests::job_reads;
+use waybill_operations::jobs::JobSummary;
+use waybill_operations::words::status;
+use waybill_rules::job::status::{Role, Status};
+
+use crate::cli::arguments::Tenant;
+use crate::cli::backend::Backend;
+use crate::cli::output::{Ended, Output, table};
 
 #[derive(Debug, clap::Args)]
 pub(in crate::cli) struct List {
@@ -26,47 +28,68 @@ pub(in crate::cli) struct List {
     /// Maximum number of jobs to list.
     #[arg(long, default_value_t = 50)]
     limit: u16,
+    /// Only jobs that were created under this name.
+    #[arg(long, value_name = "WHO")]
+    created_by: Option<String>,
+    /// Also show files, sizes and creators, in lines of any length.
+    #[arg(long)]
+    wide: bool,
 }
 
 impl List {
-    pub async fn run(self, pool: &Pool, output: Output) -> anyhow::Result<Ended> {
-        let query = jobs::JobQuery {
-            statuses: self.status,
-            destination: self.destination,
-            delivery_key: self.key,
-            limit: self.limit,
-        };
-        let jobs::JobList { jobs: rows, has_more } = jobs::list(pool, self.tenant.resolve(pool).await?, query).await?;
-        output.answer(&rows, || {
-            if rows.is_empty() {
-                return "no jobs found".to_owned();
+    pub async fn run(self, backend: &Backend, output: Output) -> anyhow::Result<Ended> {
+        let session = backend.open(Role::Reader, &self.tenant, None).await?;
+        let (mut jobs, mut cursor, mut left) = (Vec::new(), None, self.limit.max(1));
+        while left > 0 {
+            let limit = Limit(left.min(waybill_store::LARGEST_PAGE));
+            left -= limit.0;
+            let status = self.status.iter().map(ToString::to_string).collect();
+            let page = session
+                .call(job_reads::ListJobs {
+                    status,
+                    destination: self.destination.clone(),
+                    delivery_key: self.key.clone(),
+                    created_by: self.created_by.clone(),
+                    limit,
+                    cursor,
+                })
+                .await?;
+            cursor = page.next;
+            jobs.extend(page.items);
+            if cursor.is_none() {
+                break;
             }
-            let mut table = Table::new();
-            table.load_style(UTF8_HORIZONTAL_ONLY).set_header([
-                "job",
-                "key",
-                "state",
-                "partner's answer",
-                "file",
-                "bytes",
-                "created",
-                "by",
-            ]);
-            for row in &rows {
-                table.add_row([
-                    row.job.to_string(),
-                    row.delivery_key.clone(),
-                    format!("{}{}", row.state, if row.alert.is_some() { " (ALERT)" } else { "" }),
-                    row.answer.as_ref().map(|answer| answer.kind.verb().to_owned()).unwrap_or_default(),
-                    row.file.clone().unwrap_or_default(),
-                    row.bytes.map(|bytes| bytes.to_string()).unwrap_or_default(),
-                    row.created_at.clone(),
-                    row.created_by.clone(),
-                ]);
-            }
-            let more = if has_more { "\nThere are more; raise --limit to see them." } else { "" };
-            format!("{table}{more}")
+        }
+        let more = if cursor.is_some() { "\nThere are more; raise --limit to see them." } else { "" };
+        output.answer(&jobs, || {
+            if jobs.is_empty() { "no jobs found".to_owned() } else { listed(&jobs, self.wide) + more }
         })?;
         Ok(Ended::Done)
     }
+}
+
+fn listed(jobs: &[JobSummary], wide: bool) -> String {
+    let row = |job: &JobSummary| {
+        let answer = job.answer.as_ref().map(|answer| format!(", {}", answer.kind.verb())).unwrap_or_default();
+        let state = format!("{}{answer}{}", job.state, if job.alert.is_some() { " (ALERT)" } else { "" });
+        let bytes = job.bytes.map(|bytes| bytes.to_string()).unwrap_or_default();
+        [
+            job.job.to_string(),
+            job.delivery_key.clone(),
+            state,
+            format!("{:.16}", job.created_at.to_string()),
+            job.file.clone().unwrap_or_default(),
+            bytes,
+            job.created_by.clone(),
+        ]
+    };
+    if wide {
+        let mut table = table(["job", "key", "state", "created (UTC)", "file", "bytes", "by"], jobs.iter().map(row));
+        return table.set_width(u16::MAX).to_string();
+    }
+    table(
+        ["job", "key", "state", "created (UTC)"],
+        jobs.iter().map(row).map(|[id, key, state, created, ..]| [id, key, state, created]),
+    )
+    .to_string()
 }

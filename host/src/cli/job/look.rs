@@ -2,18 +2,15 @@
 //!
 //! The command itself only makes the next look due. A running host makes it, as it does at any other time.
 
-use std::time::Duration;
-
 use serde_json::json;
-use waybill_operations::bundles::Bundles;
+use waybill_api::requests::{job_changes, job_reads, partners};
 use waybill_operations::command_line::command;
-use waybill_operations::{Action, jobs, words};
-use waybill_service::config::Config;
-use waybill_store::Pool;
+use waybill_operations::{Action, Message, OperationError};
+use waybill_rules::job::status::Role;
 
-use crate::cli::Ended;
 use crate::cli::arguments::{By, OneJob};
-use crate::cli::output::Output;
+use crate::cli::backend::Backend;
+use crate::cli::output::{Ended, Output};
 
 #[derive(Debug, clap::Args)]
 pub(in crate::cli) struct Look {
@@ -27,42 +24,43 @@ pub(in crate::cli) struct Look {
 }
 
 impl Look {
-    pub async fn run(self, pool: &Pool, config: &Config, output: Output) -> anyhow::Result<Ended> {
-        let job = self.target.resolve(pool).await?;
-        let record = jobs::record(pool, job).await?;
-        if record.held {
-            let bundles = Bundles::read(pool, &config.directories.partners, config.plugins.limits).await?;
-            let found = jobs::look_for_held(&bundles, &record.job).await?;
-            let there = if found.is_empty() {
-                "No name at the partner fits its key; they may have taken the file".to_owned()
-            } else {
-                format!("These names at the partner fit its key: {}", found.join(", "))
-            };
-            output.outcome(
-                "Looked",
-                &format!("{there}. {}", record.status()),
-                json!({ "job": job.id, "found": found }),
-            )?;
-            return Ok(Ended::Done);
+    pub async fn run(self, backend: &Backend, output: Output) -> anyhow::Result<Ended> {
+        let session = backend.open(Role::Corrector, &self.target.tenant, Some(&self.by)).await?;
+        let read = || session.call(job_reads::JobEvents { job: self.target.job.clone() });
+        let before = read().await?;
+        let (job, explain) = (before.job.id.to_string(), Action::Explain(before.job));
+        if before.held {
+            let found =
+                session.call(partners::SearchDestination { destination: before.destination.to_string(), job }).await?;
+            return output.done(&found, &format!(" {}", before.stands));
         }
-        let before = jobs::request_look(pool, job, &self.by.name).await?;
+        let due = session.call(job_changes::RequestLook { job: job.clone() }).await?;
         if self.wait == 0 {
-            let sentence = format!(
-                "The next running host that serves the destination checks now. What it finds appears in: {}",
-                command(&Action::Explain(job))
-            );
-            output.outcome("Due", &sentence, json!({ "job": job.id }))?;
-            return Ok(Ended::Done);
+            return output.done(&due, &format!(" What it finds appears in: {}", command(&explain)));
         }
         output.say(&format!("Waiting up to {} s for a host to check the partner's server.", self.wait))?;
-        let (after, new) = jobs::look_result(pool, &before, Duration::from_secs(self.wait)).await?;
-        for line in &new {
+        let began = tokio::time::Instant::now();
+        while read().await?.looking {
+            if began.elapsed().as_secs() >= self.wait {
+                let text = format!(
+                    "No host has finished the check within {} s. It stays due until a running host that serves the destination makes it. What it finds appears in: ",
+                    self.wait
+                );
+                return Err(OperationError::try_again("StillDue", Message::new(text).action(explain))
+                    .with("job", job)
+                    .into());
+            }
+            tokio::time::sleep(super::watch::EVERY).await;
+        }
+        // Read again: the look may have ended while the last answer was put together.
+        let mut after = read().await?;
+        after.events.retain(|line| before.events.iter().all(|known| known.key != line.key));
+        for line in &after.events {
             output.say(&format!("  {line}"))?;
         }
-        let nothing = if new.is_empty() { "The check found what the last one had found. " } else { "" };
-        let state = words::state(after.job.status, after.job.failure_reason);
-        let about = json!({ "job": job.id, "state": state, "told": new });
-        output.outcome("Looked", &format!("{nothing}The job is {state}. {}", after.status()), about)?;
+        let nothing = if after.events.is_empty() { "The check found what the last one had found. " } else { "" };
+        let about = json!({ "job": job, "state": after.state, "told": after.events });
+        output.outcome("Looked", &format!("{nothing}The job is {}. {}", after.state, after.stands), about)?;
         Ok(Ended::Done)
     }
 }

@@ -1,6 +1,6 @@
-//! `waybill job`: what operators do with jobs, directly on the database.
+//! `waybill job`: what operators do with jobs.
 //!
-//! Each command has a file. It turns its arguments into a request for `waybill_operations::jobs`, and prints the answer.
+//! Each command has a file. It turns its arguments into a request for `waybill_api`, and prints the answer.
 
 mod cancel;
 mod correct;
@@ -15,15 +15,9 @@ mod replace_unsent;
 mod show;
 mod watch;
 
-use uuid::Uuid;
-use waybill_operations::OperationError;
-use waybill_rules::job::status::Role;
-use waybill_service::app;
-use waybill_service::config::Config;
-
-use super::Ended;
-use super::arguments::OneJob;
-use super::output::Output;
+use crate::cli::arguments::OneJob;
+use crate::cli::backend::Backend;
+use crate::cli::output::{Ended, Output};
 
 #[derive(Debug, clap::Subcommand)]
 pub(super) enum JobCommand {
@@ -50,6 +44,9 @@ Exit code 0: shown; 3: no such job.")]
     #[command(after_help = "Example:\n  waybill job explain 018f… --tenant 6f1…\n\n\
 Exit code 0: explained; 3: no such job.")]
     Explain(OneJob),
+    /// Print all that is recorded about a job, with its evidence, as JSON.
+    #[command(after_help = "Example:\n  waybill job history 018f… > history.json")]
+    History(OneJob),
     /// Follow a job until its outcome is settled.
     ///
     /// Prints each event as it happens. If the outcome is unknown, it continues until evidence settles it, or until only a person can,
@@ -122,52 +119,21 @@ before you try again."
 }
 
 impl JobCommand {
-    pub async fn run(self, config: &Config, embedded: bool, output: Output) -> anyhow::Result<Ended> {
-        let pool = app::connect(config, embedded, self.role()).await?;
-        let job = self.job();
-        let ended = match self {
-            Self::Create(command) => Box::pin(command.run(&pool, output)).await,
-            Self::List(command) => Box::pin(command.run(&pool, output)).await,
-            Self::Show(target) => Box::pin(show::show(&pool, &target, output)).await,
-            Self::Explain(target) => Box::pin(show::explain(&pool, &target, output)).await,
-            Self::Watch(target) => Box::pin(watch::watch(&pool, &target, output)).await,
-            Self::Look(command) => Box::pin(command.run(&pool, config, output)).await,
-            Self::ReplaceUnsent(command) => Box::pin(command.run(&pool, output)).await,
-            Self::Edit(command) => Box::pin(command.run(&pool, output)).await,
-            Self::Cancel(command) => Box::pin(command.run(&pool, output)).await,
-            Self::Replace(command) => Box::pin(command.run(&pool, output)).await,
-            Self::Reconcile(command) => Box::pin(command.run(&pool, output)).await,
-            Self::Correct(command) => Box::pin(command.run(&pool, output)).await,
-        };
-        pool.close().await;
-        // Scripts find in each refusal which job it is about.
-        ended.map_err(|error| match (error.downcast::<OperationError>(), job) {
-            (Ok(error), Some(job)) => error.with("job", job.to_string()).into(),
-            (Ok(error), None) => error.into(),
-            (Err(error), _) => error,
-        })
-    }
-
-    const fn job(&self) -> Option<Uuid> {
-        let target = match self {
-            Self::Create(_) | Self::List(_) | Self::ReplaceUnsent(_) => return None,
-            Self::Show(target) | Self::Explain(target) | Self::Watch(target) => target,
-            Self::Look(command) => &command.target,
-            Self::Edit(command) => &command.target,
-            Self::Cancel(command) => &command.target,
-            Self::Replace(command) => &command.target,
-            Self::Reconcile(command) => &command.deciding.target,
-            Self::Correct(command) => &command.deciding.target,
-        };
-        Some(target.job)
-    }
-
-    /// The login that is allowed to do it.
-    const fn role(&self) -> Role {
+    pub async fn run(self, backend: &Backend, output: Output) -> anyhow::Result<Ended> {
         match self {
-            Self::Create(_) | Self::Edit(_) | Self::Cancel(_) | Self::Replace(_) | Self::ReplaceUnsent(_) => Role::Api,
-            Self::List(_) | Self::Show(_) | Self::Explain(_) | Self::Watch(_) => Role::Reader,
-            Self::Look(_) | Self::Reconcile(_) | Self::Correct(_) => Role::Corrector,
+            Self::Create(command) => Box::pin(command.run(backend, output)).await,
+            Self::List(command) => Box::pin(command.run(backend, output)).await,
+            Self::Look(command) => Box::pin(command.run(backend, output)).await,
+            Self::Edit(command) => Box::pin(command.run(backend, output)).await,
+            Self::Cancel(command) => Box::pin(command.run(backend, output)).await,
+            Self::Replace(command) => Box::pin(command.run(backend, output)).await,
+            Self::ReplaceUnsent(command) => Box::pin(command.run(backend, output)).await,
+            Self::Reconcile(command) => Box::pin(command.run(backend, output)).await,
+            Self::Correct(command) => Box::pin(command.run(backend, output)).await,
+            Self::Show(target) => show::show(backend, target, output).await,
+            Self::Explain(target) => show::explain(backend, target, output).await,
+            Self::History(target) => show::history(backend, target).await,
+            Self::Watch(target) => watch::watch(backend, target, output).await,
         }
     }
 }

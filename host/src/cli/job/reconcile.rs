@@ -1,18 +1,17 @@
 //! `waybill job reconcile`: a named person settles an unknown outcome, once per attempt.
 
-use waybill_operations::jobs;
-use waybill_store::Pool;
+use waybill_api::requests::decisions;
 
 use super::decide::Deciding;
-use crate::cli::Ended;
-use crate::cli::output::Output;
+use crate::cli::backend::Backend;
+use crate::cli::output::{Ended, Output};
 
 #[derive(Debug, clap::Args)]
 pub(in crate::cli) struct Reconcile {
     #[command(flatten)]
     pub deciding: Deciding,
     /// What you found out.
-    #[arg(long, value_enum)]
+    #[arg(long, value_enum, ignore_case = true)]
     outcome: Outcome,
 }
 
@@ -21,18 +20,25 @@ enum Outcome {
     /// The partner has this attempt's file.
     Completed,
     /// The partner does not have it or refused it, and this attempt can no longer deliver it.
+    #[value(aliases = ["NotDelivered", "not_delivered"])]
     NotDelivered,
 }
 
 impl Reconcile {
-    pub async fn run(self, pool: &Pool, output: Output) -> anyhow::Result<Ended> {
-        let (outcome, state) = match self.outcome {
-            Outcome::Completed => (waybill_operations::Outcome::Completed, "Completed"),
-            Outcome::NotDelivered => (waybill_operations::Outcome::NotDelivered, "Failed/NotDelivered"),
+    pub async fn run(self, backend: &Backend, output: Output) -> anyhow::Result<Ended> {
+        let Deciding { target, reason, evidence, .. } = &self.deciding;
+        let outcome = match self.outcome {
+            Outcome::Completed => waybill_operations::Outcome::Completed,
+            Outcome::NotDelivered => waybill_operations::Outcome::NotDelivered,
         };
-        let write = async |pending: &jobs::PendingDecision| {
-            jobs::reconcile(pool, pending, outcome).await.map(|()| ("Reconciled", state.to_owned()))
+        let request = |attempt, dry_run| decisions::ReconcileJob {
+            outcome,
+            job: target.job.clone(),
+            attempt,
+            reason: reason.clone(),
+            evidence: evidence.clone(),
+            dry_run,
         };
-        self.deciding.run(pool, output, |job| jobs::reconciliation_consequence(job, outcome).to_owned(), write).await
+        self.deciding.run(backend, output, request).await
     }
 }

@@ -1,13 +1,13 @@
 //! `waybill job replace`: a named person's decision to deliver a key again.
 
-use serde_json::json;
+use waybill_api::requests::replacements;
 use waybill_operations::command_line::command;
-use waybill_operations::{Action, JobRef, jobs};
-use waybill_store::Pool;
+use waybill_operations::{Action, JobRef};
+use waybill_rules::job::status::Role;
 
-use crate::cli::Ended;
 use crate::cli::arguments::{By, OneJob, own};
-use crate::cli::output::Output;
+use crate::cli::backend::Backend;
+use crate::cli::output::{Ended, Output};
 
 #[derive(Debug, clap::Args)]
 pub(in crate::cli) struct Replace {
@@ -30,26 +30,23 @@ pub(in crate::cli) struct Replace {
 }
 
 impl Replace {
-    pub async fn run(self, pool: &Pool, output: Output) -> anyhow::Result<Ended> {
-        let job = self.target.resolve(pool).await?;
-        let request = jobs::ReplaceRequest {
-            by: self.by.name,
-            reason: self.reason,
-            cannot_upload: self.cannot_upload,
-            overwrite_agreement: self.overwrite_agreement,
-            file_removed: self.file_removed,
-        };
-        let created = jobs::replace(pool, job, request).await?;
-        for note in &created.notes {
+    pub async fn run(self, backend: &Backend, output: Output) -> anyhow::Result<Ended> {
+        let session = backend.open(Role::Api, &self.target.tenant, Some(&self.by)).await?;
+        let Self { target, reason, cannot_upload, overwrite_agreement, file_removed, .. } = self;
+        let created = session
+            .call(replacements::ReplaceJob {
+                job: target.job,
+                reason,
+                cannot_upload,
+                overwrite_agreement,
+                file_removed,
+            })
+            .await?;
+        for note in &created.about.notes {
             output.say(note)?;
         }
-        let open: Vec<_> = created.open_attempts.iter().map(|open| open.attempt).collect();
-        let document = json!({
-            "job": created.original, "asked_for": job.id, "outcome": "Created", "replacement": created.id,
-            "delivery_key": created.delivery_key, "open_attempts": open, "sentence": created.sentence,
-        });
-        let watch = command(&Action::Watch(JobRef { id: created.id, ..job }));
-        output.answer(&document, || format!("Created: {}\nfollow it with: {watch}", created.sentence))?;
+        let watch = command(&Action::Watch(JobRef { tenant: created.about.tenant, id: created.about.replacement }));
+        output.answer(&created, || format!("Created: {}\nfollow it with: {watch}", created.sentence))?;
         Ok(Ended::Done)
     }
 }

@@ -1,14 +1,13 @@
 //! `waybill job show` and `waybill job explain`: one job's current state, and its history with what can be done.
 
-use waybill_operations::{explain, jobs};
-use waybill_store::Pool;
+use waybill_api::requests::job_reads;
 
-use crate::cli::Ended;
 use crate::cli::arguments::OneJob;
-use crate::cli::output::Output;
+use crate::cli::backend::Backend;
+use crate::cli::output::{Ended, Output};
 
-pub(super) async fn show(pool: &Pool, target: &OneJob, output: Output) -> anyhow::Result<Ended> {
-    let shown = jobs::show(pool, target.resolve(pool).await?).await?;
+pub(super) async fn show(backend: &Backend, target: OneJob, output: Output) -> anyhow::Result<Ended> {
+    let shown = backend.ask(&target.tenant, None, job_reads::ShowJob { job: target.job }).await?.job;
     output.answer(&shown, || {
         let mut lines = vec![
             format!("job           {}", shown.job),
@@ -44,8 +43,14 @@ pub(super) async fn show(pool: &Pool, target: &OneJob, output: Output) -> anyhow
     Ok(Ended::Done)
 }
 
-pub(super) async fn explain(pool: &Pool, target: &OneJob, output: Output) -> anyhow::Result<Ended> {
-    let story = explain::Story::of(&jobs::record(pool, target.resolve(pool).await?).await?);
+pub(super) async fn explain(backend: &Backend, target: OneJob, output: Output) -> anyhow::Result<Ended> {
+    let story = backend.ask(&target.tenant, None, job_reads::ExplainJob { job: target.job }).await?;
     output.answer(&story, || story.to_string())?;
+    Ok(Ended::Done)
+}
+
+pub(super) async fn history(backend: &Backend, target: OneJob) -> anyhow::Result<Ended> {
+    let history = backend.ask(&target.tenant, None, job_reads::DownloadHistory { job: target.job }).await?;
+    crate::cli::output::line(&serde_json::to_string_pretty(&history)?)?;
     Ok(Ended::Done)
 }

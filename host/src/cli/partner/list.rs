@@ -1,59 +1,23 @@
 //! `waybill partner list`: the bundles in the partners directory, and the destinations in the database that none of them has.
 
-use std::path::Path;
-
 use comfy_table::Table;
 use comfy_table::presets::UTF8_HORIZONTAL_ONLY;
-use serde::Serialize;
-use waybill_operations::bundles::{Bundles, DestinationStatus};
-use waybill_service::config::Config;
-use waybill_store::Pool;
+use waybill_api::requests::partners;
+use waybill_operations::partners::PartnerSummary;
 
-use crate::cli::Ended;
-use crate::cli::output::Output;
+use crate::cli::arguments::Tenant;
+use crate::cli::backend::Backend;
+use crate::cli::output::{Ended, Output};
 
-#[derive(Serialize)]
-struct Listed {
-    /// `None`: a destination in the database that no bundle here has.
-    bundle: Option<String>,
-    partner: Option<String>,
-    revision: Option<i64>,
-    destinations: Vec<DestinationStatus>,
-    /// What is wrong with it, each one sentence.
-    problems: Vec<String>,
-}
-
-pub(super) async fn run(pool: &Pool, config: &Config, output: Output) -> anyhow::Result<Ended> {
-    let partners = &config.directories.partners;
-    let found = Bundles::read(pool, &config.directories.partners, config.plugins.limits).await?;
-    let mut bundles = Vec::new();
-    for bundle in &found.all {
-        let destinations =
-            found.statuses_with_reasons(pool, bundle).await?.into_iter().map(|(stands, _)| stands).collect();
-        bundles.push(Listed {
-            bundle: Some(bundle.bundle.clone()),
-            partner: bundle.manifest.as_ref().map(|manifest| manifest.partner.clone()),
-            revision: bundle.manifest.as_ref().map(|manifest| manifest.revision.into()),
-            destinations,
-            problems: bundle.problems.iter().map(ToString::to_string).collect(),
-        });
-    }
-    for state in found.without_bundle() {
-        bundles.push(Listed {
-            bundle: None,
-            partner: Some(state.partner.clone()),
-            revision: Some(state.revision.into()),
-            destinations: vec![DestinationStatus::without_bundle(state)],
-            problems: Vec::new(),
-        });
-    }
-    output.answer(&bundles, || told(&bundles, partners))?;
+pub(super) async fn run(backend: &Backend, output: Output) -> anyhow::Result<Ended> {
+    let found = backend.ask(&Tenant::NONE, None, partners::ListPartners {}).await?;
+    output.answer(&found.items, || told(&found.items, &found.directory))?;
     Ok(Ended::Done)
 }
 
-fn told(bundles: &[Listed], partners: &Path) -> String {
+fn told(bundles: &[PartnerSummary], directory: &str) -> String {
     if bundles.is_empty() {
-        return format!("no bundles in {}; add one: waybill partner add --help", partners.display());
+        return format!("no bundles in {directory}; add one: waybill partner add --help");
     }
     let mut table = Table::new();
     table.load_style(UTF8_HORIZONTAL_ONLY).set_header([
@@ -69,7 +33,7 @@ fn told(bundles: &[Listed], partners: &Path) -> String {
         let bundle = listed.bundle.as_deref().unwrap_or("none");
         let revision = listed.revision.map_or_else(String::new, |revision| revision.to_string());
         for one in &listed.destinations {
-            let whole = one.why.as_ref().map_or_else(|| one.how.to_owned(), |why| format!("{}: {why}", one.how));
+            let whole = one.why.as_ref().map_or_else(|| one.how.clone(), |why| format!("{}: {why}", one.how));
             let stands = shortened(&whole);
             is_shortened |= stands != whole;
             let id = one.destination.to_string();

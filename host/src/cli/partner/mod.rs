@@ -8,34 +8,14 @@ mod list;
 mod show;
 mod switch;
 
-use waybill_rules::job::status::Role;
-use waybill_service::app;
-use waybill_service::config::Config;
-
-use super::Ended;
-use super::output::Output;
+use crate::cli::backend::Backend;
+use crate::cli::output::{Ended, Output};
 
 #[derive(Debug, clap::Subcommand)]
 pub(super) enum PartnerCommand {
     /// Add a partner: write a working bundle, after checking the server and asking what was agreed.
     #[command(after_help = add::HELP)]
     Add(Box<add::Add>),
-    #[command(flatten)]
-    Existing(ExistingPartner),
-}
-
-impl PartnerCommand {
-    pub async fn run(self, config: &Config, embedded: bool, output: Output) -> anyhow::Result<Ended> {
-        match self {
-            Self::Add(command) => Box::pin(command.run(config, embedded, output)).await,
-            Self::Existing(command) => command.run(config, embedded, output).await,
-        }
-    }
-}
-
-// The commands that need the database.
-#[derive(Debug, clap::Subcommand)]
-pub(super) enum ExistingPartner {
     /// List the bundles in the partners directory, with their destinations and any problems.
     #[command(after_help = "Example:\n  waybill partner list")]
     List,
@@ -67,22 +47,15 @@ Exit code 0: disabled; 3: no such destination."
     Disable(switch::Switch),
 }
 
-impl ExistingPartner {
-    pub async fn run(self, config: &Config, embedded: bool, output: Output) -> anyhow::Result<Ended> {
-        let role = match &self {
-            Self::List | Self::Show(_) => Role::Reader,
-            Self::Check(_) => Role::Worker,
-            Self::Enable(_) | Self::Disable(_) => Role::Api,
-        };
-        let pool = app::connect(config, embedded, role).await?;
-        let ended = match self {
-            Self::List => list::run(&pool, config, output).await,
-            Self::Show(command) => command.run(&pool, config, output).await,
-            Self::Check(command) => command.run(&pool, config, output).await,
-            Self::Enable(command) => command.enable(&pool, output).await,
-            Self::Disable(command) => command.disable(&pool, output).await,
-        };
-        pool.close().await;
-        ended
+impl PartnerCommand {
+    pub async fn run(self, backend: &Backend, output: Output) -> anyhow::Result<Ended> {
+        match self {
+            Self::Add(command) => Box::pin(command.run(&backend.config, backend.embedded, output)).await,
+            Self::List => list::run(backend, output).await,
+            Self::Show(command) => command.run(backend, output).await,
+            Self::Check(command) => command.run(backend, output).await,
+            Self::Enable(command) => command.enable(backend, output).await,
+            Self::Disable(command) => command.disable(backend, output).await,
+        }
     }
 }

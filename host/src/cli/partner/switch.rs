@@ -1,13 +1,11 @@
 //! `waybill partner enable` and `disable`, recorded with who and why.
 
-use serde_json::json;
-use waybill_operations::destinations::{self, SwitchRequest};
-use waybill_store::Pool;
+use waybill_api::requests::destinations;
+use waybill_api::requests::fields::Words;
 
-use crate::cli::Ended;
 use crate::cli::arguments::{By, Tenant, words};
-use crate::cli::destination::jobs_tried;
-use crate::cli::output::Output;
+use crate::cli::backend::Backend;
+use crate::cli::output::{Ended, Output};
 
 #[derive(Debug, clap::Args)]
 pub(in crate::cli) struct Switch {
@@ -23,29 +21,13 @@ pub(in crate::cli) struct Switch {
 }
 
 impl Switch {
-    pub async fn enable(self, pool: &Pool, output: Output) -> anyhow::Result<Ended> {
-        let answer = destinations::enable(pool, self.tenant.resolve(pool).await?, &self.request()).await?;
-        let sentence = if answer.was_enabled {
-            "it was already enabled; the reason is recorded".to_owned()
-        } else {
-            format!("its jobs can start again. {}", jobs_tried(answer.woken))
-        };
-        output.outcome("Enabled", &sentence, json!({ "destination": answer.destination }))?;
-        Ok(Ended::Done)
+    pub async fn enable(self, backend: &Backend, output: Output) -> anyhow::Result<Ended> {
+        let request = destinations::EnableDestination { destination: self.destination, reason: Words(self.reason) };
+        output.done(&backend.ask(&self.tenant, Some(&self.by), request).await?, "")
     }
 
-    pub async fn disable(self, pool: &Pool, output: Output) -> anyhow::Result<Ended> {
-        let answer = destinations::disable(pool, self.tenant.resolve(pool).await?, &self.request()).await?;
-        let sentence = if answer.was_enabled {
-            "its jobs wait in the queue; deliveries in progress finish"
-        } else {
-            "it was already disabled; the reason is recorded"
-        };
-        output.outcome("Disabled", sentence, json!({ "destination": answer.destination }))?;
-        Ok(Ended::Done)
-    }
-
-    fn request(self) -> SwitchRequest {
-        SwitchRequest { destination: self.destination, by: self.by.name, reason: self.reason }
+    pub async fn disable(self, backend: &Backend, output: Output) -> anyhow::Result<Ended> {
+        let request = destinations::PauseDestination { destination: self.destination, reason: Words(self.reason) };
+        output.done(&backend.ask(&self.tenant, Some(&self.by), request).await?, "")
     }
 }

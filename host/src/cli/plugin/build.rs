@@ -23,8 +23,7 @@ use self::made::Made;
 use self::steps::{Fault, Steps};
 use super::sources::{built_before, language_of};
 use super::template::Language;
-use crate::cli::Ended;
-use crate::cli::output::Output;
+use crate::cli::output::{Ended, Output};
 
 const MANIFEST: &str = "partner.toml";
 

@@ -3,14 +3,13 @@
 use std::path::PathBuf;
 
 use anyhow::Context as _;
+use waybill_operations::partners::describe;
 use waybill_plugin::{PluginSettings, Plugins, examine};
 
 use super::cached::Compiled;
-use super::described::describe;
 use super::options::misspelt;
 use super::sources::outdated;
-use crate::cli::Ended;
-use crate::cli::output::Output;
+use crate::cli::output::{Ended, Output};
 
 pub(super) const HELP: &str = "Example:\n  waybill plugin inspect partners/northwind\n\n\
 destinations.toml is checked too, if there is one. Settings under [options], and which queries and columns the plugins read, are \

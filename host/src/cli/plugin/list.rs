@@ -7,8 +7,7 @@ use sha2::Digest as _;
 use waybill_operations::words::short;
 use waybill_rules::job::facts::Sha256;
 
-use crate::cli::Ended;
-use crate::cli::output::Output;
+use crate::cli::output::{Ended, Output};
 
 pub(super) fn run(output: Output) -> anyhow::Result<Ended> {
     let mut table = Table::new();

@@ -7,7 +7,6 @@
 
 mod build;
 mod cached;
-pub(super) mod described;
 mod inspect;
 mod list;
 mod new;
@@ -18,8 +17,8 @@ mod test;
 
 pub(super) use cached::compiled_directory;
 
-use super::Ended;
 use super::output::Output;
+use crate::cli::output::Ended;
 
 #[derive(Debug, clap::Subcommand)]
 pub(super) enum PluginCommand {

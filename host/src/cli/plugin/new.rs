@@ -8,8 +8,7 @@ use clap::ValueEnum;
 use waybill_plugin::Part;
 
 use super::template::{self, Language};
-use crate::cli::Ended;
-use crate::cli::output::Output;
+use crate::cli::output::{Ended, Output};
 
 pub(super) const HELP: &str = "\
 Examples:

@@ -20,8 +20,7 @@ use waybill_rehearsal::{Against, Options, Progress, Recording, RehearsalError, r
 use super::cached::Compiled;
 use super::options::misspelt;
 use super::sources::outdated;
-use crate::cli::Ended;
-use crate::cli::output::Output;
+use crate::cli::output::{Ended, Output};
 
 pub(super) const HELP: &str = "\
 Examples:

@@ -1,7 +1,7 @@
 //! Cutoff 1: Queued → Running, with the lease and the event, in one statement.
 //!
 //! Refused: another worker was faster, the job was canceled or edited, it is scheduled for later, its destination is
-//! switched off, or the database lost commits and nobody accepted that. The wake-up is settled either way.
+//! switched off or at a limit, or the database lost commits and nobody accepted that.
 
 use std::time::Duration;
 
@@ -33,6 +33,15 @@ pub struct Claim {
 
 /// Claims a job. `Written` also after a lost answer, if the row is Running with this attempt.
 pub async fn claim(pool: &Pool, claim: Claim) -> Result<Write<ClaimedJob>, StoreError> {
+    claim_and_settle(pool, claim, None).await
+}
+
+/// The same, and the statement that claims deletes this wake-up.
+pub async fn claim_and_settle(
+    pool: &Pool,
+    claim: Claim,
+    wakeup: Option<Uuid>,
+) -> Result<Write<ClaimedJob>, StoreError> {
     let detail = serde_json::to_value(&claim.digests).map_err(|error| StoreError::unreadable(ACT, error))?;
     let Claim { job, version, attempt, worker, lease, digests: _ } = claim;
     let boundary = Boundary {
@@ -62,7 +71,8 @@ pub async fn claim(pool: &Pool, claim: Claim) -> Result<Write<ClaimedJob>, Store
                 version,
                 worker,
                 lease.as_secs_f64(),
-                detail
+                detail,
+                wakeup
             )
             .fetch_optional(&mut *connection)
             .await?;

@@ -15,8 +15,11 @@ WITH claimed AS (
       AND coalesce(job.not_before <= clock_timestamp(), true)
       AND history_is_known(job.id, job.known_system, job.known_timeline, false)
       AND EXISTS (SELECT FROM destinations AS destination WHERE destination.id = job.destination_id AND destination.enabled)
+      AND (SELECT admit_claim(destination_id, $2, $5) FROM export_jobs WHERE id = $1 AND status = 'Queued')
     RETURNING job.id, job.tenant_id, job.attempt_id, job.attempt_count, job.version, job.destination_id, job.delivery_key,
               job.scope, job.created_at, job.claimed_by, job.replaces_job_id, job.overwrite_agreement_ref),
+settled AS (
+    DELETE FROM wakeups USING claimed WHERE wakeups.message_id = $7),
 event AS (
     INSERT INTO export_attempt_events (job_id, attempt_id, kind, version, worker_id, detail, recorded_at)
     SELECT id, attempt_id, 'Claimed', version, claimed_by, $6::jsonb || jsonb_build_object('destination_id', destination_id), clock_timestamp()

@@ -44,6 +44,10 @@ pub struct PolicyFacts {
     pub oldest_start: Duration,
     /// The destination's rules, as the newest host has them.
     pub rules: serde_json::Value,
+    /// A claim takes a slot for its session.
+    pub sessions_limited: bool,
+    /// The trace of the request that created the job.
+    pub trace_parent: Option<String>,
 }
 
 /// Reads the facts; `None` if there is no such job. `rate_period`: that of the destination's rules; without one, starts
@@ -78,6 +82,8 @@ pub async fn policy_facts(
         started: u32::try_from(row.started).unwrap_or(u32::MAX),
         oldest_start: seconds(row.oldest_start),
         rules: row.rules,
+        sessions_limited: row.sessions_limited,
+        trace_parent: row.trace_parent,
     }))
 }
 

@@ -21,7 +21,9 @@ SELECT job.status,
        floor(extract(epoch FROM (here.now AT TIME ZONE 'UTC')::time))::integer AS "second_of_day!",
        coalesce(load.started, 0) AS "started!",
        coalesce(extract(epoch FROM here.now - load.oldest), 0)::float8 AS "oldest_start!",
-       destination.rules
+       destination.rules,
+       EXISTS (SELECT FROM destination_limits WHERE destination_id = destination.id AND sessions IS NOT NULL) AS "sessions_limited!",
+       job.trace_parent
 FROM here
 CROSS JOIN export_jobs AS job
 JOIN destinations AS destination ON destination.id = job.destination_id

@@ -29,18 +29,21 @@ pub enum SchemaError {
     Store(#[from] StoreError),
 }
 
+const ACT: &str = "installation";
 const UNDEFINED_TABLE: &str = "42P01";
 
 pub async fn installation(pool: &Pool) -> Result<Installation, SchemaError> {
-    const ACT: &str = "installation";
-    let mut connection = pool.acquire(ACT).await?;
+    read(&mut *pool.acquire(ACT).await?).await
+}
+
+pub(crate) async fn read(connection: impl sqlx::PgExecutor<'_>) -> Result<Installation, SchemaError> {
     let row = sqlx::query!(
         r#"-- store::installation
            SELECT max(version) AS version, (extract(epoch FROM min(installed_on)) * 1000000)::bigint AS id,
                   current_setting('fsync')::boolean AS "fsync!"
            FROM _sqlx_migrations"#
     )
-    .fetch_one(&mut *connection)
+    .fetch_one(connection)
     .await
     .map_err(|error| StoreError::sort(ACT, error));
     let row = match row {

@@ -5,11 +5,12 @@
 
 use std::collections::BTreeSet;
 use std::error::Error;
+use std::time::Duration;
 
+use futures::future::BoxFuture;
 use sqlx::migrate::Migrator;
-use sqlx::postgres::{PgConnectOptions, PgConnection};
+use sqlx::postgres::PgConnection;
 use sqlx::{AssertSqlSafe, Connection};
-use waybill_rules::database_url::without_unused_secrets;
 use waybill_rules::job::status::Role;
 
 pub(super) static MIGRATIONS: Migrator = sqlx::migrate!("../../migrations");
@@ -52,16 +53,24 @@ pub enum MigrateError {
 
 /// Creates the roles that are missing and applies the migrations that are missing.
 pub async fn migrate(admin_url: &str) -> Result<Migrated, MigrateError> {
-    let options: PgConnectOptions =
-        without_unused_secrets(admin_url).parse().map_err(|error: sqlx::Error| MigrateError::Connect(error.into()))?;
-    let mut connection =
-        PgConnection::connect_with(&options).await.map_err(|error| MigrateError::Connect(error.into()))?;
+    let mut connection = administrator(admin_url).await.map_err(|error| MigrateError::Connect(error.into()))?;
     let answer = migrate_on(&mut connection).await;
     // The session holds the locks; ending it releases them, also after a failure.
     let closed = connection.close().await;
     let migrated = answer?;
     closed.map_err(|error| MigrateError::Connect(error.into()))?;
     Ok(migrated)
+}
+
+/// A session of its own, with the login that the address names.
+pub(crate) fn administrator(url: &str) -> BoxFuture<'_, Result<PgConnection, sqlx::Error>> {
+    Box::pin(async move {
+        let address = waybill_postgres::parse(url, None).map_err(|error| sqlx::Error::Configuration(error.into()))?;
+        let options = address.options.extra_float_digits(None);
+        super::pooler::require_own_sessions(&options, address.connect_timeout.unwrap_or(Duration::from_secs(15)))
+            .await?;
+        PgConnection::connect_with(&options).await
+    })
 }
 
 async fn migrate_on(connection: &mut PgConnection) -> Result<Migrated, MigrateError> {
@@ -117,9 +126,10 @@ async fn create_role(connection: &mut PgConnection, role: Role) -> Result<bool, 
 
 /// From here on the session acts as `waybill_owner`, which may create in the schema; the other logins may only use it.
 async fn hand_over(connection: &mut PgConnection) -> Result<(), sqlx::Error> {
-    let may_act: bool = sqlx::query_scalar("SELECT pg_has_role(current_user, 'waybill_owner', 'MEMBER')")
-        .fetch_one(&mut *connection)
-        .await?;
+    // From PostgreSQL 16 on, the creator of a role is its member, but may not switch to it.
+    const MAY_ACT: &str = "SELECT pg_has_role(current_user, 'waybill_owner', \
+        CASE WHEN current_setting('server_version_num')::integer < 160000 THEN 'MEMBER' ELSE 'SET' END)";
+    let may_act: bool = sqlx::query_scalar(MAY_ACT).fetch_one(&mut *connection).await?;
     if !may_act {
         sqlx::query("GRANT waybill_owner TO CURRENT_USER").execute(&mut *connection).await?;
     }

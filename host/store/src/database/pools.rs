@@ -9,7 +9,6 @@ use futures::future::BoxFuture;
 use sqlx::postgres::{PgConnectOptions, PgListener, PgPool, PgPoolOptions};
 use sqlx::{Connection as _, Executor as _, PgConnection};
 use tokio_util::task::TaskTracker;
-use waybill_rules::database_url::without_unused_secrets;
 use waybill_rules::job::status::Role;
 
 use crate::database::connection::{self, Connection};
@@ -48,11 +47,10 @@ impl ConnectOptions {
 
     /// Where the database is, for people: no user and no password.
     pub fn place(&self) -> String {
-        let Ok(settings) = without_unused_secrets(&self.url).parse::<PgConnectOptions>() else {
-            return "an invalid address (expected postgres://user@host/database)".to_owned();
-        };
-        let host = settings.get_socket().map_or(settings.get_host().into(), |socket| socket.display().to_string());
-        format!("{host}:{}/{}", settings.get_port(), settings.get_database().unwrap_or_default())
+        waybill_postgres::parse(&self.url, None).map_or_else(
+            |error| format!("an invalid address ({error})"),
+            |address| waybill_postgres::place(&address.options),
+        )
     }
 }
 
@@ -73,6 +71,16 @@ pub async fn connect(role: Role, options: &ConnectOptions) -> Result<Pool, Store
     boxed(role, options).await
 }
 
+/// The same, after making sure that no pooler shares the database's sessions.
+pub fn connect_with_own_sessions(role: Role, options: &ConnectOptions) -> BoxFuture<'_, Result<Pool, StoreError>> {
+    Box::pin(async move {
+        let never_sent = |error| StoreError::never_sent("connect", error);
+        let (settings, within) = session(role, options).map_err(never_sent)?;
+        super::pooler::require_own_sessions(&settings, within).await.map_err(never_sent)?;
+        connect(role, options).await
+    })
+}
+
 /// The login is compiled once, here, and is no part of each caller's future.
 fn boxed(role: Role, options: &ConnectOptions) -> BoxFuture<'_, Result<Pool, StoreError>> {
     Box::pin(open(role, options))
@@ -80,13 +88,16 @@ fn boxed(role: Role, options: &ConnectOptions) -> BoxFuture<'_, Result<Pool, Sto
 
 async fn open(role: Role, options: &ConnectOptions) -> Result<Pool, StoreError> {
     const ACT: &str = "connect";
-    let settings = session(role, options).map_err(|error| StoreError::never_sent(ACT, error))?;
+    let statement_timeout = options.statement_timeout;
+    let (settings, within) = session(role, options).map_err(|error| StoreError::never_sent(ACT, error))?;
     let witness = Arc::new(OnceLock::new());
     let shared = Arc::clone(&witness);
     let inner = PgPoolOptions::new()
-        .after_connect(move |connection, _| Box::pin(prepare_session(connection, shared.get().cloned())))
+        .after_connect(move |connection, _| {
+            Box::pin(prepare_session(connection, statement_timeout, shared.get().cloned()))
+        })
         .max_connections(options.connections)
-        .acquire_timeout(options.acquire_timeout)
+        .acquire_timeout(within)
         // A round trip before each statement costs as much as the statement; only a connection that rested is tried.
         .test_before_acquire(false)
         .before_acquire(|connection, meta| {
@@ -97,19 +108,29 @@ async fn open(role: Role, options: &ConnectOptions) -> Result<Pool, StoreError> 
     let inner = match inner {
         Ok(inner) => inner,
         Err(sqlx::Error::PoolTimedOut) => {
-            return Err(StoreError::never_sent(ACT, why_none(&settings, options.acquire_timeout).await));
+            return Err(StoreError::never_sent(ACT, why_none(&settings, within).await));
         }
         Err(error) => return Err(StoreError::never_sent(ACT, error)),
     };
-    Ok(Pool { role, inner, statement_timeout: options.statement_timeout, writes: TaskTracker::new(), witness })
+    Ok(Pool { role, inner, statement_timeout, writes: TaskTracker::new(), witness })
 }
 
 /// What each connection does before its first statement.
-async fn prepare_session(connection: &mut PgConnection, witness: Option<Witness>) -> Result<(), sqlx::Error> {
+async fn prepare_session(
+    connection: &mut PgConnection,
+    statement_timeout: Duration,
+    witness: Option<Witness>,
+) -> Result<(), sqlx::Error> {
     // Set for the session even where it is right already, so that a reload of the server's settings cannot weaken it.
     const DURABLE: &str = "SELECT set_config('synchronous_commit', \
         CASE current_setting('synchronous_commit') WHEN 'remote_apply' THEN 'remote_apply' ELSE 'on' END, false)";
-    connection.execute(DURABLE).await?;
+    // No statement here runs long enough to gain by being compiled.
+    let settings = format!(
+        "SET default_transaction_isolation = 'read committed'; SET statement_timeout = {}; SET jit = off; \
+         SET idle_in_transaction_session_timeout = '30s'; SET timezone = 'UTC'; {DURABLE}",
+        statement_timeout.as_millis()
+    );
+    connection.execute(sqlx::AssertSqlSafe(settings)).await?;
     match witness {
         Some(witness) => witness.present(connection).await,
         None => Ok(()),
@@ -134,18 +155,16 @@ async fn why_none(settings: &PgConnectOptions, within: Duration) -> sqlx::Error 
 /// A connection that rested this long may have been closed by the server or by something between.
 const RESTED: Duration = Duration::from_secs(2);
 
-fn session(role: Role, options: &ConnectOptions) -> Result<PgConnectOptions, sqlx::Error> {
-    let settings: PgConnectOptions = without_unused_secrets(&options.url).parse()?;
-    let mut settings = settings.username(role.login()).application_name(&options.application).options([
-        ("default_transaction_isolation", "read committed".to_owned()),
-        ("statement_timeout", options.statement_timeout.as_millis().to_string()),
-        ("idle_in_transaction_session_timeout", "30s".to_owned()),
-        ("timezone", "UTC".to_owned()),
-    ]);
+/// The address for this login, and how long a connection may take.
+fn session(role: Role, options: &ConnectOptions) -> Result<(PgConnectOptions, Duration), sqlx::Error> {
+    let address = waybill_postgres::parse(&options.url, Some(role.login()))
+        .map_err(|error| sqlx::Error::Configuration(error.into()))?;
+    // Poolers refuse start-up parameters that they do not know.
+    let mut settings = address.options.application_name(&options.application).extra_float_digits(None);
     if let Some(password) = &options.password {
         settings = settings.password(password);
     }
-    Ok(settings)
+    Ok((settings, address.connect_timeout.unwrap_or(options.acquire_timeout)))
 }
 
 impl Pool {

@@ -4,6 +4,7 @@ use uuid::Uuid;
 
 use crate::database::error::StoreError;
 use crate::database::pools::Pool;
+use crate::database::statement::run;
 
 /// The joined manifest, and its contract as decisions compare it.
 #[derive(Debug, Clone, PartialEq)]
@@ -32,4 +33,28 @@ pub async fn agreement_in_force(
     .fetch_optional(&mut *connection)
     .await
     .map_err(|error| StoreError::sort(ACT, error))
+}
+
+/// What a new job's key must fit.
+#[derive(Debug)]
+pub struct NamingTerms {
+    pub destination: Uuid,
+    pub key_pattern: Option<String>,
+    /// None if the contract allows any name.
+    pub final_name: Option<String>,
+}
+
+/// Reads them for a tenant's destination, given by name or id.
+pub async fn naming_terms(pool: &Pool, tenant: Uuid, typed: &str) -> Result<Option<NamingTerms>, StoreError> {
+    let query = sqlx::query_as!(
+        NamingTerms,
+        r#"-- store::naming_terms
+        SELECT id AS destination, manifest #>> '{names,key}' AS key_pattern,
+               CASE WHEN NOT contract @> '{"any_names": true}' THEN manifest #>> '{names,final}' END AS final_name
+        FROM destinations WHERE tenant_id = $1 AND (id = $2 OR ($2 IS NULL AND name = $3))"#,
+        tenant,
+        typed.parse::<Uuid>().ok(),
+        typed
+    );
+    run!(pool, "naming_terms", query.fetch_optional)
 }

@@ -13,6 +13,7 @@ pub mod list_tenants;
 pub mod mark_attention;
 pub mod pause_destination;
 pub mod resume_destination;
+pub mod session_slots;
 pub mod switch_destination;
 pub mod take_probe;
 pub mod upsert_destination;

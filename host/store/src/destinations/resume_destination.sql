@@ -6,7 +6,7 @@ WITH found AS (
     FOR NO KEY UPDATE),
 resumed AS (
     UPDATE destinations AS destination
-    SET attention_since = NULL,
+    SET one_session_until = NULL, attention_since = NULL,
         attention_why = NULL,
         pause_failures = 0,
         paused_at = NULL,

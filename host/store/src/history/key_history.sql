@@ -9,19 +9,32 @@ WITH place AS (
     FROM export_jobs AS job
     LEFT JOIN final_name_uses AS own ON own.job_id = job.id
     WHERE job.id = $1),
+of_key AS (
+    SELECT job.id, job.expected_file_sha256
+    FROM place
+    JOIN export_jobs AS job ON job.tenant_id = place.tenant_id AND job.delivery_key = place.delivery_key),
+-- A use in a name space that merely overlaps is a rival, but its file is not ours to replace.
+of_name AS NOT MATERIALIZED (
+    SELECT used.job_id, used.sha256, used.used_at,
+           (SELECT used.endpoint = place.endpoint OR job.destination_id = place.destination_id
+            FROM place, export_jobs AS job WHERE job.id = used.job_id) AS same_name,
+           (SELECT may_have_arrived(job) FROM export_jobs AS job WHERE job.id = used.job_id) AS arrived
+    FROM final_name_uses AS used
+    WHERE used.folded_name = (SELECT folded_name FROM place) AND used.directory = (SELECT directory FROM place)
+      AND name_spaces_overlap(used.endpoint, (SELECT endpoint FROM place))),
+-- A name may have been used every minute for years. A verdict needs the latest uses, and for each file of this key one
+-- with the same content. Without the others, a very late answer to one of them counts as a contradiction.
 concerned AS (
-    SELECT job.id, true AS same_key, false AS same_name
-    FROM place
-    JOIN export_jobs AS job ON job.tenant_id = place.tenant_id AND job.delivery_key = place.delivery_key
+    SELECT id, true AS same_key, false AS same_name FROM of_key
     UNION ALL
-    -- A use in a name space that merely overlaps is a rival, but its file is not ours to replace.
-    SELECT used.job_id, false,
-           used.endpoint = place.endpoint
-               OR place.destination_id = (SELECT destination_id FROM export_jobs WHERE id = used.job_id)
-    FROM place
-    JOIN final_name_uses AS used
-        ON name_spaces_overlap(used.endpoint, place.endpoint) AND used.directory = place.directory
-       AND used.folded_name = place.folded_name),
+    (SELECT job_id, false, same_name FROM of_name WHERE arrived ORDER BY used_at DESC LIMIT 100)
+    UNION ALL
+    SELECT twin.job_id, false, false
+    FROM of_key
+    CROSS JOIN LATERAL (
+        SELECT job_id FROM of_name
+        WHERE sha256 = of_key.expected_file_sha256 AND job_id <> of_key.id AND arrived
+        ORDER BY used_at DESC LIMIT 1) AS twin),
 seen AS (
     SELECT job.*, may_have_arrived(job) AS arrived, concerned.same_key, concerned.same_name
     FROM (SELECT id, bool_or(same_key) AS same_key, bool_or(same_name) AS same_name FROM concerned GROUP BY id) AS concerned

@@ -40,6 +40,35 @@ pub enum Creation {
 /// Creates a job. Sent again after a lost answer, with the same id, it says `Created` and makes no second one only if
 /// the row shows it; a caller that retries on its own sees `KeyTaken`.
 pub async fn create(pool: &Pool, job: NewJob) -> Result<Creation, StoreError> {
+    create_from(pool, job, Provenance::default()).await
+}
+
+/// The request behind a job. With an origin, its entry in the audit commits with the job.
+#[derive(Debug, Clone, Default)]
+pub struct Provenance {
+    pub origin: Option<String>,
+    pub request_id: Option<String>,
+    pub trace_parent: Option<String>,
+}
+
+/// An idempotency key that commits with the job.
+pub(crate) struct RequestKey {
+    pub key: String,
+    pub fingerprint: [u8; 32],
+    pub lock_timeout: std::time::Duration,
+}
+
+/// [`create`], with the request on record.
+pub async fn create_from(pool: &Pool, job: NewJob, from: Provenance) -> Result<Creation, StoreError> {
+    write(pool, job, from, None).await
+}
+
+pub(crate) async fn write(
+    pool: &Pool,
+    job: NewJob,
+    from: Provenance,
+    key: Option<RequestKey>,
+) -> Result<Creation, StoreError> {
     let boundary = Boundary {
         act: "create",
         job: job.id,
@@ -47,7 +76,9 @@ pub async fn create(pool: &Pool, job: NewJob) -> Result<Creation, StoreError> {
         ask: AskTheRow::AfterALostAnswer,
         landed: landed_if(|_| Some(())),
     };
-    let answer = boundary.run(pool, async move |mut connection| insert(&mut connection, &job).await.map(Some)).await;
+    let answer = boundary
+        .run(pool, async move |mut connection| insert(&mut connection, &job, &from, key.as_ref()).await.map(Some))
+        .await;
     match answer {
         Ok(Write::Written(())) => Ok(Creation::Created),
         // The statement inserts or fails, so it is only after a lost answer that the row can be missing; the insert
@@ -60,7 +91,12 @@ pub async fn create(pool: &Pool, job: NewJob) -> Result<Creation, StoreError> {
 }
 
 /// The statement itself: job, key and first wake-up are there, or it failed.
-pub(crate) async fn insert(connection: &mut Connection, job: &NewJob) -> Result<(), sqlx::Error> {
+async fn insert(
+    connection: &mut Connection,
+    job: &NewJob,
+    from: &Provenance,
+    key: Option<&RequestKey>,
+) -> Result<(), sqlx::Error> {
     sqlx::query_file!(
         "src/jobs/create.sql",
         job.id,
@@ -70,7 +106,13 @@ pub(crate) async fn insert(connection: &mut Connection, job: &NewJob) -> Result<
         job.not_before,
         job.priority,
         job.delivery_key,
-        job.created_by
+        job.created_by,
+        key.map(|key| key.key.as_str()),
+        key.map(|key| key.fingerprint.as_slice()),
+        key.map_or(0, |key| key.lock_timeout.as_millis().max(1)).to_string(),
+        from.origin,
+        from.request_id,
+        from.trace_parent
     )
     .fetch_one(connection)
     .await
@@ -78,7 +120,7 @@ pub(crate) async fn insert(connection: &mut Connection, job: &NewJob) -> Result<
 }
 
 /// What an error of the statement says about the request, if it is the request that was at fault.
-pub(crate) fn refusal(error: StoreError) -> Result<Creation, StoreError> {
+fn refusal(error: StoreError) -> Result<Creation, StoreError> {
     match (error.code(), error.constraint()) {
         (Some(sqlstate::UNIQUE_VIOLATION), Some("pk_deliveries" | "uq_export_jobs_original_key")) => {
             Ok(Creation::KeyTaken)

@@ -1,12 +1,19 @@
 -- store::create
 WITH here AS (
-    SELECT system, timeline FROM database_history()),
+    SELECT system, timeline, set_config('lock_timeout', $11, true) FROM database_history()),
+keyed AS (
+    INSERT INTO idempotency_keys (tenant_id, key, operation, fingerprint, started_by, answered_at, answer)
+    SELECT $2, $9, 'create', $10, $8, clock_timestamp(), jsonb_build_object('job', $1::uuid, 'delivery_key', $7::text)
+    WHERE $9::text IS NOT NULL),
+audited AS (
+    INSERT INTO audit (tenant_id, actor, action, target, origin, request_id, outcome)
+    SELECT $2, $8, 'job.create', $1::text, $12, $13, 'Done' WHERE $12::text IS NOT NULL),
 minted AS (
     INSERT INTO deliveries (tenant_id, delivery_key, original_job_id) VALUES ($2, $7, $1)),
 created AS (
     INSERT INTO export_jobs (id, tenant_id, status, version, destination_id, scope, not_before, priority, delivery_key,
-                             created_by, woken_at, known_system, known_timeline)
-    SELECT $1, $2, 'Queued', 1, $3, $4, $5, $6, $7, $8, greatest(clock_timestamp(), $5), here.system, here.timeline
+                             created_by, woken_at, known_system, known_timeline, trace_parent)
+    SELECT $1, $2, 'Queued', 1, $3, $4, $5, $6, $7, $8, greatest(clock_timestamp(), $5), here.system, here.timeline, $14
     FROM here
     RETURNING id, priority, woken_at),
 message AS (

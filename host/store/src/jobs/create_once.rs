@@ -1,6 +1,6 @@
 //! Creation under an idempotency key: a request that is sent twice makes one job and is answered the same.
 //!
-//! One short transaction holds the key's row, the job and the recorded answer, so that they appear together or not at
+//! One statement writes the key's row, the job and the recorded answer, so that they appear together or not at
 //! all: a creation that is refused leaves its key free, and a process that dies leaves nothing half done. A second
 //! request waits at the key's row for the first, for a bounded time; then it says that the first is in flight.
 //!
@@ -15,12 +15,10 @@ use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 use uuid::Uuid;
 
-use crate::database::boundary::{AskTheRow, Boundary, landed_if};
 use crate::database::connection::Connection;
 use crate::database::error::{StoreError, sqlstate};
 use crate::database::pools::Pool;
-use crate::database::write::Write;
-use crate::jobs::create::{self, Creation, NewJob};
+use crate::jobs::create::{self, Creation, NewJob, Provenance, RequestKey};
 
 const ACT: &str = "create_once";
 
@@ -71,44 +69,34 @@ pub enum CreatedOnce {
 ///
 /// A lost answer is settled by the key: the answer that stands there is this request's, whichever submission wrote it.
 pub async fn create_once(pool: &Pool, request: KeyedCreation) -> Result<CreatedOnce, StoreError> {
+    create_once_from(pool, request, Provenance::default()).await
+}
+
+/// [`create_once`], with the request on record.
+pub async fn create_once_from(
+    pool: &Pool,
+    request: KeyedCreation,
+    from: Provenance,
+) -> Result<CreatedOnce, StoreError> {
     let asked = Asked::of(&request);
     let made = Made { job: request.job.id, delivery_key: request.job.delivery_key.clone() };
-    let boundary = Boundary {
-        act: ACT,
-        job: request.job.id,
-        tenant: Some(request.job.tenant),
-        ask: AskTheRow::AfterALostAnswer,
-        // The id was minted for this submission, so only its own transaction can have brought the row, and with it the
-        // key and the answer.
-        landed: landed_if(move |_| Some(CreatedOnce::Created(made))),
-    };
-    let again = asked.clone();
-    let answer = boundary
-        .run(pool, async move |mut connection| {
-            connection.begin().await?;
-            let answer = decide(&mut connection, &asked, &request).await?;
-            match answer {
-                CreatedOnce::Created(_) => connection.commit().await?,
-                _ => connection.rollback().await?,
-            }
-            Ok(Some(answer))
-        })
-        .await;
-    match answer {
-        Ok(Write::Written(answer)) => Ok(answer),
-        // The answer was lost and this submission made no job that can be seen: an earlier one may have, else it may still
-        // be on its way.
-        Ok(Write::Refused(_) | Write::Absent) => {
-            let kept = answered(pool, &again).await?;
-            kept.ok_or_else(|| StoreError::MaybeCommitted { act: ACT, source: "the key is not there (yet)".into() })
+    let key =
+        RequestKey { key: request.idempotency_key, fingerprint: asked.fingerprint, lock_timeout: request.lock_timeout };
+    let otherwise = match create::write(pool, request.job, from, Some(key)).await {
+        Ok(Creation::Created) => return Ok(CreatedOnce::Created(made)),
+        Ok(Creation::KeyTaken) => Ok(CreatedOnce::KeyTaken),
+        Ok(Creation::NoSuchDestination) => Ok(CreatedOnce::NoSuchDestination),
+        Err(error) if matches!(error.code(), Some(sqlstate::LOCK_NOT_AVAILABLE | sqlstate::UNIQUE_VIOLATION)) => {
+            Ok(CreatedOnce::InFlight)
         }
-        Err(error) if error.code() == Some(sqlstate::LOCK_NOT_AVAILABLE) => Ok(CreatedOnce::InFlight),
-        Err(error) => match create::refusal(error)? {
-            Creation::KeyTaken => Ok(CreatedOnce::KeyTaken),
-            Creation::NoSuchDestination => Ok(CreatedOnce::NoSuchDestination),
-            Creation::Created => Err(StoreError::MaybeCommitted { act: ACT, source: "an error told of a job".into() }),
-        },
-    }
+        // That it may have committed counts for more than a failure to read the key.
+        Err(lost @ StoreError::MaybeCommitted { .. }) => {
+            return answered(pool, &asked).await.ok().flatten().ok_or(lost);
+        }
+        Err(error) => return Err(error),
+    };
+    // This submission made no job, but an earlier one may have.
+    answered(pool, &asked).await?.map_or(otherwise, Ok)
 }
 
 /// What an earlier submission of this request was answered; `None` if there was none. Nothing is written.
@@ -134,51 +122,6 @@ impl Asked {
         let job = &request.job;
         Self { tenant: job.tenant, key: request.idempotency_key.clone(), fingerprint: fingerprint(request) }
     }
-}
-
-async fn decide(
-    connection: &mut Connection,
-    asked: &Asked,
-    request: &KeyedCreation,
-) -> Result<CreatedOnce, sqlx::Error> {
-    sqlx::query!(
-        "-- store::create_once, the longest wait for another request
-         SELECT set_config('lock_timeout', $1, true)",
-        request.lock_timeout.as_millis().max(1).to_string()
-    )
-    .fetch_one(&mut *connection)
-    .await?;
-    // Waits for a transaction that has inserted the same key and has not ended.
-    let began = sqlx::query!(
-        "-- store::create_once
-         INSERT INTO idempotency_keys (tenant_id, key, operation, fingerprint, started_by)
-         VALUES ($1, $2, $3, $4, $5)
-         ON CONFLICT ON CONSTRAINT pk_idempotency_keys DO NOTHING",
-        asked.tenant,
-        asked.key,
-        OPERATION,
-        asked.fingerprint.as_slice(),
-        request.job.created_by
-    )
-    .execute(&mut *connection)
-    .await?;
-    if began.rows_affected() == 0 {
-        // A statement of its own, which sees what was committed while the insert waited. Keys are never removed.
-        return Ok(kept(connection, asked).await?.unwrap_or(CreatedOnce::InFlight));
-    }
-    create::insert(&mut *connection, &request.job).await?;
-    let made = Made { job: request.job.id, delivery_key: request.job.delivery_key.clone() };
-    sqlx::query!(
-        "-- store::create_once, the answer
-         UPDATE idempotency_keys SET answered_at = clock_timestamp(), answer = $3
-         WHERE tenant_id = $1 AND key = $2",
-        asked.tenant,
-        asked.key,
-        json!({ "job": made.job, "delivery_key": made.delivery_key })
-    )
-    .execute(connection)
-    .await?;
-    Ok(CreatedOnce::Created(made))
 }
 
 /// What the key's row answers to this request; `None` without a row.

@@ -6,6 +6,7 @@ use waybill_rules::job::model::Job;
 use crate::database::error::StoreError;
 use crate::database::pools::Pool;
 use crate::database::rows::JobRow;
+use crate::database::statement::run;
 
 const ACT: &str = "find_job";
 
@@ -27,4 +28,16 @@ async fn read(pool: &Pool, job: Uuid, tenant: Option<Uuid>) -> Result<Option<Job
         .map_err(|error| StoreError::sort(ACT, error))?
         .map(|row| row.into_job(ACT))
         .transpose()
+}
+
+/// The first few ids of a tenant's jobs in a range, for an id that was shortened.
+pub async fn job_ids_between(pool: &Pool, tenant: Uuid, first: Uuid, last: Uuid) -> Result<Vec<Uuid>, StoreError> {
+    let query = sqlx::query_scalar!(
+        "-- store::job_ids_between
+        SELECT id FROM export_jobs WHERE tenant_id = $1 AND id BETWEEN $2 AND $3 ORDER BY id LIMIT 3",
+        tenant,
+        first,
+        last
+    );
+    run!(pool, "job_ids_between", query.fetch_all)
 }

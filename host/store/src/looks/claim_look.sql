@@ -1,22 +1,40 @@
 -- store::claim_look
-WITH due AS (
-    SELECT look.job_id, look.attempt_id, job.destination_id
-    FROM looks AS look
-    JOIN export_jobs AS job ON job.id = look.job_id
-    WHERE look.ended_at IS NULL
-      AND look.next_at <= clock_timestamp()
-      AND (look.token IS NULL OR look.expires_at < clock_timestamp())
-      AND (job.destination_id = ANY ($4)
-           -- Long overdue, because nobody serves its destination any more or somebody is busy with it. Without a publish fence the row
-           -- alone settles the outcome.
-           OR (look.next_at < clock_timestamp() - make_interval(secs => $5)
-               AND job.status = 'OutcomeUnknown' AND job.publish_intended_at IS NULL))
-    ORDER BY look.next_at
+-- Each destination offers its first few by the index, so neither looks that are due later nor those of destinations
+-- that are not asked for cost anything. Unknown outcomes come before the routine looks for acknowledgments.
+WITH offered AS MATERIALIZED (
+    SELECT first.*
+    FROM unnest($4::uuid[]) AS served (id)
+    CROSS JOIN (VALUES ('outcome'), ('acknowledgment')) AS wanted (purpose)
+    CROSS JOIN LATERAL (
+        SELECT job_id, attempt_id, purpose, next_at
+        FROM looks
+        WHERE ended_at IS NULL AND destination_id = served.id AND purpose = wanted.purpose
+          AND next_at <= (SELECT clock_timestamp())
+          AND (token IS NULL OR expires_at < clock_timestamp())
+        ORDER BY next_at LIMIT 8) AS first
+    UNION ALL
+    -- Long overdue, because nobody serves its destination any more or somebody is busy with it. Without a publish fence
+    -- the row alone settles the outcome.
+    (SELECT job_id, attempt_id, purpose, next_at
+     FROM looks
+     WHERE ended_at IS NULL AND purpose = 'outcome'
+       AND next_at < (SELECT clock_timestamp() - make_interval(secs => $5))
+       AND (token IS NULL OR expires_at < clock_timestamp())
+       AND (SELECT status = 'OutcomeUnknown' AND publish_intended_at IS NULL FROM export_jobs WHERE id = job_id)
+     ORDER BY next_at LIMIT 8)
+    ORDER BY purpose DESC, next_at LIMIT 16),
+due AS (
+    SELECT look.job_id, look.attempt_id
+    FROM offered
+    JOIN looks AS look USING (job_id, attempt_id)
+    -- Asked again under the lock.
+    WHERE look.ended_at IS NULL AND look.next_at <= clock_timestamp() AND (look.token IS NULL OR look.expires_at < clock_timestamp())
+    ORDER BY offered.purpose DESC, offered.next_at
     LIMIT 1
     FOR UPDATE OF look SKIP LOCKED)
 UPDATE looks AS look
 SET owner = $1, token = $2, expires_at = clock_timestamp() + make_interval(secs => $3)
 FROM due
 WHERE (look.job_id, look.attempt_id) = (due.job_id, due.attempt_id)
-RETURNING look.job_id, look.attempt_id, due.destination_id, look.purpose, look.looks, look.last_found,
+RETURNING look.job_id, look.attempt_id, look.destination_id AS "destination_id!", look.purpose, look.looks, look.last_found,
           coalesce(look.until < clock_timestamp(), false) AS "last!"

@@ -1,16 +1,29 @@
 -- store::claim_outbox
--- The clock stands in a subquery, so that it is read once and the index can be asked by it. What is locked as due stays so
--- until the statement ends: the lock is taken on the newest version of the row, which is asked again.
-WITH due AS (
-    SELECT message_id
-    FROM outbox_claims
-    WHERE finished_at IS NULL
-      AND dead_lettered_at IS NULL
-      AND ready_at <= (SELECT clock_timestamp())
-      AND (expires_at IS NULL OR expires_at <= clock_timestamp())
-    ORDER BY priority DESC, ready_at, message_id
-    LIMIT $3
-    FOR UPDATE SKIP LOCKED),
+-- The index is asked priority by priority, so that entries which are ready only later cost nothing. What is locked as
+-- due stays so until the statement ends: the lock is taken on the newest version of the row, which is asked again.
+WITH RECURSIVE level (priority) AS (
+    SELECT 32768
+    UNION ALL
+    SELECT (SELECT entry.priority FROM outbox_claims AS entry
+            WHERE channel = $5 AND finished_at IS NULL AND dead_lettered_at IS NULL AND entry.priority < level.priority
+            ORDER BY entry.priority DESC LIMIT 1)
+    FROM level WHERE level.priority IS NOT NULL),
+due AS (
+    SELECT ready.message_id
+    FROM level
+    CROSS JOIN LATERAL (
+        SELECT message_id
+        FROM outbox_claims AS entry
+        WHERE channel = $5
+          AND finished_at IS NULL
+          AND dead_lettered_at IS NULL
+          AND entry.priority = level.priority
+          AND ready_at <= (SELECT clock_timestamp())
+          AND (expires_at IS NULL OR expires_at <= clock_timestamp())
+        ORDER BY ready_at, message_id
+        LIMIT $3
+        FOR UPDATE SKIP LOCKED) AS ready
+    LIMIT $3),
 claimed AS (
     UPDATE outbox_claims AS entry
     SET owner = $1,
@@ -18,13 +31,11 @@ claimed AS (
         claimed_at = clock_timestamp(),
         expires_at = clock_timestamp() + make_interval(secs => $4),
         claims = entry.claims + 1
-    FROM due
-    WHERE entry.message_id = due.message_id
+    WHERE entry.message_id = ANY (ARRAY(SELECT message_id FROM due))
     RETURNING entry.message_id, entry.priority, entry.ready_at, entry.claims, entry.failures)
 SELECT claimed.message_id AS "message_id!",
-       outbox.job_id AS "job_id!",
+       (SELECT job_id FROM outbox WHERE outbox.message_id = claimed.message_id),
        claimed.claims AS "claims!",
        claimed.failures AS "failures!"
 FROM claimed
-JOIN outbox ON outbox.message_id = claimed.message_id
 ORDER BY claimed.priority DESC, claimed.ready_at, claimed.message_id

@@ -1,9 +1,10 @@
-//! An entry is done: the broker acknowledged its message. The outbox row and its claim say so in one statement.
+//! Entries are done: their messages were acknowledged. Outbox rows and claims say so in one statement.
 
 use uuid::Uuid;
 
 use crate::database::error::StoreError;
 use crate::database::pools::Pool;
+use crate::database::statement::run;
 use crate::outbox::outbox_answer::{OutboxAnswer, refused};
 
 /// Completes an entry that this dispatcher holds. A lease that ran out does not matter until another dispatcher takes the
@@ -11,29 +12,39 @@ use crate::outbox::outbox_answer::{OutboxAnswer, refused};
 ///
 /// After a lost answer the entry is published again by whoever claims it next, under the same message id.
 pub async fn complete_outbox(pool: &Pool, message: Uuid, token: Uuid) -> Result<OutboxAnswer, StoreError> {
-    const ACT: &str = "complete_outbox";
-    let mut connection = pool.acquire(ACT).await?;
-    let completed = sqlx::query!(
+    Ok(complete_page(pool, &[message], Some(token)).await?.pop().unwrap_or(OutboxAnswer::Missing))
+}
+
+/// The same for a page, with an answer for each entry. A drain without claim leases has no token.
+pub async fn complete_page(
+    pool: &Pool,
+    messages: &[Uuid],
+    token: Option<Uuid>,
+) -> Result<Vec<OutboxAnswer>, StoreError> {
+    let query = sqlx::query_scalar!(
         "-- store::complete_outbox
-         -- What has ended has no token: ck_outbox_claims_released.
-         WITH finished AS (
-             UPDATE outbox_claims
-             SET finished_at = clock_timestamp(), owner = NULL, token = NULL, claimed_at = NULL, expires_at = NULL
-             WHERE message_id = $1 AND token = $2
-             RETURNING message_id, finished_at)
-         UPDATE outbox
-         SET published_at = finished.finished_at
-         FROM finished
-         WHERE outbox.message_id = finished.message_id",
-        message,
+        -- What has ended has no token: ck_outbox_claims_released.
+        WITH finished AS (
+            UPDATE outbox_claims
+            SET finished_at = clock_timestamp(), owner = NULL, token = NULL, claimed_at = NULL, expires_at = NULL
+            WHERE message_id = ANY ($1) AND (token = $2 OR num_nonnulls($2, finished_at, dead_lettered_at) = 0)
+            RETURNING message_id, finished_at)
+        UPDATE outbox
+        SET published_at = finished.finished_at
+        FROM finished
+        WHERE outbox.message_id = finished.message_id
+        RETURNING outbox.message_id",
+        messages,
         token
-    )
-    .execute(&mut *connection)
-    .await
-    .map_err(|error| StoreError::sort(ACT, error))?
-    .rows_affected();
-    if completed == 1 {
-        return Ok(OutboxAnswer::Applied);
+    );
+    let completed = run!(pool, "complete_outbox", query.fetch_all)?;
+    let mut answers = Vec::new();
+    for message in messages {
+        answers.push(if completed.contains(message) {
+            OutboxAnswer::Applied
+        } else {
+            refused(pool, *message, token).await?
+        });
     }
-    refused(ACT, &mut connection, message, token).await
+    Ok(answers)
 }

@@ -6,6 +6,7 @@ use uuid::Uuid;
 
 use crate::database::error::StoreError;
 use crate::database::pools::Pool;
+use crate::database::statement::run;
 use crate::outbox::outbox_answer::{OutboxAnswer, refused};
 
 /// Counts a failed publish of an entry that this dispatcher holds, and lets go of it until the backoff has passed.
@@ -17,30 +18,52 @@ pub async fn fail_outbox(
     error_code: &str,
     backoff: Duration,
 ) -> Result<OutboxAnswer, StoreError> {
-    const ACT: &str = "fail_outbox";
-    let mut connection = pool.acquire(ACT).await?;
-    let failed = sqlx::query!(
+    let setback = Setback { error_code: Some(error_code.to_owned()), failed: true, after: backoff, dead_reason: None };
+    set_back_outbox(pool, message, Some(token), &setback).await
+}
+
+/// Why an entry was not published, and what becomes of it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Setback {
+    pub error_code: Option<String>,
+    /// It counts as a failed publish. Otherwise nothing counts, not even this claim.
+    pub failed: bool,
+    /// When it is ready again.
+    pub after: Duration,
+    /// It becomes a dead letter with this code.
+    pub dead_reason: Option<&'static str>,
+}
+
+/// Lets go of an entry. A drain without claim leases has no token.
+pub async fn set_back_outbox(
+    pool: &Pool,
+    message: Uuid,
+    token: Option<Uuid>,
+    setback: &Setback,
+) -> Result<OutboxAnswer, StoreError> {
+    let query = sqlx::query!(
         "-- store::fail_outbox
-         -- What has ended has no token: ck_outbox_claims_released.
-         UPDATE outbox_claims
-         SET failures = failures + 1,
-             last_error_code = $3,
-             ready_at = clock_timestamp() + make_interval(secs => $4),
-             owner = NULL, token = NULL, claimed_at = NULL, expires_at = NULL
-         WHERE message_id = $1 AND token = $2",
+        -- What has ended has no token: ck_outbox_claims_released.
+        UPDATE outbox_claims
+        SET failures = failures + $5::boolean::integer,
+            claims = claims - (NOT $5 AND token IS NOT NULL)::integer,
+            last_error_code = coalesce($3, last_error_code),
+            ready_at = clock_timestamp() + make_interval(secs => $4),
+            dead_reason_code = $6::text,
+            dead_lettered_at = CASE WHEN $6 IS NOT NULL THEN clock_timestamp() END,
+            owner = NULL, token = NULL, claimed_at = NULL, expires_at = NULL
+        WHERE message_id = $1 AND (token = $2 OR num_nonnulls($2, finished_at, dead_lettered_at) = 0)",
         message,
         token,
-        error_code,
-        backoff.as_secs_f64()
-    )
-    .execute(&mut *connection)
-    .await
-    .map_err(|error| StoreError::sort(ACT, error))?
-    .rows_affected();
-    if failed == 1 {
+        setback.error_code,
+        setback.after.as_secs_f64(),
+        setback.failed,
+        setback.dead_reason
+    );
+    if run!(pool, "fail_outbox", query.execute)?.rows_affected() == 1 {
         return Ok(OutboxAnswer::Applied);
     }
-    refused(ACT, &mut connection, message, token).await
+    refused(pool, message, token).await
 }
 
 /// Lets go of what is left of a page, so that nobody has to wait for its lease. Nothing of it was emitted, so these

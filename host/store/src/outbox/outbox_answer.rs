@@ -2,8 +2,9 @@
 
 use uuid::Uuid;
 
-use crate::database::connection::Connection;
 use crate::database::error::StoreError;
+use crate::database::pools::Pool;
+use crate::database::statement::run;
 
 /// The answer to completing or failing an entry. Only `Applied` is this dispatcher's work.
 #[must_use = "only `Applied` may be counted as this dispatcher's work"]
@@ -38,24 +39,16 @@ impl OutboxAnswer {
 }
 
 /// Why a write matched nothing. A second statement, and so a report.
-pub(crate) async fn refused(
-    act: &'static str,
-    connection: &mut Connection,
-    message: Uuid,
-    token: Uuid,
-) -> Result<OutboxAnswer, StoreError> {
-    let row = sqlx::query!(
+pub(crate) async fn refused(pool: &Pool, message: Uuid, token: Option<Uuid>) -> Result<OutboxAnswer, StoreError> {
+    let query = sqlx::query!(
         r#"-- store::outbox_answer
            SELECT finished_at IS NOT NULL OR dead_lettered_at IS NOT NULL AS "ended!",
                   coalesce(token = $2, false) AS "ours!"
            FROM outbox_claims WHERE message_id = $1"#,
         message,
         token
-    )
-    .fetch_optional(connection)
-    .await
-    .map_err(|error| StoreError::sort(act, error))?;
-    Ok(match row {
+    );
+    Ok(match run!(pool, "outbox_answer", query.fetch_optional)? {
         None => OutboxAnswer::Missing,
         Some(row) if row.ended => OutboxAnswer::Terminal,
         Some(row) if row.ours => OutboxAnswer::ConcurrencyLost,

@@ -6,7 +6,7 @@ use crate::database::error::StoreError;
 use crate::database::pools::Pool;
 
 /// A job whose record may be behind what happened.
-#[derive(Debug, Clone, PartialEq, Eq, serde::Serialize)]
+#[derive(Debug, Clone, PartialEq, Eq, serde::Serialize, serde::Deserialize, schemars::JsonSchema)]
 pub struct HeldJob {
     pub job: Uuid,
     pub tenant: Uuid,

@@ -5,10 +5,13 @@
 //!
 //! It takes the place of the job's other wake-ups that nobody holds, so that a job which waits for days has one and not hundreds.
 
+use std::collections::HashMap;
+
 use uuid::Uuid;
 
 use crate::database::error::StoreError;
 use crate::database::pools::Pool;
+use crate::database::statement::run;
 
 /// What became of a publish. In each case the outbox entry is done.
 #[must_use]
@@ -25,35 +28,31 @@ pub enum PublishedWakeup {
 /// Publishes a wake-up. Repeating it after a lost answer is safe: the id makes it one wake-up while it is unsettled, and a
 /// second hint afterwards changes nothing.
 pub async fn publish_wakeup(pool: &Pool, message: Uuid, job: Uuid) -> Result<PublishedWakeup, StoreError> {
-    const ACT: &str = "publish_wakeup";
-    let mut connection = pool.acquire(ACT).await?;
-    let row = sqlx::query!(
-        r#"-- store::publish_wakeup
-           WITH queued AS (
-               SELECT id, destination_id, priority FROM export_jobs WHERE id = $2 AND status = 'Queued'),
-           published AS (
-               INSERT INTO wakeups (message_id, job_id, destination_id, priority, ready_at)
-               SELECT $1, id, destination_id, priority, clock_timestamp() FROM queued
-               ON CONFLICT (message_id) DO NOTHING
-               RETURNING message_id, job_id),
-           -- The earlier ones only: what a statement inserts it does not see.
-           replaced AS (
-               DELETE FROM wakeups AS earlier
-               USING published
-               WHERE earlier.job_id = published.job_id
-                 AND (earlier.taken_until IS NULL OR earlier.taken_until <= clock_timestamp()))
-           SELECT queued.destination_id AS "destination_id!",
-                  EXISTS (SELECT FROM published) AS "published!"
-           FROM queued"#,
-        message,
-        job
-    )
-    .fetch_optional(&mut *connection)
-    .await
-    .map_err(|error| StoreError::sort(ACT, error))?;
-    Ok(match row {
+    Ok(publish_wakeups(pool, &[(message, job)]).await?.pop().unwrap_or(PublishedWakeup::NothingToWake))
+}
+
+/// The same for a page of messages and their jobs, with one notification a destination.
+pub async fn publish_wakeups(pool: &Pool, page: &[(Uuid, Uuid)]) -> Result<Vec<PublishedWakeup>, StoreError> {
+    let (messages, jobs): (Vec<Uuid>, Vec<Uuid>) = page.iter().copied().unzip();
+    let query = sqlx::query_file!("src/wakeups/publish_wakeups.sql", &messages, &jobs);
+    let rows = run!(pool, "publish_wakeups", query.fetch_all)?;
+    let answer = |message: &Uuid| match rows.iter().find(|row| row.message == *message) {
         None => PublishedWakeup::NothingToWake,
-        Some(row) if row.published => PublishedWakeup::Published { destination: row.destination_id },
+        Some(row) if row.published => PublishedWakeup::Published { destination: row.destination },
         Some(_) => PublishedWakeup::Duplicate,
-    })
+    };
+    Ok(messages.iter().map(answer).collect())
+}
+
+/// For another broker: the destinations of those of these jobs that are queued.
+pub async fn queued_destinations(pool: &Pool, jobs: &[Uuid]) -> Result<HashMap<Uuid, Uuid>, StoreError> {
+    let query = sqlx::query!(
+        "-- store::queued_destinations
+        SELECT id, destination_id FROM export_jobs WHERE id = ANY ($1) AND status = 'Queued'",
+        jobs
+    );
+    Ok(run!(pool, "queued_destinations", query.fetch_all)?
+        .into_iter()
+        .map(|row| (row.id, row.destination_id))
+        .collect())
 }

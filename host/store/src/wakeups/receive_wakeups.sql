@@ -6,12 +6,25 @@ WITH offered AS MATERIALIZED (
     SELECT first.message_id, first.priority, first.turn, served.place
     FROM unnest($3::uuid[]) WITH ORDINALITY AS served (id, place)
     CROSS JOIN LATERAL (
-        SELECT message_id, priority, row_number() OVER (ORDER BY priority DESC, ready_at) AS turn
-        FROM wakeups
-        WHERE destination_id = served.id
-          AND ready_at <= (SELECT clock_timestamp())
-          AND (taken_until IS NULL OR taken_until <= clock_timestamp())
-        ORDER BY priority DESC, ready_at
+        -- Priority by priority, so that wake-ups which were put off cost nothing.
+        WITH RECURSIVE level (priority) AS (
+            SELECT 32768
+            UNION ALL
+            SELECT (SELECT wakeups.priority FROM wakeups
+                    WHERE destination_id = served.id AND wakeups.priority < level.priority
+                    ORDER BY wakeups.priority DESC LIMIT 1)
+            FROM level WHERE level.priority IS NOT NULL)
+        SELECT due.message_id, level.priority, row_number() OVER () AS turn
+        FROM level
+        CROSS JOIN LATERAL (
+            SELECT message_id
+            FROM wakeups
+            WHERE destination_id = served.id
+              AND wakeups.priority = level.priority
+              AND ready_at <= (SELECT clock_timestamp())
+              AND (taken_until IS NULL OR taken_until <= clock_timestamp())
+            ORDER BY ready_at
+            LIMIT 2 * $4::bigint) AS due
         LIMIT 2 * $4::bigint) AS first
     ORDER BY first.priority DESC, first.turn, served.place
     LIMIT 2 * $4::bigint),

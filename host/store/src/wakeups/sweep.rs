@@ -1,5 +1,5 @@
 //! The sweeper's write: a fresh wake-up for jobs that are queued longer than any wake-up takes. It backs up outbox,
-//! dispatcher and broker, and asks none of them whether an older wake-up still lives: a second one does no harm.
+//! dispatcher and broker; a second wake-up does no harm.
 
 use std::time::Duration;
 
@@ -7,6 +7,7 @@ use uuid::Uuid;
 
 use crate::database::error::StoreError;
 use crate::database::pools::Pool;
+use crate::database::statement::run;
 
 const ACT: &str = "sweep";
 
@@ -23,9 +24,18 @@ pub struct Swept {
 ///
 /// A lost answer needs no settling: what was swept is not due again, and what was not is found by the next sweep.
 pub async fn sweep(pool: &Pool, older_than: Duration, most: u16) -> Result<Vec<Swept>, StoreError> {
-    let mut connection = pool.acquire(ACT).await?;
-    sqlx::query_file_as!(Swept, "src/wakeups/sweep.sql", older_than.as_secs_f64(), i64::from(most))
-        .fetch_all(&mut *connection)
-        .await
-        .map_err(|error| StoreError::sort(ACT, error))
+    Ok(sweep_page(pool, older_than, most, false).await?.into_iter().flatten().collect())
+}
+
+/// The same. Where the database is the broker, a job whose wake-up is still there only waits its turn: it is not woken,
+/// and is `None` in the page.
+pub async fn sweep_page(
+    pool: &Pool,
+    older_than: Duration,
+    most: u16,
+    is_broker: bool,
+) -> Result<Vec<Option<Swept>>, StoreError> {
+    let query = sqlx::query_file!("src/wakeups/sweep.sql", older_than.as_secs_f64(), i64::from(most), is_broker);
+    let rows = run!(pool, ACT, query.fetch_all)?;
+    Ok(rows.into_iter().map(|row| row.lost.then_some(Swept { job: row.job, sweep_count: row.sweep_count })).collect())
 }

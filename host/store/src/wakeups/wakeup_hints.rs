@@ -1,7 +1,7 @@
 //! Notifications that something may be ready. A hint only: workers look by themselves every so often, and a hint that is
 //! lost costs that wait and nothing else.
 //!
-//! A hint is sent in a statement of its own after its wake-up committed, and never inside a cutoff: NOTIFY serialises the
+//! A hint is never sent by a creation or a cutoff: NOTIFY serialises the
 //! commits of all who use it. Whoever listens does so before it looks, so that nothing falls between the two.
 
 use sqlx::postgres::PgListener;
@@ -11,16 +11,26 @@ use crate::database::error::StoreError;
 use crate::database::pools::Pool;
 
 const CHANNEL: &str = "waybill_wakeups";
+const OUTBOX: &str = "waybill_outbox";
 
 /// Tells listening workers that a wake-up for this destination was published.
 pub async fn hint_wakeup(pool: &Pool, destination: Uuid) -> Result<(), StoreError> {
+    hint(pool, CHANNEL, &destination.to_string()).await
+}
+
+/// Tells listening dispatchers that the outbox has something new.
+pub async fn hint_outbox(pool: &Pool) -> Result<(), StoreError> {
+    hint(pool, OUTBOX, "").await
+}
+
+async fn hint(pool: &Pool, channel: &str, payload: &str) -> Result<(), StoreError> {
     const ACT: &str = "hint_wakeup";
     let mut connection = pool.acquire(ACT).await?;
     sqlx::query!(
         r#"-- store::hint_wakeup
            SELECT pg_notify($1, $2) IS NOT NULL AS "sent!""#,
-        CHANNEL,
-        destination.to_string()
+        channel,
+        payload
     )
     .fetch_one(&mut *connection)
     .await
@@ -41,9 +51,18 @@ pub enum WakeupHint {
 
 /// Begins to listen. Look once after it.
 pub async fn listen_wakeups(pool: &Pool) -> Result<WakeupHints, StoreError> {
+    listen(pool, CHANNEL).await
+}
+
+/// The same for a dispatcher, whose hints name no destination.
+pub async fn listen_outbox(pool: &Pool) -> Result<WakeupHints, StoreError> {
+    listen(pool, OUTBOX).await
+}
+
+async fn listen(pool: &Pool, channel: &str) -> Result<WakeupHints, StoreError> {
     const ACT: &str = "listen_wakeups";
     let mut listener = pool.listener().await.map_err(|error| StoreError::never_sent(ACT, error))?;
-    listener.listen(CHANNEL).await.map_err(|error| StoreError::sort(ACT, error))?;
+    listener.listen(channel).await.map_err(|error| StoreError::sort(ACT, error))?;
     Ok(WakeupHints(listener))
 }
 

@@ -1,8 +1,11 @@
 //! A bundle against the destinations on record: what is joined of it, and what speaks against it there.
 
+use std::collections::BTreeMap;
+
 use uuid::Uuid;
 use waybill_plugin::{Bundle, BundleFault, Destination, Manifest, revision_digests};
-use waybill_store::{JoinedDestination, Joining};
+use waybill_rules::job::status::Role;
+use waybill_store::{JoinedDestination, Joining, Pool, StoreError};
 
 /// A destination as it is joined into its row.
 pub(super) fn joined(bundle: &Bundle, destination: &Destination) -> serde_json::Result<JoinedDestination> {
@@ -16,8 +19,34 @@ pub(super) fn joined(bundle: &Bundle, destination: &Destination) -> serde_json::
         contract: serde_json::to_value(&bundle.manifest.contract)?,
         rules: serde_json::to_value(&destination.rules)?,
         digests: serde_json::to_value(revision_digests(&bundle.manifest, destination))?,
-        endpoint: destination.endpoint.server(),
+        endpoint: destination.name_space(),
     })
+}
+
+/// Writes the destinations. A host without a worker cannot, and only learns what a worker would be told.
+pub(super) async fn join(
+    pool: &Pool,
+    all: &[JoinedDestination],
+    tenant_names: &BTreeMap<Uuid, String>,
+) -> Result<Vec<(Uuid, Joining)>, StoreError> {
+    if pool.role() != Role::Recovery {
+        return waybill_store::upsert_named_destinations(pool, all, tenant_names).await;
+    }
+    let known = waybill_store::all_destinations(pool).await?;
+    let compare = |new: &JoinedDestination| {
+        let Some(old) = known.iter().find(|old| old.id == new.id) else { return Joining::Joined };
+        let differ = waybill_store::differing_digests(&old.digests, &new.digests);
+        if old.tenant != new.tenant || old.partner != new.partner {
+            Joining::Foreign
+        } else if old.revision > new.revision {
+            Joining::Older { in_force: old.revision }
+        } else if old.revision == new.revision && !differ.is_empty() {
+            Joining::SameRevision { differ }
+        } else {
+            Joining::Joined
+        }
+    };
+    Ok(all.iter().map(|new| (new.id, compare(new))).collect())
 }
 
 /// What came of joining a destination, if that speaks against its bundle.

@@ -389,7 +389,7 @@ impl Registrar {
         }
         let destinations = candidates.iter().flat_map(|candidate| &candidate.bundle.destinations);
         let tenant_names = destinations.filter_map(|one| Some((one.id, one.tenant_name.clone()?))).collect();
-        let answers = store::upsert_named_destinations(&self.pool, &all, &tenant_names).await?;
+        let answers = joining::join(&self.pool, &all, &tenant_names).await?;
         let refused = answers.iter().find_map(|(id, joining)| {
             candidates
                 .iter()

@@ -31,7 +31,7 @@ fn answer(job: &Job, kind: AnswerKind) -> PartnerSide {
         kind,
         file: "ANSWER".to_owned(),
         reason: None,
-        seen_at: "THEN".to_owned(),
+        seen_at: OffsetDateTime::UNIX_EPOCH.into(),
         contradicts_the_record: contradicts,
     };
     let seen = SeenFile { kind: SeenKind::Ours, seen_at: OffsetDateTime::UNIX_EPOCH };
@@ -221,7 +221,10 @@ fn can_08_what_the_partner_says_against_the_record_comes_first() {
     let completed = job(Status::Completed, None, true, true);
     let partner = answer(&completed, AnswerKind::Refused);
     let said = status(&completed, Some("The checksum is the same."), &QueueReason::default(), &partner);
-    assert!(said.starts_with("The partner refused it (ANSWER, seen THEN), which contradicts our record. "), "{said}");
+    assert!(
+        said.starts_with("The partner refused it (ANSWER, seen 1970-01-01 00:00:00Z), which contradicts our record. "),
+        "{said}"
+    );
     let said = to_the_partner(&completed, key(Beside::Nothing, 1), &partner);
     assert!(said.contains("you refused it") && !said.contains("was delivered"), "{said}");
     let unknown = job(Status::OutcomeUnknown, None, true, true);

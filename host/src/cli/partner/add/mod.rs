@@ -25,9 +25,8 @@ use waybill_service::config::Config;
 
 use self::bundle::{Draft, FileOptions};
 use self::prompt::Prompt;
-use crate::cli::Ended;
 use crate::cli::arguments::UsageError;
-use crate::cli::output::Output;
+use crate::cli::output::{Ended, Output};
 
 pub(super) const HELP: &str = "\
 Examples:

@@ -1,0 +1,52 @@
+# Alert rules for Prometheus. docs/monitoring.md has a paragraph for each.
+# Every host reports the gauges of the whole installation, so they are joined with max.
+groups:
+  - name: waybill
+    rules:
+      - alert: WaybillDown
+        expr: absent(waybill_database_up == 1) or max(waybill_doctor_findings{check="hosts"}) > 0
+        for: 3m
+        labels: { severity: critical }
+        annotations: { summary: "Nothing is delivered: the database, the workers or upkeep are away." }
+      - alert: WaybillHeldAfterRestore
+        expr: max(waybill_doctor_findings{check="restore"}) > 0
+        labels: { severity: critical }
+        annotations: { summary: "All jobs are held back since a restore or failover." }
+      - alert: WaybillContradiction
+        expr: sum(increase(waybill_contradictions_total[1h])) > 0
+        labels: { severity: critical }
+        annotations: { summary: "Evidence speaks against a recorded outcome." }
+      - alert: WaybillOutcomeUnknown
+        expr: max by (tenant, destination) (waybill_jobs{state="OutcomeUnknown"}) > 0
+        for: 30m
+        labels: { severity: warning }
+        annotations: { summary: "{{ $labels.destination }} may or may not have a file." }
+      - alert: WaybillDestinationNeedsAttention
+        expr: max(waybill_doctor_findings{check="needs_attention"}) > 0
+        labels: { severity: warning }
+        annotations: { summary: "A destination's jobs wait for a person." }
+      - alert: WaybillJobsWaiting
+        expr: max by (check) (waybill_doctor_findings{check=~"oldest_queued|unserved"}) > 0
+        for: 10m
+        labels: { severity: warning }
+        annotations: { summary: "Jobs are due and do not start." }
+      - alert: WaybillSweptOften
+        expr: max by (tenant, destination) (waybill_jobs_swept_often) > 0
+        labels: { severity: warning }
+        annotations: { summary: "Wake-ups for {{ $labels.destination }} do not reach a worker." }
+      - alert: WaybillDeadLetters
+        expr: max by (channel) (waybill_outbox_entries{state="dead"}) > 0
+        labels: { severity: warning }
+        annotations: { summary: "The outbox has given up on entries for {{ $labels.channel }}." }
+      - alert: WaybillLeasesLost
+        expr: sum(increase(waybill_takeovers_total[1h])) > 20 or sum(increase(waybill_leases_lost_total[1h])) > 5
+        labels: { severity: warning }
+        annotations: { summary: "Workers keep dying, or stall for longer than their lease." }
+      - alert: WaybillDoctorFinding
+        expr: >-
+          max by (check) (waybill_doctor_findings{
+            check=~"broker|undrained|expired_claims|frequent_reclaims|duplicate_workers|clock|disk|expiry|database_settings"
+          }) > 0
+        for: 10m
+        labels: { severity: warning }
+        annotations: { summary: "waybill doctor reports {{ $labels.check }}." }

@@ -1,0 +1,53 @@
+//! Which tenant a request is about, and whether its caller may ask it. No answer shows whether another tenant exists.
+
+use uuid::Uuid;
+use waybill_operations::tenants::{self, TenantError};
+use waybill_operations::{Input, Message, OperationError, RefusalKind};
+use waybill_rules::access::{AccessRole, Grants};
+use waybill_store::Pool;
+
+use crate::operation::{Caller, Result};
+use crate::route::{Route, Scope};
+
+/// The tenant that is named, or the only one that the caller can see.
+pub(crate) async fn tenant(pool: &Pool, grants: &Grants, typed: Option<&str>) -> Result<Uuid> {
+    let typed = typed.map(str::trim);
+    match (typed.map(str::parse), grants.tenants(AccessRole::Reader).as_deref()) {
+        (Some(Ok(id)), _) | (None, Some(&[id])) => return Ok(id),
+        (Some(Err(_)) | None, _) => {}
+    }
+    let mut visible = tenants::list(pool).await?;
+    visible.retain(|tenant| grants.allow(AccessRole::Reader, Some(tenant.id)));
+    tenants::choose(&visible, typed).map_err(|error| {
+        let message = Message::new(format!("{error}. "));
+        let message = match error {
+            TenantError::NoneYet => {
+                message.text("Add one with `waybill partner add`, and wait until `waybill serve` reports it as served")
+            }
+            TenantError::Unknown { .. } | TenantError::Ambiguous { .. } => {
+                message.text("Name one with ").input(Input::Tenant)
+            }
+        };
+        OperationError::refused(RefusalKind::Invalid, "TenantUnclear", message)
+    })
+}
+
+pub(crate) fn require_role(route: &Route, caller: &Caller, tenant: Option<Uuid>) -> Result<()> {
+    let (allowed, over) = match route.scope {
+        Scope::Tenant => (caller.grants.allow(route.role, tenant), "this tenant"),
+        Scope::Granted => (caller.grants.tenants(route.role).is_none_or(|tenants| !tenants.is_empty()), "a tenant"),
+        Scope::Installation => (caller.grants.allow(route.role, None), "all tenants"),
+    };
+    if allowed {
+        return Ok(());
+    }
+    let (action, role, name) = (route.name, route.role.as_str(), &caller.name);
+    Err(forbidden(
+        "Forbidden",
+        format!("{action} needs the role {role} for {over}, which {name} does not have; ask an admin"),
+    ))
+}
+
+pub(crate) fn forbidden(code: &'static str, text: impl Into<String>) -> OperationError {
+    OperationError::refused(RefusalKind::Forbidden, code, Message::new(text))
+}

@@ -1,0 +1,58 @@
+//! All operations.
+
+use waybill_operations::OperationError;
+
+use crate::operation::{Endpoint, Result};
+use crate::requests::{
+    access, database, decisions, destinations, installation, job_changes, job_reads, outbox, partners, replacements,
+};
+
+/// In the order of the API's page.
+pub static ENDPOINTS: &[Endpoint] = &[
+    Endpoint::of::<job_changes::CreateJob>(),
+    Endpoint::of::<job_changes::EditJob>(),
+    Endpoint::of::<job_changes::CancelJob>(),
+    Endpoint::of::<job_changes::RequestLook>(),
+    Endpoint::of::<job_reads::ListJobs>(),
+    Endpoint::of::<job_reads::ShowJob>(),
+    Endpoint::of::<job_reads::ExplainJob>(),
+    Endpoint::of::<job_reads::JobEvents>(),
+    Endpoint::of::<job_reads::DownloadHistory>(),
+    Endpoint::of::<job_reads::FollowEvents>(),
+    Endpoint::of::<replacements::ReplaceJob>(),
+    Endpoint::of::<replacements::ReplaceUnsent>(),
+    Endpoint::of::<replacements::ShowStandingOrder>(),
+    Endpoint::of::<replacements::GiveStandingOrder>(),
+    Endpoint::of::<decisions::ReconcileJob>(),
+    Endpoint::of::<decisions::CorrectJob>(),
+    Endpoint::of::<destinations::ListDestinations>(),
+    Endpoint::of::<destinations::PauseDestination>(),
+    Endpoint::of::<destinations::EnableDestination>(),
+    Endpoint::of::<destinations::ResumeDestination>(),
+    Endpoint::of::<partners::ListPartners>(),
+    Endpoint::of::<partners::ShowPartner>(),
+    Endpoint::of::<partners::CheckServer>(),
+    Endpoint::of::<partners::TryQuery>(),
+    Endpoint::of::<partners::SearchDestination>(),
+    Endpoint::of::<outbox::ListDeadLetters>(),
+    Endpoint::of::<outbox::ShowDeadLetter>(),
+    Endpoint::of::<outbox::ReplayDeadLetters>(),
+    Endpoint::of::<installation::ListTenants>(),
+    Endpoint::of::<installation::ListHosts>(),
+    Endpoint::of::<installation::Diagnose>(),
+    Endpoint::of::<database::ShowDatabase>(),
+    Endpoint::of::<database::DeclareRestore>(),
+    Endpoint::of::<database::AcceptLoss>(),
+    Endpoint::of::<access::WhoAmI>(),
+    Endpoint::of::<access::CreateToken>(),
+    Endpoint::of::<access::ListTokens>(),
+    Endpoint::of::<access::RevokeToken>(),
+    Endpoint::of::<access::ReadAudit>(),
+];
+
+pub(crate) fn find(name: &str) -> Result<&'static Endpoint> {
+    ENDPOINTS
+        .iter()
+        .find(|endpoint| endpoint.route.name == name)
+        .ok_or_else(|| OperationError::invalid(format!("there is no operation {name}")))
+}

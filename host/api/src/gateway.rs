@@ -1,0 +1,173 @@
+//! The one way to an operation: who may, under which login, on which host, and on record.
+
+use std::sync::Arc;
+
+use futures::future::BoxFuture;
+use serde_json::{Map, Value};
+use tokio::sync::Notify;
+use waybill_operations::{OperationError, RefusalKind, jobs};
+use waybill_plugin::Registry;
+use waybill_rules::access::AccessRole;
+use waybill_rules::job::status::Role;
+use waybill_store::audit::{self, NewEntry};
+use waybill_store::{self as store, Pool};
+
+use crate::authorize::{self, forbidden};
+use crate::operation::{Caller, Context, Endpoint, PartnersDirectory, Result};
+use crate::route::{Route, Scope};
+use crate::{catalog, idempotency, relay};
+
+pub struct Gateway {
+    pub pool: Pool,
+    pub corrector: Option<Pool>,
+    pub worker: Option<LocalWorker>,
+    pub partners: PartnersDirectory,
+    pub read_only: bool,
+    /// Told after each write, so that the dispatchers get one hint for many. Without it, each write sends its own.
+    pub wrote: Option<Arc<Notify>>,
+}
+
+/// The worker of this process.
+pub struct LocalWorker {
+    pub pool: Pool,
+    /// What it serves; requests about other destinations are passed on. None: nothing is.
+    pub registry: Option<Registry>,
+}
+
+#[derive(Clone)]
+pub struct Call {
+    pub operation: &'static str,
+    pub input: Map<String, Value>,
+    /// A name or an id.
+    pub tenant: Option<String>,
+    pub idempotency_key: Option<String>,
+    pub caller: Caller,
+}
+
+impl Gateway {
+    /// For a command that has a login of the database, and so may do whatever that login may.
+    pub fn direct(pool: Pool, partners: PartnersDirectory) -> Self {
+        let worker = LocalWorker { pool: pool.clone(), registry: None };
+        Self { corrector: Some(pool.clone()), worker: Some(worker), pool, partners, read_only: false, wrote: None }
+    }
+
+    /// Do not drop the future of a write: its outcome would be missing from the audit.
+    pub fn perform(&self, mut call: Call) -> BoxFuture<'_, Result<Value>> {
+        Box::pin(async move {
+            let endpoint = catalog::find(call.operation)?;
+            let writes = endpoint.route.writes() && call.input.get("dry_run") != Some(&Value::Bool(true));
+            let mut entry = entry(&endpoint.route, &call);
+            let result = match self.admit(&endpoint.route, &mut call, &mut entry).await {
+                Ok(context) if writes => self.write(endpoint, &context, call.input.clone().into(), &entry).await,
+                Ok(context) => self.run(endpoint, &context, call.input.clone().into()).await,
+                Err(OperationError::Refused(refusal)) if writes || refusal.kind == RefusalKind::Forbidden => {
+                    audit::record(&self.pool, &entry, Some(&refusal.code)).await?;
+                    Err(OperationError::Refused(refusal))
+                }
+                Err(error) => Err(error),
+            };
+            // Programs find in each refusal which job it is about.
+            result.map_err(|error| match call.input.remove("job") {
+                Some(job) => error.with("job", job),
+                None => error,
+            })
+        })
+    }
+
+    /// Checks the caller, and completes the audit's entry with what the request turns out to be about.
+    async fn admit(&self, route: &Route, call: &mut Call, entry: &mut NewEntry) -> Result<Context> {
+        let grants = &call.caller.grants;
+        let tenant = match route.scope {
+            Scope::Tenant => Some(authorize::tenant(&self.pool, grants, call.tenant.as_deref()).await?),
+            Scope::Granted | Scope::Installation => None,
+        };
+        entry.tenant = match (route.scope, grants.tenants(AccessRole::Reader).as_deref()) {
+            (Scope::Granted, Some(&[only])) => Some(only),
+            _ => tenant.filter(|_| grants.allow(AccessRole::Reader, tenant)),
+        };
+        authorize::require_role(route, &call.caller, tenant)?;
+        if self.read_only && route.writes() {
+            return Err(forbidden("ReadOnly", "this host is read-only (`[http] read_only`); send changes to another"));
+        }
+        let pool = if route.login == Role::Corrector { self.corrector.as_ref() } else { Some(&self.pool) };
+        let pool = pool.ok_or_else(|| {
+            forbidden("CorrectionsOff", "this host does not have the corrector's login (`[http] corrections`); use one that does, or the command at the database")
+        })?;
+        if let (Some(tenant), Some(Value::String(job))) = (tenant, call.input.get_mut("job")) {
+            *job = jobs::resolve(&self.pool, tenant, job).await?.id.to_string();
+            entry.target.clone_from(job);
+        }
+        Ok(Context {
+            pool: pool.clone(),
+            caller: call.caller.clone(),
+            tenant: tenant.unwrap_or_default(),
+            idempotency_key: call.idempotency_key.clone(),
+            partners: self.partners.clone(),
+        })
+    }
+
+    async fn write(&self, endpoint: &Endpoint, context: &Context, input: Value, entry: &NewEntry) -> Result<Value> {
+        let route = &endpoint.route;
+        let begun = if route.atomic { None } else { Some(audit::record(&self.pool, entry, None).await?) };
+        let result =
+            idempotency::once(&self.pool, route, context, &input, self.run(endpoint, context, input.clone())).await;
+        let outcome = match &result {
+            Ok(answer) => answer.get("outcome").and_then(Value::as_str).unwrap_or("Done"),
+            Err(error) if idempotency::may_have_happened(error) => "NotKnown",
+            Err(OperationError::Refused(refusal)) => &refusal.code,
+            Err(_) => "Failed",
+        };
+        let recorded = match begun {
+            Some(begun) => audit::finish(&self.pool, begun, outcome).await,
+            None if result.is_err() => audit::record(&self.pool, entry, Some(outcome)).await.map(drop),
+            None => Ok(()),
+        };
+        if let Err(error) = recorded {
+            tracing::warn!(action = route.name, actor = entry.actor, outcome, %error, "the audit lacks this outcome");
+        }
+        if let Some(wrote) = &self.wrote {
+            wrote.notify_one();
+        } else if result.is_ok()
+            && let Err(error) = store::hint_outbox(&self.pool).await
+        {
+            tracing::debug!(%error, "the dispatchers were not told; they will look by themselves");
+        }
+        result
+    }
+
+    async fn run(&self, endpoint: &Endpoint, context: &Context, input: Value) -> Result<Value> {
+        if !endpoint.route.at_worker {
+            return (endpoint.run)(context, input).await;
+        }
+        let serves = |worker: &&LocalWorker| {
+            worker
+                .registry
+                .as_ref()
+                .zip(relay::subject(&input))
+                .is_none_or(|(registry, subject)| relay::subjects(registry).contains(&subject))
+        };
+        let request = relay::Request::new(&endpoint.route, context, input.clone());
+        match self.worker.as_ref().filter(serves) {
+            Some(worker) => request.run(&worker.pool, &self.partners).await,
+            None => request.pass_on(&self.pool).await,
+        }
+    }
+}
+
+fn entry(route: &Route, call: &Call) -> NewEntry {
+    let text = |field: &str| call.input.get(field)?.as_str().filter(|text| !text.is_empty()).map(str::to_owned);
+    NewEntry {
+        tenant: None,
+        actor: call.caller.name.clone(),
+        action: route.name,
+        target: route
+            .path_fields()
+            .chain(["job", "destination", "name", "channel"])
+            .find_map(text)
+            .filter(|text| !crate::secret::is_token(text))
+            .unwrap_or_else(|| "all".to_owned()),
+        reason: text("reason").or_else(|| text("lost")),
+        origin: call.caller.origin.clone(),
+        request_id: call.caller.request_id.clone(),
+    }
+}

@@ -1,0 +1,69 @@
+//! A write that is repeated with its key is done once. A refusal leaves the key free; an unknown result keeps it.
+
+use serde_json::{Value, json};
+use sha2::{Digest, Sha256};
+use waybill_operations::{Message, OperationError};
+use waybill_store::idempotency::{self, Key, KeyState};
+use waybill_store::{Pool, StoreError};
+
+use crate::operation::{Context, Result};
+use crate::route::Route;
+
+const NOT_KNOWN: &str = "NotKnown";
+const ALREADY_DONE: &str = "AlreadyDone";
+
+/// Does `work` unless the key was used before.
+pub(crate) async fn once(
+    pool: &Pool,
+    route: &Route,
+    context: &Context,
+    input: &Value,
+    work: impl Future<Output = Result<Value>>,
+) -> Result<Value> {
+    let Some(key) = context.idempotency_key.as_ref().filter(|_| !route.atomic) else { return work.await };
+    let name = &context.caller.name;
+    // Without a tenant, callers have nothing in common.
+    let key = Key {
+        tenant: context.tenant,
+        key: if context.tenant.is_nil() { format!("{name} {key}") } else { key.clone() },
+    };
+    let mut content = json!([route.name, name, input]);
+    content.sort_all_objects();
+    let conflict = |code, text| Err(OperationError::conflict(code, Message::new(text)));
+    let not_known =
+        "It is not known whether the first request with this key took effect. Check, and only then use a new key.";
+    match idempotency::take(pool, &key, route.name, &Sha256::digest(content.to_string()), name).await? {
+        KeyState::Taken => {}
+        KeyState::Abandoned => return conflict(NOT_KNOWN, not_known),
+        KeyState::Answered(answer) if answer == NOT_KNOWN => return conflict(NOT_KNOWN, not_known),
+        KeyState::Answered(answer) if answer == ALREADY_DONE => {
+            return conflict(ALREADY_DONE, "This request was done. Its answer is confidential, and was not kept.");
+        }
+        KeyState::Answered(answer) => return Ok(answer),
+        KeyState::OtherContent => {
+            return conflict("OtherContent", "This key was used for a different request; use a new one.");
+        }
+        KeyState::InFlight => {
+            return Err(OperationError::try_again(
+                "InFlight",
+                Message::new("The first request with this key is still in progress."),
+            ));
+        }
+    }
+    let result = work.await;
+    let recorded = match &result {
+        Ok(_) if route.confidential => idempotency::answer(pool, &key, ALREADY_DONE.into()).await,
+        Ok(answer) => idempotency::answer(pool, &key, answer.clone()).await,
+        Err(error) if may_have_happened(error) => idempotency::answer(pool, &key, NOT_KNOWN.into()).await,
+        Err(_) => idempotency::release(pool, &key).await,
+    };
+    if let Err(error) = recorded {
+        tracing::warn!(%error, "an answer was not kept; its idempotency key stays in flight");
+    }
+    result
+}
+
+pub(crate) fn may_have_happened(error: &OperationError) -> bool {
+    matches!(error, OperationError::Store(StoreError::MaybeCommitted { .. }) | OperationError::CreationUnknown { .. })
+        || matches!(error, OperationError::Refused(refusal) if refusal.code == NOT_KNOWN)
+}

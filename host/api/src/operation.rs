@@ -1,0 +1,92 @@
+//! What a request is, and what it is given to do its work.
+
+use std::path::PathBuf;
+
+use futures::future::BoxFuture;
+use schemars::{JsonSchema, Schema, SchemaGenerator};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use uuid::Uuid;
+use waybill_operations::bundles::Bundles;
+use waybill_operations::{JobRef, OperationError, jobs};
+use waybill_plugin::Limits;
+use waybill_rules::access::Grants;
+use waybill_store::Pool;
+
+use crate::route::Route;
+
+pub(crate) type Result<T> = std::result::Result<T, OperationError>;
+
+/// A request. The comments on it and on its fields are its description in the API's document.
+pub trait Operation: Serialize + DeserializeOwned + JsonSchema + Send {
+    type Answer: Serialize + DeserializeOwned + JsonSchema;
+    const ROUTE: Route;
+
+    fn run(self, context: &Context) -> impl Future<Output = Result<Self::Answer>> + Send;
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct Caller {
+    pub name: String,
+    pub grants: Grants,
+    pub origin: String,
+    pub request_id: String,
+}
+
+#[derive(Debug, Clone)]
+pub struct PartnersDirectory {
+    pub path: PathBuf,
+    pub limits: Limits,
+}
+
+/// Of a request that is allowed.
+pub struct Context {
+    pub pool: Pool,
+    pub caller: Caller,
+    /// Nil unless the route is about one tenant.
+    pub tenant: Uuid,
+    pub idempotency_key: Option<String>,
+    pub partners: PartnersDirectory,
+}
+
+impl Context {
+    pub fn by(&self) -> String {
+        self.caller.name.clone()
+    }
+
+    pub async fn job(&self, typed: &str) -> Result<JobRef> {
+        jobs::resolve(&self.pool, self.tenant, typed).await
+    }
+
+    pub async fn bundles(&self) -> Result<Bundles> {
+        Bundles::read(&self.pool, &self.partners.path, self.partners.limits).await
+    }
+}
+
+/// An operation without its types.
+pub struct Endpoint {
+    pub route: Route,
+    pub input: fn(&mut SchemaGenerator) -> Schema,
+    pub answer: fn(&mut SchemaGenerator) -> Schema,
+    pub(crate) run: fn(&Context, Value) -> BoxFuture<'_, Result<Value>>,
+}
+
+impl Endpoint {
+    pub(crate) const fn of<O: Operation>() -> Self {
+        Self {
+            route: O::ROUTE,
+            input: O::json_schema,
+            answer: SchemaGenerator::subschema_for::<O::Answer>,
+            run: run::<O>,
+        }
+    }
+}
+
+fn run<O: Operation>(context: &Context, input: Value) -> BoxFuture<'_, Result<Value>> {
+    Box::pin(async move {
+        let request: O =
+            serde_path_to_error::deserialize(input).map_err(|error| OperationError::invalid(error.to_string()))?;
+        Ok(serde_json::to_value(request.run(context).await?)?)
+    })
+}

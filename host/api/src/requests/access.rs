@@ -1,0 +1,172 @@
+//! Tokens and the audit.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+use waybill_operations::{Message, OperationError, ids};
+use waybill_rules::access::{AccessRole, Grants};
+use waybill_rules::job::status::Role;
+use waybill_store::audit::{self, AuditEntry};
+use waybill_store::tokens::{self, NewToken, Token, TokenKind};
+
+use super::fields::{Done, Limit, Page, Words};
+use crate::operation::{Context, Operation, Result};
+use crate::route::{Route, Scope};
+use crate::secret::{self, IssuedToken};
+
+/// Show who you are, and what you may do.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct WhoAmI {}
+
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct Identity {
+    pub name: String,
+    pub grants: Grants,
+}
+
+impl Operation for WhoAmI {
+    type Answer = Identity;
+    const ROUTE: Route = Route { scope: Scope::Granted, ..Route::get("access.whoami", "/me") };
+
+    async fn run(self, context: &Context) -> Result<Self::Answer> {
+        Ok(Identity { name: context.by(), grants: context.caller.grants.clone() })
+    }
+}
+
+/// Create a token. It is shown once.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct CreateToken {
+    /// Who or what it is for, in at most 200 bytes. Its actions are recorded under this name.
+    pub name: Words,
+    #[schemars(length(min = 1))]
+    pub roles: Vec<AccessRole>,
+    /// Names or ids. Not needed while there is only one.
+    #[serde(default)]
+    pub tenants: Vec<String>,
+    /// For all tenants, and for the installation itself.
+    #[serde(default)]
+    pub all_tenants: bool,
+    /// 90 days by default.
+    pub expires_in_seconds: Option<std::num::NonZeroU32>,
+}
+
+impl Operation for CreateToken {
+    type Answer = IssuedToken;
+    const ROUTE: Route = Route {
+        scope: Scope::Installation,
+        status: 201,
+        confidential: true,
+        ..Route::post("token.create", "/tokens", AccessRole::Admin)
+    };
+
+    async fn run(self, context: &Context) -> Result<Self::Answer> {
+        let name = &self.name.0;
+        if name.len() > 200 || name.contains(char::is_control) {
+            return Err(OperationError::invalid("name must be one line of at most 200 bytes"));
+        }
+        if self.roles.is_empty() || (self.all_tenants && !self.tenants.is_empty()) {
+            return Err(OperationError::invalid("give at least one role, and either tenants or all_tenants"));
+        }
+        let tenant = |typed| crate::authorize::tenant(&context.pool, &context.caller.grants, typed);
+        let mut tenants = Vec::new();
+        for typed in &self.tenants {
+            tenants.push(Some(tenant(Some(typed)).await?));
+        }
+        if tenants.is_empty() {
+            tenants.push(if self.all_tenants { None } else { Some(tenant(None).await?) });
+        }
+        let lasts =
+            std::time::Duration::from_secs(self.expires_in_seconds.map_or(90 * 86_400, |seconds| seconds.get().into()));
+        let new = NewToken {
+            name,
+            kind: TokenKind::Token,
+            grants: &Grants::of(&self.roles, &tenants),
+            by: &context.caller.name,
+            lasts,
+        };
+        Ok(secret::issue(&context.pool, &new).await?)
+    }
+}
+
+/// List all tokens, and the sign-ins that still count.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ListTokens {}
+
+impl Operation for ListTokens {
+    type Answer = Vec<Token>;
+    const ROUTE: Route = Route {
+        scope: Scope::Installation,
+        role: AccessRole::Admin,
+        login: Role::Api,
+        ..Route::get("token.list", "/tokens")
+    };
+
+    async fn run(self, context: &Context) -> Result<Self::Answer> {
+        Ok(tokens::list(&context.pool).await?)
+    }
+}
+
+/// Revoke a token or a sign-in, on all hosts at once.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct RevokeToken {
+    /// Its id, or the beginning of that. Never the secret.
+    pub id: String,
+    /// For the audit.
+    pub reason: Option<String>,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct Revocation {
+    pub id: Uuid,
+}
+
+impl Operation for RevokeToken {
+    type Answer = Done<Revocation>;
+    const ROUTE: Route = Route {
+        scope: Scope::Installation,
+        ..Route::post("token.revoke", "/tokens/{id}/revocations", AccessRole::Admin)
+    };
+
+    async fn run(self, context: &Context) -> Result<Self::Answer> {
+        let missing = || {
+            OperationError::not_found(
+                "NotFound",
+                Message::new("there is no such token; `waybill token list` shows their ids"),
+            )
+        };
+        let id = ids::choose(&self.id, tokens::list(&context.pool).await?.iter().map(|token| token.id))?
+            .ok_or_else(missing)?;
+        tokens::revoke(&context.pool, id).await?;
+        Ok(Done::new("Revoked", "no host accepts it any more.", Revocation { id }))
+    }
+}
+
+/// Read the audit, newest first: every change that was asked for, and every request that a role did not allow.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ReadAudit {
+    /// Only entries about this: a job's whole id, or a destination as it was named.
+    pub target: Option<String>,
+    #[serde(default)]
+    pub limit: Limit,
+    /// The `next` of the page before.
+    pub cursor: Option<i64>,
+}
+
+impl Operation for ReadAudit {
+    type Answer = Page<AuditEntry>;
+    const ROUTE: Route =
+        Route { scope: Scope::Granted, role: AccessRole::Operator, ..Route::get("access.audit", "/audit") };
+
+    async fn run(self, context: &Context) -> Result<Self::Answer> {
+        let tenants = context.caller.grants.tenants(Self::ROUTE.role);
+        let entries =
+            audit::list(&context.pool, tenants.as_deref(), self.target.as_deref(), self.cursor, self.limit.0 + 1)
+                .await?;
+        Ok(Page::of(entries, &self.limit, |entry| entry.id.to_string()))
+    }
+}

@@ -1,0 +1,144 @@
+//! The database after a restore or failover.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+use waybill_operations::{OperationError, database, words};
+use waybill_rules::access::AccessRole;
+use waybill_rules::job::status::Role;
+use waybill_store::{self as store, HeldJob, LossOf};
+
+use super::fields::{Done, Words};
+use crate::operation::{Context, Operation, Result};
+use crate::route::{Route, Scope};
+
+/// Show the database's identity, and the jobs that are held back since a restore or failover.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ShowDatabase {}
+
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct DatabaseState {
+    pub system: String,
+    pub timeline: i64,
+    /// Failovers are accepted in advance.
+    pub standing: bool,
+    pub waiting: HeldCounts,
+    /// New jobs wait too.
+    pub on_hold: bool,
+    pub jobs: Vec<HeldJob>,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct HeldCounts {
+    pub queued: i64,
+    /// Running or delivering.
+    pub owned: i64,
+    /// With an unknown outcome.
+    pub unproven: i64,
+    pub total: i64,
+}
+
+impl Operation for ShowDatabase {
+    type Answer = DatabaseState;
+    const ROUTE: Route = Route { scope: Scope::Installation, ..Route::get("database.show", "/database") };
+
+    async fn run(self, context: &Context) -> Result<Self::Answer> {
+        let (state, (jobs, on_hold)) = (database::state(&context.pool).await?, database::held(&context.pool).await?);
+        let held = state.held_back;
+        let waiting =
+            HeldCounts { queued: held.queued, owned: held.owned, unproven: held.unproven, total: held.total() };
+        Ok(DatabaseState {
+            system: state.system.to_string(),
+            timeline: state.timeline,
+            standing: state.standing,
+            waiting,
+            on_hold,
+            jobs,
+        })
+    }
+}
+
+/// Declare that the database was restored. Every job is then held back.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct DeclareRestore {
+    pub reason: Words,
+}
+
+impl Operation for DeclareRestore {
+    type Answer = DatabaseState;
+    const ROUTE: Route = Route {
+        scope: Scope::Installation,
+        login: Role::Corrector,
+        ..Route::post("database.restored", "/database/restores", AccessRole::Admin)
+    };
+
+    async fn run(self, context: &Context) -> Result<Self::Answer> {
+        database::declare_restore(&context.pool, &self.reason.0, &context.by()).await?;
+        ShowDatabase {}.run(context).await
+    }
+}
+
+/// State what the database lost, and release jobs that are held back. This is final.
+///
+/// They are sent even if they were delivered in the time that was lost.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+#[expect(clippy::struct_excessive_bools, reason = "flags of a request")]
+pub struct AcceptLoss {
+    /// Release only this job.
+    pub job: Option<Uuid>,
+    /// Release all.
+    #[serde(default)]
+    pub all: bool,
+    pub lost: Words,
+    /// No record of a publish was lost. If that is wrong, a partner may get a file twice.
+    #[serde(default)]
+    pub fences_intact: bool,
+    /// Also accept later failovers, because the standby is synchronous.
+    #[serde(default)]
+    pub standing: bool,
+    /// Only show which jobs would be sent.
+    #[serde(default)]
+    pub dry_run: bool,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct Acceptance {
+    pub job: Option<Uuid>,
+    pub will_be_sent: Vec<HeldJob>,
+}
+
+impl Operation for AcceptLoss {
+    type Answer = Done<Acceptance>;
+    const ROUTE: Route = Route {
+        scope: Scope::Installation,
+        login: Role::Corrector,
+        ..Route::post("database.accept", "/database/acceptances", AccessRole::Admin)
+    };
+
+    async fn run(self, context: &Context) -> Result<Self::Answer> {
+        let of = match (self.job, self.all, self.standing) {
+            (Some(job), false, false) => LossOf::Job(job),
+            (None, true, standing) => LossOf::All { standing },
+            _ => return Err(OperationError::invalid("give either job or all; standing goes only with all")),
+        };
+        let about = Acceptance { job: self.job, will_be_sent: database::to_be_sent(&context.pool, of).await? };
+        let count = words::counted(about.will_be_sent.len() as u64, "job");
+        if self.dry_run {
+            return Ok(Done::new("DryRun", format!("Nothing was written. {count} would be sent."), about));
+        }
+        let acceptance = store::Acceptance {
+            of,
+            fences_intact: self.fences_intact,
+            statement: self.lost.0,
+            accepted_by: context.by(),
+        };
+        Ok(Done::new(
+            "Recorded",
+            format!("{} {count} will be sent.", database::accept(&context.pool, acceptance).await?),
+            about,
+        ))
+    }
+}

@@ -1,0 +1,167 @@
+//! A named person settles an outcome, or corrects one.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+use waybill_operations::explain::Line;
+use waybill_operations::{Message, OperationError, Outcome, jobs, words};
+use waybill_rules::access::AccessRole;
+use waybill_rules::job::status::{FailureReason, Role, Status};
+use waybill_store::Corrected;
+
+use super::fields::{Done, read_job_tag};
+use crate::operation::{Context, Operation, Result};
+use crate::route::Route;
+
+/// Settle an unknown outcome, or close a held job as delivered. This is final.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ReconcileJob {
+    /// The job's id, or its beginning.
+    pub job: String,
+    pub outcome: Outcome,
+    /// The attempt that you decide about; the current one by default.
+    pub attempt: Option<Uuid>,
+    pub reason: String,
+    /// Where the evidence is: a ticket, an email, a log.
+    pub evidence: String,
+    /// Only show what is recorded, and what the step means.
+    #[serde(default)]
+    pub dry_run: bool,
+}
+
+impl Operation for ReconcileJob {
+    type Answer = Done<Decision>;
+    const ROUTE: Route = Route {
+        login: Role::Corrector,
+        ..Route::post("job.reconcile", "/jobs/{job}/reconciliations", AccessRole::Reconciler)
+    };
+
+    async fn run(self, context: &Context) -> Result<Self::Answer> {
+        let request = jobs::DecisionRequest {
+            attempt: self.attempt,
+            by: context.by(),
+            reason: self.reason,
+            evidence: self.evidence,
+        };
+        let pending = jobs::prepare_decision(&context.pool, context.job(&self.job).await?, &request).await?;
+        let decision =
+            Decision::of(&pending, jobs::reconciliation_consequence(&pending.record.job, self.outcome).to_owned());
+        if self.dry_run {
+            return Ok(decision.shown());
+        }
+        jobs::reconcile(&context.pool, &pending, self.outcome).await?;
+        Ok(decision
+            .recorded("Reconciled", (self.outcome == Outcome::NotDelivered).then_some(FailureReason::NotDelivered)))
+    }
+}
+
+/// Correct a recorded outcome, once. No file is moved.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct CorrectJob {
+    /// The job's id, or its beginning.
+    pub job: String,
+    /// The job's `ETag`, which has the outcome that is recorded.
+    pub if_match: String,
+    pub to: Outcome,
+    /// With `not_delivered`: `NotDelivered` (the default), `FinalNameOccupied` or `OriginalDelivered`.
+    pub failure_reason: Option<String>,
+    /// The attempt that you decide about; the current one by default.
+    pub attempt: Option<Uuid>,
+    pub reason: String,
+    /// Where the evidence is: a ticket, an email, a log.
+    pub evidence: String,
+    /// Only show what is recorded, and what the step means.
+    #[serde(default)]
+    pub dry_run: bool,
+}
+
+impl Operation for CorrectJob {
+    type Answer = Done<Decision>;
+    const ROUTE: Route = Route {
+        login: Role::Corrector,
+        ..Route::post("job.correct", "/jobs/{job}/corrections", AccessRole::Reconciler)
+    };
+
+    async fn run(self, context: &Context) -> Result<Self::Answer> {
+        let code = self.failure_reason.as_deref().map(failure_code).transpose().map_err(OperationError::invalid)?;
+        let conflict = |code, text| Err(OperationError::conflict(code, Message::new(text)));
+        let failure = match (read_job_tag(&self.if_match)?.1, self.to, code) {
+            (Status::Failed, Outcome::Completed, None) => None,
+            (Status::Completed, Outcome::NotDelivered, code) => code.or(Some(FailureReason::NotDelivered)),
+            (Status::Failed, Outcome::Completed, Some(_)) => {
+                return conflict("CodeWithoutFailure", "A completed job has no failure code; omit it.");
+            }
+            _ => {
+                return conflict(
+                    "NothingToCorrect",
+                    "A correction turns Completed into Failed, or Failed into Completed; nothing was written.",
+                );
+            }
+        };
+        let corrected = failure.map_or(Corrected::ToCompleted, Corrected::ToFailed);
+        let request = jobs::DecisionRequest {
+            attempt: self.attempt,
+            by: context.by(),
+            reason: self.reason,
+            evidence: self.evidence,
+        };
+        let pending = jobs::prepare_decision(&context.pool, context.job(&self.job).await?, &request).await?;
+        let decision = Decision::of(&pending, jobs::correction_consequence(&pending.record.job, corrected));
+        if self.dry_run {
+            return Ok(decision.shown());
+        }
+        jobs::correct(&context.pool, &pending, corrected).await?;
+        Ok(decision.recorded("Corrected", failure))
+    }
+}
+
+/// The codes that can be true of an authorized attempt.
+pub fn failure_code(text: &str) -> std::result::Result<FailureReason, &'static str> {
+    match FailureReason::ALL.iter().copied().find(|code| words::same_word(code.as_str(), text)) {
+        Some(
+            code @ (FailureReason::NotDelivered | FailureReason::FinalNameOccupied | FailureReason::OriginalDelivered),
+        ) => Ok(code),
+        Some(FailureReason::BuildFailed | FailureReason::AttemptsExhausted) => {
+            Err("that code is only for attempts that were never authorized to deliver")
+        }
+        None => Err("the codes are NotDelivered, FinalNameOccupied and OriginalDelivered"),
+    }
+}
+
+/// The record before the decision, and what the decision means.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct Decision {
+    pub job: Uuid,
+    pub attempt: Uuid,
+    pub was: String,
+    pub stood: String,
+    pub told: Vec<Line>,
+    /// Continues "This step".
+    pub means: String,
+}
+
+impl Decision {
+    fn of(pending: &jobs::PendingDecision, means: String) -> Self {
+        let record = &pending.record;
+        let was = words::state(record.job.status, record.job.failure_reason);
+        Self {
+            job: record.job.id,
+            attempt: pending.attempt,
+            was,
+            stood: record.status(),
+            told: record.timeline(),
+            means,
+        }
+    }
+
+    fn shown(self) -> Done<Self> {
+        Done::new("DryRun", "Nothing was written. Repeat without the dry run to record it.", self)
+    }
+
+    fn recorded(self, outcome: &str, failure: Option<FailureReason>) -> Done<Self> {
+        let state = words::state(if failure.is_some() { Status::Failed } else { Status::Completed }, failure);
+        Done::new(outcome, format!("The job is now recorded as {state}, in your name."), self)
+    }
+}

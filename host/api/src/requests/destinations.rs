@@ -1,0 +1,139 @@
+//! A tenant's destinations, and stopping and starting their jobs.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+use waybill_operations::destinations;
+use waybill_operations::destinations::{DestinationSummary, SwitchRequest};
+use waybill_rules::access::AccessRole;
+
+use super::fields::{Done, Words};
+use crate::operation::{Context, Operation, Result};
+use crate::route::Route;
+
+/// List a tenant's destinations, and what each waits for.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ListDestinations {}
+
+impl Operation for ListDestinations {
+    type Answer = Vec<DestinationSummary>;
+    const ROUTE: Route = Route::get("destination.list", "/destinations");
+
+    async fn run(self, context: &Context) -> Result<Self::Answer> {
+        destinations::list(&context.pool, context.tenant).await
+    }
+}
+
+/// Pause a destination: it is disabled, and its jobs wait. Deliveries in progress finish.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct PauseDestination {
+    /// The destination's name or id.
+    pub destination: String,
+    pub reason: Words,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct Switch {
+    pub destination: Uuid,
+}
+
+impl Operation for PauseDestination {
+    type Answer = Done<Switch>;
+    const ROUTE: Route = Route::post("destination.pause", "/destinations/{destination}/pause", AccessRole::Operator);
+
+    async fn run(self, context: &Context) -> Result<Self::Answer> {
+        let request = SwitchRequest { destination: self.destination, by: context.by(), reason: self.reason.0 };
+        let answer = destinations::disable(&context.pool, context.tenant, &request).await?;
+        let sentence = if answer.was_enabled {
+            "its jobs wait in the queue; deliveries in progress finish"
+        } else {
+            "it was already disabled; the reason is recorded"
+        };
+        Ok(Done::new("Disabled", sentence, Switch { destination: answer.destination }))
+    }
+}
+
+/// Enable a destination that a person disabled. Its server must have passed a check.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct EnableDestination {
+    /// The destination's name or id.
+    pub destination: String,
+    pub reason: Words,
+}
+
+impl Operation for EnableDestination {
+    type Answer = Done<Switch>;
+    const ROUTE: Route = Route::post("destination.enable", "/destinations/{destination}/enable", AccessRole::Operator);
+
+    async fn run(self, context: &Context) -> Result<Self::Answer> {
+        let request = SwitchRequest { destination: self.destination, by: context.by(), reason: self.reason.0 };
+        let answer = destinations::enable(&context.pool, context.tenant, &request).await?;
+        let sentence = if answer.was_enabled {
+            "it was already enabled; the reason is recorded".to_owned()
+        } else {
+            format!("its jobs can start again. {}", jobs_tried(answer.woken))
+        };
+        Ok(Done::new("Enabled", sentence, Switch { destination: answer.destination }))
+    }
+}
+
+/// Resume a destination, whether a person paused it or it waits after a fault.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ResumeDestination {
+    /// The destination's name or id.
+    pub destination: String,
+    pub reason: Option<Words>,
+    /// End only the wait after a fault, and leave a person's pause in force.
+    #[serde(default)]
+    pub keep_disabled: bool,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct Resumption {
+    pub destination: Uuid,
+    pub attention_why: Option<String>,
+    pub was_paused: bool,
+    /// How many jobs are tried now; null while something still blocks it.
+    pub woken: Option<i64>,
+}
+
+impl Operation for ResumeDestination {
+    type Answer = Done<Resumption>;
+    const ROUTE: Route = Route::post("destination.resume", "/destinations/{destination}/resume", AccessRole::Operator);
+
+    async fn run(self, context: &Context) -> Result<Self::Answer> {
+        let destinations::Resumption { destination, before, mut woken } =
+            destinations::resume(&context.pool, context.tenant, &self.destination, &context.by()).await?;
+        let enables = woken.is_none() && !self.keep_disabled;
+        if enables {
+            let reason = self.reason.map_or_else(|| "resumed".to_owned(), |reason| reason.0);
+            let request = SwitchRequest { destination: self.destination, by: context.by(), reason };
+            woken = destinations::enable(&context.pool, context.tenant, &request).await?.woken;
+        }
+        let (tried, was_paused) = (jobs_tried(woken), before.was_paused || enables);
+        let (outcome, sentence) = match (&before.attention_why, was_paused) {
+            (Some(why), _) => ("Resumed", format!("Resumed. It had needed attention: {why}\n{tried}")),
+            (None, true) => ("Resumed", format!("Resumed. It had been paused. {tried}")),
+            (None, false) if woken.is_none() => ("WasReady", tried),
+            (None, false) => ("WasReady", format!("It was neither paused nor blocked. {tried}")),
+        };
+        Ok(Done::new(
+            outcome,
+            sentence,
+            Resumption { destination, attention_why: before.attention_why, was_paused, woken },
+        ))
+    }
+}
+
+fn jobs_tried(woken: Option<i64>) -> String {
+    match woken {
+        None => "Still blocked; `waybill destination list` shows why.".to_owned(),
+        Some(0) => "No jobs are waiting.".to_owned(),
+        Some(1) => "1 waiting job is tried now.".to_owned(),
+        Some(several) => format!("{several} waiting jobs are tried now."),
+    }
+}

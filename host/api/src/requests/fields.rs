@@ -1,0 +1,89 @@
+//! What several requests and answers have.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use waybill_operations::OperationError;
+use waybill_rules::job::status::Status;
+
+/// A person's words for the record. Not blank.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+#[serde(try_from = "String")]
+#[schemars(inline, extend("minLength" = 1))]
+pub struct Words(pub String);
+
+impl TryFrom<String> for Words {
+    type Error = &'static str;
+
+    fn try_from(text: String) -> Result<Self, &'static str> {
+        if text.trim().is_empty() { Err("must not be blank; it is recorded") } else { Ok(Self(text.trim().to_owned())) }
+    }
+}
+
+/// How many at most, from 1 to 500.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+#[serde(try_from = "u16")]
+#[schemars(inline, extend("minimum" = 1, "maximum" = 500))]
+pub struct Limit(pub u16);
+
+impl Default for Limit {
+    fn default() -> Self {
+        Self(50)
+    }
+}
+
+impl TryFrom<u16> for Limit {
+    type Error = &'static str;
+
+    fn try_from(limit: u16) -> Result<Self, &'static str> {
+        if (1..=waybill_store::LARGEST_PAGE).contains(&limit) { Ok(Self(limit)) } else { Err("must be from 1 to 500") }
+    }
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "{T}Page")]
+pub struct Page<T> {
+    pub items: Vec<T>,
+    /// The `cursor` of the next page; null after the last.
+    pub next: Option<String>,
+}
+
+impl<T> Page<T> {
+    /// From one item more than the limit, if there are so many.
+    pub(crate) fn of(mut items: Vec<T>, limit: &Limit, cursor: impl Fn(&T) -> String) -> Self {
+        let has_more = items.len() > limit.0.into();
+        items.truncate(limit.0.into());
+        Self { next: items.last().filter(|_| has_more).map(cursor), items }
+    }
+}
+
+/// What came of a request.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "{T}")]
+pub struct Done<T> {
+    /// A stable code.
+    pub outcome: String,
+    /// The same for people.
+    pub sentence: String,
+    #[serde(flatten)]
+    pub about: T,
+}
+
+impl<T> Done<T> {
+    pub(crate) fn new(outcome: &str, sentence: impl Into<String>, about: T) -> Self {
+        Self { outcome: outcome.to_owned(), sentence: sentence.into(), about }
+    }
+}
+
+/// A job's `ETag`. An edit depends on the version in it, a correction on the state.
+pub fn job_tag(version: i32, status: &str) -> String {
+    format!("\"{version}-{status}\"")
+}
+
+pub(crate) fn read_job_tag(tag: &str) -> Result<(i32, Status), OperationError> {
+    // A proxy that compresses makes it a weak one.
+    let parts = tag.trim_start_matches("W/").trim_matches('"').rsplit_once('-');
+    let read = parts.and_then(|(version, status)| version.parse().ok().zip(status.parse().ok()));
+    read.ok_or_else(|| {
+        OperationError::invalid("If-Match must be the ETag that came with the job, such as \"1-Queued\"")
+    })
+}

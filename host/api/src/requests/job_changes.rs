@@ -1,0 +1,199 @@
+//! Creating, editing and canceling a job, and having its partner's server looked at.
+
+use std::collections::BTreeMap;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use uuid::Uuid;
+use waybill_operations::{JobRef, OperationError, jobs};
+use waybill_rules::access::AccessRole;
+use waybill_rules::job::status::Status;
+use waybill_store::{self as store, Timestamp};
+
+use super::fields::{Done, job_tag, read_job_tag};
+use crate::operation::{Context, Operation, Result};
+use crate::route::Route;
+
+/// Create a job, which delivers one export as one file.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct CreateJob {
+    /// The destination's name or id.
+    pub destination: String,
+    /// The parameters of the export.
+    #[serde(default)]
+    pub scope: BTreeMap<String, String>,
+    /// Identifies the delivery to the partner, and is unique in the tenant. Generated if absent.
+    pub delivery_key: Option<String>,
+    pub not_before: Option<Timestamp>,
+    /// Higher ones start first.
+    #[serde(default)]
+    pub priority: i16,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct CreatedJob {
+    #[serde(flatten)]
+    pub job: JobRef,
+    pub delivery_key: String,
+}
+
+impl Operation for CreateJob {
+    type Answer = CreatedJob;
+    const ROUTE: Route = Route { status: 201, atomic: true, ..Route::post("job.create", "/jobs", AccessRole::Creator) };
+
+    async fn run(self, context: &Context) -> Result<Self::Answer> {
+        if let Some(Err(why)) = self.delivery_key.as_deref().map(waybill_rules::job::delivery_key::check_delivery_key) {
+            return Err(OperationError::invalid(format!("delivery_key is part of the file's name, but it {why}")));
+        }
+        let request = jobs::CreateRequest {
+            destination: self.destination,
+            scope: self.scope.into_iter().collect(),
+            delivery_key: self.delivery_key,
+            idempotency_key: context.idempotency_key.clone(),
+            not_before: self.not_before.map(|time| time.0),
+            priority: self.priority,
+            by: context.by(),
+            from: store::Provenance {
+                origin: Some(context.caller.origin.clone()),
+                request_id: Some(context.caller.request_id.clone()),
+                trace_parent: waybill_telemetry::trace::current_parent(),
+            },
+        };
+        let made = jobs::create(&context.pool, context.tenant, request).await?;
+        Ok(CreatedJob { job: JobRef { tenant: context.tenant, id: made.job }, delivery_key: made.delivery_key })
+    }
+}
+
+/// Change the terms of a queued job.
+///
+/// What is absent stays. If the job was edited or claimed since it was read, the answer is 412.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct EditJob {
+    /// The job's id, or its beginning.
+    pub job: String,
+    /// The job's `ETag`.
+    pub if_match: String,
+    /// A name or an id.
+    pub destination: Option<String>,
+    /// Replaces the whole scope.
+    pub scope: Option<BTreeMap<String, String>>,
+    pub not_before: Option<Timestamp>,
+    /// Removes `not_before`.
+    #[serde(default)]
+    pub start_now: bool,
+    /// For the audit.
+    pub reason: Option<String>,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct Terms {
+    pub job: Uuid,
+    pub version: i32,
+    pub destination: Uuid,
+    pub scope: Value,
+    pub not_before: Option<Timestamp>,
+    /// Also the `ETag` header.
+    pub etag: String,
+}
+
+impl Operation for EditJob {
+    type Answer = Done<Terms>;
+    const ROUTE: Route =
+        Route { method: "PATCH", ..Route::post("job.edit", "/jobs/{job}/terms", AccessRole::Operator) };
+
+    async fn run(self, context: &Context) -> Result<Self::Answer> {
+        let start = match (self.not_before, self.start_now) {
+            (Some(_), true) => return Err(OperationError::invalid("not_before and start_now exclude each other")),
+            (Some(time), false) => Some(jobs::StartTime::NotBefore(time.0)),
+            (None, now) => now.then_some(jobs::StartTime::Immediately),
+        };
+        if start.is_none() && self.destination.is_none() && self.scope.is_none() {
+            return Err(OperationError::invalid(
+                "nothing would change; give destination, scope, not_before or start_now",
+            ));
+        }
+        let (version, _) = read_job_tag(&self.if_match)?;
+        let request = jobs::EditRequest {
+            version,
+            destination: self.destination,
+            scope: self.scope.map(Value::from_iter),
+            start,
+            by: context.by(),
+        };
+        let (edit, version) = jobs::edit(&context.pool, context.job(&self.job).await?, request).await?;
+        let (not_before, etag) = (edit.not_before.map(Timestamp), job_tag(version, Status::Queued.as_str()));
+        let terms =
+            Terms { job: edit.job, version, destination: edit.destination, scope: edit.scope, not_before, etag };
+        Ok(Done::new("Changed", format!("version {version} applies now."), terms))
+    }
+}
+
+/// Cancel a job, if that is still possible.
+///
+/// 200: it is canceled. 202: it is running, and was only asked to stop. 409: too late, or it had ended.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct CancelJob {
+    /// The job's id, or its beginning.
+    pub job: String,
+    pub reason: Option<String>,
+    /// The id under which the request is recorded. By default it is derived from the idempotency key.
+    pub request_id: Option<Uuid>,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct Cancellation {
+    pub job: Uuid,
+    pub request_id: Uuid,
+}
+
+impl Operation for CancelJob {
+    type Answer = Done<Cancellation>;
+    const ROUTE: Route = Route {
+        pending: &["StopRequested", "StopAlreadyRequested"],
+        ..Route::post("job.cancel", "/jobs/{job}/cancellations", AccessRole::Operator)
+    };
+
+    async fn run(self, context: &Context) -> Result<Self::Answer> {
+        let job = context.job(&self.job).await?;
+        let derived = |key| {
+            crate::secret::digest(&format!("{} {key}", job.id))
+                .first_chunk()
+                .map(|bytes| uuid::Builder::from_random_bytes(*bytes).into_uuid())
+        };
+        let id = self.request_id.or(context.idempotency_key.as_ref().and_then(derived)).unwrap_or_else(Uuid::new_v4);
+        let answer =
+            jobs::cancel(&context.pool, job, jobs::CancelRequest { id, by: context.by(), reason: self.reason }).await?;
+        Ok(Done::new(answer.outcome.as_str(), answer.sentence, Cancellation { job: job.id, request_id: id }))
+    }
+}
+
+/// Have a host look at the partner's server for a job now.
+///
+/// Nothing is sent. The job's events show the result once `looking` is false. For a job that is held back after a
+/// restore, search its destination instead.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct RequestLook {
+    /// The job's id, or its beginning.
+    pub job: String,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct DueLook {
+    pub job: Uuid,
+}
+
+impl Operation for RequestLook {
+    type Answer = Done<DueLook>;
+    const ROUTE: Route = Route { status: 202, ..Route::post("job.look", "/jobs/{job}/looks", AccessRole::Operator) };
+
+    async fn run(self, context: &Context) -> Result<Self::Answer> {
+        let job = context.job(&self.job).await?;
+        jobs::request_look(&context.pool, job, &context.by()).await?;
+        Ok(Done::new("Due", "The next running host that serves the destination checks now.", DueLook { job: job.id }))
+    }
+}

@@ -1,0 +1,292 @@
+//! Reading jobs.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use uuid::Uuid;
+use waybill_operations::explain::{Line, Story};
+use waybill_operations::jobs::JobSummary;
+use waybill_operations::{Action, JobRef, Message, OperationError, jobs, words};
+use waybill_rules::job::status::{Role, Status};
+use waybill_store::{self as store, Timestamp};
+
+use super::fields::{Limit, Page, job_tag};
+use crate::operation::{Context, Operation, Result};
+use crate::route::Route;
+
+/// List jobs, newest first.
+///
+/// Pages neither skip nor repeat a job while others are created.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ListJobs {
+    /// Only these states, such as `Queued` or `OutcomeUnknown`.
+    #[serde(default)]
+    pub status: Vec<String>,
+    /// A name or an id.
+    pub destination: Option<String>,
+    /// The original with this key, and its replacements.
+    pub delivery_key: Option<String>,
+    pub created_by: Option<String>,
+    #[serde(default)]
+    pub limit: Limit,
+    /// The `next` of the page before.
+    pub cursor: Option<String>,
+}
+
+impl Operation for ListJobs {
+    type Answer = Page<JobSummary>;
+    const ROUTE: Route = Route::get("job.list", "/jobs");
+
+    async fn run(self, context: &Context) -> Result<Self::Answer> {
+        let statuses = self
+            .status
+            .iter()
+            .flat_map(|typed| typed.split(','))
+            .map(|typed| words::status(typed).map_err(OperationError::invalid));
+        let wrong = || OperationError::invalid("the cursor must be the `next` of an earlier page");
+        let query = jobs::JobQuery {
+            statuses: statuses.collect::<Result<_>>()?,
+            destination: self.destination,
+            delivery_key: self.delivery_key,
+            created_by: self.created_by,
+            after: self.cursor.map(|cursor| read_cursor(&cursor).ok_or_else(wrong)).transpose()?,
+            limit: self.limit.0,
+        };
+        let list = jobs::list(&context.pool, context.tenant, query).await?;
+        let next = list.next.map(|last| format!("{}.{}", last.created_at.unix_timestamp_nanos(), last.job.simple()));
+        Ok(Page { items: list.jobs, next })
+    }
+}
+
+fn read_cursor(cursor: &str) -> Option<store::JobCursor> {
+    let (time, job) = cursor.split_once('.')?;
+    let created_at = time::OffsetDateTime::from_unix_timestamp_nanos(time.parse::<u64>().ok()?.into()).ok()?;
+    Some(store::JobCursor { created_at, job: job.parse().ok()? })
+}
+
+/// Show a job's state and terms.
+///
+/// Its `ETag` is what an edit or a correction sends as `If-Match`.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ShowJob {
+    /// The job's id, or its beginning.
+    pub job: String,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct TaggedJob {
+    #[serde(flatten)]
+    pub job: JobSummary,
+    /// Also the `ETag` header.
+    pub etag: String,
+}
+
+impl Operation for ShowJob {
+    type Answer = TaggedJob;
+    const ROUTE: Route = Route::get("job.show", "/jobs/{job}");
+
+    async fn run(self, context: &Context) -> Result<Self::Answer> {
+        let job = jobs::show(&context.pool, context.job(&self.job).await?).await?;
+        Ok(TaggedJob { etag: job_tag(job.version, &job.status), job })
+    }
+}
+
+/// Explain a job: what happened, what the partner can be told, and which actions are possible now.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ExplainJob {
+    /// The job's id, or its beginning.
+    pub job: String,
+}
+
+impl Operation for ExplainJob {
+    type Answer = Story;
+    const ROUTE: Route = Route::get("job.explain", "/jobs/{job}/explanation");
+
+    async fn run(self, context: &Context) -> Result<Self::Answer> {
+        Ok(Story::of(&jobs::record(&context.pool, context.job(&self.job).await?).await?))
+    }
+}
+
+/// List what has happened to a job, and say whether more is to come.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct JobEvents {
+    /// The job's id, or its beginning.
+    pub job: String,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts for clients")]
+pub struct JobProgress {
+    #[serde(flatten)]
+    pub job: JobRef,
+    pub destination: Uuid,
+    /// Such as `Running` or `Failed/NotDelivered`.
+    pub state: String,
+    /// What is true of it now, and why.
+    pub stands: String,
+    /// Only a person's correction can still change the outcome.
+    pub settled: bool,
+    /// No later look can settle it.
+    pub waits_for_a_person: bool,
+    /// It is held back after a restore or failover.
+    pub held: bool,
+    /// A look at the partner's server is due or under way.
+    pub looking: bool,
+    pub events: Vec<Line>,
+}
+
+impl Operation for JobEvents {
+    type Answer = JobProgress;
+    const ROUTE: Route = Route::get("job.events", "/jobs/{job}/events");
+
+    async fn run(self, context: &Context) -> Result<Self::Answer> {
+        let job = context.job(&self.job).await?;
+        let record = jobs::record(&context.pool, job).await?;
+        let status = record.job.status;
+        Ok(JobProgress {
+            job,
+            destination: record.job.destination,
+            state: words::state(status, record.job.failure_reason),
+            stands: record.status(),
+            settled: status.is_terminal() && status != Status::OutcomeUnknown,
+            waits_for_a_person: record.waits_for_a_person(),
+            held: record.held,
+            looking: record
+                .later_looks()
+                .is_some_and(|looks| matches!(looks.next, store::ComingLook::Due | store::ComingLook::UnderWay)),
+            events: record.timeline(),
+        })
+    }
+}
+
+/// Download all that is recorded about a job, with its evidence.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct DownloadHistory {
+    /// The job's id, or its beginning.
+    pub job: String,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct JobHistory {
+    pub job: JobSummary,
+    /// Creation, edits, cancellations and events, in words.
+    pub told: Vec<Line>,
+    pub events: Vec<RecordedEvent>,
+    /// The latest 500 requests about it.
+    pub requests: Vec<RecordedRequest>,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct RecordedEvent {
+    pub attempt: Uuid,
+    pub kind: String,
+    pub worker: Option<String>,
+    pub observed_by: Option<String>,
+    /// The evidence or proof, as it is stored.
+    pub detail: Option<Value>,
+    pub recorded_at: Timestamp,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct RecordedRequest {
+    pub actor: String,
+    pub action: String,
+    pub reason: Option<String>,
+    pub outcome: Option<String>,
+    pub recorded_at: Timestamp,
+}
+
+impl Operation for DownloadHistory {
+    type Answer = JobHistory;
+    const ROUTE: Route = Route::get("job.history", "/jobs/{job}/history");
+
+    async fn run(self, context: &Context) -> Result<Self::Answer> {
+        let (pool, job) = (&context.pool, context.job(&self.job).await?);
+        let event =
+            |store::AttemptEvent { attempt, kind, worker, observed_by, detail, recorded_at, .. }| RecordedEvent {
+                attempt,
+                kind: kind.to_string(),
+                worker,
+                observed_by,
+                detail,
+                recorded_at: recorded_at.into(),
+            };
+        let request = |store::audit::AuditEntry { actor, action, reason, outcome, recorded_at, .. }| RecordedRequest {
+            actor,
+            action,
+            reason,
+            outcome,
+            recorded_at,
+        };
+        Ok(JobHistory {
+            job: jobs::show(pool, job).await?,
+            told: jobs::record(pool, job).await?.timeline(),
+            events: store::events_of(pool, job.id).await?.into_iter().map(event).collect(),
+            requests: store::audit::list(pool, Some(&[job.tenant]), Some(&job.id.to_string()), None, 500)
+                .await?
+                .into_iter()
+                .rev()
+                .map(request)
+                .collect(),
+        })
+    }
+}
+
+/// Follow a tenant's events.
+///
+/// With `Accept: text/event-stream` they come as server-sent events, and `Last-Event-ID` takes the place of `cursor`.
+/// Otherwise the answer is what is there now. No event is ever inserted behind a cursor.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct FollowEvents {
+    /// Where to go on: a `next`, an event's id, or `start` for all that are kept. Without it: from now on.
+    pub cursor: Option<String>,
+    /// Only this job's.
+    pub job: Option<String>,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct EventBatch {
+    pub items: Vec<StreamedEvent>,
+    pub next: String,
+    /// False if more is there already.
+    pub caught_up: bool,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct StreamedEvent {
+    pub id: String,
+    #[serde(flatten)]
+    pub event: store::events::Event,
+}
+
+impl Operation for FollowEvents {
+    type Answer = EventBatch;
+    const ROUTE: Route = Route { login: Role::Api, ..Route::get("event.follow", "/events") };
+
+    async fn run(self, context: &Context) -> Result<Self::Answer> {
+        const POSITIONS: i64 = 1000;
+        let head = store::events::advance(&context.pool).await?;
+        let after = match self.cursor.as_deref() {
+            None => head.last,
+            Some("start") => head.purged_through,
+            Some(cursor) => {
+                let position = cursor.strip_prefix(&head.history).and_then(|rest| rest.strip_prefix('-')?.parse().ok());
+                position.filter(|position| (head.purged_through..=head.last).contains(position)).ok_or_else(|| {
+                    let text = "The stream cannot go on from this cursor: events were purged, the database was restored, or it is none of ours. Follow from now on, and read the current states: ";
+                    OperationError::conflict("CursorLost", Message::new(text).action(Action::ListJobs { tenant: context.tenant }))
+                })?
+            }
+        };
+        let (through, id) = (head.last.min(after + POSITIONS), |position| format!("{}-{position}", head.history));
+        let mut events = store::events::between(&context.pool, context.tenant, after, through).await?;
+        events.retain(|event| self.job.is_none() || self.job == event.data.job.map(|job| job.to_string()));
+        let items = events.into_iter().map(|event| StreamedEvent { id: id(event.position), event }).collect();
+        Ok(EventBatch { items, next: id(through), caught_up: through == head.last })
+    }
+}

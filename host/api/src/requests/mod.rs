@@ -1,0 +1,13 @@
+//! The requests and their answers, a file for each subject. The work is done by `waybill_operations`.
+
+pub mod access;
+pub mod database;
+pub mod decisions;
+pub mod destinations;
+pub mod fields;
+pub mod installation;
+pub mod job_changes;
+pub mod job_reads;
+pub mod outbox;
+pub mod partners;
+pub mod replacements;

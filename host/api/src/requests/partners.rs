@@ -1,0 +1,174 @@
+//! What needs a worker's bundles: partners, checks of their servers, and trials of their queries.
+
+use std::collections::BTreeMap;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use uuid::Uuid;
+use waybill_operations::partners::{self, PartnerDetails, PartnerSummary, Sample};
+use waybill_operations::{OperationError, RefusalKind, destinations, jobs, server_check};
+use waybill_remote::Finding;
+use waybill_rules::access::AccessRole;
+use waybill_rules::job::status::Role;
+
+use super::fields::Done;
+use crate::operation::{Context, Operation, Result};
+use crate::route::{Route, Scope};
+
+/// List the bundles of a worker, with their destinations and problems.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ListPartners {}
+
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct Partners {
+    pub directory: String,
+    pub items: Vec<PartnerSummary>,
+}
+
+impl Operation for ListPartners {
+    type Answer = Partners;
+    const ROUTE: Route =
+        Route { scope: Scope::Installation, at_worker: true, ..Route::get("partner.list", "/partners") };
+
+    async fn run(self, context: &Context) -> Result<Self::Answer> {
+        let items = partners::list(&context.pool, &context.bundles().await?).await?;
+        Ok(Partners { directory: context.partners.path.display().to_string(), items })
+    }
+}
+
+/// Show one bundle: contract, names, limits, destinations, and the checks of their servers.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ShowPartner {
+    /// The bundle's directory, or its partner's name.
+    pub partner: String,
+}
+
+impl Operation for ShowPartner {
+    type Answer = PartnerDetails;
+    const ROUTE: Route =
+        Route { scope: Scope::Installation, at_worker: true, ..Route::get("partner.show", "/partners/{partner}") };
+
+    async fn run(self, context: &Context) -> Result<Self::Answer> {
+        partners::show(&context.pool, &context.bundles().await?, &self.partner).await
+    }
+}
+
+/// Check a destination's server against its contract, with scratch files, and record the result.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct CheckServer {
+    /// The destination's name or id.
+    pub destination: String,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct ServerCheck {
+    pub destination: Uuid,
+    pub partner: String,
+    /// `Agrees`, `Contradicts`, `NotPossible`, `QueryRefused` or `QueryNotAsked`.
+    pub outcome: String,
+    /// Something could not be reached, so another check may pass.
+    pub retry: bool,
+    pub findings: Vec<Finding>,
+    pub queries: Vec<Finding>,
+    /// The whole report in words.
+    pub text: String,
+    #[serde(flatten)]
+    pub more: BTreeMap<String, Value>,
+}
+
+impl Operation for CheckServer {
+    type Answer = ServerCheck;
+    const ROUTE: Route = Route {
+        scope: Scope::Granted,
+        login: Role::Worker,
+        at_worker: true,
+        ..Route::post("destination.check", "/destinations/{destination}/checks", AccessRole::Operator)
+    };
+
+    async fn run(self, context: &Context) -> Result<Self::Answer> {
+        let (bundles, tenants) = (context.bundles().await?, context.caller.grants.tenants(Self::ROUTE.role));
+        let (manifest, destination) =
+            partners::find(&context.pool, &bundles, tenants.as_deref(), &self.destination).await?;
+        let report = server_check::check(&context.pool, destination, manifest, context.by()).await?;
+        let mut document: serde_json::Map<_, _> = serde_json::from_value(serde_json::to_value(&report)?)?;
+        document.insert("text".to_owned(), server_check::in_words(&report, destination, manifest).into());
+        document.insert("retry".to_owned(), (report.refusal == Some(RefusalKind::TryAgain)).into());
+        Ok(serde_json::from_value(document.into())?)
+    }
+}
+
+/// Run a destination's query, and show its first rows. Nothing is built or sent.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct TryQuery {
+    /// The destination's name or id.
+    pub destination: String,
+    /// Its name in destinations.toml. Not needed if there is only one.
+    pub query: Option<String>,
+    #[serde(default)]
+    pub scope: BTreeMap<String, String>,
+    /// How many, from 1 to 100; 5 by default.
+    #[schemars(range(min = 1, max = 100))]
+    pub rows: Option<u8>,
+}
+
+impl Operation for TryQuery {
+    type Answer = Sample;
+    const ROUTE: Route = Route {
+        at_worker: true,
+        confidential: true,
+        ..Route::post("destination.try_query", "/destinations/{destination}/samples", AccessRole::Operator)
+    };
+
+    async fn run(self, context: &Context) -> Result<Self::Answer> {
+        let rows @ 1..=100 = self.rows.unwrap_or(5) else {
+            return Err(OperationError::invalid("rows must be from 1 to 100"));
+        };
+        let bundles = context.bundles().await?;
+        let (_, destination) =
+            partners::find(&context.pool, &bundles, Some(&[context.tenant]), &self.destination).await?;
+        partners::sample(destination, self.query.as_deref(), &Vec::from_iter(self.scope), rows.into()).await
+    }
+}
+
+/// Search a destination for names that fit the key of a job that is held back after a restore.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct SearchDestination {
+    /// The destination's name or id.
+    pub destination: String,
+    /// The job's id, or its beginning.
+    pub job: String,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct Search {
+    pub job: Uuid,
+    pub found: Vec<String>,
+}
+
+impl Operation for SearchDestination {
+    type Answer = Done<Search>;
+    const ROUTE: Route = Route {
+        at_worker: true,
+        ..Route::post("destination.search", "/destinations/{destination}/searches", AccessRole::Operator)
+    };
+
+    async fn run(self, context: &Context) -> Result<Self::Answer> {
+        let job = jobs::find(&context.pool, context.job(&self.job).await?).await?;
+        if destinations::existing(&context.pool, context.tenant, &self.destination).await? != job.destination {
+            return Err(OperationError::invalid(format!("the job goes to the destination {}", job.destination)));
+        }
+        let found = jobs::look_for_held(&context.bundles().await?, &job).await?;
+        let sentence = if found.is_empty() {
+            "No name at the partner fits its key; they may have taken the file.".to_owned()
+        } else {
+            format!("These names at the partner fit its key: {}.", found.join(", "))
+        };
+        Ok(Done::new("Looked", sentence, Search { job: job.id, found }))
+    }
+}

@@ -1,0 +1,178 @@
+//! A person's decision to deliver again: one job, all that were not sent, or in advance.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+use waybill_operations::{OperationError, destinations, jobs, words};
+use waybill_rules::access::AccessRole;
+use waybill_store::{self as store, Timestamp};
+
+use super::fields::{Done, Words};
+use crate::operation::{Context, Operation, Result};
+use crate::route::Route;
+
+/// Deliver a job's file again, with a replacement job.
+///
+/// If the first file did arrive, the partner may have it twice. The job's explanation says whether that can be.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ReplaceJob {
+    /// The job's id, or its beginning.
+    pub job: String,
+    /// Also why a second copy does no harm.
+    pub reason: String,
+    /// Your statement that earlier attempts can no longer upload their file, and why.
+    pub cannot_upload: Option<String>,
+    /// Where the partner's agreement to an overwrite is recorded.
+    pub overwrite_agreement: Option<String>,
+    /// The partner has removed the file that was last seen.
+    #[serde(default)]
+    pub file_removed: bool,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct Replacement {
+    /// The original.
+    pub job: Uuid,
+    pub tenant: Uuid,
+    pub asked_for: Uuid,
+    pub replacement: Uuid,
+    pub delivery_key: String,
+    pub open_attempts: Vec<Option<Uuid>>,
+    /// What your statements were taken to cover.
+    pub notes: Vec<String>,
+}
+
+impl Operation for ReplaceJob {
+    type Answer = Done<Replacement>;
+    const ROUTE: Route =
+        Route { status: 201, ..Route::post("job.replace", "/jobs/{job}/replacements", AccessRole::Replacer) };
+
+    async fn run(self, context: &Context) -> Result<Self::Answer> {
+        let Self { job, reason, cannot_upload, overwrite_agreement, file_removed } = self;
+        let job = context.job(&job).await?;
+        let request =
+            jobs::ReplaceRequest { by: context.by(), reason, cannot_upload, overwrite_agreement, file_removed };
+        let made = jobs::replace(&context.pool, job, request).await?;
+        let open_attempts = made.open_attempts.iter().map(|open| open.attempt).collect();
+        let about = Replacement {
+            job: made.original,
+            tenant: job.tenant,
+            asked_for: job.id,
+            replacement: made.id,
+            delivery_key: made.delivery_key,
+            open_attempts,
+            notes: made.notes,
+        };
+        Ok(Done::new("Created", made.sentence, about))
+    }
+}
+
+/// Replace all failed jobs of a destination of which nothing can have reached the partner.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ReplaceUnsent {
+    /// The destination's name or id.
+    pub destination: String,
+    /// Only deliveries that were created then or later.
+    pub since: Option<Timestamp>,
+    pub reason: Words,
+    /// Only list them.
+    #[serde(default)]
+    pub dry_run: bool,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct Replacements {
+    pub jobs: Vec<jobs::BulkReplacement>,
+}
+
+impl Operation for ReplaceUnsent {
+    type Answer = Done<Replacements>;
+    const ROUTE: Route =
+        Route::post("destination.replace_unsent", "/destinations/{destination}/replacements", AccessRole::Replacer);
+
+    async fn run(self, context: &Context) -> Result<Self::Answer> {
+        let Self { destination, since, reason, dry_run } = self;
+        let request = jobs::BulkRequest {
+            destination,
+            since: since.map(|time| time.0),
+            by: context.by(),
+            reason: reason.0,
+            dry_run,
+        };
+        let jobs = jobs::replace_unsent(&context.pool, context.tenant, &request).await?;
+        let count = words::counted(jobs.iter().filter(|one| one.refused.is_none()).count() as u64, "job");
+        let (outcome, done) = if dry_run { ("DryRun", "would be replaced") } else { ("Created", "replaced") };
+        Ok(Done::new(outcome, format!("{count} {done}."), Replacements { jobs }))
+    }
+}
+
+/// Show a destination's standing order.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ShowStandingOrder {
+    /// The destination's name or id.
+    pub destination: String,
+}
+
+impl Operation for ShowStandingOrder {
+    type Answer = Done<OrderInForce>;
+    const ROUTE: Route = Route::get("destination.show_standing_order", "/destinations/{destination}/standing-order");
+
+    async fn run(self, context: &Context) -> Result<Self::Answer> {
+        order_in_force(context, &self.destination, None).await
+    }
+}
+
+/// Order that jobs which fail from now on with nothing sent are replaced in your name.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct GiveStandingOrder {
+    /// The destination's name or id.
+    pub destination: String,
+    /// How often one delivery is replaced at most; 0 withdraws the order.
+    #[schemars(range(max = 10))]
+    pub times: u8,
+    pub reason: Words,
+}
+
+impl Operation for GiveStandingOrder {
+    type Answer = Done<OrderInForce>;
+    const ROUTE: Route = Route {
+        method: "PUT",
+        ..Route::post(
+            "destination.give_standing_order",
+            "/destinations/{destination}/standing-order",
+            AccessRole::Replacer,
+        )
+    };
+
+    async fn run(self, context: &Context) -> Result<Self::Answer> {
+        if self.times > 10 {
+            return Err(OperationError::invalid("times must be from 0 to 10"));
+        }
+        let order = store::StandingOrder { times: self.times.into(), reason: self.reason.0, by: context.by() };
+        order_in_force(context, &self.destination, Some(&order)).await
+    }
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct OrderInForce {
+    pub id: Option<i64>,
+    pub order: Option<store::StandingOrder>,
+}
+
+async fn order_in_force(
+    context: &Context,
+    destination: &str,
+    new: Option<&store::StandingOrder>,
+) -> Result<Done<OrderInForce>> {
+    let Some((id, order)) = destinations::standing_order(&context.pool, context.tenant, destination, new).await? else {
+        return Ok(Done::new("NoOrder", "its failed jobs wait for a person.", OrderInForce { id: None, order: None }));
+    };
+    let times = words::counted(order.times.unsigned_abs(), "time");
+    let sentence =
+        format!("standing order {id} of {} replaces an unsent delivery up to {times}: {}", order.by, order.reason);
+    Ok(Done::new("InForce", sentence, OrderInForce { id: Some(id), order: Some(order) }))
+}

@@ -1,0 +1,68 @@
+//! Where an operation is, and who may ask for it.
+
+use waybill_rules::access::AccessRole;
+use waybill_rules::job::status::Role;
+
+#[derive(Debug, Clone, Copy)]
+pub struct Route {
+    /// In the audit, and its `operationId`.
+    pub name: &'static str,
+    pub method: &'static str,
+    /// Below `/v1`. `{field}` stands for that field of the request.
+    pub path: &'static str,
+    pub role: AccessRole,
+    pub scope: Scope,
+    /// The least login that can do it.
+    pub login: Role,
+    /// The HTTP status of a success.
+    pub status: u16,
+    /// With this `outcome`, the status is 202 instead.
+    pub pending: &'static [&'static str],
+    /// It needs bundles or a partner's secrets, which only a worker has.
+    pub at_worker: bool,
+    /// Its answer has a secret or a tenant's data, and is never stored.
+    pub confidential: bool,
+    /// Its own statement writes its idempotency key and its entry in the audit.
+    pub atomic: bool,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Scope {
+    /// The role is needed for the one tenant that the request is about.
+    Tenant,
+    /// It covers the tenants for which the caller has the role.
+    Granted,
+    /// The role is needed for all tenants.
+    Installation,
+}
+
+impl Route {
+    pub(crate) const fn get(name: &'static str, path: &'static str) -> Self {
+        Self { method: "GET", login: Role::Reader, ..Self::post(name, path, AccessRole::Reader) }
+    }
+
+    pub(crate) const fn post(name: &'static str, path: &'static str, role: AccessRole) -> Self {
+        Self {
+            name,
+            method: "POST",
+            path,
+            role,
+            scope: Scope::Tenant,
+            login: Role::Api,
+            status: 200,
+            pending: &[],
+            at_worker: false,
+            confidential: false,
+            atomic: false,
+        }
+    }
+
+    pub fn writes(&self) -> bool {
+        self.method != "GET"
+    }
+
+    /// The fields that are part of the path.
+    pub fn path_fields(&self) -> impl Iterator<Item = &'static str> {
+        self.path.split('/').filter_map(|part| part.strip_prefix('{')?.strip_suffix('}'))
+    }
+}

@@ -1,0 +1,37 @@
+//! The secrets of tokens: 256 random bits, so a plain digest protects them.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use sha2::{Digest, Sha256};
+use uuid::Uuid;
+use waybill_store::tokens::{self, NewToken};
+use waybill_store::{Pool, StoreError, Timestamp};
+
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct IssuedToken {
+    pub id: Uuid,
+    /// Shown this once.
+    pub token: String,
+    pub expires_at: Timestamp,
+}
+
+pub async fn issue(pool: &Pool, new: &NewToken<'_>) -> Result<IssuedToken, StoreError> {
+    // The prefix lets scanners find one that has leaked.
+    let token = format!("waybill_{}", random());
+    let (id, expires_at) = tokens::create(pool, new, &digest(&token)).await?;
+    Ok(IssuedToken { id, token, expires_at })
+}
+
+/// Letters and digits only.
+pub fn random() -> String {
+    data_encoding::BASE32_NOPAD.encode(&rand::random::<[u8; 32]>()).to_lowercase()
+}
+
+pub fn digest(secret: &str) -> [u8; 32] {
+    Sha256::digest(secret).into()
+}
+
+/// For what must not be recorded although somebody has typed it in place of an id.
+pub(crate) fn is_token(text: &str) -> bool {
+    text.contains("waybill_") && text.len() >= 60
+}

@@ -1,0 +1,264 @@
+//! NATS JetStream as the broker: a work-queue stream, a subject and a shared pull consumer for each destination.
+//!
+//! Only [`Nats::ensure_stream`] creates the stream, so that its caller learns of every loss. Priorities decide the order
+//! in which wake-ups leave the outbox, and nothing after that.
+
+use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_nats::connection::State;
+use async_nats::jetstream::consumer::{AckPolicy, PullConsumer, pull};
+use async_nats::jetstream::context::{GetStreamErrorKind, PublishError, PublishErrorKind};
+use async_nats::jetstream::stream::{self, RetentionPolicy, StorageType};
+use async_nats::jetstream::{self, AckKind, ErrorCode};
+use async_nats::{Client, ConnectOptions, HeaderMap, ServerAddr};
+use futures::future::{BoxFuture, try_join_all};
+use futures::{StreamExt, TryStreamExt};
+use time::OffsetDateTime;
+use tokio::sync::{Mutex, Notify};
+use tokio_util::task::AbortOnDropHandle;
+use uuid::Uuid;
+
+use crate::wakeup::{BrokerError, Hold, Published, Wakeup};
+
+const STREAM: &str = "WAYBILL";
+const SUBJECTS: &str = "waybill.wake.*";
+/// Outside the stream: it only shortens the workers' wait.
+const HINT: &str = "waybill.hint";
+const ANSWER_WITHIN: Duration = Duration::from_secs(4);
+
+/// A connection that comes back by itself. Cheap to clone.
+#[derive(Debug, Clone)]
+pub struct Nats(Arc<Connection>);
+
+#[derive(Debug)]
+struct Connection {
+    client: Client,
+    context: jetstream::Context,
+    place: String,
+    /// By destination, each with the time at which its stream was created.
+    consumers: Mutex<HashMap<Uuid, (OffsetDateTime, PullConsumer)>>,
+    hinted: Arc<Notify>,
+    _hints: AbortOnDropHandle<()>,
+}
+
+impl Nats {
+    /// `urls`: separated by commas; the first may have `user:password@` or `token@`. Succeeds also while no server answers.
+    pub fn connect(urls: &str) -> BoxFuture<'_, Result<Self, async_nats::Error>> {
+        Box::pin(async move {
+            let servers: Vec<ServerAddr> = urls.split(',').map(|url| url.trim().parse()).collect::<Result<_, _>>()?;
+            let places: Vec<_> = servers.iter().map(|server| format!("{}:{}", server.host(), server.port())).collect();
+            let plain = |text| percent_encoding::percent_decode_str(text).decode_utf8_lossy().into_owned();
+            let options = match servers.first().map(|server| (server.username(), server.password())) {
+                Some((Some(user), Some(password))) => {
+                    ConnectOptions::with_user_and_password(plain(user), plain(password))
+                }
+                Some((Some(token), None)) => ConnectOptions::with_token(plain(token)),
+                Some((None, _)) | None => ConnectOptions::new(),
+            };
+            let client = options
+                .name("waybill")
+                .ping_interval(Duration::from_secs(5))
+                .retry_on_initial_connect()
+                .connect(&*servers)
+                .await?;
+            let (mut hints, hinted) = (client.subscribe(HINT).await?, Arc::new(Notify::new()));
+            let notify = Arc::clone(&hinted);
+            let hints = tokio::spawn(async move {
+                while hints.next().await.is_some() {
+                    notify.notify_one();
+                }
+            });
+            let place = places.join(", ");
+            if !matches!(tokio::time::timeout(ANSWER_WITHIN, client.flush()).await, Ok(Ok(()))) {
+                tracing::error!(
+                    "the broker, NATS at {place}, cannot be reached or refuses the login; jobs wait until it answers"
+                );
+            }
+            let context = jetstream::new(client.clone());
+            Ok(Self(Arc::new(Connection {
+                client,
+                context,
+                place,
+                consumers: Mutex::default(),
+                hinted,
+                _hints: AbortOnDropHandle::new(hints),
+            })))
+        })
+    }
+
+    pub fn is_connected(&self) -> bool {
+        self.0.client.connection_state() == State::Connected
+    }
+
+    /// True if the stream had to be created: every wake-up that it had is lost.
+    pub fn ensure_stream(&self, replicas: usize) -> BoxFuture<'_, Result<bool, BrokerError>> {
+        self.ask("ensure_stream", Box::pin(async move {
+            match self.0.context.get_stream(STREAM).await {
+                Ok(_) => return Ok(false),
+                Err(error) if matches!(error.kind(), GetStreamErrorKind::JetStream(said) if said.error_code() == ErrorCode::STREAM_NOT_FOUND) => {}
+                Err(error) => return Err(error.into()),
+            }
+            let config = stream::Config {
+                name: STREAM.to_owned(),
+                subjects: vec![SUBJECTS.to_owned()],
+                retention: RetentionPolicy::WorkQueue,
+                storage: StorageType::File,
+                duplicate_window: Duration::from_mins(10),
+                num_replicas: replicas,
+                ..stream::Config::default()
+            };
+            self.0.context.create_stream(config).await?;
+            Ok(true)
+        }))
+    }
+
+    pub(crate) fn hinted(&self) -> Arc<Notify> {
+        Arc::clone(&self.0.hinted)
+    }
+
+    /// `page`: messages and their jobs. `queued`: the destinations of the jobs that still need a wake-up.
+    pub(crate) fn publish<'a>(
+        &'a self,
+        page: &'a [(Uuid, Uuid)],
+        queued: HashMap<Uuid, Uuid>,
+    ) -> BoxFuture<'a, Result<Vec<Published>, BrokerError>> {
+        self.ask(
+            "publish",
+            Box::pin(async move {
+                let each: Vec<_> = page
+                    .iter()
+                    .map(|(message, job)| self.publish_one(*message, *job, queued.get(job).copied()))
+                    .collect();
+                let published = try_join_all(each).await?;
+                self.0.client.publish(HINT, "".into()).await?;
+                Ok(published)
+            }),
+        )
+    }
+
+    async fn publish_one(
+        &self,
+        message: Uuid,
+        job: Uuid,
+        destination: Option<Uuid>,
+    ) -> Result<Published, PublishError> {
+        let Some(destination) = destination else { return Ok(Published::NothingToWake) };
+        let mut headers = HeaderMap::new();
+        headers.insert(async_nats::header::NATS_MESSAGE_ID, message.to_string());
+        let sent = self.0.context.publish_with_headers(subject(destination), headers, job.to_string().into()).await?;
+        Ok(if sent.await?.duplicate { Published::Duplicate } else { Published::Accepted })
+    }
+
+    /// Asks the stream which destinations have anything, and gives each of those its share.
+    pub(crate) fn receive<'a>(
+        &'a self,
+        served: &'a [Uuid],
+        most: usize,
+        hold: Duration,
+    ) -> BoxFuture<'a, Result<Vec<Wakeup>, BrokerError>> {
+        self.ask(
+            "receive",
+            Box::pin(async move {
+                let stream = self.0.context.get_stream_no_info(STREAM).await?;
+                let info = stream.info_with_subjects(SUBJECTS).await?;
+                let created = info.info.created;
+                let filled: HashSet<String> = info.map_ok(|(subject, _)| subject).try_collect().await?;
+                let asked: Vec<Uuid> =
+                    served.iter().copied().filter(|destination| filled.contains(&subject(*destination))).collect();
+                let mut received = Vec::new();
+                for (index, destination) in asked.iter().copied().enumerate() {
+                    let share = most.saturating_sub(received.len()).div_ceil(asked.len() - index);
+                    if share == 0 {
+                        break;
+                    }
+                    // It is put back only if it worked.
+                    let kept = self.0.consumers.lock().await.remove(&destination).filter(|(of, _)| *of == created);
+                    let consumer = match kept {
+                        Some((_, consumer)) => consumer,
+                        None => {
+                            stream
+                                .get_or_create_consumer(&destination.to_string(), consumer_config(destination, hold))
+                                .await?
+                        }
+                    };
+                    let mut messages = consumer.fetch().max_messages(share).messages().await?;
+                    while let Some(message) = messages.try_next().await? {
+                        match wakeup(&message, destination) {
+                            Some(wakeup) => received.push(wakeup),
+                            None => message.ack_with(AckKind::Term).await?,
+                        }
+                    }
+                    self.0.consumers.lock().await.insert(destination, (created, consumer));
+                }
+                Ok(received)
+            }),
+        )
+    }
+
+    /// Settles a wake-up or, with a delay, hands it back.
+    pub(crate) fn answer<'a>(
+        &'a self,
+        reply: &'a str,
+        delay: Option<Duration>,
+    ) -> BoxFuture<'a, Result<bool, BrokerError>> {
+        let kind = delay.map_or(AckKind::Ack, |delay| AckKind::Nak(Some(delay).filter(|delay| !delay.is_zero())));
+        self.ask(
+            "answer",
+            Box::pin(async move { Ok(self.0.client.request(reply.to_owned(), kind.into()).await.map(|_| true)?) }),
+        )
+    }
+
+    fn ask<'a, T: 'a>(
+        &'a self,
+        act: &'static str,
+        request: BoxFuture<'a, Result<T, async_nats::Error>>,
+    ) -> BoxFuture<'a, Result<T, BrokerError>> {
+        Box::pin(async move {
+            let named = |what: &str| format!("NATS at {}: {what}", self.0.place).into();
+            if !self.is_connected() {
+                return Err(BrokerError::Unreachable { act, source: named("not connected") });
+            }
+            let late = |_| BrokerError::Unanswered { act, source: named("no answer in time") };
+            tokio::time::timeout(ANSWER_WITHIN, request).await.map_err(late)?.map_err(|error| {
+                let source = named(&error.to_string());
+                match error.downcast_ref().map(PublishError::kind) {
+                    Some(PublishErrorKind::StreamNotFound) => BrokerError::Unreachable { act, source },
+                    Some(PublishErrorKind::TimedOut | PublishErrorKind::BrokenPipe) => {
+                        BrokerError::Unanswered { act, source }
+                    }
+                    _ => BrokerError::Refused { act, source },
+                }
+            })
+        })
+    }
+}
+
+fn subject(destination: Uuid) -> String {
+    format!("waybill.wake.{destination}")
+}
+
+/// A wake-up may be put off any number of times, and any number of them at once.
+fn consumer_config(destination: Uuid, hold: Duration) -> pull::Config {
+    pull::Config {
+        durable_name: Some(destination.to_string()),
+        filter_subject: subject(destination),
+        ack_policy: AckPolicy::Explicit,
+        ack_wait: hold,
+        max_deliver: -1,
+        max_ack_pending: -1,
+        ..pull::Config::default()
+    }
+}
+
+/// None if somebody else published it.
+fn wakeup(message: &jetstream::Message, destination: Uuid) -> Option<Wakeup> {
+    Some(Wakeup {
+        message: message.headers.as_ref()?.get(async_nats::header::NATS_MESSAGE_ID)?.as_str().parse().ok()?,
+        job: Uuid::try_parse_ascii(&message.payload).ok()?,
+        destination,
+        deliveries: message.info().ok()?.delivered.try_into().unwrap_or(i32::MAX),
+        hold: Hold::Reply(message.reply.as_ref()?.to_string()),
+    })
+}

@@ -1,0 +1,75 @@
+//! What both brokers answer with.
+
+use std::error::Error;
+
+use uuid::Uuid;
+use waybill_store::StoreError;
+
+/// A wake-up that this worker holds.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Wakeup {
+    pub message: Uuid,
+    pub job: Uuid,
+    /// The job's destination when it was published. The row tells the present one.
+    pub destination: Uuid,
+    /// Receipts so far, this one included.
+    pub deliveries: i32,
+    pub(crate) hold: Hold,
+}
+
+/// What proves that a worker holds a wake-up.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Hold {
+    Row(Uuid),
+    /// The subject at which NATS takes the answer.
+    Reply(String),
+}
+
+/// The row that a claim can delete itself, if the database is the broker.
+pub fn row_of(wakeup: &Wakeup) -> Option<Uuid> {
+    matches!(wakeup.hold, Hold::Row(_)).then_some(wakeup.message)
+}
+
+/// What the broker said to a publish. Each means that the outbox entry is done.
+#[must_use]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
+pub enum Published {
+    Accepted,
+    /// It has this message id already.
+    Duplicate,
+    /// The job is gone or not queued; whatever queues it again writes a wake-up of its own.
+    NothingToWake,
+}
+
+/// Why the broker did not do what was asked. Each may be tried again.
+#[derive(Debug, thiserror::Error)]
+pub enum BrokerError {
+    #[error(
+        "{act}: the broker could not be reached, and nothing was sent; check that it is running and accepts this login"
+    )]
+    Unreachable { act: &'static str, source: Box<dyn Error + Send + Sync> },
+    #[error("{act}: the broker's answer was lost; it may have been done")]
+    Unanswered { act: &'static str, source: Box<dyn Error + Send + Sync> },
+    #[error("{act}: the broker refused it; the broker's log says why")]
+    Refused { act: &'static str, source: Box<dyn Error + Send + Sync> },
+}
+
+impl BrokerError {
+    /// A stable code for the outbox and for metrics.
+    pub const fn code(&self) -> &'static str {
+        match self {
+            Self::Unreachable { .. } => "broker_unreachable",
+            Self::Unanswered { .. } => "broker_unanswered",
+            Self::Refused { .. } => "broker_refused",
+        }
+    }
+
+    pub(crate) fn of(act: &'static str, error: StoreError) -> Self {
+        let source = Box::new(error);
+        match *source {
+            StoreError::NeverSent { .. } => Self::Unreachable { act, source },
+            StoreError::MaybeCommitted { .. } => Self::Unanswered { act, source },
+            StoreError::Answered { .. } | StoreError::Unreadable { .. } => Self::Refused { act, source },
+        }
+    }
+}

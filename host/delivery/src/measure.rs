@@ -1,0 +1,34 @@
+//! The worker's metrics.
+
+use std::time::Duration;
+
+use waybill_attempt::Terminal;
+use waybill_plugin::{Destination, Registry};
+use waybill_telemetry::metric::{ATTEMPT_SECONDS, ATTEMPTS, LEASES_LOST};
+
+const OUTCOMES: [&str; 7] = ["Completed", "Failed", "OutcomeUnknown", "Stopped", "Queued", "LeaseLost", "Unwritten"];
+
+/// Makes the counters of every served destination exist, so that their first increase shows.
+pub fn register_metrics(registry: &Registry) {
+    for destination in registry.bundles().iter().flat_map(|bundle| &bundle.destinations) {
+        for outcome in OUTCOMES {
+            metrics::counter!(ATTEMPTS, &labels(destination, outcome)).increment(0);
+        }
+    }
+}
+
+pub(crate) fn attempt_ended(destination: &Destination, terminal: &Terminal, took: Duration) {
+    let outcome = match terminal {
+        Terminal::Written(status) => status.as_str(),
+        Terminal::NotOwner => "LeaseLost",
+        Terminal::Unwritten { .. } => "Unwritten",
+    };
+    metrics::counter!(LEASES_LOST).increment(matches!(terminal, Terminal::NotOwner).into());
+    metrics::counter!(ATTEMPTS, &labels(destination, outcome)).increment(1);
+    metrics::histogram!(ATTEMPT_SECONDS, &labels(destination, outcome)).record(took);
+}
+
+fn labels(destination: &Destination, outcome: &str) -> [(&'static str, String); 3] {
+    let tenant = destination.tenant_name.clone().unwrap_or_else(|| destination.tenant.to_string());
+    [("tenant", tenant), ("destination", destination.name.clone()), ("outcome", outcome.to_owned())]
+}

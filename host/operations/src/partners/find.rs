@@ -1,0 +1,84 @@
+//! Finds a destination among the bundles.
+
+use std::collections::BTreeSet;
+
+use serde_json::json;
+use uuid::Uuid;
+use waybill_plugin::{Destination, Examined, Manifest};
+use waybill_store::Pool;
+
+use crate::bundles::{Bundles, DestinationStatus};
+use crate::error::OperationError;
+use crate::message::Message;
+
+/// The one destination with this name or id. `tenants`: only theirs count.
+pub async fn find<'b>(
+    pool: &Pool,
+    bundles: &'b Bundles,
+    tenants: Option<&[Uuid]>,
+    asked: &str,
+) -> Result<(&'b Manifest, &'b Destination), OperationError> {
+    let (mut served, mut refusal, mut ids) = (None, None, BTreeSet::new());
+    for bundle in &bundles.all {
+        for (status, destination) in bundles.statuses(pool, bundle).await? {
+            let is_named = status.name == asked || crate::ids::begins(status.destination, asked);
+            if !is_named || tenants.is_some_and(|tenants| !tenants.contains(&status.tenant)) {
+                continue;
+            }
+            ids.insert(status.destination);
+            // Of two bundles that have the same destination one is refused.
+            served = served.or(bundle.manifest.as_ref().zip(destination).filter(|_| !status.is_refused()));
+            refusal.get_or_insert_with(|| refused(bundle, &status));
+        }
+    }
+    match refusal {
+        Some(refusal) if ids.len() == 1 => served.ok_or(refusal),
+        // Nobody knows whose a bundle is that cannot be read.
+        Some(_) | None => {
+            Err(not_found(bundles, asked, &ids, if tenants.is_none() { unread(&bundles.all) } else { Vec::new() }))
+        }
+    }
+}
+
+fn not_found(bundles: &Bundles, asked: &str, ids: &BTreeSet<Uuid>, unread: Vec<String>) -> OperationError {
+    let (partners, ids) = (bundles.directory.display(), ids.iter().map(Uuid::to_string).collect::<Vec<_>>());
+    let text = if ids.is_empty() {
+        let text =
+            format!("the bundles in {partners} have no destination {asked:?}; `waybill partner list` shows their ids");
+        unread
+            .iter()
+            .fold(text, |text, problem| format!("{text}\nThis bundle cannot be read and may have it: {problem}"))
+    } else {
+        format!("several destinations in {partners} are named {asked:?}; specify one by its id: {}", ids.join(", "))
+    };
+    OperationError::not_found("NotFound", Message::new(text))
+        .with("destination", asked)
+        .with("of_that_name", ids)
+        .with("unread", unread)
+}
+
+/// A contract that no host takes in is not held against a server: what was found would pass for what is in force.
+fn refused(bundle: &Examined, status: &DestinationStatus) -> OperationError {
+    let (id, why) = (status.destination, status.why.as_deref().unwrap_or_default());
+    let text = format!(
+        "hosts refuse the bundle {}, so {} cannot be checked: {why}\nThe server was not contacted, and nothing was recorded. Fix the bundle (`waybill plugin inspect` shows all its problems), then run: ",
+        bundle.bundle, status.name
+    );
+    OperationError::conflict(
+        "Refused",
+        Message::new(text).action(crate::action::Action::CheckServer { tenant: status.tenant, destination: id }),
+    )
+    .with("destination", json!(id))
+    .with("bundle", bundle.bundle.as_str())
+    .with("why", why)
+    .with("in_database", status.in_database)
+    .with("recorded", false)
+}
+
+/// Bundles whose `destinations.toml` could not be read: what is asked for may be there.
+fn unread(bundles: &[Examined]) -> Vec<String> {
+    let unread = bundles.iter().filter(|bundle| bundle.destinations.is_empty());
+    unread
+        .flat_map(|bundle| bundle.problems.iter().map(move |problem| format!("{}: {problem}", bundle.bundle)))
+        .collect()
+}

@@ -1,0 +1,61 @@
+//! The first rows of a query, as a builder would get them.
+
+use std::time::Duration;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use waybill_plugin::{Destination, open_query};
+use waybill_source::{SourceError, Value};
+
+use crate::error::OperationError;
+use crate::message::Message;
+
+const WITHIN: Duration = Duration::from_secs(30);
+const LONGEST_VALUE: usize = 200;
+
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct Sample {
+    pub columns: Vec<String>,
+    /// Each value as text, cut after 200 characters.
+    pub rows: Vec<Vec<Option<String>>>,
+}
+
+pub async fn sample(
+    destination: &Destination,
+    query: Option<&str>,
+    scope: &[(String, String)],
+    most: usize,
+) -> Result<Sample, OperationError> {
+    let query = match (query, destination.queries.as_slice()) {
+        (Some(query), _) => query,
+        (None, [only]) => only,
+        (None, all) => return Err(OperationError::invalid(format!("name one of the destination's queries: {all:?}"))),
+    };
+    let read = async {
+        let mut open = open_query(destination, query, scope).await?;
+        let mut sample =
+            Sample { columns: open.columns().iter().map(|column| column.name.clone()).collect(), rows: Vec::new() };
+        while sample.rows.len() < most
+            && let Some(row) = open.next(1).await?.pop()
+        {
+            sample.rows.push(row.into_iter().map(text).collect());
+        }
+        Ok::<_, SourceError>(sample)
+    };
+    let late = |_| OperationError::try_again("QueryNotAsked", Message::new("the query gave no rows within 30 s"));
+    tokio::time::timeout(WITHIN, read)
+        .await
+        .map_err(late)?
+        .map_err(|error| OperationError::conflict("QueryRefused", Message::new(error.to_string())))
+}
+
+fn text(value: Value) -> Option<String> {
+    Some(match value {
+        Value::Null => return None,
+        Value::Boolean(value) => value.to_string(),
+        Value::Integer(value) => value.to_string(),
+        Value::Float(value) => value.to_string(),
+        Value::Text(text) => crate::words::bounded(&text, LONGEST_VALUE),
+        Value::Bytes(bytes) => format!("({} bytes)", bytes.len()),
+    })
+}

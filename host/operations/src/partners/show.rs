@@ -1,0 +1,105 @@
+//! One bundle in full.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use waybill_plugin::Destination;
+use waybill_remote::{Endpoint, SftpEndpoint};
+use waybill_store::Pool;
+
+use super::described::{Described, describe};
+use crate::bundles::{Bundles, DestinationStatus};
+use crate::error::OperationError;
+use crate::message::Message;
+use crate::server_check::findings_text;
+
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct PartnerDetails {
+    /// Its manifest, its contract in words, its components and its problems.
+    pub bundle: Value,
+    /// Hosts do not serve this version.
+    pub refused: bool,
+    pub destinations: Vec<DestinationDetails>,
+    /// All of it in words.
+    pub text: String,
+}
+
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct DestinationDetails {
+    pub stands: DestinationStatus,
+    /// Where the secret of its login is kept, never the secret itself.
+    pub secret: Option<String>,
+    pub host_keys: Option<Vec<String>>,
+    pub queries: Option<Vec<String>>,
+    pub digests: Value,
+}
+
+pub async fn show(pool: &Pool, bundles: &Bundles, asked: &str) -> Result<PartnerDetails, OperationError> {
+    let found = bundles.all.iter().find(|bundle| {
+        bundle.bundle == asked || bundle.manifest.as_ref().is_some_and(|manifest| manifest.partner == asked)
+    });
+    let Some(bundle) = found else {
+        let text = format!(
+            "there is no bundle {asked:?} in {}; `waybill partner list` shows the bundles there",
+            bundles.directory.display()
+        );
+        return Err(OperationError::not_found("NotFound", Message::new(text)).with("partner", asked));
+    };
+    let (destinations, described) = (bundles.statuses_with_reasons(pool, bundle).await?, describe(bundle));
+    let refused = !bundle.problems.is_empty() || destinations.iter().any(|(stands, _)| stands.is_refused());
+    let text = in_words(&described, refused, &destinations);
+    let details = |(stands, destination): (DestinationStatus, Option<&Destination>)| DestinationDetails {
+        stands,
+        secret: destination.and_then(login).map(|login| login.secret.to_string()),
+        host_keys: destination.and_then(login).map(|login| login.host_keys.clone()),
+        queries: destination.map(|destination| destination.queries.clone()),
+        digests: json!(destination.map(|destination| &destination.digests)),
+    };
+    Ok(PartnerDetails {
+        bundle: serde_json::to_value(described)?,
+        refused,
+        destinations: destinations.into_iter().map(details).collect(),
+        text,
+    })
+}
+
+fn in_words(
+    described: &Described,
+    is_refused: bool,
+    destinations: &[(DestinationStatus, Option<&Destination>)],
+) -> String {
+    let mut text = described.in_words();
+    if is_refused {
+        text = format!("REFUSED: hosts do not serve this version of the bundle.\n{text}");
+    }
+    for (stands, destination) in destinations {
+        text += &format!("\n\ndestination {}  {}\n", stands.destination, stands.name);
+        let why = stands.why.as_ref().map_or_else(String::new, |why| format!(": {why}"));
+        let mut lines = vec![("tenant", stands.tenant.to_string()), ("server", stands.server.clone())];
+        if let Some(login) = destination.and_then(login) {
+            lines.extend([("login", login.secret.to_string()), ("host keys", login.host_keys.join(", "))]);
+        }
+        lines.extend(destination.map(|destination| ("queries", destination.queries.join(", "))));
+        lines.extend([("status", format!("{}{why}", stands.how)), ("checked", stands.checked.clone())]);
+        lines.extend(stands.in_database.map(|revision| ("in database", format!("revision {revision}"))));
+        lines.extend(stands.next_after(&why).map(|next| ("after a fix", next.clone())));
+        for (label, value) in lines.into_iter().filter(|(_, value)| !value.is_empty()) {
+            text += &format!("  {label:11}  {value}\n");
+        }
+        if let Some(check) = &stands.check {
+            text += &check
+                .problem
+                .as_ref()
+                .map_or_else(|| findings_text(&check.findings), |problem| format!("  {:11}  {problem}", "problem"));
+        }
+    }
+    text
+}
+
+/// How a host logs in; a directory on this machine has no login, and an object store has two keys.
+fn login(destination: &Destination) -> Option<&SftpEndpoint> {
+    match &destination.endpoint {
+        Endpoint::Sftp(endpoint) => Some(endpoint),
+        Endpoint::Directory(_) | Endpoint::Objects(_) => None,
+    }
+}

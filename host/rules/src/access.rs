@@ -1,0 +1,73 @@
+//! Who may do what, for which tenant.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+
+/// Every role may read. `admin` may do everything.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum AccessRole {
+    Reader,
+    Creator,
+    Operator,
+    Replacer,
+    Reconciler,
+    Admin,
+}
+
+impl AccessRole {
+    pub const ALL: [Self; 6] =
+        [Self::Reader, Self::Creator, Self::Operator, Self::Replacer, Self::Reconciler, Self::Admin];
+
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Reader => "reader",
+            Self::Creator => "creator",
+            Self::Operator => "operator",
+            Self::Replacer => "replacer",
+            Self::Reconciler => "reconciler",
+            Self::Admin => "admin",
+        }
+    }
+
+    fn includes(self, other: Self) -> bool {
+        self == other || self == Self::Admin || other == Self::Reader
+    }
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Grant {
+    pub role: AccessRole,
+    /// Null: all tenants, and the installation itself.
+    pub tenant: Option<Uuid>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Grants(pub Vec<Grant>);
+
+impl Grants {
+    pub fn everything() -> Self {
+        Self::of(&[AccessRole::Admin], &[None])
+    }
+
+    /// Each of these roles for each of these tenants.
+    pub fn of(roles: &[AccessRole], tenants: &[Option<Uuid>]) -> Self {
+        let roles = AccessRole::ALL.into_iter().filter(|role| roles.contains(role));
+        Self(roles.flat_map(|role| tenants.iter().map(move |&tenant| Grant { role, tenant })).collect())
+    }
+
+    /// Whether they give this role for a tenant or, without one, for the installation.
+    pub fn allow(&self, role: AccessRole, tenant: Option<Uuid>) -> bool {
+        self.0.iter().any(|grant| grant.role.includes(role) && (grant.tenant.is_none() || grant.tenant == tenant))
+    }
+
+    /// The tenants for which they give this role; `None`: all.
+    pub fn tenants(&self, role: AccessRole) -> Option<Vec<Uuid>> {
+        let giving = self.0.iter().filter(|grant| grant.role.includes(role));
+        let mut tenants: Vec<Uuid> = giving.map(|grant| grant.tenant).collect::<Option<_>>()?;
+        tenants.sort_unstable();
+        tenants.dedup();
+        Some(tenants)
+    }
+}

@@ -1,0 +1,251 @@
+//! Puts a host's parts together. Each role opens only its own logins.
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::Context as _;
+use tokio::sync::Notify;
+use tokio_util::sync::CancellationToken;
+use waybill_api::relay::Responder;
+use waybill_api::{Gateway, LocalWorker};
+use waybill_attempt::SharedResources;
+use waybill_broker::{Nats, Receiver, publisher_over, receiver_over};
+use waybill_delivery::{Bounds, Worker, WorkerParts};
+use waybill_outbox::{DispatcherSettings, DrainPolicy};
+use waybill_plugin::Registry;
+use waybill_remote::{SessionLimits, Sessions};
+use waybill_rules::job::status::Role;
+use waybill_spool::Spool;
+use waybill_store::hosts::{HostReport, HostRole};
+use waybill_store::{self as store, Pool};
+use waybill_upkeep::{
+    self as upkeep, Duties, Reconciler, ReconcilerSettings, Recovery, RecoverySettings, StreamKeeper,
+};
+use waybill_web::{Server, webhooks};
+
+use crate::config::{self, Config};
+use crate::database;
+use crate::expiries::Expiries;
+use crate::heartbeat::Heartbeat;
+
+/// How long a received wake-up is kept from other workers; policy and claim fit into it many times.
+const HOLD: Duration = Duration::from_secs(30);
+/// How often wake-ups are looked for without a hint, which bounds how late a delayed one is.
+const POLL: Duration = Duration::from_secs(1);
+/// Jobs that are created within this time share a hint, and so a page of the outbox.
+const BETWEEN_HINTS: Duration = Duration::from_millis(20);
+
+pub(crate) struct Assembly<'a> {
+    pub config: &'a Config,
+    pub name: String,
+    pub stop: CancellationToken,
+    pub registry: Registry,
+    pub nats: Option<Nats>,
+    pub duties: Duties,
+    pub pools: Vec<Pool>,
+}
+
+impl Assembly<'_> {
+    async fn open(&mut self, role: Role, connections: u32) -> anyhow::Result<Pool> {
+        let pool = database::open(self.config, self.config.database_url()?, role, connections).await?;
+        self.pools.push(pool.clone());
+        Ok(pool)
+    }
+
+    /// The first pool of the first of these logins that is open.
+    pub fn pool(&self, roles: &[Role]) -> Option<Pool> {
+        roles.iter().find_map(|role| self.pools.iter().find(|pool| pool.role() == *role)).cloned()
+    }
+
+    /// For what every host does, whatever its roles.
+    pub fn any_pool(&self) -> anyhow::Result<Pool> {
+        self.pool(&[Role::Api, Role::Recovery, Role::Worker]).context(
+            "this host has nothing to do: give it the role worker or upkeep, or set [http] listen for the role api",
+        )
+    }
+
+    pub async fn worker(&mut self) -> anyhow::Result<Worker> {
+        let settings = &self.config.worker;
+        let pool = self
+            .open(Role::Worker, u32::try_from(settings.concurrency).unwrap_or(u32::MAX).saturating_add(4).min(64))
+            .await?;
+        let responder = Responder::new(pool.clone(), self.registry.clone(), config::partners_directory(self.config));
+        self.duties.every("responder", POLL, responder, |duty| Box::pin(duty.run_once()));
+        let data = &self.config.directories.data;
+        std::fs::create_dir_all(data)
+            .with_context(|| format!("the data directory {} cannot be created", data.display()))?;
+        Ok(Worker::new(WorkerParts {
+            keeper_pool: self.open(Role::Worker, 4).await?,
+            receiver: receiver_over(Receiver::new(pool.clone(), &self.name, HOLD), self.nats.clone()),
+            poll: POLL,
+            name: self.name.clone(),
+            pool,
+            registry: self.registry.clone(),
+            means: SharedResources {
+                spool: Spool::open(&data.join("spool"))?,
+                sessions: Sessions::new(SessionLimits::default(), Duration::from_secs(settings.session_idle_seconds)),
+            },
+            lease: settings.lease(),
+            renew_every: settings.renew(),
+            watch_stop_every: Duration::from_millis(settings.stop_poll_milliseconds),
+            concurrency: settings.concurrency,
+            bounds: Bounds {
+                max_attempts: settings.max_attempts,
+                first_backoff: Duration::from_secs(settings.first_backoff_seconds),
+                longest_backoff: Duration::from_secs(settings.longest_backoff_seconds),
+                look_after: Duration::from_secs(self.config.reconciler.first_wait_seconds),
+            },
+        }))
+    }
+
+    pub async fn upkeep(&mut self) -> anyhow::Result<()> {
+        let (config, seconds) = (self.config, Duration::from_secs);
+        self.drains().await?;
+        let pool = self.open(Role::Recovery, 4).await?;
+        let inspector =
+            upkeep::inspector_beside_workers(self.registry.clone(), seconds(config.worker.session_idle_seconds));
+        let first_wait = seconds(config.reconciler.first_wait_seconds);
+
+        let settings = RecoverySettings {
+            owner: self.name.clone(),
+            max_attempts: config.worker.max_attempts,
+            lease: config.worker.lease(),
+            look_after: first_wait,
+        };
+        let recovery = Recovery::new(pool.clone(), inspector.clone(), settings);
+        self.duties
+            .every("recovery", seconds(config.recovery.every_seconds), recovery, |duty| Box::pin(duty.run_once()));
+
+        let settings = ReconcilerSettings {
+            owner: self.name.clone(),
+            lease: seconds(config.reconciler.lease_seconds),
+            first_wait,
+            longest_wait: seconds(config.reconciler.longest_wait_seconds),
+        };
+        let reconciler = upkeep::reconciler_until(
+            Reconciler::new(self.open(Role::Reconciler, 4).await?, inspector, settings),
+            self.stop.clone(),
+        );
+        self.duties.every("reconciler", seconds(config.reconciler.every_seconds), reconciler, |duty| {
+            Box::pin(duty.run_once())
+        });
+
+        let sweeper =
+            upkeep::sweeper_for_broker(pool.clone(), seconds(config.sweeper.threshold_seconds), self.nats.is_none());
+        self.duties.every("sweeper", seconds(config.sweeper.every_seconds), sweeper, |duty| Box::pin(duty.run_once()));
+        if let Some(nats) = self.nats.clone() {
+            let keeper = StreamKeeper::new(nats, config.broker.replicas.into(), pool);
+            self.duties.every("stream_keeper", seconds(2), keeper, |duty| Box::pin(duty.run_once()));
+        }
+        Ok(())
+    }
+
+    /// The dispatcher, and a drain for each webhook.
+    async fn drains(&mut self) -> anyhow::Result<()> {
+        let (given, owner, pool) =
+            (&self.config.dispatcher, self.outbox_owner(), self.open(Role::Dispatcher, 3).await?);
+        let policy = DrainPolicy {
+            claim_leases: given.claim_leases,
+            max_claims: given.dead_letter_on_max_claims.then_some(given.max_claims.into()),
+            max_failures: given.dead_letter_on_max_failures.then_some(given.max_failures.into()),
+        };
+        if !policy.claim_leases {
+            tracing::warn!(
+                "claim leases are off: if another host has the role upkeep, both will emit the same wake-ups and webhooks"
+            );
+        }
+        let settings = DispatcherSettings {
+            page: given.page,
+            lease: Duration::from_secs(given.lease_seconds),
+            ..DispatcherSettings::new(&owner)
+        };
+        let publisher = publisher_over(pool.clone(), self.nats.clone());
+        let dispatcher = upkeep::dispatcher_with_policy(pool.clone(), publisher, settings, policy, self.stop.clone())?;
+        let every = Duration::from_millis(given.poll_milliseconds);
+        let wake = self.duties.every("dispatcher", every, dispatcher, |duty| Box::pin(duty.run_once()));
+        self.duties.add_endless(upkeep::relay_outbox_hints(pool.clone(), wake));
+        for webhook in &self.config.webhook {
+            let drain = webhooks::drain(webhook, pool.clone(), &owner, policy, self.stop.clone())?.checked()?;
+            store::events::subscribe(&pool, &webhook.name, &webhook.events, webhook.tenant).await?;
+            self.duties.every("webhook", every, drain, |duty| Box::pin(duty.run_once()));
+        }
+        Ok(())
+    }
+
+    fn outbox_owner(&self) -> String {
+        self.config.dispatcher.owner.clone().unwrap_or_else(|| self.name.clone())
+    }
+
+    /// Answers with the address at which it listens, if it does.
+    pub async fn http(&mut self, api: bool) -> anyhow::Result<Option<String>> {
+        let (settings, wrote) = (&self.config.http, Arc::new(Notify::new()));
+        let Some(address) = settings.listen else { return Ok(None) };
+        if api {
+            let pool = self.open(Role::Api, 8).await?;
+            self.duties.every("event_stream", POLL, pool.clone(), |pool| Box::pin(store::events::advance(pool)));
+            self.duties.add_endless(hint_dispatchers(pool, Arc::clone(&wrote)));
+        }
+        let gateway = Gateway {
+            corrector: if api && settings.corrections && !settings.read_only {
+                Some(self.open(Role::Corrector, 2).await?)
+            } else {
+                None
+            },
+            pool: self.any_pool()?,
+            worker: self.pool(&[Role::Worker]).map(|pool| LocalWorker { pool, registry: Some(self.registry.clone()) }),
+            partners: config::partners_directory(self.config),
+            read_only: settings.read_only,
+            wrote: Some(wrote),
+        };
+        let server = Server::bind(address, settings, gateway, api, self.stop.clone()).await?;
+        let url = server.url.clone();
+        self.duties.add(server.run());
+        Ok(Some(url))
+    }
+
+    pub async fn heartbeat(&mut self, roles: Vec<HostRole>) -> anyhow::Result<()> {
+        let (config, drains) = (self.config, roles.contains(&HostRole::Upkeep));
+        let mut certificates: BTreeSet<_> = config.http.certificate_file.iter().cloned().collect();
+        for pool in &self.pools {
+            certificates.extend(
+                waybill_postgres::parse(config.database_url()?, Some(pool.role().login()))?
+                    .certificates
+                    .into_iter()
+                    .map(PathBuf::from),
+            );
+        }
+        let report = HostReport {
+            broker: (roles != [HostRole::Api])
+                .then(|| if self.nats.is_some() { "nats" } else { "postgres" }.to_owned()),
+            outbox_owner: drains.then(|| self.outbox_owner()),
+            claim_leases_off: drains && !config.dispatcher.claim_leases,
+            ..HostReport::default()
+        };
+        let heartbeat = Heartbeat {
+            pool: self.any_pool()?,
+            name: self.name.clone(),
+            roles,
+            registry: self.registry.clone(),
+            nats: self.nats.clone(),
+            data: config.directories.data.clone(),
+            report,
+            expiries: Expiries::new(certificates),
+            last: None.into(),
+        };
+        heartbeat.run_once().await?;
+        self.duties.every("heartbeat", POLL, heartbeat, |duty| Box::pin(duty.run_once()));
+        Ok(())
+    }
+}
+
+async fn hint_dispatchers(pool: Pool, wrote: Arc<Notify>) {
+    loop {
+        wrote.notified().await;
+        if let Err(error) = store::hint_outbox(&pool).await {
+            tracing::debug!(%error, "the dispatchers were not told; they will look by themselves");
+        }
+        tokio::time::sleep(BETWEEN_HINTS).await;
+    }
+}

@@ -1,0 +1,142 @@
+//! The host's database, configured or private, and logging in there.
+
+use std::path::Path;
+
+use anyhow::{Context as _, anyhow, bail};
+use waybill_embedded::postgres::{self, Postgres, PostgresError, SUPERUSER, Settings};
+use waybill_rules::job::status::Role;
+use waybill_store::{self as store, ConnectOptions, Pool};
+
+use crate::config::{self, Config};
+
+/// The database of a private PostgreSQL that the host's schema lives in.
+const EMBEDDED_DATABASE: &str = "postgres";
+
+/// A private PostgreSQL in the data directory.
+pub struct Embedded {
+    server: Postgres,
+}
+
+/// Starts the private PostgreSQL and brings its schema up to date.
+pub async fn start_embedded(config: &Config) -> anyhow::Result<Embedded> {
+    let server = Postgres::start(&Settings::new(embedded_directory(&config.directories.data))).await?;
+    let embedded = Embedded { server };
+    Box::pin(store::migrate(&embedded.url())).await.context("the private database was not migrated")?;
+    Ok(embedded)
+}
+
+/// The private database's address with the superuser's login, whether it runs or not.
+pub fn embedded_url(config: &Config) -> anyhow::Result<String> {
+    Ok(postgres::address_of(&embedded_directory(&config.directories.data))?.url(SUPERUSER, EMBEDDED_DATABASE))
+}
+
+fn embedded_directory(data: &Path) -> std::path::PathBuf {
+    data.join("postgres")
+}
+
+impl Embedded {
+    /// With the superuser's login, which each of the host's pools replaces by its role's.
+    pub fn url(&self) -> String {
+        self.server.address().url(SUPERUSER, EMBEDDED_DATABASE)
+    }
+
+    /// Ends when the server does.
+    pub async fn died(&mut self) -> PostgresError {
+        self.server.died().await
+    }
+
+    pub async fn stop(self) -> anyhow::Result<()> {
+        Ok(self.server.stop().await?)
+    }
+}
+
+/// One pool of one role, for a command.
+pub async fn connect(config: &Config, embedded: bool, role: Role) -> anyhow::Result<Pool> {
+    let url = if embedded {
+        let directory = embedded_directory(&config.directories.data);
+        let Some(address) = postgres::running(&directory) else {
+            bail!(not_running(&directory));
+        };
+        address.url(SUPERUSER, EMBEDDED_DATABASE)
+    } else {
+        config.database_url()?.to_owned()
+    };
+    open(config, &url, role, 2).await
+}
+
+/// Most often it runs, and the command looks from elsewhere.
+fn not_running(directory: &Path) -> String {
+    let whole = std::path::absolute(directory).unwrap_or_else(|_| directory.to_owned());
+    let relative = if directory.is_absolute() {
+        ""
+    } else {
+        " That path is relative to the working directory: run this command where `serve --embedded` runs, or set WAYBILL_DATA to the same data directory for both."
+    };
+    format!(
+        "no private PostgreSQL is running in {}; start it with `waybill serve --embedded`.{relative}",
+        whole.display()
+    )
+}
+
+/// A pool on a database that has this program's schema, and has been shown the witness of the data directory.
+pub(crate) async fn open(config: &Config, url: &str, role: Role, connections: u32) -> anyhow::Result<Pool> {
+    let pool = log_in(url, role, connections).await?;
+    let installation = store::installation(&pool).await?;
+    // These two decide nothing about a job.
+    if !matches!(role, Role::Reader | Role::Dispatcher) {
+        store::keep_witness(&pool, &config.directories.data, installation.id).await?;
+    }
+    Ok(pool)
+}
+
+/// Logs what keeps this database from backing the guarantees, or from delivering.
+pub(crate) async fn report_database(pool: &Pool) -> anyhow::Result<()> {
+    if !store::installation(pool).await?.fsync {
+        tracing::error!(
+            "the database runs with fsync = off: after a power failure it may forget deliveries; turn it on"
+        );
+    }
+    if store::installation_is_held(pool).await? {
+        tracing::error!("the database was restored or failed over; all jobs are held back (waybill database show)");
+    }
+    Ok(())
+}
+
+async fn log_in(url: &str, role: Role, connections: u32) -> anyhow::Result<Pool> {
+    let options = ConnectOptions {
+        connections,
+        password: config::password(role),
+        ..ConnectOptions::new(url, format!("waybill {}", role.login().trim_start_matches("waybill_")))
+    };
+    waybill_postgres::parse(url, Some(role.login())).context("the database's address cannot be used")?;
+    store::connect_with_own_sessions(role, &options).await.map_err(|error| {
+        // The store's own sentence says the same in fewer words; its cause is what an operator needs beside this one.
+        let cause = std::error::Error::source(&error).map_or_else(|| error.to_string(), ToString::to_string);
+        let source = std::error::Error::source(&error).and_then(|source| source.downcast_ref());
+        if source.is_some_and(waybill_postgres::is_tls_failure) {
+            return anyhow!("no TLS connection to {} was made ({cause}); check `sslmode` and `sslrootcert` in the database's address", options.place());
+        }
+        if cause == store::SHARED_SESSIONS {
+            return anyhow!("at {}, {cause}", options.place());
+        }
+        anyhow!(
+            "logging in as {} at {} failed ({cause}); check that the database is running there, that `waybill migrate` was run, and that this login has a password, set in {}, or other access",
+            role.login(),
+            options.place(),
+            config::password_variable(role)
+        )
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_private_database_that_is_looked_for_in_the_wrong_place_is_told_with_both_ways_out() {
+        let told = not_running(Path::new("data/postgres"));
+        assert!(told.contains("relative to the working directory") && told.contains("WAYBILL_DATA"), "{told}");
+        let told = not_running(Path::new("/var/lib/waybill/postgres"));
+        assert!(told.contains("in /var/lib/waybill/postgres;") && !told.contains("relative"), "{told}");
+    }
+}

@@ -1,0 +1,62 @@
+//! A host's sign of life, with what `waybill doctor` can learn only from the host itself.
+
+use std::path::PathBuf;
+
+use tokio::sync::Mutex;
+use tokio::time::Instant;
+use uuid::Uuid;
+use waybill_broker::Nats;
+use waybill_plugin::Registry;
+use waybill_store::hosts::{self, HEARTBEAT, HostReport, HostRole};
+use waybill_store::{Pool, StoreError};
+
+use crate::expiries::Expiries;
+
+pub(crate) struct Heartbeat {
+    pub pool: Pool,
+    pub name: String,
+    pub roles: Vec<HostRole>,
+    pub registry: Registry,
+    pub nats: Option<Nats>,
+    pub data: PathBuf,
+    /// What does not change.
+    pub report: HostReport,
+    pub expiries: Expiries,
+    pub last: Mutex<Option<Beat>>,
+}
+
+pub(crate) struct Beat {
+    at: Instant,
+    serves: Vec<Uuid>,
+    broker_unreachable: bool,
+}
+
+impl Heartbeat {
+    /// Writes when it is time, or when something has changed that other hosts go by.
+    pub async fn run_once(&self) -> Result<(), StoreError> {
+        let (mut last, serves) = (self.last.lock().await, self.registry.destinations());
+        let broker_unreachable = self.nats.as_ref().is_some_and(|nats| !nats.is_connected());
+        if last.as_ref().is_some_and(|last| {
+            last.at.elapsed() < HEARTBEAT && last.serves == serves && last.broker_unreachable == broker_unreachable
+        }) {
+            return Ok(());
+        }
+        waybill_telemetry::metric::collect();
+        if self.roles.contains(&HostRole::Worker) {
+            waybill_delivery::register_metrics(&self.registry);
+        }
+        let theirs = waybill_store::clock(&self.pool).await?;
+        let report = HostReport {
+            clock_ahead_seconds: (waybill_telemetry::wall_clock() - theirs).as_seconds_f64(),
+            free_mib: rustix::fs::statvfs(&self.data)
+                .ok()
+                .map(|disk| u32::try_from(disk.f_bavail.saturating_mul(disk.f_frsize) >> 20).unwrap_or(u32::MAX)),
+            broker_unreachable,
+            expiries: self.expiries.read(&self.registry).await,
+            ..self.report.clone()
+        };
+        hosts::heartbeat(&self.pool, &self.name, &self.roles, &serves, &report).await?;
+        *last = Some(Beat { at: Instant::now(), serves, broker_unreachable });
+        Ok(())
+    }
+}

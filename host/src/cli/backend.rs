@@ -1,0 +1,135 @@
+//! Where a command's requests go: to a host over the API, or to the database. The answers are the same.
+
+use std::sync::OnceLock;
+
+use anyhow::Context;
+use futures::future::BoxFuture;
+use serde_json::Value;
+use waybill_api::{Call, Caller, Gateway, Operation, Route};
+use waybill_rules::access::Grants;
+use waybill_rules::job::status::Role;
+use waybill_service::app;
+use waybill_service::config::{self, Config, ConfigError};
+use waybill_store::Pool;
+use waybill_web::client::Client;
+
+use super::arguments::{By, Tenant, UsageError};
+use super::profiles::{self, Profile};
+
+pub(super) struct Backend {
+    pub config: Config,
+    pub embedded: bool,
+    profile: Option<String>,
+    pool: OnceLock<Pool>,
+}
+
+pub(super) struct Session {
+    channel: Channel,
+    tenant: Option<String>,
+}
+
+enum Channel {
+    Api(Client),
+    Database(Box<Gateway>, Caller),
+}
+
+impl Backend {
+    pub fn new(config: Config, embedded: bool, profile: Option<String>) -> Self {
+        Self { config, embedded, profile, pool: OnceLock::new() }
+    }
+
+    /// For a command of one request.
+    pub async fn ask<O: Operation>(&self, tenant: &Tenant, by: Option<&By>, request: O) -> anyhow::Result<O::Answer> {
+        self.open(O::ROUTE.login, tenant, by).await?.call(request).await
+    }
+
+    /// `login` and `by` count only at the database. `by` is given by commands that write.
+    pub async fn open(&self, login: Role, tenant: &Tenant, by: Option<&By>) -> anyhow::Result<Session> {
+        if let Some(profile) = self.remote()? {
+            let channel = Channel::Api(Client::new(&profile.server, &profile.token)?);
+            return Ok(Session { channel, tenant: tenant.typed.clone().or(profile.tenant) });
+        }
+        let name = by.map_or(Some(login.login().to_owned()), |by| by.name.clone());
+        let name = name.ok_or_else(|| {
+            UsageError("your name is needed for the record: add --as <WHO>, or set WAYBILL_AS".to_owned())
+        })?;
+        anyhow::ensure!(self.has_database(), "{}; or work over the API with `waybill login`", ConfigError::NoDatabase);
+        let pool = Box::pin(app::connect(&self.config, self.embedded, login)).await?;
+        self.pool.get_or_init(|| pool.clone());
+        let origin = waybill_store::audit::own_origin(&pool).await?;
+        let caller =
+            Caller { name, grants: Grants::everything(), origin, request_id: uuid::Uuid::new_v4().to_string() };
+        let gateway = Gateway::direct(pool, config::partners_directory(&self.config));
+        Ok(Session { channel: Channel::Database(Box::new(gateway), caller), tenant: tenant.typed.clone() })
+    }
+
+    /// Waits for writes under way.
+    pub async fn close(&self) {
+        if let Some(pool) = self.pool.get() {
+            pool.close().await;
+        }
+    }
+
+    fn has_database(&self) -> bool {
+        self.embedded || self.config.database.url.is_some()
+    }
+
+    /// What is named comes first; a configured database comes before the default profile.
+    fn remote(&self) -> anyhow::Result<Option<Profile>> {
+        match (&self.profile, config::variable("WAYBILL_SERVER")) {
+            (Some(_), _) | (_, Some(_)) if self.embedded => {
+                Err(UsageError("--embedded cannot go with --profile or WAYBILL_SERVER; choose one".to_owned()).into())
+            }
+            (Some(name), _) => {
+                let missing = || {
+                    UsageError(format!(
+                        "there is no profile {name:?}; make it with: waybill login URL --profile {name}"
+                    ))
+                };
+                Ok(Some(profiles::read()?.remove(name).ok_or_else(missing)?))
+            }
+            (None, Some(server)) => {
+                let token =
+                    config::variable("WAYBILL_TOKEN").context("WAYBILL_SERVER is set, and WAYBILL_TOKEN is not")?;
+                Ok(Some(Profile { server, token, tenant: None }))
+            }
+            (None, None) if self.has_database() => Ok(None),
+            (None, None) => Ok(profiles::read()?.remove(profiles::DEFAULT)),
+        }
+    }
+}
+
+impl Session {
+    pub async fn call<O: Operation>(&self, request: O) -> anyhow::Result<O::Answer> {
+        self.call_once(request, None).await
+    }
+
+    pub async fn call_once<O: Operation>(
+        &self,
+        request: O,
+        idempotency_key: Option<String>,
+    ) -> anyhow::Result<O::Answer> {
+        let answer = self.send(O::ROUTE, serde_json::to_value(request)?, idempotency_key).await?;
+        serde_json::from_value(answer)
+            .context("the request was done, but its answer cannot be read; use the host's version of this program")
+    }
+
+    fn send(
+        &self,
+        route: Route,
+        input: Value,
+        idempotency_key: Option<String>,
+    ) -> BoxFuture<'_, anyhow::Result<Value>> {
+        Box::pin(async move {
+            let (input, tenant) = (serde_json::from_value(input)?, self.tenant.clone());
+            Ok(match &self.channel {
+                Channel::Api(client) => client.call(&route, input, tenant.as_deref(), idempotency_key).await?,
+                Channel::Database(gateway, caller) => {
+                    gateway
+                        .perform(Call { operation: route.name, input, tenant, idempotency_key, caller: caller.clone() })
+                        .await?
+                }
+            })
+        })
+    }
+}

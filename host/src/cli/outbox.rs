@@ -1,0 +1,117 @@
+//! `waybill outbox`: dead letters.
+
+use uuid::Uuid;
+use waybill_api::requests::fields::{Limit, Words};
+use waybill_api::requests::outbox;
+use waybill_operations::words::bounded;
+use waybill_store::dead_letters::OutboxEntry;
+
+use crate::cli::arguments::{By, Tenant, words};
+use crate::cli::backend::Backend;
+use crate::cli::output::{Ended, Output, table};
+
+#[derive(Debug, clap::Subcommand)]
+pub(super) enum OutboxCommand {
+    /// List dead letters: wake-ups and webhooks that the drain has given up on.
+    #[command(after_help = "Example:\n  waybill outbox list --channel webhook:billing")]
+    List {
+        #[command(flatten)]
+        which: Selection,
+        /// List those instead that have failed and are still tried.
+        #[arg(long)]
+        retrying: bool,
+        /// Go on where an earlier page ended.
+        #[arg(long)]
+        cursor: Option<Uuid>,
+    },
+    /// Show an entry with its replays.
+    #[command(after_help = "Example:\n  waybill outbox show 5d1e07b2")]
+    Show {
+        /// Its id, or the beginning of a dead letter's.
+        message: String,
+    },
+    /// Send dead letters again, at least once and under the same ids.
+    #[command(
+        after_help = "Example:\n  waybill outbox replay --channel webhook:billing --reason 'it is back' --as ada@example.com"
+    )]
+    Replay {
+        /// Only this one.
+        message: Option<String>,
+        #[command(flatten)]
+        which: Selection,
+        /// The reason, for the record.
+        #[arg(long, value_name = "WORDS", value_parser = words)]
+        reason: String,
+        #[command(flatten)]
+        by: By,
+    },
+}
+
+#[derive(Debug, clap::Args)]
+pub(super) struct Selection {
+    /// Only this channel: `broker`, or `webhook:` and a name.
+    #[arg(long)]
+    channel: Option<String>,
+    /// How many, up to 500.
+    #[arg(long, default_value_t = 50)]
+    limit: u16,
+}
+
+impl OutboxCommand {
+    pub async fn run(self, backend: &Backend, output: Output) -> anyhow::Result<Ended> {
+        match self {
+            Self::List { which, retrying, cursor } => {
+                let request =
+                    outbox::ListDeadLetters { channel: which.channel, retrying, limit: Limit(which.limit), cursor };
+                let page = backend.ask(&Tenant::NONE, None, request).await?;
+                let rows = page.items.iter().map(|entry| {
+                    let why = entry.last_error_code.clone().or(entry.dead_reason_code.clone()).unwrap_or_default();
+                    [entry.message.to_string(), entry.channel.clone(), entry.kind.clone(), why]
+                });
+                let more =
+                    page.next.as_ref().map(|next| format!("\nThere are more: --cursor {next}")).unwrap_or_default();
+                output.answer(&page, || {
+                    if page.items.is_empty() {
+                        "none".to_owned()
+                    } else {
+                        table(["message", "channel", "kind", "why"], rows).to_string() + &more
+                    }
+                })?;
+            }
+            Self::Show { message } => {
+                let entry = backend.ask(&Tenant::NONE, None, outbox::ShowDeadLetter { message }).await?;
+                output.answer(&entry, || in_words(&entry))?;
+            }
+            Self::Replay { message, which, reason, by } => {
+                let request = outbox::ReplayDeadLetters {
+                    message,
+                    channel: which.channel,
+                    limit: Limit(which.limit),
+                    reason: Words(reason),
+                };
+                return output.done(&backend.ask(&Tenant::NONE, Some(&by), request).await?, "");
+            }
+        }
+        Ok(Ended::Done)
+    }
+}
+
+fn in_words(entry: &OutboxEntry) -> String {
+    let mut lines = vec![format!("message     {}: {} for {}", entry.message, entry.kind, entry.channel)];
+    lines.extend(entry.job.map(|job| format!("job         {job}")));
+    lines.push(format!("created     {}", entry.created_at));
+    for replay in entry.replays.iter() {
+        lines.push(format!("was dead    {}", replay.found));
+        lines.push(format!("replayed    {} by {}: {}", replay.recorded_at, replay.by, bounded(&replay.reason, 500)));
+    }
+    lines.push(format!("claims      {}, of which {} failed", entry.claims, entry.failures));
+    lines.extend(entry.last_error_code.as_ref().map(|code| format!("last error  {code}")));
+    lines.extend(
+        entry
+            .dead_lettered_at
+            .zip(entry.dead_reason_code.as_ref())
+            .map(|(at, code)| format!("dead        {at}: {code}")),
+    );
+    lines.extend(entry.published_at.map(|at| format!("published   {at}")));
+    lines.join("\n")
+}

@@ -1,0 +1,146 @@
+//! `waybill purge`: carries out `[retention]`.
+
+use std::io::Write;
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::Path;
+use std::time::Duration;
+
+use anyhow::Context;
+use serde_json::json;
+use uuid::Uuid;
+use waybill_operations::words::counted;
+use waybill_operations::{Action, Message, OperationError};
+use waybill_store::retention::{Expiring, OwnerSession, purge_expired, purge_history};
+
+use crate::cli::arguments::duration;
+use crate::cli::backend::Backend;
+use crate::cli::output::{Ended, Output};
+
+/// Delivery keys in one transaction.
+const KEYS: u16 = 100;
+/// Other rows in one transaction.
+const ROWS: u16 = 5000;
+
+/// Remove old history, events and idempotency keys, as `[retention]` says. Hosts can keep running.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Example:\n  waybill purge --admin-url postgres://postgres@localhost/waybill --dry-run\n\n\
+    It can be interrupted and repeated.\nExit code 0: done, or nothing is configured; 4: jobs are held back after a restore.")]
+pub(super) struct Purge {
+    /// The database's URL, with the login that ran `migrate`.
+    #[arg(long, env = "WAYBILL_ADMIN_URL", value_name = "URL", hide_env_values = true)]
+    admin_url: Option<String>,
+    /// Only count the jobs whose history would be removed.
+    #[arg(long)]
+    dry_run: bool,
+}
+
+impl Purge {
+    pub async fn run(self, backend: &Backend, output: Output) -> anyhow::Result<Ended> {
+        let policy = &backend.config.retention;
+        let age = |key, text: &Option<String>| {
+            text.as_deref().map(duration).transpose().map_err(|why| anyhow::anyhow!("[retention] {key}: {why}"))
+        };
+        let (history, events, keys) = (
+            age("history", &policy.history)?,
+            age("events", &policy.events)?,
+            age("idempotency_keys", &policy.idempotency_keys)?,
+        );
+        if history.or(events).or(keys).is_none() {
+            output.outcome("Off", "everything is kept, because the configuration has no [retention].", json!({}))?;
+            return Ok(Ended::Done);
+        }
+        let url = if backend.embedded {
+            Some(waybill_service::app::embedded_url(&backend.config)?)
+        } else {
+            self.admin_url.clone()
+        };
+        let mut session = OwnerSession::open(
+            &url.context("no administrator's login; pass --admin-url, set WAYBILL_ADMIN_URL, or use --embedded")?,
+        )
+        .await?;
+        if session.is_held().await? {
+            return Err(OperationError::conflict(
+                "HistoryUnknown",
+                Message::new("nothing is purged until the restore is accepted.").see(Action::AcceptLoss),
+            )
+            .into());
+        }
+        let export = policy
+            .export_directory
+            .as_ref()
+            .filter(|_| !self.dry_run)
+            .map(|directory| directory.join(format!("history-{}.jsonl", Uuid::now_v7())));
+        let jobs = match history {
+            Some(age) => self.history(&mut session, age, export.as_deref()).await?,
+            None => 0,
+        };
+        if self.dry_run {
+            output.outcome(
+                "DryRun",
+                &format!("the history of {} would be removed.", counted(jobs, "job")),
+                json!({ "jobs": jobs }),
+            )?;
+            return Ok(Ended::Done);
+        }
+        let (events, keys) = (
+            expired(&mut session, Expiring::Events, events).await?,
+            expired(&mut session, Expiring::IdempotencyKeys, keys).await?,
+        );
+        expired(&mut session, Expiring::Sessions, history).await?;
+        let export = export.filter(|_| jobs > 0);
+        let exported =
+            export.as_ref().map(|file| format!(" The history is in {}.", file.display())).unwrap_or_default();
+        let sentence = format!(
+            "the history of {}, {} and {}.{exported}",
+            counted(jobs, "job"),
+            counted(events, "event"),
+            counted(keys, "idempotency key")
+        );
+        output.outcome(
+            "Purged",
+            &sentence,
+            json!({ "jobs": jobs, "events": events, "idempotency_keys": keys, "export": export }),
+        )?;
+        Ok(Ended::Done)
+    }
+
+    async fn history(&self, session: &mut OwnerSession, age: Duration, export: Option<&Path>) -> anyhow::Result<u64> {
+        let (progress, mut after, mut jobs) = (indicatif::ProgressBar::new_spinner(), None, 0);
+        loop {
+            let batch = purge_history(session, age, after, KEYS).await?;
+            if let Some(file) = export.filter(|_| !batch.removed.is_empty()) {
+                append(file, &batch.removed)
+                    .with_context(|| format!("{} cannot be written, so nothing more was removed", file.display()))?;
+            }
+            session.end_batch(!self.dry_run).await?;
+            jobs += batch.removed.len() as u64;
+            progress.set_message(counted(jobs, "job"));
+            after = batch.next;
+            if after.is_none() {
+                return Ok(jobs);
+            }
+        }
+    }
+}
+
+async fn expired(session: &mut OwnerSession, what: Expiring, age: Option<Duration>) -> anyhow::Result<u64> {
+    let (Some(age), mut all) = (age, 0) else { return Ok(0) };
+    loop {
+        let rows = purge_expired(session, what, age, ROWS).await?;
+        session.end_batch(true).await?;
+        all += rows;
+        if rows < ROWS.into() {
+            return Ok(all);
+        }
+    }
+}
+
+/// The lines are on disk when this returns.
+fn append(path: &Path, lines: &[String]) -> std::io::Result<()> {
+    let directory = path.with_file_name(".");
+    std::fs::create_dir_all(path.with_file_name(""))?;
+    let mut file = std::fs::File::options().append(true).create(true).mode(0o600).open(path)?;
+    writeln!(file, "{}", lines.join("\n"))?;
+    file.sync_all()?;
+    std::fs::File::open(directory)?.sync_all()
+}

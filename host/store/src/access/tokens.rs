@@ -1,0 +1,119 @@
+//! Tokens, known by their digests alone.
+
+use std::time::Duration;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use sqlx::types::Json;
+use uuid::Uuid;
+use waybill_rules::access::Grants;
+
+use crate::database::error::StoreError;
+use crate::database::pools::Pool;
+use crate::database::statement::run;
+use crate::database::timestamp::Timestamp;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema, sqlx::Type)]
+#[serde(rename_all = "lowercase")]
+#[sqlx(type_name = "text", rename_all = "lowercase")]
+pub enum TokenKind {
+    Token,
+    Session,
+    Link,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct Token {
+    pub id: Uuid,
+    pub name: String,
+    pub kind: TokenKind,
+    #[schemars(with = "Grants")]
+    pub grants: Json<Grants>,
+    pub created_by: String,
+    pub created_at: Timestamp,
+    pub expires_at: Option<Timestamp>,
+    pub revoked_at: Option<Timestamp>,
+    /// To the minute.
+    pub last_used_at: Option<Timestamp>,
+}
+
+pub struct NewToken<'a> {
+    pub name: &'a str,
+    pub kind: TokenKind,
+    pub grants: &'a Grants,
+    pub by: &'a str,
+    pub lasts: Duration,
+}
+
+/// Who has shown a token.
+pub struct Bearer {
+    pub id: Uuid,
+    pub name: String,
+    pub grants: Json<Grants>,
+    /// False if it has expired or was revoked.
+    pub valid: bool,
+}
+
+/// Answers with its id and its end.
+pub async fn create(pool: &Pool, token: &NewToken<'_>, digest: &[u8]) -> Result<(Uuid, Timestamp), StoreError> {
+    let query = sqlx::query!(
+        r#"-- store::create_token
+        INSERT INTO api_tokens (id, name, kind, grants, created_by, expires_at, sha256)
+        VALUES (gen_random_uuid(), $1, $2, $3, $4, clock_timestamp() + make_interval(secs => $5), $6)
+        RETURNING id, expires_at AS "expires_at!""#,
+        token.name,
+        token.kind as _,
+        Json(token.grants) as _,
+        token.by,
+        token.lasts.as_secs_f64(),
+        digest
+    );
+    run!(pool, "create_token", query.fetch_one).map(|row| (row.id, row.expires_at.into()))
+}
+
+/// Also notes that it was used.
+pub async fn bearer(pool: &Pool, digest: &[u8]) -> Result<Option<Bearer>, StoreError> {
+    let query = sqlx::query_as!(
+        Bearer,
+        r#"-- store::use_token
+        SELECT id AS "id!", name AS "name!", grants AS "grants!: _", valid AS "valid!" FROM use_token($1)"#,
+        digest
+    );
+    run!(pool, "use_token", query.fetch_optional)
+}
+
+/// Uses up a sign-in link.
+pub async fn redeem_link(pool: &Pool, digest: &[u8]) -> Result<Option<Bearer>, StoreError> {
+    let query = sqlx::query_as!(
+        Bearer,
+        r#"-- store::redeem_link
+        UPDATE api_tokens SET revoked_at = clock_timestamp(), last_used_at = clock_timestamp()
+        WHERE sha256 = $1 AND kind = 'link' AND revoked_at IS NULL AND expires_at > clock_timestamp()
+        RETURNING id, name, grants AS "grants: _", true AS "valid!""#,
+        digest
+    );
+    run!(pool, "redeem_link", query.fetch_optional)
+}
+
+/// All tokens, and the sessions and links that still count.
+pub async fn list(pool: &Pool) -> Result<Vec<Token>, StoreError> {
+    let query = sqlx::query_as!(
+        Token,
+        r#"-- store::list_tokens
+        SELECT id, name, kind AS "kind: _", grants AS "grants: _", created_by, created_at, expires_at AS "expires_at: _",
+               revoked_at AS "revoked_at: _", last_used_at AS "last_used_at: _"
+        FROM api_tokens
+        WHERE kind = 'token' OR (revoked_at IS NULL AND expires_at > clock_timestamp())
+        ORDER BY created_at"#
+    );
+    run!(pool, "list_tokens", query.fetch_all)
+}
+
+pub async fn revoke(pool: &Pool, id: Uuid) -> Result<(), StoreError> {
+    let query = sqlx::query!(
+        "-- store::revoke_token
+        UPDATE api_tokens SET revoked_at = coalesce(revoked_at, clock_timestamp()) WHERE id = $1",
+        id
+    );
+    run!(pool, "revoke_token", query.execute).map(drop)
+}

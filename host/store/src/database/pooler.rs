@@ -1,0 +1,33 @@
+//! Finds out a pooler that hands one server connection from client to client. Settings, prepared statements, locks and
+//! notifications all belong to a session, so only session pooling works.
+
+use std::time::Duration;
+
+use sqlx::postgres::PgConnectOptions;
+use sqlx::{Connection, Executor, PgConnection, Row};
+
+/// The cause of the error.
+pub const SHARED_SESSIONS: &str = "a connection pooler such as PgBouncer shares the database's sessions between its clients; \
+    connect directly, or set pool_mode = session for this database";
+
+/// Two clients must each keep a server process of their own. Nothing is prepared or set, so the pooler's other clients
+/// inherit nothing.
+pub(crate) async fn require_own_sessions(options: &PgConnectOptions, within: Duration) -> Result<(), sqlx::Error> {
+    let compare = async {
+        let mut first = PgConnection::connect_with(options).await?;
+        let mut second = PgConnection::connect_with(options).await?;
+        let before = process(&mut first).await?;
+        let own = process(&mut second).await? != before
+            && process(&mut first).await? == before
+            && process(&mut first).await? == before;
+        first.close().await?;
+        second.close().await?;
+        if own { Ok(()) } else { Err(sqlx::Error::InvalidArgument(SHARED_SESSIONS.to_owned())) }
+    };
+    let late = |_| sqlx::Error::InvalidArgument("it did not answer in time".to_owned());
+    tokio::time::timeout(2 * within, Box::pin(compare)).await.map_err(late)?
+}
+
+async fn process(connection: &mut PgConnection) -> Result<i32, sqlx::Error> {
+    connection.fetch_one("SELECT pg_backend_pid()").await?.try_get(0)
+}

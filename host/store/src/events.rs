@@ -1,0 +1,107 @@
+//! The stream of events, and who gets them by webhook. Triggers write the events with the changes that they tell of.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use sqlx::types::Json;
+use uuid::Uuid;
+
+use crate::database::error::StoreError;
+use crate::database::pools::Pool;
+use crate::database::statement::run;
+use crate::database::timestamp::Timestamp;
+
+/// A change of a job or destination: the body of a webhook, and the data of a server-sent event.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct Event {
+    /// `job.queued`, `job.running`, `job.delivering`, `job.ended`, `job.outcome_unknown`, `job.contradicted` or
+    /// `destination.needs_attention`.
+    #[serde(rename = "type")]
+    pub kind: String,
+    pub timestamp: Timestamp,
+    #[schemars(with = "EventData")]
+    pub data: Json<EventData>,
+    #[serde(skip)]
+    pub position: i64,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct EventData {
+    pub tenant: Uuid,
+    pub destination: Uuid,
+    pub job: Option<Uuid>,
+    pub delivery_key: Option<String>,
+    pub status: Option<String>,
+    pub failure_reason: Option<String>,
+    /// What contradicts the record, or what needs attention.
+    pub why: Option<String>,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct StreamHead {
+    /// Changes with a restore or failover, after which positions are given again.
+    pub history: String,
+    pub last: i64,
+    pub purged_through: i64,
+}
+
+/// Gives the events that have committed their positions, and says where the stream ends now.
+pub async fn advance(pool: &Pool) -> Result<StreamHead, StoreError> {
+    let query = sqlx::query_as!(
+        StreamHead,
+        r#"-- store::advance_events
+        SELECT left(md5(here.system || '/' || here.timeline), 8) AS "history!", number_events(5000) AS "last!", purged_through
+        FROM event_stream, database_history() AS here"#
+    );
+    run!(pool, "advance_events", query.fetch_one)
+}
+
+/// A tenant's events after one position, up to and with another.
+pub async fn between(pool: &Pool, tenant: Uuid, after: i64, through: i64) -> Result<Vec<Event>, StoreError> {
+    let query = sqlx::query_as!(
+        Event,
+        r#"-- store::events_between
+        SELECT type AS kind, recorded_at AS timestamp, position AS "position!",
+               detail || jsonb_build_object('tenant', tenant_id, 'destination', destination_id, 'job', job_id) AS "data!: _"
+        FROM events WHERE tenant_id = $1 AND position > $2 AND position <= $3 ORDER BY position"#,
+        tenant,
+        after,
+        through
+    );
+    run!(pool, "events_between", query.fetch_all)
+}
+
+/// The event that an outbox row carries to a webhook.
+pub async fn of_message(pool: &Pool, message: Uuid) -> Result<Event, StoreError> {
+    let query = sqlx::query_as!(
+        Event,
+        r#"-- store::event_of_message
+        SELECT type AS kind, recorded_at AS timestamp, coalesce(position, 0) AS "position!",
+               detail || jsonb_build_object('tenant', tenant_id, 'destination', destination_id, 'job', job_id) AS "data!: _"
+        FROM events WHERE id = (SELECT event_id FROM outbox WHERE message_id = $1)"#,
+        message
+    );
+    run!(pool, "event_of_message", query.fetch_one)
+}
+
+pub async fn announce_contradiction(pool: &Pool, job: Uuid, why: &str) -> Result<(), StoreError> {
+    let query = sqlx::query_scalar!(
+        "-- store::announce_contradiction
+        SELECT announce_contradiction($1, $2)",
+        job,
+        why
+    );
+    run!(pool, "announce_contradiction", query.fetch_one).map(drop)
+}
+
+/// From now on, events of these types are kept for this webhook.
+pub async fn subscribe(pool: &Pool, webhook: &str, types: &[String], tenant: Option<Uuid>) -> Result<(), StoreError> {
+    let query = sqlx::query!(
+        "-- store::subscribe_webhook
+        INSERT INTO webhooks (name, types, tenant_id) VALUES ($1, $2, $3)
+        ON CONFLICT (name) DO UPDATE SET types = $2, tenant_id = $3",
+        webhook,
+        types,
+        tenant
+    );
+    run!(pool, "subscribe_webhook", query.execute).map(drop)
+}

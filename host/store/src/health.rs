@@ -1,0 +1,64 @@
+//! Counts of what is under way or stuck, for the metrics and for `waybill doctor`.
+
+use serde::Deserialize;
+use sqlx::types::Json;
+use uuid::Uuid;
+
+use crate::database::error::StoreError;
+use crate::database::pools::Pool;
+use crate::database::statement::run;
+
+#[derive(Debug, Default, Deserialize)]
+pub struct Health {
+    /// Since a restore or failover.
+    pub held: bool,
+    /// Settings of the server that should be on, and are off.
+    pub unsafe_settings: Vec<String>,
+    /// Tokens in use that end within 14 days.
+    pub expiring_tokens: Vec<String>,
+    pub destinations: Vec<DestinationHealth>,
+    pub channels: Vec<ChannelHealth>,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
+pub struct DestinationHealth {
+    pub id: Uuid,
+    pub name: String,
+    /// Its name, or its id if it has none.
+    pub tenant: String,
+    pub enabled: bool,
+    pub needs_attention: bool,
+    pub paused: bool,
+    pub has_windows: bool,
+    pub queued: u32,
+    pub running: u32,
+    pub delivering: u32,
+    pub unknown: u32,
+    /// Queued jobs that the sweeper had to wake three times or more.
+    pub swept_often: u32,
+    /// Counted from a job's start time, if it has one.
+    pub oldest_queued_seconds: u32,
+}
+
+/// The entries of one channel of the outbox.
+#[derive(Debug, Default, Deserialize)]
+pub struct ChannelHealth {
+    pub name: String,
+    pub ready: u32,
+    pub retrying: u32,
+    /// Their claim has run out, and nobody has taken them over.
+    pub expired: u32,
+    /// Taken over from another claim in the last hour.
+    pub reclaimed: u32,
+    pub dead: u32,
+    pub oldest_ready_seconds: u32,
+}
+
+pub async fn read(pool: &Pool) -> Result<Health, StoreError> {
+    let query = sqlx::query_scalar!(
+        r#"-- store::health
+        SELECT installation_health() AS "health!: Json<Health>""#
+    );
+    Ok(run!(pool, "health", query.fetch_one)?.0)
+}

@@ -1,0 +1,130 @@
+//! The processes of an installation, by their signs of life.
+
+use std::time::Duration;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use sqlx::types::Json;
+use uuid::Uuid;
+
+use crate::database::error::StoreError;
+use crate::database::pools::Pool;
+use crate::database::statement::run;
+use crate::database::timestamp::Timestamp;
+
+/// Between two signs of life.
+pub const HEARTBEAT: Duration = Duration::from_secs(10);
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum HostRole {
+    Api,
+    Worker,
+    Upkeep,
+}
+
+impl HostRole {
+    pub const ALL: [Self; 3] = [Self::Api, Self::Worker, Self::Upkeep];
+
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Api => "api",
+            Self::Worker => "worker",
+            Self::Upkeep => "upkeep",
+        }
+    }
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct Host {
+    pub id: String,
+    pub version: String,
+    pub roles: Vec<String>,
+    /// The ids of its destinations.
+    #[schemars(with = "Vec<Uuid>")]
+    pub serves: Json<Vec<Uuid>>,
+    /// It has not stopped, and was seen in the last 30 seconds.
+    pub running: bool,
+    pub started_at: Timestamp,
+    pub seen_at: Timestamp,
+    pub stopped_at: Option<Timestamp>,
+    #[schemars(with = "HostReport")]
+    pub report: Json<HostReport>,
+}
+
+impl Host {
+    pub fn runs(&self, role: HostRole) -> bool {
+        self.running && self.roles.iter().any(|own| own == role.as_str())
+    }
+}
+
+/// What only the host can know.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct HostReport {
+    /// How far its clock is ahead of the database's.
+    pub clock_ahead_seconds: f64,
+    /// In its data directory.
+    pub free_mib: Option<u32>,
+    /// `postgres` or `nats`; null if it needs none.
+    pub broker: Option<String>,
+    pub broker_unreachable: bool,
+    /// The name under which it drains the outbox; null if it does not.
+    pub outbox_owner: Option<String>,
+    pub claim_leases_off: bool,
+    /// The certificates and keys that it uses.
+    pub expiries: Vec<Expiry>,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct Expiry {
+    pub what: String,
+    /// Null if that could not be read.
+    pub at: Option<Timestamp>,
+}
+
+/// Records a sign of life, and forgets hosts that have given none for a week.
+pub async fn heartbeat(
+    pool: &Pool,
+    id: &str,
+    roles: &[HostRole],
+    serves: &[Uuid],
+    report: &HostReport,
+) -> Result<(), StoreError> {
+    let roles: Vec<String> = roles.iter().map(|role| role.as_str().to_owned()).collect();
+    let query = sqlx::query!(
+        "-- store::heartbeat
+        WITH forgotten AS (
+            DELETE FROM hosts WHERE id <> $1 AND seen_at < clock_timestamp() - interval '7 days')
+        INSERT INTO hosts (id, version, roles, serves, report) VALUES ($1, $2, $3, $4, $5)
+        ON CONFLICT (id) DO UPDATE SET serves = $4, report = $5, seen_at = clock_timestamp()",
+        id,
+        env!("CARGO_PKG_VERSION"),
+        &roles,
+        Json(serves) as _,
+        Json(report) as _
+    );
+    run!(pool, "heartbeat", query.execute).map(drop)
+}
+
+pub async fn stopped(pool: &Pool, id: &str) -> Result<(), StoreError> {
+    let query = sqlx::query!(
+        "-- store::host_stopped
+        UPDATE hosts SET stopped_at = clock_timestamp() WHERE id = $1",
+        id
+    );
+    run!(pool, "host_stopped", query.execute).map(drop)
+}
+
+/// Those that were seen last come first.
+pub async fn list(pool: &Pool) -> Result<Vec<Host>, StoreError> {
+    let query = sqlx::query_as!(
+        Host,
+        r#"-- store::list_hosts
+        SELECT id, version, roles, serves AS "serves: _", started_at, seen_at, stopped_at AS "stopped_at: _", report AS "report: _",
+               stopped_at IS NULL AND seen_at > clock_timestamp() - make_interval(secs => $1) AS "running!"
+        FROM hosts ORDER BY seen_at DESC LIMIT 1000"#,
+        3.0 * HEARTBEAT.as_secs_f64()
+    );
+    run!(pool, "list_hosts", query.fetch_all)
+}

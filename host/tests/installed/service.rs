@@ -1,0 +1,187 @@
+//! An installation whose host serves the API, and curl as its client.
+
+use std::ops::Deref;
+use std::process::Command;
+
+use serde_json::{Value, json};
+use waybill_tests::services::free_port;
+
+use super::acme::{Acme, KEEPS};
+use super::site::{Running, Site, repository};
+
+pub struct Service {
+    pub host: Running,
+    pub admin: Client,
+    pub acme: Acme,
+}
+
+#[derive(Clone)]
+pub struct Client {
+    pub url: String,
+    pub token: String,
+}
+
+#[derive(Debug)]
+pub struct Reply {
+    pub status: u16,
+    pub headers: Value,
+    pub text: String,
+    pub json: Value,
+}
+
+impl Deref for Service {
+    type Target = Acme;
+
+    fn deref(&self) -> &Acme {
+        &self.acme
+    }
+}
+
+impl Service {
+    pub async fn start() -> anyhow::Result<Self> {
+        let acme = Acme::new(&[KEEPS]).await?;
+        acme.rule("acme", "scope = ['a', 'who']");
+        Self::of(acme, "corrections = true").await
+    }
+
+    /// `http`: further keys of `[http]`, and tables after it.
+    pub async fn of(acme: Acme, http: &str) -> anyhow::Result<Self> {
+        let admin = listen(&acme, "waybill.toml", http)?;
+        let host = acme.host().await?;
+        host.logs("listening on").await?;
+        Ok(Self { host, admin, acme })
+    }
+
+    /// `options`: of `token create`.
+    pub fn client(&self, options: &str) -> Client {
+        Client {
+            url: self.admin.url.clone(),
+            token: self.ok(&format!("waybill token create {options}")).stdout.trim().to_owned(),
+        }
+    }
+}
+
+/// Writes a configuration with `[http]` into this file, and makes a token for an admin. `URL` stands for the host's address.
+pub fn listen(site: &Site, file: &str, http: &str) -> anyhow::Result<Client> {
+    let address = format!("127.0.0.1:{}", free_port()?);
+    let url = format!("http://{address}");
+    std::fs::write(
+        site.path(file),
+        format!("{}\n[http]\nlisten = '{address}'\n{}\n", site.read("waybill.toml")?, http.replace("URL", &url)),
+    )?;
+    Ok(Client { url, token: site.ok("waybill token create rosa --role admin --all-tenants").stdout.trim().to_owned() })
+}
+
+impl Client {
+    pub fn get(&self, path: &str) -> Reply {
+        self.send("GET", path, "", &[])
+    }
+
+    pub fn post(&self, path: &str, body: &Value) -> Reply {
+        self.send("POST", path, &body.to_string(), &[&new_key()])
+    }
+
+    pub fn send(&self, method: &str, path: &str, body: &str, headers: &[&str]) -> Reply {
+        let mut curl = Command::new("/usr/bin/curl");
+        curl.env_clear().args(["-sg", "-X", method, "-w", "%{stderr}[\"%{http_code}\", %{header_json}]", "-H"]);
+        curl.arg(format!("Authorization: Bearer {}", self.token))
+            .args(headers.iter().flat_map(|header| ["-H", header]));
+        let output = curl.args(["--data-raw", body, &format!("{}{path}", self.url)]).output().unwrap();
+        let (status, headers): (String, Value) = serde_json::from_slice(&output.stderr).unwrap();
+        let text = String::from_utf8(output.stdout).unwrap();
+        Reply { status: status.parse().unwrap(), headers, json: text.parse().unwrap_or_default(), text }
+    }
+
+    /// A job that stays queued.
+    #[track_caller]
+    pub fn queued(&self) -> String {
+        self.post("/v1/jobs", &json!({ "destination": "acme", "not_before": "2999-01-01T01:00:00+01:00" }))
+            .is(201, &[])
+            .at("/job")
+    }
+
+    /// What makes commands use this client.
+    pub fn environment(&self) -> String {
+        format!(
+            "unset WAYBILL_DATABASE_URL WAYBILL_AS; export WAYBILL_SERVER={} WAYBILL_TOKEN={};",
+            self.url, self.token
+        )
+    }
+
+    /// A command that creates jobs with the keys 1 to `count`.
+    pub fn creating(&self, destination: &str, count: usize) -> String {
+        let Self { url, token } = self;
+        format!(
+            r#"for n in {{1..{count}}}; do
+                 [ $n = 1 ] || echo next
+                 echo "url {url}/v1/jobs"$'\n'fail$'\n'"oauth2-bearer {token}"$'\n'"header Idempotency-Key:{destination}$n"
+                 echo 'data {{"destination":"{destination}","delivery_key":"{destination}'$n'"}}'
+               done | curl -sS --fail-early -K - >/dev/null"#
+        )
+    }
+}
+
+impl Reply {
+    #[track_caller]
+    pub fn is(self, status: u16, parts: &[&str]) -> Self {
+        assert!(
+            self.status == status && parts.iter().all(|part| self.text.contains(part)),
+            "not {status} {parts:?}: {} {}",
+            self.status,
+            self.text
+        );
+        self
+    }
+
+    #[track_caller]
+    pub fn at(&self, pointer: &str) -> String {
+        self.json.pointer(pointer).and_then(Value::as_str).expect(&self.text).to_owned()
+    }
+
+    #[track_caller]
+    pub fn header(&self, name: &str) -> &str {
+        self.headers[name][0].as_str().unwrap()
+    }
+}
+
+pub fn new_key() -> String {
+    format!("Idempotency-Key: {}", uuid::Uuid::new_v4())
+}
+
+/// Starts `tests/tools/receiver.py`, and answers with its address too.
+pub async fn receiver(site: &Site) -> anyhow::Result<(Running, String)> {
+    let (root, port) = (repository().display().to_string(), free_port()?);
+    let receiver =
+        site.start(&format!("exec {root}/target/tools/python/bin/python {root}/tests/tools/receiver.py {port}"))?;
+    receiver.logs("ready").await?;
+    Ok((receiver, format!("http://127.0.0.1:{port}")))
+}
+
+/// The lines of a log that are JSON.
+pub fn documents(process: &Running) -> Vec<Value> {
+    process.log().lines().filter_map(|line| line.parse().ok()).collect()
+}
+
+/// Compares a file of the repository with what it should be, or with `WAYBILL_BLESS` writes it.
+#[track_caller]
+#[expect(clippy::disallowed_methods, reason = "a switch of the tests")]
+pub fn is_current(file: &str, text: &str) {
+    if std::env::var_os("WAYBILL_BLESS").is_some() {
+        std::fs::write(repository().join(file), text).unwrap();
+    }
+    assert!(
+        std::fs::read_to_string(repository().join(file)).unwrap() == text,
+        "{file} is outdated; run this test with WAYBILL_BLESS=1"
+    );
+}
+
+/// Queues jobs while no worker runs.
+pub async fn backlog(acme: &Acme, destination: &str, jobs: usize) -> anyhow::Result<()> {
+    acme.serve(&[destination]).await?.stop();
+    let api = listen(acme, "api.toml", "requests_per_second = 10000")?;
+    let host = acme.start("exec waybill serve --roles api --config api.toml")?;
+    host.logs("listening on").await?;
+    acme.ok(&api.creating(destination, jobs));
+    host.stop();
+    Ok(())
+}

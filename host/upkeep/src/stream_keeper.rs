@@ -1,0 +1,39 @@
+//! Keeps the stream of NATS in being, and wakes every queued job when it was lost.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use waybill_broker::{BrokerError, Nats};
+use waybill_store::{self as store, Pool, StoreError};
+
+pub struct StreamKeeper {
+    nats: Nats,
+    replicas: usize,
+    pool: Pool,
+    /// Outlasts a run in which the database failed. If this host dies meanwhile, the sweeper wakes the jobs.
+    jobs_need_waking: AtomicBool,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub enum StreamError {
+    #[error(transparent)]
+    Broker(#[from] BrokerError),
+    #[error(transparent)]
+    Store(#[from] StoreError),
+}
+
+impl StreamKeeper {
+    /// Over recovery's pool.
+    pub fn new(nats: Nats, replicas: usize, pool: Pool) -> Self {
+        Self { nats, replicas, pool, jobs_need_waking: AtomicBool::new(false) }
+    }
+
+    pub async fn run_once(&self) -> Result<(), StreamError> {
+        self.jobs_need_waking.fetch_or(self.nats.ensure_stream(self.replicas).await?, Ordering::Relaxed);
+        if self.jobs_need_waking.load(Ordering::Relaxed) {
+            let jobs = store::wake_all(&self.pool).await?;
+            self.jobs_need_waking.store(false, Ordering::Relaxed);
+            tracing::info!(jobs, "the broker had no stream; it is created, and all queued jobs are woken");
+        }
+        Ok(())
+    }
+}

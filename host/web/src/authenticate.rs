@@ -1,0 +1,90 @@
+//! Who asks: the bearer of a token, or a browser with the cookie of a sign-in.
+//!
+//! Another site cannot write with that cookie: every write needs the header `Idempotency-Key`, which a browser sends
+//! across origins only with a permission that this server never gives.
+
+use axum::http::{HeaderMap, header};
+use waybill_api::{Caller, secret};
+use waybill_store::audit::{self, NewEntry};
+use waybill_store::tokens::{self, Bearer};
+
+use crate::input::text;
+use crate::problem::Problem;
+use crate::site::{Site, Visit};
+
+pub(crate) const SESSION_COOKIE: &str = "waybill_session";
+
+/// `action`: a refusal is recorded in the audit under this name.
+pub(crate) async fn caller(
+    site: &Site,
+    visit: &Visit,
+    headers: &HeaderMap,
+    action: Option<&'static str>,
+) -> Result<Caller, Problem> {
+    let (actor, why) = match bearer(site, headers).await? {
+        Some(Bearer { valid: true, id, name, grants }) => {
+            let too_many = |_| {
+                Problem::new(
+                    429,
+                    "TooManyRequests",
+                    format!("a token may send {} requests a second", site.settings.requests_per_second),
+                )
+            };
+            site.by_token.check_key(&id).map_err(too_many)?;
+            return Ok(Caller {
+                name,
+                grants: grants.0,
+                origin: format!("{}, token {id}", visit.address),
+                request_id: visit.request_id.clone(),
+            });
+        }
+        Some(ended) => (ended.name, "this token has expired or was revoked"),
+        None => ("unknown".to_owned(), "the request has no token that this installation knows"),
+    };
+    limit_stranger(site, visit)?;
+    if let Some(action) = action {
+        record(site, visit, &actor, action, "Unauthenticated").await?;
+    }
+    Err(Problem::new(401, "Unauthenticated", why))
+}
+
+pub(crate) async fn bearer(site: &Site, headers: &HeaderMap) -> Result<Option<Bearer>, Problem> {
+    let shown = match text(headers, "authorization") {
+        Some(value) => value
+            .split_once(' ')
+            .filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer"))
+            .map(|(_, token)| token.trim()),
+        None => cookie(headers, SESSION_COOKIE),
+    };
+    let Some(token) = shown else { return Ok(None) };
+    Ok(tokens::bearer(&site.gateway.pool, &secret::digest(token)).await?)
+}
+
+/// Bounds what somebody without a token can add to the audit.
+pub(crate) fn limit_stranger(site: &Site, visit: &Visit) -> Result<(), Problem> {
+    site.by_address.check_key(&visit.address).map_err(|_| {
+        Problem::new(429, "TooManyRequests", "too many requests without a valid token came from this address")
+    })
+}
+
+/// Records a request that does not reach the gateway.
+pub(crate) async fn record(
+    site: &Site,
+    visit: &Visit,
+    actor: &str,
+    action: &'static str,
+    outcome: &str,
+) -> Result<(), Problem> {
+    let (actor, origin, request_id) = (actor.to_owned(), visit.address.to_string(), visit.request_id.clone());
+    let entry = NewEntry { tenant: None, actor, action, target: "none".to_owned(), reason: None, origin, request_id };
+    audit::record(&site.gateway.pool, &entry, Some(outcome)).await?;
+    Ok(())
+}
+
+pub(crate) fn cookie<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
+    let mut pairs = headers
+        .get_all(header::COOKIE)
+        .iter()
+        .flat_map(|value| std::str::from_utf8(value.as_bytes()).unwrap_or_default().split(';'));
+    pairs.find_map(|pair| pair.trim().strip_prefix(name)?.strip_prefix('='))
+}

@@ -1,0 +1,164 @@
+//! The client of the API, for the command line.
+
+use std::error::Error;
+use std::time::Duration;
+
+use reqwest::{Method, RequestBuilder, StatusCode, header};
+use serde_json::{Map, Value};
+use url::Url;
+use waybill_api::{Route, Scope};
+use waybill_operations::{Message, OperationError, RefusalKind};
+
+use crate::input::IF_MATCH;
+use crate::problem::ProblemDocument;
+use crate::settings::{SettingError, protected_url};
+
+const TRIES: usize = 3;
+
+pub struct Client {
+    http: reqwest::Client,
+    base: Url,
+    token: String,
+}
+
+impl Client {
+    pub fn new(server: &str, token: &str) -> Result<Self, SettingError> {
+        if !token.trim().bytes().all(|byte| byte.is_ascii_graphic()) {
+            return Err(SettingError(
+                "the token has blanks or other characters that no token has; copy it again".to_owned(),
+            ));
+        }
+        Ok(Self {
+            http: http_client(150)?,
+            base: protected_url("the server's address", server)?,
+            token: token.trim().to_owned(),
+        })
+    }
+
+    /// The server's address without a path.
+    pub fn origin(&self) -> String {
+        self.base.origin().ascii_serialization()
+    }
+
+    /// If its address is a sign-in link, uses that up and answers with the session's token.
+    pub async fn redeem_link(&self) -> Result<Option<String>, OperationError> {
+        if self.base.path() != "/login/link" {
+            return Ok(None);
+        }
+        let response = self
+            .http
+            .get(self.base.clone())
+            .send()
+            .await
+            .map_err(|error| self.unavailable(&causes(&error.without_url())))?;
+        let token = response
+            .headers()
+            .get(header::SET_COOKIE)
+            .and_then(|cookie| cookie.to_str().ok()?.split(['=', ';']).nth(1));
+        token
+            .map(|token| Some(token.to_owned()))
+            .ok_or_else(|| self.unavailable("the link was used already, or is over an hour old"))
+    }
+
+    /// A request whose answer is lost is repeated with its key, so it is done once.
+    pub async fn call(
+        &self,
+        route: &Route,
+        input: Map<String, Value>,
+        tenant: Option<&str>,
+        key: Option<String>,
+    ) -> Result<Value, OperationError> {
+        let key = key.unwrap_or_else(|| uuid::Uuid::new_v4().to_string());
+        let (mut tries, mut may_have_arrived) = (0, false);
+        loop {
+            tries += 1;
+            let why = match exchange(self.request(route, input.clone(), tenant, &key)).await {
+                Ok((status, Ok(answer))) if status.is_success() => return Ok(answer),
+                Ok((status, body)) => match body.and_then(serde_json::from_value::<ProblemDocument>) {
+                    Ok(problem) if problem.status == 429 && tries < TRIES => problem.detail,
+                    Ok(problem) => return Err(OperationError::Refused(problem.into())),
+                    Err(_) => {
+                        may_have_arrived |= status.is_server_error();
+                        format!("it answered {status}, and not as Waybill does")
+                    }
+                },
+                Err(error) => {
+                    may_have_arrived |= !error.is_connect() && !error.is_builder();
+                    causes(&error.without_url())
+                }
+            };
+            if tries == TRIES && may_have_arrived && route.writes() {
+                let text =
+                    format!("the answer was lost ({why}), so this may have been done; check before you try again");
+                return Err(OperationError::try_again("NotKnown", Message::new(text)).with("idempotency_key", key));
+            } else if tries == TRIES {
+                return Err(self.unavailable(&why));
+            }
+            tokio::time::sleep(Duration::from_secs(1)).await;
+        }
+    }
+
+    fn request(&self, route: &Route, mut input: Map<String, Value>, tenant: Option<&str>, key: &str) -> RequestBuilder {
+        let plain = |value: Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+        input.retain(|_, value| !value.is_null());
+        let path = route.path_fields().fold(route.path.to_owned(), |path, field| {
+            let value = input.remove(field).map(plain).unwrap_or_default();
+            path.replace(
+                &format!("{{{field}}}"),
+                &percent_encoding::utf8_percent_encode(&value, percent_encoding::NON_ALPHANUMERIC).to_string(),
+            )
+        });
+        let mut url = self.base.clone();
+        url.set_path(&format!("/v1{path}"));
+        url.query_pairs_mut()
+            .clear()
+            .extend_pairs(tenant.filter(|_| route.scope == Scope::Tenant).map(|tenant| ("tenant", tenant)));
+        if !route.writes() {
+            for (name, value) in input {
+                let values = if let Value::Array(values) = value { values } else { vec![value] };
+                url.query_pairs_mut().extend_pairs(values.into_iter().map(|value| (&name, plain(value))));
+            }
+            return self.http.get(url).bearer_auth(&self.token);
+        }
+        let mut request = self.http.request(route.method.parse().unwrap_or(Method::POST), url).bearer_auth(&self.token);
+        if let Some(tag) = input.remove(IF_MATCH) {
+            request = request.header(header::IF_MATCH, plain(tag));
+        }
+        request.header("idempotency-key", format!("\"{key}\"")).json(&input)
+    }
+
+    fn unavailable(&self, why: &str) -> OperationError {
+        let advice = if why.contains("certificate") { "; name a private authority in SSL_CERT_FILE" } else { "" };
+        OperationError::refused(
+            RefusalKind::Unavailable,
+            "Unavailable",
+            Message::new(format!("the request to {} failed: {why}{advice}", self.origin())),
+        )
+    }
+}
+
+async fn exchange(request: RequestBuilder) -> reqwest::Result<(StatusCode, serde_json::Result<Value>)> {
+    let response = request.send().await?;
+    Ok((response.status(), serde_json::from_slice(&response.bytes().await?)))
+}
+
+/// Makes `ring` the provider of TLS for every HTTP client of the process, unless one is chosen already.
+pub fn choose_tls_provider() {
+    tokio_rustls::rustls::crypto::ring::default_provider().install_default().unwrap_or_default();
+}
+
+/// It trusts the machine's authorities, and follows no redirect.
+pub(crate) fn http_client(timeout_seconds: u64) -> Result<reqwest::Client, SettingError> {
+    choose_tls_provider();
+    let builder = reqwest::Client::builder()
+        .redirect(reqwest::redirect::Policy::none())
+        .user_agent(concat!("waybill/", env!("CARGO_PKG_VERSION")));
+    let built = builder.connect_timeout(Duration::from_secs(10)).timeout(Duration::from_secs(timeout_seconds)).build();
+    built.map_err(|error| {
+        SettingError(format!("no HTTP client could be made; is ca-certificates installed? {}", causes(&error)))
+    })
+}
+
+pub(crate) fn causes(error: &dyn Error) -> String {
+    std::iter::successors(Some(error), |&error| error.source()).map(ToString::to_string).collect::<Vec<_>>().join(": ")
+}

@@ -1,0 +1,80 @@
+//! `/readyz` and `/metrics`.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Extension;
+use axum::extract::State;
+use axum::http::{HeaderMap, header};
+use axum::response::IntoResponse;
+use metrics::gauge;
+use waybill_operations::doctor::Examination;
+use waybill_rules::access::AccessRole;
+use waybill_store::hosts::HostRole;
+use waybill_telemetry::metric;
+
+use crate::authenticate;
+use crate::problem::Problem;
+use crate::site::{Site, Visit};
+
+/// A broker that is away does not make a host unready: jobs can still be created.
+pub(crate) async fn ready(State(site): State<Arc<Site>>) -> Result<&'static str, Problem> {
+    match tokio::time::timeout(Duration::from_secs(2), waybill_store::installation(&site.gateway.pool)).await {
+        Ok(Ok(_)) => Ok("ok\n"),
+        Ok(Err(error)) => Err(Problem::new(503, "Unavailable", error.to_string())),
+        Err(_) => Err(Problem::new(503, "Unavailable", "the database does not answer")),
+    }
+}
+
+pub(crate) async fn metrics(
+    State(site): State<Arc<Site>>,
+    Extension(visit): Extension<Visit>,
+    headers: HeaderMap,
+) -> Result<impl IntoResponse, Problem> {
+    let is_local = visit.address.is_loopback() && site.proxies.is_empty() && !headers.contains_key("x-forwarded-for");
+    if !is_local && !authenticate::caller(&site, &visit, &headers, None).await?.grants.allow(AccessRole::Reader, None) {
+        return Err(Problem::new(403, "Forbidden", "the metrics need the role reader for all tenants"));
+    }
+    let examination = Examination::read(&site.gateway.pool).await;
+    gauge!(metric::DATABASE_UP).set(u8::from(examination.is_ok()));
+    match examination {
+        Ok(examination) => set_gauges(&examination),
+        Err(error) => tracing::warn!(%error, "the metrics of the installation could not be read"),
+    }
+    Ok(([(header::CONTENT_TYPE, "text/plain; version=0.0.4")], metric::render()))
+}
+
+fn set_gauges(examination: &Examination) {
+    let number = |count: usize| u32::try_from(count).unwrap_or(u32::MAX);
+    for one in &examination.health.destinations {
+        let labels = [("tenant", one.tenant.clone()), ("destination", one.name.clone())];
+        gauge!(metric::OLDEST_QUEUED, &labels).set(one.oldest_queued_seconds);
+        gauge!(metric::SWEPT_OFTEN, &labels).set(one.swept_often);
+        for (state, count) in [
+            ("Queued", one.queued),
+            ("Running", one.running),
+            ("Delivering", one.delivering),
+            ("OutcomeUnknown", one.unknown),
+        ] {
+            gauge!(metric::JOBS, &[&labels[..], &[("state", state.to_owned())]].concat()).set(count);
+        }
+    }
+    for one in &examination.health.channels {
+        for (state, count) in [
+            ("ready", one.ready),
+            ("retrying", one.retrying),
+            ("expired", one.expired),
+            ("reclaimed", one.reclaimed),
+            ("dead", one.dead),
+        ] {
+            gauge!(metric::OUTBOX, "channel" => one.name.clone(), "state" => state).set(count);
+        }
+    }
+    for role in HostRole::ALL {
+        gauge!(metric::HOSTS, "role" => role.as_str())
+            .set(number(examination.hosts.iter().filter(|host| host.runs(role)).count()));
+    }
+    for diagnosis in examination.diagnoses() {
+        gauge!(metric::CHECK, "check" => diagnosis.check).set(number(diagnosis.findings.len()));
+    }
+}

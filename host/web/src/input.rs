@@ -1,0 +1,118 @@
+//! Gathers an operation's fields from path, query, headers and body.
+
+use std::time::Duration;
+
+use axum::body::Body;
+use axum::extract::{FromRequestParts, RawPathParams};
+use axum::http::HeaderMap;
+use axum::http::request::Parts;
+use serde_json::{Map, Value};
+use waybill_api::{Call, Caller, Endpoint, Route, Scope};
+
+use crate::problem::Problem;
+
+/// The field that travels as the header of that name.
+pub(crate) const IF_MATCH: &str = "if_match";
+const MOST_BODY_BYTES: usize = 64 << 10;
+const BODY_WITHIN: Duration = Duration::from_secs(30);
+
+/// An operation's route, and the schemas of its fields.
+pub(crate) struct Fields {
+    pub route: Route,
+    schemas: Value,
+}
+
+impl Fields {
+    pub fn of(endpoint: &Endpoint) -> Self {
+        let schema = (endpoint.input)(&mut schemars::SchemaGenerator::default());
+        Self { route: endpoint.route, schemas: schema.get("properties").cloned().unwrap_or_default() }
+    }
+
+    pub async fn read(&self, caller: Caller, parts: &mut Parts, body: Body) -> Result<Call, Problem> {
+        let mut call =
+            Call { operation: self.route.name, input: Map::new(), tenant: None, idempotency_key: None, caller };
+        if self.route.writes() {
+            call.input = read_body(&parts.headers, body).await?;
+            call.idempotency_key = Some(idempotency_key(&parts.headers)?);
+        }
+        for (name, value) in url::form_urlencoded::parse(parts.uri.query().unwrap_or_default().as_bytes()) {
+            if name == "tenant" && self.route.scope == Scope::Tenant && call.tenant.is_none() {
+                call.tenant = Some(value.into_owned());
+            } else if self.route.writes() {
+                return Err(invalid(format!("the query cannot have {name:?} here; fields go into the body")));
+            } else {
+                self.add(&mut call.input, &name, &value)?;
+            }
+        }
+        for (name, value) in
+            &RawPathParams::from_request_parts(parts, &()).await.map_err(|error| invalid(error.body_text()))?
+        {
+            self.add(&mut call.input, name, value)?;
+        }
+        if self.schemas.get(IF_MATCH).is_some() {
+            let missing =
+                || Problem::new(428, "IfMatchMissing", "this request needs the job's ETag in the header If-Match");
+            self.add(&mut call.input, IF_MATCH, text(&parts.headers, "if-match").ok_or_else(missing)?)?;
+        }
+        if has_nul(&call.input) {
+            return Err(invalid("a text has the character NUL, which cannot be recorded"));
+        }
+        Ok(call)
+    }
+
+    /// Adds a text as the type that its field has.
+    fn add(&self, input: &mut Map<String, Value>, name: &str, text: &str) -> Result<(), Problem> {
+        let kind = self.schemas.get(name).and_then(|schema| schema.pointer("/type/0").or(schema.get("type"))?.as_str());
+        let value = match (input.remove(name), kind) {
+            (Some(Value::Array(earlier)), Some("array")) => earlier.into_iter().chain([text.into()]).collect(),
+            (Some(_), _) => return Err(invalid(format!("{name} is given twice"))),
+            (None, Some("array")) => [text].into(),
+            (None, Some("integer" | "boolean")) => text.parse().unwrap_or_else(|_| text.into()),
+            (None, _) => text.into(),
+        };
+        input.insert(name.to_owned(), value);
+        Ok(())
+    }
+}
+
+async fn read_body(headers: &HeaderMap, body: Body) -> Result<Map<String, Value>, Problem> {
+    let too_large = || Problem::new(413, "TooLarge", format!("a body may have {MOST_BODY_BYTES} bytes"));
+    if text(headers, "content-length").and_then(|length| length.parse().ok()) > Some(MOST_BODY_BYTES) {
+        return Err(too_large());
+    }
+    let read = tokio::time::timeout(BODY_WITHIN, axum::body::to_bytes(body, MOST_BODY_BYTES)).await;
+    let bytes = read.map_err(|_| invalid("the body did not arrive within 30 s"))?.map_err(|_| too_large())?;
+    match bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&bytes) {
+        [] => Ok(Map::new()),
+        json => serde_json::from_slice(json)
+            .map_err(|error| invalid(format!("the body must be a JSON object in UTF-8: {error}"))),
+    }
+}
+
+fn idempotency_key(headers: &HeaderMap) -> Result<String, Problem> {
+    let key = text(headers, "idempotency-key")
+        .map(|key| key.strip_prefix('"').and_then(|key| key.strip_suffix('"')).unwrap_or(key));
+    key.filter(|key| (1..=255).contains(&key.chars().count())).map(str::to_owned).ok_or_else(|| {
+        Problem::new(400, "IdempotencyKeyMissing", "every change needs the header Idempotency-Key: an id of your own for this request, of at most 255 characters")
+    })
+}
+
+fn has_nul(members: &Map<String, Value>) -> bool {
+    fn within(value: &Value) -> bool {
+        match value {
+            Value::String(text) => text.contains('\0'),
+            Value::Array(items) => items.iter().any(within),
+            Value::Object(members) => has_nul(members),
+            Value::Null | Value::Bool(_) | Value::Number(_) => false,
+        }
+    }
+    members.iter().any(|(name, value)| name.contains('\0') || within(value))
+}
+
+pub(crate) fn text<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
+    std::str::from_utf8(headers.get(name)?.as_bytes()).ok()
+}
+
+fn invalid(why: impl Into<String>) -> Problem {
+    Problem::new(400, "Invalid", why)
+}

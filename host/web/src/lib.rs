@@ -1,0 +1,36 @@
+//! HTTP: the server around `waybill_api`, its client, sign-in, and webhooks.
+//!
+//! Nothing here decides about a job. The server finds out who asks, turns the request into a call of the gateway, and
+//! turns its answer or refusal into a response.
+
+pub mod settings;
+
+// A request passes these in this order.
+mod listener;
+
+mod router;
+
+mod authenticate;
+
+mod input;
+
+mod calls;
+
+mod problem;
+
+// Beside the operations.
+mod docs_page;
+mod event_stream;
+mod health;
+mod oidc;
+mod openapi;
+mod page;
+mod sign_in;
+mod site;
+
+// Requests that we send.
+pub mod client;
+pub mod webhooks;
+
+pub use listener::Server;
+pub use sign_in::sign_in_link;

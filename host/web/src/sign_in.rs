@@ -1,0 +1,189 @@
+//! Signing in, by a provider of OpenID Connect or by the link that an embedded host prints. A session is a token.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::extract::State;
+use axum::http::{HeaderMap, HeaderName, Uri, header};
+use axum::response::{IntoResponse, Redirect, Response};
+use axum::{BoxError, Extension};
+use maud::html;
+use waybill_api::secret;
+use waybill_rules::access::Grants;
+use waybill_store::tokens::{self, NewToken, TokenKind};
+use waybill_store::{Pool, StoreError};
+
+use crate::authenticate::{self, SESSION_COOKIE, cookie, limit_stranger};
+use crate::oidc::{Provider, derived};
+use crate::page::{ErrorPage, page};
+use crate::problem::Problem;
+use crate::site::{Site, Visit};
+
+const SESSION: Duration = Duration::from_hours(12);
+const LINK: Duration = Duration::from_hours(1);
+const AT_THE_PROVIDER: Duration = Duration::from_mins(10);
+const VERIFIER_COOKIE: &str = "waybill_sign_in";
+/// Ends the verifier of a sign-in whose token goes to `waybill login`.
+const FOR_TERMINAL: &str = ".terminal";
+const ACTION: &str = "access.sign_in";
+
+/// A link that signs in as an admin, once and within an hour.
+pub async fn sign_in_link(pool: &Pool, url: &str) -> Result<String, StoreError> {
+    let link = NewToken {
+        name: "admin",
+        kind: TokenKind::Link,
+        grants: &Grants::everything(),
+        by: "serve --embedded",
+        lasts: LINK,
+    };
+    Ok(format!("{url}/login/link?token={}", secret::issue(pool, &link).await?.token))
+}
+
+pub(crate) async fn by_link(
+    State(site): State<Arc<Site>>,
+    Extension(visit): Extension<Visit>,
+    uri: Uri,
+) -> Result<Response, ErrorPage> {
+    limit_stranger(&site, &visit)?;
+    match tokens::redeem_link(&site.gateway.pool, &secret::digest(&parameter(&uri, "token"))).await? {
+        Some(link) => admit(&site, &visit, &link.name, &link.grants, false).await,
+        None => {
+            refuse(
+                &site,
+                &visit,
+                "unknown",
+                "This link was used already, or is over an hour old. The host prints a new one at each start.",
+            )
+            .await
+        }
+    }
+}
+
+pub(crate) async fn begin(
+    State(site): State<Arc<Site>>,
+    Extension(visit): Extension<Visit>,
+    uri: Uri,
+) -> Result<Response, ErrorPage> {
+    limit_stranger(&site, &visit)?;
+    let verifier = secret::random() + if parameter(&uri, "for") == "terminal" { FOR_TERMINAL } else { "" };
+    let url = provider(&site)?.authorization_url(&verifier).await.map_err(|error| provider_failed(&error))?;
+    Ok((set_cookie(&site, VERIFIER_COOKIE, &verifier, AT_THE_PROVIDER), Redirect::to(url.as_str())).into_response())
+}
+
+pub(crate) async fn callback(
+    State(site): State<Arc<Site>>,
+    Extension(visit): Extension<Visit>,
+    uri: Uri,
+    headers: HeaderMap,
+) -> Result<Response, ErrorPage> {
+    limit_stranger(&site, &visit)?;
+    let (provider, code) = (provider(&site)?, parameter(&uri, "code"));
+    let Some(verifier) =
+        cookie(&headers, VERIFIER_COOKIE).filter(|verifier| derived("state", verifier) == parameter(&uri, "state"))
+    else {
+        return refuse(
+            &site,
+            &visit,
+            "unknown",
+            "This sign-in did not begin in this browser, or took over ten minutes. Begin again.",
+        )
+        .await;
+    };
+    if code.is_empty() {
+        return refuse(
+            &site,
+            &visit,
+            "unknown",
+            &format!("The provider refused the sign-in: {}", parameter(&uri, "error")),
+        )
+        .await;
+    }
+    let claims = provider.claims(&code, verifier).await.map_err(|error| provider_failed(&error))?;
+    let claim = &provider.settings.name_claim;
+    let is_name = |name: &&str| (1..=200).contains(&name.trim().len()) && !name.contains(char::is_control);
+    let Some(name) = claims.get(claim).and_then(|name| name.as_str()).filter(is_name) else {
+        return refuse(
+            &site,
+            &visit,
+            "unknown",
+            &format!("The provider gave no verified {claim} for you. See name_claim and scopes under [http.oidc]."),
+        )
+        .await;
+    };
+    let grants = provider.grants(&claims, &waybill_store::list_tenants(&site.gateway.pool).await?);
+    if grants.0.is_empty() {
+        return refuse(&site, &visit, name, &format!("No rule gives {name} a role here. Ask an admin.")).await;
+    }
+    admit(&site, &visit, name, &grants, verifier.ends_with(FOR_TERMINAL)).await
+}
+
+pub(crate) async fn end(
+    State(site): State<Arc<Site>>,
+    Extension(visit): Extension<Visit>,
+    headers: HeaderMap,
+) -> Result<Response, ErrorPage> {
+    if let Some(session) = authenticate::bearer(&site, &headers).await?.filter(|session| session.valid) {
+        tokens::revoke(&site.gateway.pool, session.id).await?;
+        authenticate::record(&site, &visit, &session.name, "access.sign_out", "Done").await?;
+    }
+    Ok((
+        set_cookie(&site, SESSION_COOKIE, "", Duration::ZERO),
+        page("Signed out", &html! { p { a href="/login" { "Sign in again" } } }),
+    )
+        .into_response())
+}
+
+async fn admit(
+    site: &Site,
+    visit: &Visit,
+    name: &str,
+    grants: &Grants,
+    for_terminal: bool,
+) -> Result<Response, ErrorPage> {
+    authenticate::record(site, visit, name, ACTION, "Done").await?;
+    let session = secret::issue(
+        &site.gateway.pool,
+        &NewToken { name, kind: TokenKind::Session, grants, by: name, lasts: SESSION },
+    )
+    .await?;
+    if for_terminal {
+        let body = html! {
+            p { "Paste this token into " code { "waybill login" } ". It ends at " (session.expires_at) "." }
+            pre { (session.token) }
+        };
+        return Ok(page("Signed in", &body).into_response());
+    }
+    Ok((set_cookie(site, SESSION_COOKIE, &session.token, SESSION), Redirect::to("/")).into_response())
+}
+
+async fn refuse(site: &Site, visit: &Visit, name: &str, why: &str) -> Result<Response, ErrorPage> {
+    authenticate::record(site, visit, name, ACTION, "Forbidden").await?;
+    Err(Problem::new(403, "Forbidden", why).into())
+}
+
+fn provider(site: &Site) -> Result<&Provider, Problem> {
+    site.provider.as_ref().ok_or_else(|| {
+        Problem::new(404, "NotFound", "This host has no provider for sign-in ([http.oidc]). Ask an admin for a token.")
+    })
+}
+
+fn provider_failed(error: &BoxError) -> Problem {
+    tracing::error!(
+        error = crate::client::causes(error.as_ref()),
+        "a sign-in failed at the provider of OpenID Connect"
+    );
+    Problem::new(503, "Unavailable", "The provider did not confirm the sign-in; the host's log says why. Begin again.")
+}
+
+fn set_cookie(site: &Site, name: &str, value: &str, lasts: Duration) -> [(HeaderName, String); 1] {
+    let secure = if site.is_secure() { "; Secure" } else { "" };
+    [(
+        header::SET_COOKIE,
+        format!("{name}={value}; Path=/; Max-Age={}; HttpOnly; SameSite=Lax{secure}", lasts.as_secs()),
+    )]
+}
+
+fn parameter(uri: &Uri, name: &str) -> String {
+    let mut pairs = url::form_urlencoded::parse(uri.query().unwrap_or_default().as_bytes());
+    pairs.find(|(key, _)| key == name).map(|(_, value)| value.into_owned()).unwrap_or_default()
+}

@@ -1,0 +1,124 @@
+//! Posts events to a receiver, signed as Standard Webhooks describes.
+//!
+//! Each webhook is a channel of the outbox with a drain of its own, and holds no connection of the database while it
+//! waits. So a receiver that hangs keeps back only its own events.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use data_encoding::BASE64;
+use reqwest::{StatusCode, header};
+use ring::hmac;
+use serde_json::json;
+use tokio_util::sync::CancellationToken;
+use url::Url;
+use uuid::Uuid;
+use waybill_broker::Published;
+use waybill_outbox::{DispatcherSettings, Drain, DrainPolicy, Emission, Emitter, PostgresStore};
+use waybill_store::{ClaimedEntry, Pool, events};
+
+use crate::client::{causes, http_client};
+use crate::settings::{SettingError, Webhook, default_events, secret};
+
+const ANSWER_WITHIN_SECONDS: u64 = 15;
+
+/// The drain of one webhook, over the dispatcher's pool.
+pub fn drain(
+    webhook: &Webhook,
+    pool: Pool,
+    owner: &str,
+    policy: DrainPolicy,
+    stop: CancellationToken,
+) -> Result<Drain, SettingError> {
+    let table = format!("[[webhook]] {}:", webhook.name);
+    let wrong = |why: &str| SettingError(format!("{table} {why}"));
+    let known = [default_events(), ["job.queued", "job.running", "job.delivering"].map(str::to_owned).into()].concat();
+    if let Some(unknown) = webhook.events.iter().find(|event| !known.contains(event)) {
+        return Err(wrong(&format!("there is no event {unknown:?}; the events are {}", known.join(", "))));
+    }
+    let url = Url::parse(&webhook.url).ok().filter(|url| matches!(url.scheme(), "http" | "https"));
+    let url = url.ok_or_else(|| wrong("url must begin with https:// or http://"))?;
+    let key = |secret: &str| {
+        BASE64
+            .decode(secret.trim_start_matches("whsec_").as_bytes())
+            .ok()
+            .filter(|key| key.len() >= 24)
+            .map(|key| hmac::Key::new(hmac::HMAC_SHA256, &key))
+    };
+    let keys: Option<Vec<_>> = secret(&table, webhook.secret_file.as_deref(), webhook.secret_env.as_deref())?
+        .split_whitespace()
+        .map(key)
+        .collect();
+    let keys = keys.filter(|keys| !keys.is_empty()).ok_or_else(|| {
+        wrong("its secret must be at least 24 bytes in Base64; make one with: echo whsec_$(openssl rand -base64 32)")
+    })?;
+    let channel = format!("webhook:{}", webhook.name);
+    let settings = DispatcherSettings {
+        publish_timeout: Duration::from_secs(2 * ANSWER_WITHIN_SECONDS),
+        first_retry: Duration::from_secs(webhook.first_retry_seconds.max(1).into()),
+        longest_retry: Duration::from_hours(6),
+        ..DispatcherSettings::new(owner)
+    };
+    Ok(Drain {
+        store: Arc::new(PostgresStore { pool: pool.clone(), channel: channel.clone() }),
+        emitter: Arc::new(Sender { pool, url, keys, client: http_client(ANSWER_WITHIN_SECONDS)? }),
+        policy: DrainPolicy { max_failures: policy.max_failures.and(Some(webhook.max_failures.into())), ..policy },
+        channel,
+        settings,
+        stop,
+    })
+}
+
+struct Sender {
+    pool: Pool,
+    url: Url,
+    /// Several while a secret is being replaced.
+    keys: Vec<hmac::Key>,
+    client: reqwest::Client,
+}
+
+#[async_trait::async_trait]
+impl Emitter for Sender {
+    async fn emit(&self, page: &[ClaimedEntry]) -> Vec<Emission> {
+        futures::future::join_all(page.iter().map(|entry| self.send(entry.message))).await
+    }
+}
+
+impl Sender {
+    async fn send(&self, id: Uuid) -> Emission {
+        let body = match events::of_message(&self.pool, id).await {
+            Ok(event) => json!(event).to_string(),
+            Err(error) => return Emission::Failed { code: "event_unreadable", why: causes(&error) },
+        };
+        let time = waybill_telemetry::wall_clock().unix_timestamp();
+        let sign =
+            |key| format!("v1,{}", BASE64.encode(hmac::sign(key, format!("{id}.{time}.{body}").as_bytes()).as_ref()));
+        let request = self
+            .client
+            .post(self.url.clone())
+            .header(header::CONTENT_TYPE, "application/json")
+            .header("webhook-id", id.to_string())
+            .header("webhook-timestamp", time)
+            .header("webhook-signature", self.keys.iter().map(sign).collect::<Vec<_>>().join(" "));
+        let response = match request.body(body).send().await {
+            Ok(response) => response,
+            Err(error) => {
+                let code = if error.is_timeout() { "receiver_timeout" } else { "receiver_unreachable" };
+                // The address may have a secret in it.
+                return Emission::Failed { code, why: causes(&error.without_url()) };
+            }
+        };
+        let wait =
+            response.headers().get(header::RETRY_AFTER).and_then(|seconds| seconds.to_str().ok()?.parse::<u64>().ok());
+        match (response.status(), wait) {
+            (status, _) if status.is_success() => Emission::Published(Published::Accepted),
+            (StatusCode::TOO_MANY_REQUESTS, Some(seconds)) => {
+                Emission::Deferred { code: "receiver_busy", after: Duration::from_secs(seconds.clamp(1, 3600)) }
+            }
+            (status, _) => Emission::Failed {
+                code: if status.is_server_error() { "receiver_failed" } else { "receiver_refused" },
+                why: format!("it answered {status}"),
+            },
+        }
+    }
+}

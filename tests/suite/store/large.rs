@@ -1,0 +1,64 @@
+//! What a host asks all the time reads a few pages, however many jobs there are. Pages are counted, and not seconds.
+
+use serde_json::Value;
+use sqlx::{AssertSqlSafe, Executor, Row};
+use waybill_tests::failover;
+
+use super::world::World;
+
+#[tokio::test]
+async fn out_12_dead_letters_retries_and_old_jobs_cost_nothing() -> anyhow::Result<()> {
+    measure(&World::new().await?, 200_000).await
+}
+
+#[tokio::test]
+#[ignore = "make scale-check: it needs 10 GB of disk"]
+async fn nor_do_they_at_ten_million_jobs() -> anyhow::Result<()> {
+    let server = failover::Server::primary().await?;
+    measure(&World::on(server.database()).await?, 10_000_000).await
+}
+
+#[expect(clippy::print_stdout, reason = "the figures of docs/scale.md")]
+async fn measure(world: &World, jobs: u32) -> anyhow::Result<()> {
+    let mut connection = world.database.admin().await?.acquire().await?.detach();
+    let mut run = async |sql: String| connection.fetch_all(AssertSqlSafe(sql)).await;
+    run(include_str!("large.sql").replace(":jobs", &jobs.to_string()) + "SET jit = off").await?;
+    let (tenant, served) = (world.tenant, format!("'{{{}}}'", world.destination));
+    let list = |filter: &str| format!("'{tenant}', {filter}, NULL, NULL, NULL, 50");
+    let mut too_many = Vec::new();
+    for (statement, arguments, rows, most_pages) in [
+        ("outbox/claim_outbox", "'me', job(0), 10, 60, 'broker'".to_owned(), 1, 70),
+        ("wakeups/receive_wakeups", format!("'me', job(0), {served}, 8, 30"), 1, 70),
+        ("wakeups/sweep", "1800, 500, true".to_owned(), 1, 90),
+        ("looks/claim_look", format!("'me', job(0), 600, {served}, 600"), 1, 90),
+        // Itself, the latest hundred, and the old one with the same content.
+        ("history/key_history", "job(2), job(2), NULL, NULL, NULL".to_owned(), 102, 2000),
+        ("jobs/list_jobs", list("'{Failed,OutcomeUnknown}', NULL, NULL"), 1, 30),
+        ("jobs/list_jobs", list("'{}', NULL, '000000007'"), 1, 30),
+        ("jobs/list_jobs", list("'{}', NULL, NULL"), 50, 300),
+    ] {
+        let sql = std::fs::read_to_string(format!("{}/../host/store/src/{statement}.sql", env!("CARGO_MANIFEST_DIR")))?;
+        run(format!("DEALLOCATE ALL; PREPARE asked AS {sql}")).await?;
+        // After five runs PostgreSQL may change to a plan that does not know the arguments.
+        let mut report = Value::Null;
+        for _ in 0..7 {
+            report =
+                run(format!("BEGIN; EXPLAIN (ANALYZE, BUFFERS, FORMAT JSON) EXECUTE asked ({arguments}); ROLLBACK"))
+                    .await?[0]
+                    .get(0);
+        }
+        let number = |key: &str| report[0]["Plan"][key].as_f64().unwrap();
+        let pages = number("Shared Hit Blocks") + number("Shared Read Blocks");
+        println!(
+            "{statement}, {rows} rows: {pages} pages, planned in {} ms, run in {} ms",
+            report[0]["Planning Time"], report[0]["Execution Time"]
+        );
+        assert_eq!(number("Actual Rows").to_string(), rows.to_string(), "{statement}");
+        too_many.extend((pages > f64::from(most_pages)).then_some(statement));
+    }
+    assert_eq!(too_many, [""; 0]);
+    let reconciler = world.pool(waybill::job::status::Role::Reconciler).await?;
+    let first = waybill::store::claim_look(&reconciler, "me", &[world.destination], super::world::LEASE).await?;
+    assert_eq!(first.unwrap().job.as_u128(), 3003, "an unknown outcome comes before older routine looks");
+    Ok(())
+}

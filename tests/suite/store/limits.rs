@@ -1,0 +1,63 @@
+//! Limits of rate and sessions, which the claim itself holds.
+
+use std::time::Duration;
+
+use serde_json::json;
+use waybill::job::status::Role;
+use waybill::store::{self, NewJob};
+use waybill_store::SessionSlot;
+
+use super::world::World;
+
+async fn ruled(rules: serde_json::Value) -> anyhow::Result<World> {
+    let world = World::new().await?;
+    world.run(Role::Worker, &format!("UPDATE destinations SET rules = '{rules}'")).await?;
+    Ok(world)
+}
+
+#[tokio::test]
+async fn claims_at_the_same_moment_do_not_pass_a_limit_together() -> anyhow::Result<()> {
+    let rate = json!({ "jobs": 2, "seconds": 3600 });
+    // Eight jobs each of two destinations at one endpoint, of which only the first has the rule.
+    for (rules, admitted) in [
+        (json!({ "rate": rate }), 10),
+        (json!({ "sessions": 1 }), 9),
+        (json!({ "endpoint_rate": rate }), 2),
+        (json!({ "endpoint_sessions": 3 }), 3),
+    ] {
+        let world = ruled(rules.clone()).await?;
+        let (other, mut claims) = (world.destination(world.tenant, json!({})).await?, Vec::new());
+        for destination in [[world.destination; 8], [other; 8]].concat() {
+            claims.push(store::claim(
+                &world.worker,
+                World::claim(world.create(&NewJob { destination, ..world.new_job() }).await?, 1),
+            ));
+        }
+        let claims = futures::future::try_join_all(claims).await?;
+        assert_eq!(claims.iter().filter(|claim| claim.is_written()).count(), admitted, "{rules}");
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_look_waits_for_the_slot_of_a_dead_worker_and_then_keeps_claims_out() -> anyhow::Result<()> {
+    let world = ruled(json!({ "sessions": 1 })).await?;
+    let claim = async || {
+        anyhow::Ok(
+            store::claim(
+                &world.worker,
+                store::Claim { lease: Duration::from_secs(1), ..World::claim(world.queued().await?, 1) },
+            )
+            .await?
+            .is_written(),
+        )
+    };
+    assert!(claim().await?);
+    let look = SessionSlot::wait(&world.pool(Role::Reconciler).await?, world.destination, Duration::from_mins(1))
+        .await?
+        .unwrap();
+    assert!(!claim().await?);
+    look.release().await;
+    assert!(claim().await?);
+    Ok(())
+}

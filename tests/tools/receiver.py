@@ -1,0 +1,49 @@
+"""Receives webhooks and traces on loopback, reads them with their own projects' libraries, and prints JSON lines.
+
+/hangs never answers, and every other webhook fails while there is a file called "down".
+"""
+
+import json
+import sys
+import threading
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from pathlib import Path
+
+from opentelemetry.proto.collector.trace.v1.trace_service_pb2 import ExportTraceServiceRequest
+from standardwebhooks import Webhook
+
+
+def tell(**line):
+    sys.stdout.write(json.dumps(line) + "\n")
+    sys.stdout.flush()
+
+
+class Receiver(BaseHTTPRequestHandler):
+    def do_POST(self):
+        body, status = self.rfile.read(int(self.headers["content-length"])), 200
+        if self.path == "/hangs":
+            threading.Event().wait()
+        elif self.path == "/v1/traces":
+            for resource in ExportTraceServiceRequest.FromString(body).resource_spans:
+                for span in (span for scope in resource.scope_spans for span in scope.spans):
+                    tell(
+                        span=span.name,
+                        trace=span.trace_id.hex(),
+                        id=span.span_id.hex(),
+                        parent=span.parent_span_id.hex(),
+                    )
+        else:
+            event = Webhook(Path("secret").read_text().strip()).verify(body, dict(self.headers))
+            status = 500 if Path("down").exists() else 200
+            tell(id=self.headers["webhook-id"], answered=status, **event)
+        self.send_response(status)
+        self.send_header("content-length", "0")
+        self.end_headers()
+
+    def log_message(self, *_):
+        pass
+
+
+server = ThreadingHTTPServer(("127.0.0.1", int(sys.argv[1])), Receiver)
+tell(ready=True)
+server.serve_forever()
