@@ -19,6 +19,7 @@ if [ "${1:-}" != inside ]; then
 fi
 
 ip link set lo up
+install -d -m 1777 /dev/shm
 dpkg --install /waybill.deb
 systemd-analyze verify --recursive-errors=no waybill.service waybill-purge.service waybill-purge.timer
 man --where waybill-job-create

@@ -37,10 +37,18 @@ impl NatsServer {
 
     /// Kills it if it runs, and starts it on the same port and files.
     pub async fn restart(&mut self) -> anyhow::Result<()> {
+        self.restart_with("-js").await
+    }
+
+    pub async fn restart_without_jetstream(&mut self) -> anyhow::Result<()> {
+        self.restart_with("-js=false").await
+    }
+
+    async fn restart_with(&mut self, jetstream: &str) -> anyhow::Result<()> {
         self.kill().await?;
         let mut command = bound_to_the_test("/usr/sbin/nats-server");
         command.args([
-            "-js",
+            jetstream,
             "-a",
             "127.0.0.1",
             "--user",

@@ -74,6 +74,18 @@ impl Gateway {
         })
     }
 
+    /// Records a write that could not be read whole, with as much as is known of it.
+    pub async fn record_refusal(&self, route: &Route, mut call: Call, code: &str) -> Result<()> {
+        call.input.retain(|_, value| value.as_str().is_some_and(|text| !text.contains('\0')));
+        let mut entry = entry(route, &call);
+        match self.admit(route, &mut call, &mut entry).await {
+            Ok(_) | Err(OperationError::Refused(_)) => {
+                Ok(audit::record(&self.pool, &entry, Some(code)).await.map(drop)?)
+            }
+            Err(error) => Err(error),
+        }
+    }
+
     /// Checks the caller, and completes the audit's entry with what the request turns out to be about.
     async fn admit(&self, route: &Route, call: &mut Call, entry: &mut NewEntry) -> Result<Context> {
         let grants = &call.caller.grants;

@@ -88,7 +88,12 @@ impl Nats {
         })
     }
 
-    pub fn is_connected(&self) -> bool {
+    /// False also for a server without JetStream.
+    pub async fn is_usable(&self) -> bool {
+        self.ask("account", Box::pin(async { Ok(self.0.context.query_account().await?) })).await.is_ok()
+    }
+
+    fn is_connected(&self) -> bool {
         self.0.client.connection_state() == State::Connected
     }
 
@@ -98,7 +103,7 @@ impl Nats {
             match self.0.context.get_stream(STREAM).await {
                 Ok(_) => return Ok(false),
                 Err(error) if matches!(error.kind(), GetStreamErrorKind::JetStream(said) if said.error_code() == ErrorCode::STREAM_NOT_FOUND) => {}
-                Err(error) => return Err(error.into()),
+                Err(error) => return Err(format!("{error}; check that JetStream is on (`nats-server -js`) for this account").into()),
             }
             let config = stream::Config {
                 name: STREAM.to_owned(),

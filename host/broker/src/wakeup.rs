@@ -50,7 +50,7 @@ pub enum BrokerError {
     Unreachable { act: &'static str, source: Box<dyn Error + Send + Sync> },
     #[error("{act}: the broker's answer was lost; it may have been done")]
     Unanswered { act: &'static str, source: Box<dyn Error + Send + Sync> },
-    #[error("{act}: the broker refused it; the broker's log says why")]
+    #[error("{act}: the broker refused it")]
     Refused { act: &'static str, source: Box<dyn Error + Send + Sync> },
 }
 

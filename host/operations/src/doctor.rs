@@ -179,7 +179,7 @@ impl Examination {
             problem(
                 "broker",
                 broker,
-                "Jobs wait, and none is lost. Check NATS, and that all hosts have the same `[broker]`.",
+                "Jobs wait, and none is lost. Check that NATS runs with JetStream (`-js`), and that all hosts have the same `[broker]`.",
             ),
             problem(
                 "clock",

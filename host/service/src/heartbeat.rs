@@ -35,7 +35,10 @@ impl Heartbeat {
     /// Writes when it is time, or when something has changed that other hosts go by.
     pub async fn run_once(&self) -> Result<(), StoreError> {
         let (mut last, serves) = (self.last.lock().await, self.registry.destinations());
-        let broker_unreachable = self.nats.as_ref().is_some_and(|nats| !nats.is_connected());
+        let broker_unreachable = match &self.nats {
+            Some(nats) => !nats.is_usable().await,
+            None => false,
+        };
         if last.as_ref().is_some_and(|last| {
             last.at.elapsed() < HEARTBEAT && last.serves == serves && last.broker_unreachable == broker_unreachable
         }) {

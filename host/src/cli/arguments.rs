@@ -91,7 +91,7 @@ pub(super) fn duration(text: &str) -> Result<std::time::Duration, String> {
     match humantime::parse_duration(text.trim()) {
         Ok(length) if (1..=100 * 366 * 86_400).contains(&length.as_secs()) => Ok(length),
         Ok(_) => Err("it must be from one second to 100 years".to_owned()),
-        Err(error) => Err(format!("{error}; write it like 90d or '12 hours'")),
+        Err(_) => Err("it needs a number and a unit; write it like 90d or '12 hours'".to_owned()),
     }
 }
 

@@ -93,6 +93,9 @@ impl Backend {
                     config::variable("WAYBILL_TOKEN").context("WAYBILL_SERVER is set, and WAYBILL_TOKEN is not")?;
                 Ok(Some(Profile { server, token, tenant: None }))
             }
+            (None, None) if !self.embedded && config::variable("WAYBILL_TOKEN").is_some() => {
+                anyhow::bail!("WAYBILL_TOKEN is set, and WAYBILL_SERVER is not; set both or neither")
+            }
             (None, None) if self.has_database() => Ok(None),
             (None, None) => Ok(profiles::read()?.remove(profiles::DEFAULT)),
         }

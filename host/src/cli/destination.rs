@@ -10,6 +10,7 @@ use waybill_operations::words::bounded;
 use crate::cli::arguments::{By, Tenant, pair, words};
 use crate::cli::backend::Backend;
 use crate::cli::output::{Ended, Output};
+use crate::cli::partner::switch::Switch;
 
 /// Most characters of a reason in the table, so that its lines fit on a wide terminal.
 const WHY: usize = 90;
@@ -21,6 +22,16 @@ pub(super) enum DestinationCommand {
     /// List a tenant's destinations, their status, and what needs your action.
     #[command(after_help = "Example:\n  waybill destination list --tenant 6f1…")]
     List(List),
+    /// Hold a destination's jobs back until it is enabled. The same as `waybill partner disable`.
+    #[command(
+        after_help = "Example:\n  waybill destination pause acme --reason 'they move servers' --as ada@example.com"
+    )]
+    Pause(Switch),
+    /// End a pause that a person made. The same as `waybill partner enable`.
+    #[command(
+        after_help = "Example:\n  waybill destination enable acme --reason 'they have moved' --as ada@example.com"
+    )]
+    Enable(Switch),
     /// Resume a destination after you fixed it (key, password, host key). Its jobs are tried again.
     #[command(after_help = "Example:\n  waybill destination resume 0b2… --tenant 6f1… --as ada@example.com\n\n\
 Exit code 0: its jobs are tried again; 3: no such destination; 4: something else still blocks it.")]
@@ -62,6 +73,8 @@ impl DestinationCommand {
         match self {
             Self::List(command) => command.run(backend, output).await,
             Self::StandingOrder(command) => command.run(backend, output).await,
+            Self::Pause(command) => command.disable(backend, output).await,
+            Self::Enable(command) => command.enable(backend, output).await,
             Self::Resume(command) => command.run(backend, output).await,
             Self::Sample(command) => command.run(backend, output).await,
         }

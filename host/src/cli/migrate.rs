@@ -40,11 +40,16 @@ impl Migrate {
                 anyhow::bail!("no administrator's login; pass --admin-url, set WAYBILL_ADMIN_URL, or use --embedded")
             }
         };
+        let passwords = self.passwords.as_ref().map(|file| {
+            super::passwords::complete(file)
+                .with_context(|| format!("{} cannot be used for the passwords", file.display()))
+        });
+        let passwords = passwords.transpose()?;
         let did = store::migrate(&url).await.context("the database was not migrated")?;
-        if let Some(file) = &self.passwords {
-            let passwords = super::passwords::complete(file)
-                .with_context(|| format!("{} cannot be used for the passwords", file.display()))?;
-            store::set_passwords(&url, &passwords).await.context("the logins' passwords were not set")?;
+        if let Some((file, passwords)) = self.passwords.zip(passwords) {
+            store::set_passwords(&url, &passwords)
+                .await
+                .context("the database is migrated, but the logins' passwords were not set")?;
             output.say(&format!("each login has the password that is in {}", file.display()))?;
         }
         let did = Did {

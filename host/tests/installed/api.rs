@@ -85,6 +85,7 @@ async fn api_03_edits_and_corrections_need_the_current_tag_and_pages_hold_under_
     let edit = |body, tag: &str| api.send("PATCH", &format!("{path}/terms"), body, &[&new_key(), tag]);
     let first = tag();
     edit(r#"{"scope":{"a":"b"}}"#, "X: y").is(428, &[]);
+    api.get(&path.replace("jobs/", "audit?target=")).is(200, &["IfMatchMissing"]);
     edit(r#"{"scope":{"a":"b"}}"#, &first).is(200, &["\"not_before\":\"2999-01-01T00:00:00Z\""]);
     edit(r#"{"start_now":true}"#, &first).is(412, &["Someone else edited version 1"]);
     service.becomes(&edit(r#"{"start_now":true}"#, &tag()).at("/job"), "Completed").await?;

@@ -14,6 +14,9 @@ async fn cli_01_commands_print_the_same_over_the_api() -> anyhow::Result<()> {
     let Client { url, token } = &service.admin;
     service.run(&format!("echo wrong | waybill login {url}")).says(1, &["no token that this installation knows"]);
     service.ok(&format!("echo {token} | waybill login {url} --profile there"));
+    service.run(&format!("WAYBILL_TOKEN={token} waybill token list")).says(1, &["WAYBILL_SERVER is not"]);
+    service.run("waybill destination pause acme --reason r; waybill destination list").says(0, &["disabled"]);
+    service.ok("waybill destination enable acme --reason r");
     let (done, failed, queued) = (service.delivered("a").await?, service.unsent("b").await?, service.admin.queued());
     let same = format!(
         "job list --wide|job list --status failed --limit 1|job show {done}|job explain {failed}|job history {done}|job watch {done}|job show {0}

@@ -178,3 +178,17 @@ async fn a_job_costs_a_known_number_of_statements_and_commits() -> anyhow::Resul
     assert!(commits <= JOBS * 72 / 10 + receives.min(JOBS) + 40);
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_broker_without_jetstream_is_named_by_the_log_the_doctor_and_the_job() -> anyhow::Result<()> {
+    let (acme, mut nats) = (Acme::new(&[KEEPS]).await?, NatsServer::start().await?);
+    acme.use_nats(&nats);
+    nats.restart_without_jetstream().await?;
+    let service = Service::of(acme, "").await?;
+    service.host.logs("check that JetStream is on").await?;
+    let job = service.admin.post("/v1/jobs", &serde_json::json!({ "destination": "acme" })).at("/job");
+    service.until(&format!("waybill job explain {job}"), "It is waiting for the broker").await?;
+    service.run("waybill doctor | cat").says(0, &["cannot reach it", "`-js`"]);
+    nats.restart().await?;
+    service.completes(1).await
+}

@@ -96,6 +96,7 @@ async fn out_11_a_failed_webhook_becomes_a_dead_letter_which_a_person_replays() 
         .is(200, &["max_failures_exceeded", "receiver_failed"])
         .at("/next");
     service.run("rm down; waybill outbox replay").says(2, &["--reason"]);
+    service.run("waybill outbox replay --channel mistyped --reason x").says(3, &["no dead letter has the channel"]);
     service
         .run("waybill outbox replay --limit 1 --reason 'it is back'")
         .says(0, &["1 dead letter will", "There are more"]);

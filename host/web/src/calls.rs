@@ -5,10 +5,10 @@ use std::sync::Arc;
 use axum::extract::Request;
 use axum::http::{StatusCode, header};
 use axum::response::{AppendHeaders, IntoResponse, Response};
-use serde_json::Value;
+use serde_json::{Map, Value};
 use tracing::Instrument;
 use waybill_api::requests::job_reads::{DownloadHistory, FollowEvents};
-use waybill_api::{Operation, Route};
+use waybill_api::{Call, Operation, Route};
 
 use crate::input::{Fields, text};
 use crate::problem::Problem;
@@ -23,14 +23,13 @@ pub(crate) async fn handle(
 ) -> Result<Response, Problem> {
     let ((mut parts, body), route) = (request.into_parts(), &fields.route);
     let caller = authenticate::caller(&site, &visit, &parts.headers, Some(route.name)).await?;
-    let name = caller.name.clone();
-    let call = match fields.read(caller, &mut parts, body).await {
-        Err(problem) if route.writes() => {
-            authenticate::record(&site, &visit, &name, route.name, &problem.0.code).await?;
-            return Err(problem);
+    let mut call = Call { operation: route.name, input: Map::new(), tenant: None, idempotency_key: None, caller };
+    if let Err(problem) = fields.read(&mut call, &mut parts, body).await {
+        if route.writes() {
+            site.gateway.record_refusal(route, call, &problem.0.code).await?;
         }
-        read => read?,
-    };
+        return Err(problem);
+    }
     if route.name == FollowEvents::ROUTE.name
         && text(&parts.headers, "accept").is_some_and(|types| types.contains("text/event-stream"))
     {

@@ -7,7 +7,7 @@ use axum::extract::{FromRequestParts, RawPathParams};
 use axum::http::HeaderMap;
 use axum::http::request::Parts;
 use serde_json::{Map, Value};
-use waybill_api::{Call, Caller, Endpoint, Route, Scope};
+use waybill_api::{Call, Endpoint, Route, Scope};
 
 use crate::problem::Problem;
 
@@ -28,12 +28,12 @@ impl Fields {
         Self { route: endpoint.route, schemas: schema.get("properties").cloned().unwrap_or_default() }
     }
 
-    pub async fn read(&self, caller: Caller, parts: &mut Parts, body: Body) -> Result<Call, Problem> {
-        let mut call =
-            Call { operation: self.route.name, input: Map::new(), tenant: None, idempotency_key: None, caller };
-        if self.route.writes() {
-            call.input = read_body(&parts.headers, body).await?;
-            call.idempotency_key = Some(idempotency_key(&parts.headers)?);
+    /// Completes the call. What it is about comes first, so that the audit has it after a refusal too.
+    pub async fn read(&self, call: &mut Call, parts: &mut Parts, body: Body) -> Result<(), Problem> {
+        for (name, value) in
+            &RawPathParams::from_request_parts(parts, &()).await.map_err(|error| invalid(error.body_text()))?
+        {
+            self.add(&mut call.input, name, value)?;
         }
         for (name, value) in url::form_urlencoded::parse(parts.uri.query().unwrap_or_default().as_bytes()) {
             if name == "tenant" && self.route.scope == Scope::Tenant && call.tenant.is_none() {
@@ -44,10 +44,14 @@ impl Fields {
                 self.add(&mut call.input, &name, &value)?;
             }
         }
-        for (name, value) in
-            &RawPathParams::from_request_parts(parts, &()).await.map_err(|error| invalid(error.body_text()))?
-        {
-            self.add(&mut call.input, name, value)?;
+        if self.route.writes() {
+            for (name, value) in read_body(&parts.headers, body).await? {
+                if call.input.contains_key(&name) {
+                    return Err(invalid(format!("{name} is given twice")));
+                }
+                call.input.insert(name, value);
+            }
+            call.idempotency_key = Some(idempotency_key(&parts.headers)?);
         }
         if self.schemas.get(IF_MATCH).is_some() {
             let missing =
@@ -57,7 +61,7 @@ impl Fields {
         if has_nul(&call.input) {
             return Err(invalid("a text has the character NUL, which cannot be recorded"));
         }
-        Ok(call)
+        Ok(())
     }
 
     /// Adds a text as the type that its field has.

@@ -93,6 +93,10 @@ impl Operation for ReplayDeadLetters {
                 Message::new("it was published or is still tried; nothing was written"),
             ));
         }
+        if let Some(channel) = self.channel.filter(|_| messages.is_empty()) {
+            let sentence = format!("no dead letter has the channel {channel:?}; `waybill outbox list` shows theirs");
+            return Err(OperationError::not_found("NotFound", Message::new(sentence)));
+        }
         let rest = if page.next.is_some() { " There are more; repeat this." } else { "" };
         let sentence = format!("{} will be sent again.{rest}", words::counted(messages.len() as u64, "dead letter"));
         Ok(Done::new("Replayed", sentence, Replayed { messages, more: page.next.is_some() }))

@@ -37,7 +37,8 @@ pub(super) struct Returned {
     why: String,
 }
 
-/// Asks policy whether it is a rule of the destination (its window, its rate) that holds a queued job back.
+/// Asks policy whether it is a rule of the destination (its window, its rate) that holds a queued job back,
+/// and the hosts whether it is the broker.
 pub(super) async fn ruled(pool: &Pool, job: &Job) -> Result<Option<String>, StoreError> {
     if job.status != Status::Queued {
         return Ok(None);
@@ -52,8 +53,15 @@ pub(super) async fn ruled(pool: &Pool, job: &Job) -> Result<Option<String>, Stor
             let next = store::clock(pool).await? + after;
             Some(format!("{sentence} It is tried again soon after {}.", at(next)))
         }
-        Decision::Later { .. } | Decision::Allow | Decision::Reject(_) => None,
+        Decision::Later { .. } | Decision::Allow | Decision::Reject(_) => broker_away(pool).await?,
     })
+}
+
+async fn broker_away(pool: &Pool) -> Result<Option<String>, StoreError> {
+    let hosts = store::hosts::list(pool).await?;
+    let users: Vec<_> = hosts.iter().filter(|host| host.running && host.report.broker.is_some()).collect();
+    let is_away = !users.is_empty() && users.iter().all(|host| host.report.broker_unreachable);
+    Ok(is_away.then(|| "It is waiting for the broker, which no host can reach; see `waybill doctor`.".to_owned()))
 }
 
 impl Returned {

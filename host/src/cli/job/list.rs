@@ -1,7 +1,5 @@
 //! `waybill job list`: a tenant's jobs, newest first.
 
-use std::collections::HashSet;
-
 use waybill_api::requests::fields::Limit;
 use waybill_api::requests::job_reads;
 use waybill_operations::jobs::JobSummary;

@@ -6,7 +6,7 @@ mod add;
 mod check;
 mod list;
 mod show;
-mod switch;
+pub(super) mod switch;
 
 use crate::cli::backend::Backend;
 use crate::cli::output::{Ended, Output};
