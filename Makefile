@@ -60,8 +60,8 @@ lint: ## Formatting and lints; nothing is changed.
 	@shellcheck .ci/run tests/*.sh tests/bench/*.sh plugins/*.sh deploy/*.sh deploy/debian/{postinst,prerm,waybill-admin}
 	@promtool check rules deploy/alerts.yml
 	@tests/setup.sh tools
-	@target/tools/python/bin/ruff check --quiet --no-cache tests/tools
-	@target/tools/node/node_modules/.bin/biome lint --error-on-warnings tests/tools host/web/src
+	@target/tools/python/bin/ruff check --quiet --no-cache tests/tools plugins/python/*.py
+	@target/tools/node/node_modules/.bin/biome lint --error-on-warnings tests/tools host/web/src plugins/javascript/*.js
 
 clean-services: ## Stops the tests' PostgreSQL and removes its data.
 	@tests/setup.sh clean

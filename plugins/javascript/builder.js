@@ -50,9 +50,12 @@ export function build(job, output) {
 // From values to text.
 
 /** One line of the file. A lone empty field is quoted: it would be an empty line otherwise, which readers skip. */
-function line(fields, { delimiter, quoteAlways, lineEnding }) {
-  const quoted = fields.map((field) => {
-    const must = quoteAlways || field.includes(delimiter) || /["\r\n]/.test(field);
+function line(fields, { delimiter, quoteAlways, lineEnding, null: missing }) {
+  const quoted = fields.map((value) => {
+    const field = value ?? missing;
+    // Quotes tell a text from a missing value.
+    const marked = value !== null && (quoteAlways || (value !== '' && value === missing));
+    const must = marked || field.includes(delimiter) || /["\r\n]/.test(field);
     return must ? `"${field.replaceAll('"', '""')}"` : field;
   });
   return (quoted.length === 1 && quoted[0] === '' ? '""' : quoted.join(delimiter)) + lineEnding;
@@ -62,7 +65,7 @@ function line(fields, { delimiter, quoteAlways, lineEnding }) {
 function text(value, words) {
   switch (value.tag) {
     case 'null':
-      return words.null;
+      return null;
     case 'boolean':
       return value.val ? words.true : words.false;
     case 'integer': // A BigInt: all 64 bits are there.
@@ -143,7 +146,7 @@ function delimiter(given) {
   if (given === 'tab' || given === '\\t') {
     return '\t';
   }
-  if (!/^[\x00-\x7f]$/.test(given) || /["\r\n]/.test(given)) {
+  if (given.length !== 1 || given.charCodeAt(0) > 0x7f || /["\r\n]/.test(given)) {
     throw failure('invalid', `the setting "delimiter" is "${given}": use one ASCII character (not a quote or a line break), or the word tab`);
   }
   return given;

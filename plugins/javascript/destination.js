@@ -23,12 +23,12 @@ export function finalName(job) {
 }
 
 /** What is under the final name before anything is sent. `look` reads, and cannot write. */
-export function baseline(job, name, look) {
+export function baseline(_job, name, look) {
   return told(() => list(look, name));
 }
 
 /** Sends, publishes, adds the done-file, looks. Called once an attempt; `send` is the only handle that writes. */
-export function deliver(job, expected, before, auxiliary, look, send) {
+export function deliver(job, expected, before, _auxiliary, look, send) {
   return told(() => {
     // Everything that a setting can get wrong shows before the first byte is sent.
     const done = doneFile(job, expected);
@@ -62,7 +62,7 @@ export function deliver(job, expected, before, auxiliary, look, send) {
 }
 
 /** Looks again, for recovery and for late questions. It may be called at any time, in any process. */
-export function observe(job, expected, before, auxiliary, look) {
+export function observe(_job, expected, _before, _auxiliary, look) {
   return told(() => ({
     listing: list(look, expected.name),
     acknowledgment: undefined,

@@ -102,22 +102,25 @@ class Options:
 # From values to text.
 
 
-def line(fields: list[str], options: Options) -> str:
+def line(fields: list[str | None], options: Options) -> str:
     """One line of the file. A lone empty field is quoted: it would be an empty line otherwise, which readers skip."""
 
-    def quoted(field: str) -> str:
-        must = options.quote_always or any(mark in field for mark in (options.delimiter, '"', "\r", "\n"))
+    def quoted(value: str | None) -> str:
+        field = options.null if value is None else value
+        must = any(mark in field for mark in (options.delimiter, '"', "\r", "\n"))
+        # Quotes tell a text from a missing value.
+        must |= value is not None and (options.quote_always or value == options.null != "")
         return '"' + field.replace('"', '""') + '"' if must else field
 
     joined = options.delimiter.join(quoted(field) for field in fields)
-    return ('""' if fields == [""] else joined) + options.line_ending
+    return (joined or '""') + options.line_ending
 
 
-def text(value: Value, words: Options) -> str:
+def text(value: Value, words: Options) -> str | None:
     """One value as the text of a field: numbers with a decimal point and without an exponent, bytes in lower-case hex."""
     match value:
         case Value_Null():
-            return words.null
+            return None
         case Value_Boolean(true):
             return words.true if true else words.false
         case Value_Integer(number):

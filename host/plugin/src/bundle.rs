@@ -80,7 +80,7 @@ impl Bundle {
             return instead_of_a_builder(destination, output).await;
         };
         let guest_job = guest_job(destination, job)?;
-        let source = Arc::clone(&destination.source);
+        let source = destination.source.snapshot().unwrap_or_else(|| Arc::clone(&destination.source));
         let state = self.state("build", destination, job).with_building(source, output, self.manifest.reads_all);
         let bounds = Bounds { timeout: self.manifest.limits.build(), limit: "build_seconds", stop: Some(stop) };
         let (state, rows) = run(self.store(state), bounds, |mut store| async move {
@@ -99,6 +99,7 @@ impl Bundle {
             return Err(CallError::host("the built file no longer exists"));
         };
         let file = draft.finish().await.map_err(|error| CallError::host(error.to_string()))?;
+        crate::encryption::require_if_agreed(destination, &file).await?;
         Ok(Built { file, rows, handed })
     }
 

@@ -16,6 +16,7 @@ pub(super) struct WrittenDestination {
     pub name: String,
     pub tenant: Uuid,
     pub tenant_name: Option<String>,
+    pub time_zone: Option<String>,
     // Where it lies; not a table of its own, so that unknown keys are still found out.
     pub host: Option<String>,
     pub port: Option<u16>,

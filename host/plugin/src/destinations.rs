@@ -107,7 +107,7 @@ pub fn revision_digests(manifest: &Manifest, destination: &Destination) -> Diges
 pub fn declared_tenants(partners: &Path) -> Result<Vec<(Uuid, Option<String>)>, PluginError> {
     let read = |bundle: PathBuf| -> Option<Written> {
         let bytes = files::read(&bundle.join(FILE), files::DOCUMENT_BYTES).ok()?;
-        Document::parse(FILE, str::from_utf8(&bytes).ok()?, false).ok()?.read().ok()
+        Document::parse(FILE, &waybill_rules::text::decode(bytes).ok()?, false).ok()?.read().ok()
     };
     let entries = bundle_directories(partners)?.into_iter().filter_map(read).flat_map(|file| file.destinations);
     Ok(entries.map(|entry| (entry.tenant, entry.tenant_name)).collect())
@@ -213,6 +213,14 @@ fn destination(one: WrittenDestination, at: &At<'_>, shared: &Shared<'_>) -> Res
             "`tenant_name` must have 1 to 64 characters in one line, no blanks around them, and be no UUID",
         ));
     }
+    // PostgreSQL would take `UTC+1` for one hour west, and `CET` for winter time all year.
+    if one
+        .time_zone
+        .as_ref()
+        .is_some_and(|zone| zone != "UTC" && !(zone.contains('/') && zone.bytes().all(|byte| byte.is_ascii_graphic())))
+    {
+        return Err(at.fault(&["time_zone"], "`time_zone` must be UTC or a name such as Europe/Berlin"));
+    }
     let endpoint = endpoint::endpoint(&one, at, shared.directory)?;
     let unfiltered = one.queries.iter().filter(|(_, query)| query.all_rows).map(|(name, _)| name.clone()).collect();
     let mut queries = BTreeMap::new();
@@ -229,7 +237,7 @@ fn destination(one: WrittenDestination, at: &At<'_>, shared: &Shared<'_>) -> Res
     }
     let mut settings = shared.manifest.options.clone();
     settings.extend(one.settings);
-    let digests = digests(shared, &one.name, one.tenant, &endpoint, &settings, &queries)
+    let digests = digests(shared, &one.name, one.tenant, &endpoint, &settings, &queries, one.time_zone.as_deref())
         .map_err(|error| at.fault(&[], format!("its digest could not be computed: {error}")))?;
     Ok(Destination {
         id: one.id,
@@ -243,7 +251,9 @@ fn destination(one: WrittenDestination, at: &At<'_>, shared: &Shared<'_>) -> Res
         queries: queries.keys().cloned().collect(),
         digests,
         source: Arc::new(
-            Queries::new(one.tenant, queries).without_tenant(unfiltered).within(shared.manifest.limits.build()),
+            waybill_source::in_time_zone(Queries::new(one.tenant, queries), one.time_zone)
+                .without_tenant(unfiltered)
+                .within(shared.manifest.limits.build()),
         ),
         meter: None,
         ready: None,
@@ -261,6 +271,7 @@ fn database(query: &WrittenQuery, directory: &Path) -> Result<Database, String> 
         (Some(Database::Url(url)), None) if carries_password(&url) => Err(
             "has a password in its url: move the url into a file that only the service can read and set url_file, or use an environment variable with url_env".to_owned(),
         ),
+        (Some(Database::Url(url)), None) if !["postgres://", "postgresql://"].iter().any(|scheme| url.trim().starts_with(scheme)) => Err("has a url that does not begin with postgres://; only PostgreSQL can be queried".to_owned()),
         (Some(database), None) => Ok(database),
         (None, _) => Err("has no database: set one of url_env, url_file, url".to_owned()),
         (Some(_), Some(_)) => Err("has more than one database: keep one of url_env, url_file, url".to_owned()),
@@ -285,6 +296,8 @@ struct Digested<'a> {
     names: [String; 2],
     settings: &'a BTreeMap<String, String>,
     queries: BTreeMap<&'a str, &'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    time_zone: Option<&'a str>,
 }
 
 fn digests(
@@ -294,9 +307,11 @@ fn digests(
     endpoint: &Endpoint,
     settings: &BTreeMap<String, String>,
     queries: &BTreeMap<String, Query>,
+    time_zone: Option<&str>,
 ) -> Result<Digests, serde_json::Error> {
     let manifest = shared.manifest;
     let digested = Digested {
+        time_zone,
         name,
         tenant,
         endpoint: endpoint::Digested::of(endpoint),

@@ -7,6 +7,7 @@ use std::ops::Range;
 use serde::de::DeserializeOwned;
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
+use waybill_rules::text::look_alike_hint;
 
 /// A fault in a document.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -29,10 +30,11 @@ pub(super) struct Document<'t> {
 
 impl<'t> Document<'t> {
     pub(super) fn parse(file: &'static str, text: &'t str, quotes_values: bool) -> Result<Self, DocumentError> {
-        let tree = DeTable::parse(text).map_err(|error| DocumentError {
-            file,
-            line: line_at(text, error.span().map_or(0, |span| span.start)),
-            what: format!("this is not valid TOML: {}", one_line(error.message())),
+        let tree = DeTable::parse(text).map_err(|error| {
+            let offset = error.span().map_or(0, |span| span.start);
+            let what =
+                format!("this is not valid TOML: {}{}", one_line(error.message()), look_alike_hint(text, offset));
+            DocumentError { file, line: line_at(text, offset), what }
         })?;
         let document = Self { file, text, tree, quotes_values };
         match refused_in(document.tree.get_ref(), false) {

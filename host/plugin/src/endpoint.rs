@@ -110,9 +110,16 @@ fn sftp(written: &WrittenDestination, at: &At<'_>, bundle: &Path) -> Result<Sftp
         Some(value) if value.trim().is_empty() => {
             Err(at.fault(&[key], format!("`{key}` is empty; set it (`.` is the login's home directory)")))
         }
+        Some(value) if value.contains(char::is_control) => Err(at.fault(
+            &[key],
+            format!("`{key}` has a control character; if you meant a backslash, put the value between single quotes"),
+        )),
         Some(value) => Ok(value.clone()),
     };
     let host = text("host", &written.host)?;
+    if let Some(what) = host_fault(&host) {
+        return Err(at.fault(&["host"], format!("`host` has {what}")));
+    }
     let user = text("user", &written.user)?;
     let directory = text("directory", &written.directory)?;
     if written.port == Some(0) {
@@ -136,6 +143,20 @@ fn sftp(written: &WrittenDestination, at: &At<'_>, bundle: &Path) -> Result<Sftp
         }
     }
     Ok(SftpEndpoint { host, port: written.port.unwrap_or(SSH_PORT), user, directory, host_keys, secret })
+}
+
+/// What a pasted address has beyond the server's name.
+fn host_fault(host: &str) -> Option<String> {
+    let what = match host {
+        _ if host.contains("://") => "a scheme: keep the server's name alone, and set `port`, `user` and `directory`",
+        _ if host.contains('@') => "an account: move it to `user`",
+        _ if host.contains('/') => "a path: move it to `directory`",
+        _ if host.matches(':').count() == 1 || host.contains("]:") => "a port: move it to `port`",
+        _ if host.contains('[') => "brackets: write the address without them",
+        _ if host.contains(' ') => "a blank: remove it",
+        _ => return host.chars().find_map(waybill_rules::text::look_alike),
+    };
+    Some(what.to_owned())
 }
 
 fn directory(written: &WrittenDestination, at: &At<'_>) -> Result<DirectoryEndpoint, DocumentError> {

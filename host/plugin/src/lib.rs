@@ -30,6 +30,7 @@ mod component_file;
 mod destination_entry;
 mod destinations;
 mod document;
+mod encryption;
 mod endpoint;
 mod engine;
 mod error;

@@ -1,5 +1,6 @@
 //! The named queries of a destination, as plugins and checks reach them.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
@@ -18,6 +19,11 @@ pub trait OpenQuery: Send + Sync {
     fn describe(&self, _within: Duration) -> BoxFuture<'_, Vec<Described>> {
         Box::pin(async { Vec::new() })
     }
+
+    /// The same queries on one snapshot, for a build. None where rows never change.
+    fn snapshot(&self) -> Option<Arc<dyn OpenQuery>> {
+        None
+    }
 }
 
 impl OpenQuery for Queries {
@@ -31,5 +37,9 @@ impl OpenQuery for Queries {
 
     fn describe(&self, within: Duration) -> BoxFuture<'_, Vec<Described>> {
         Queries::describe(self, within)
+    }
+
+    fn snapshot(&self) -> Option<Arc<dyn OpenQuery>> {
+        Some(Arc::new(waybill_source::in_one_snapshot(self)))
     }
 }

@@ -13,12 +13,14 @@ use uuid::Uuid;
 use wasmtime::Engine;
 use wasmtime::component::{Component, Linker};
 use waybill_rules::job::facts::Sha256;
+use waybill_rules::text;
 
 use super::bundle::{Bundle, Prepared};
 use super::cache::Cache;
 use super::component::{self, Admitted, ContractVersion};
 use super::component_file::{ComponentFile, builtin_of};
 use super::destinations::{self, Shared};
+use super::document::DocumentError;
 use super::error::{BundleError, BundleFault, PluginError};
 use super::files::{self, ReadError};
 use super::limits::Limits;
@@ -237,7 +239,8 @@ fn types_differ(file: &ComponentFile, world: Part, error: &wasmtime::Error) -> B
 
 pub(super) fn read_text(directory: &Path, file: &'static str) -> Result<String, BundleFault> {
     let bytes = files::read(&directory.join(file), files::DOCUMENT_BYTES).map_err(|error| unreadable(file, &error))?;
-    String::from_utf8(bytes).map_err(|error| BundleFault::Unreadable { file: file.to_owned(), why: error.to_string() })
+    text::decode(bytes)
+        .map_err(|fault| BundleFault::Document(DocumentError { file, line: fault.line, what: fault.what.to_owned() }))
 }
 
 fn unreadable(file: &str, error: &ReadError) -> BundleFault {

@@ -7,7 +7,7 @@ use sqlx::postgres::{PgConnectOptions, PgSslMode};
 use crate::parameters::{AddressError, Parameters};
 
 /// The authorities that this machine trusts, or those of `SSL_CERT_FILE`, as PEM.
-static SYSTEM_ROOTS: LazyLock<String> = LazyLock::new(|| {
+pub(crate) static SYSTEM_ROOTS: LazyLock<String> = LazyLock::new(|| {
     let found = rustls_native_certs::load_native_certs();
     for error in found.errors {
         tracing::warn!(%error, "some of this machine's authorities cannot be read");
@@ -18,11 +18,18 @@ static SYSTEM_ROOTS: LazyLock<String> = LazyLock::new(|| {
     found.certs.iter().map(|der| pem(der)).collect()
 });
 
+#[derive(Default)]
+pub(crate) struct Files {
+    pub root: Option<String>,
+    /// A certificate and its key.
+    pub own: Option<(String, String)>,
+}
+
 /// Answers with the options, and the certificate files that they use.
 pub(crate) fn apply(
     mut options: PgConnectOptions,
     parameters: &Parameters,
-) -> Result<(PgConnectOptions, Vec<String>), AddressError> {
+) -> Result<(PgConnectOptions, Files), AddressError> {
     let root = parameters.get("sslrootcert").map(str::to_owned).or_else(|| in_home("root.crt"));
     let system = root.as_deref() == Some("system");
     let mode = match parameters
@@ -59,14 +66,14 @@ pub(crate) fn apply(
             ));
         }
     };
-    let mut files = Vec::new();
+    let mut files = Files::default();
     if matches!(mode, PgSslMode::Disable) || options.get_socket().is_some() || options.get_host().starts_with('/') {
         return Ok((options.ssl_mode(PgSslMode::Disable), files));
     }
     if matches!(mode, PgSslMode::VerifyCa | PgSslMode::VerifyFull) {
         options = match root.filter(|_| !system) {
             Some(root) => {
-                files.push(root.clone());
+                files.root = Some(root.clone());
                 options.ssl_root_cert(readable("sslrootcert", root)?)
             }
             None => options.ssl_root_cert_from_pem(SYSTEM_ROOTS.clone().into_bytes()),
@@ -82,8 +89,8 @@ pub(crate) fn apply(
     if let Some(certificate) = own("sslcert", "postgresql.crt")? {
         let key = own("sslkey", "postgresql.key")?
             .ok_or_else(|| AddressError::parameter("sslkey", "is needed beside sslcert"))?;
-        options = options.ssl_client_cert(&certificate).ssl_client_key(key);
-        files.push(certificate);
+        options = options.ssl_client_cert(&certificate).ssl_client_key(&key);
+        files.own = Some((certificate, key));
     }
     Ok((options.ssl_mode(mode), files))
 }

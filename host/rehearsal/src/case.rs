@@ -243,7 +243,7 @@ pub(super) fn all(tests: &Path) -> Result<Vec<Case>, CaseFault> {
 
 fn read(tests: &Path, path: &Path) -> Result<Case, CaseFault> {
     let file = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
-    let text = std::fs::read_to_string(path).map_err(|error| CaseFault {
+    let text = std::fs::read(path).and_then(waybill_rules::text::from_file).map_err(|error| CaseFault {
         file: file.clone(),
         line: 0,
         what: format!("cannot be read ({error})"),
@@ -251,7 +251,8 @@ fn read(tests: &Path, path: &Path) -> Result<Case, CaseFault> {
     let fault = |offset: usize, what: String| CaseFault { file: file.clone(), line: line_at(&text, offset), what };
     let written: Written = toml::from_str(&text).map_err(|error| {
         let message = error.message().lines().map(str::trim).collect::<Vec<_>>().join(", ");
-        fault(error.span().map_or(0, |span| span.start), with_fix(&message))
+        let offset = error.span().map_or(0, |span| span.start);
+        fault(offset, with_fix(&message) + &waybill_rules::text::look_alike_hint(&text, offset))
     })?;
     let created_at = match &written.created_at {
         None => CREATED_AT,

@@ -77,7 +77,7 @@ struct ExampleQuery {
 /// What the queries of a bundle's example need. Without an example there is nothing to hold a builder against.
 pub(super) fn needed(bundle: &Path) -> Result<Needed, RehearsalError> {
     let path = bundle.join(EXAMPLE);
-    let text = match std::fs::read_to_string(&path) {
+    let text = match std::fs::read(&path).and_then(waybill_rules::text::from_file) {
         Ok(text) => text,
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(Needed::new()),
         Err(source) => return Err(RehearsalError::File { path, source }),

@@ -59,12 +59,10 @@ fn read_private(path: &Path) -> Result<String, String> {
     if mode & 0o037 != 0 {
         return Err(format!("other users can access the file (mode {mode:04o}); run `chmod 600` on it"));
     }
-    let mut text = String::new();
-    file.take(LONGEST_SECRET_BYTES)
-        .read_to_string(&mut text)
-        .map_err(|error| format!("the file is not readable as text ({})", error.kind()))?;
-    // Some editors begin a file with a byte order mark.
-    Ok(text.trim_start_matches('\u{feff}').to_owned())
+    let mut bytes = Vec::new();
+    let read = file.take(LONGEST_SECRET_BYTES).read_to_end(&mut bytes);
+    read.and_then(|_| waybill_rules::text::from_file(bytes))
+        .map_err(|error| format!("the file is not readable as text ({error})"))
 }
 
 #[expect(

@@ -3,3 +3,4 @@
 pub mod access;
 pub mod job;
 pub mod policy;
+pub mod text;

@@ -211,8 +211,7 @@ impl Assembly<'_> {
         for pool in &self.pools {
             certificates.extend(
                 waybill_postgres::parse(config.database_url()?, Some(pool.role().login()))?
-                    .certificates
-                    .into_iter()
+                    .certificates()
                     .map(PathBuf::from),
             );
         }

@@ -55,8 +55,10 @@ impl Config {
         let mut config = match path {
             None => Self::default(),
             Some(path) => {
-                let text = std::fs::read_to_string(path)
-                    .map_err(|source| ConfigError::Unreadable { path: path.to_owned(), source })?;
+                let bytes =
+                    std::fs::read(path).map_err(|source| ConfigError::Unreadable { path: path.to_owned(), source })?;
+                let text = waybill_rules::text::decode(bytes)
+                    .map_err(|fault| ConfigError::Wrong { path: path.to_owned(), what: fault.to_string() })?;
                 Self::parse(path, &text)?
             }
         };
@@ -87,7 +89,14 @@ impl Config {
             let line = text.get(..at).unwrap_or_default().matches('\n').count() + 1;
             // The message lists the known keys; it may have several lines, and a sentence has one.
             let message = error.message().split_whitespace().collect::<Vec<_>>().join(" ");
-            ConfigError::Wrong { path: path.to_owned(), what: format!("line {line}: {message}") }
+            let hint = match message.as_str() {
+                "invalid type: map, expected a sequence" => "; write this table's name in double brackets".to_owned(),
+                "invalid socket address syntax" => {
+                    "; write an IP address and a port, such as 127.0.0.1:8470".to_owned()
+                }
+                _ => waybill_rules::text::look_alike_hint(text, at),
+            };
+            ConfigError::Wrong { path: path.to_owned(), what: format!("line {line}: {message}{hint}") }
         })
     }
 

@@ -19,23 +19,13 @@ use futures::future::BoxFuture;
 use serde::Deserialize;
 use serde_json::Value as Json;
 
+use super::typed_rows::{RowsFault, checked_columns, typed_row};
 use super::{Column, Rows, SourceError, Value};
 
 /// Rows of the first batches, however many are asked for.
 const FIRST_BATCHES: [usize; 2] = [1, 2];
 /// Rows of every further one at most, as of a query's.
 const BATCH_ROWS: usize = 256;
-
-const TYPES: [&str; 7] = ["boolean", "integer", "float", "text", "bytes", "timestamp", "json"];
-
-/// What is wrong with a file of rows.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("line {line}: {what}")]
-pub struct RowsFault {
-    /// Counted from 1; 0 where the file itself cannot be read.
-    pub line: usize,
-    pub what: String,
-}
 
 /// The rows of one file. Clones share them.
 #[derive(Debug, Clone)]
@@ -47,10 +37,17 @@ pub struct FileRows {
 }
 
 impl FileRows {
+    /// CSV if its name says so.
     pub fn read(path: &Path) -> Result<Self, RowsFault> {
-        let text = std::fs::read_to_string(path)
-            .map_err(|error| RowsFault { line: 0, what: format!("it cannot be read ({error})") })?;
-        Self::parse(&text)
+        let bytes =
+            std::fs::read(path).map_err(|error| RowsFault { line: 0, what: format!("it cannot be read ({error})") })?;
+        let text = waybill_rules::text::decode(bytes)
+            .map_err(|fault| RowsFault { line: fault.line, what: fault.what.to_owned() })?;
+        if !path.extension().is_some_and(|extension| extension.eq_ignore_ascii_case("csv")) {
+            return Self::parse(&text);
+        }
+        let (columns, rows) = super::csv_rows::parse(text.trim_start_matches('\u{feff}'))?;
+        Ok(Self { columns: columns.into(), rows: rows.into(), given: 0, batches: 0 })
     }
 
     pub fn parse(text: &str) -> Result<Self, RowsFault> {
@@ -105,49 +102,14 @@ fn columns(line: &str) -> Result<Vec<Column>, String> {
             "the first line must list the columns, such as [{{\"name\": \"number\", \"of\": \"integer\"}}]: {error}"
         )
     })?;
-    let mut columns: Vec<Column> = Vec::new();
-    for Written { name, of } in written {
-        if !TYPES.contains(&of.as_str()) {
-            return Err(format!("the column {name:?} has the unknown type {of:?}; the types are {}", TYPES.join(", ")));
-        }
-        if columns.iter().any(|column| column.name == name) {
-            return Err(format!("there are two columns {name:?}; give each its own name"));
-        }
-        columns.push(Column { name, of });
-    }
-    if columns.is_empty() {
-        return Err("there are no columns; a query has at least one".to_owned());
-    }
-    Ok(columns)
+    checked_columns(written.into_iter().map(|Written { name, of }| Column { name, of }).collect())
 }
 
 fn row(line: &str, columns: &[Column]) -> Result<Vec<Value>, String> {
-    let values: Vec<Json> =
-        serde_json::from_str(line).map_err(|error| format!("a row must be a JSON array: {error}"))?;
-    if values.len() != columns.len() {
-        return Err(format!("the row has {} values, but there are {} columns", values.len(), columns.len()));
-    }
-    values.into_iter().zip(columns).map(|(value, column)| read(value, column)).collect()
-}
-
-fn read(value: Json, column: &Column) -> Result<Value, String> {
-    let Column { name, of } = column;
-    let wrong = |wanted: &str| format!("column {name:?} has the type {of}: write {wanted}, or null");
-    Ok(match (of.as_str(), value) {
-        (_, Json::Null) => Value::Null,
-        ("boolean", Json::Bool(value)) => Value::Boolean(value),
-        ("boolean", _) => return Err(wrong("true or false")),
-        ("integer", value) => Value::Integer(value.as_i64().ok_or_else(|| wrong("a whole number of 64 bits"))?),
-        ("float", value) => Value::Float(value.as_f64().ok_or_else(|| wrong("a number"))?),
-        ("bytes", Json::String(text)) => {
-            let bytes = data_encoding::BASE64.decode(text.as_bytes());
-            Value::Bytes(bytes.map_err(|error| wrong(&format!("base64 text ({error})")))?)
-        }
-        ("bytes", _) => return Err(wrong("base64 text")),
-        ("text" | "timestamp" | "json", Json::String(text)) => Value::Text(text),
-        ("json", value) => Value::Text(value.to_string()),
-        _ => return Err(wrong("text in quotes")),
-    })
+    let values: Vec<Json> = serde_json::from_str(line).map_err(|error| {
+        format!("a row must be a JSON array: {error}{}", waybill_rules::text::look_alike_hint(line, 0))
+    })?;
+    typed_row(values, columns)
 }
 
 #[cfg(test)]

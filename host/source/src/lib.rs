@@ -1,13 +1,17 @@
 //! The tenant's data, by queries that the operator named for one destination.
 //!
-//! The host binds the tenant itself, so no plugin can ask for another one's rows. Rows stream in batches over a
-//! connection of their own, which ends with the last handle: no whole result lies in memory (what does is bounded in bytes,
-//! see `postgres`), and no snapshot is held while a file is delivered. This is the only place with SQL that was not written by us; it runs read-only,
-//! under the login that the operator gave.
+//! The host binds the tenant itself, so no plugin can ask for another one's rows. Rows stream in batches, so no
+//! whole result lies in memory. A build's queries share a snapshot, which ends before the file is delivered. This is the
+//! only place with SQL that was not written by us; it runs read-only, under the login that the operator gave.
 
+mod csv_rows;
+mod failure;
 mod file;
+mod pool;
 mod postgres;
 mod query;
+mod snapshot;
+mod typed_rows;
 mod value;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,9 +19,10 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-pub use file::{FileRows, RowsFault};
+pub use file::FileRows;
 use futures::future::BoxFuture;
 pub use query::{check_query, parameters};
+pub use typed_rows::RowsFault;
 use uuid::Uuid;
 use waybill_rules::job::remedy::Remedy;
 
@@ -63,10 +68,12 @@ pub struct Query {
 }
 
 /// The named queries of one destination, bound to its tenant.
-#[derive(Debug, Clone)]
+#[derive(Clone)]
 pub struct Queries {
     tenant: Uuid,
-    within: Option<Duration>,
+    sessions: snapshot::Sessions,
+    /// Without it, each query has a snapshot of its own.
+    snapshots: Option<Arc<snapshot::Snapshots>>,
     by_name: Arc<BTreeMap<String, Query>>,
     without_tenant: BTreeSet<String>,
 }
@@ -77,6 +84,8 @@ pub struct Described {
     pub query: String,
     /// Its columns, or why it cannot be run.
     pub columns: Result<Vec<Column>, SourceError>,
+    /// The time zone and date style that it runs with, in words.
+    pub conventions: Option<String>,
 }
 
 /// What can go wrong between a plugin and the tenant's data. The texts carry no value of any row.
@@ -146,15 +155,40 @@ impl SourceError {
     }
 }
 
+/// Without the connections, whose addresses have passwords.
+impl std::fmt::Debug for Queries {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Queries").field("tenant", &self.tenant).field("by_name", &self.by_name).finish_non_exhaustive()
+    }
+}
+
+/// The queries of one build: those with the same address see the same data, for as long as the answer lives.
+pub fn in_one_snapshot(queries: &Queries) -> Queries {
+    Queries { snapshots: Some(Arc::default()), ..queries.clone() }
+}
+
+/// Queries that run in this time zone, or in their database's own.
+pub fn in_time_zone(mut queries: Queries, zone: Option<String>) -> Queries {
+    queries.sessions.time_zone = zone;
+    queries
+}
+
 impl Queries {
     pub fn new(tenant: Uuid, queries: BTreeMap<String, Query>) -> Self {
-        Self { tenant, within: None, by_name: Arc::new(queries), without_tenant: BTreeSet::new() }
+        Self {
+            tenant,
+            sessions: snapshot::Sessions::default(),
+            snapshots: None,
+            by_name: Arc::new(queries),
+            without_tenant: BTreeSet::new(),
+        }
     }
 
     /// A query goes on in its database for no longer than this, whatever becomes of whoever opened it.
     #[must_use]
-    pub fn within(self, within: Duration) -> Self {
-        Self { within: Some(within), ..self }
+    pub fn within(mut self, within: Duration) -> Self {
+        self.sessions.within = Some(within);
+        self
     }
 
     /// These queries need not use `:tenant`: the operator has stated that all their rows are the tenant's.
@@ -181,12 +215,25 @@ impl Queries {
         Box::pin(async move {
             let mut described = Vec::with_capacity(self.by_name.len());
             for (name, query) in self.by_name.iter() {
-                let columns =
-                    match self.check(name, query).and_then(|()| query::bind_nothing(name, &query.sql, self.tenant)) {
-                        Ok(bound) => postgres::describe(name, &query.database, &bound, within).await,
-                        Err(error) => Err(error),
+                let mut conventions = None;
+                let describe = async {
+                    self.check(name, query)?;
+                    let bound = query::bind_nothing(name, &query.sql, self.tenant)?;
+                    // A check tries the login too.
+                    let sessions = snapshot::Sessions {
+                        pool: pool::Pool::default(),
+                        within: Some(within),
+                        ..self.sessions.clone()
                     };
-                described.push(Described { query: name.clone(), columns });
+                    let transaction =
+                        snapshot::Snapshots::default().transaction(&sessions, name, &query.database).await?;
+                    conventions = Some(transaction.conventions.clone());
+                    postgres::describe(name, &transaction, &bound).await
+                };
+                let columns = tokio::time::timeout(within, describe)
+                    .await
+                    .unwrap_or_else(|_| Err(SourceError::NotDescribed { query: name.clone(), within }));
+                described.push(Described { query: name.clone(), columns, conventions });
             }
             described
         })
@@ -210,7 +257,9 @@ impl Queries {
             }
             self.check(name, query)?;
             let bound = query::bind(name, &query.sql, self.tenant, parameters)?;
-            let rows = postgres::open(name, &query.database, bound, self.within).await?;
+            let transaction =
+                self.snapshots.clone().unwrap_or_default().transaction(&self.sessions, name, &query.database).await?;
+            let rows = postgres::open(name, transaction, bound).await?;
             Ok(Box::new(rows) as Box<dyn Rows>)
         })
     }

@@ -1,12 +1,11 @@
 //! PostgreSQL's binary values as plugins see them. What has no agreed text form is refused by column, before any row.
 
-use sqlx::postgres::types::Oid;
-use sqlx::postgres::{PgTypeInfo, PgTypeKind, PgValueFormat, PgValueRef};
-use sqlx::types::BigDecimal;
-use sqlx::{Decode, Postgres, TypeInfo as _, ValueRef as _};
+use std::fmt::Write as _;
+
 use time::format_description::well_known::Rfc3339;
 use time::macros::datetime;
 use time::{Duration, PrimitiveDateTime, Time, UtcOffset};
+use tokio_postgres::types::{FromSql, Kind, Type};
 
 use super::Value;
 
@@ -35,13 +34,13 @@ pub(super) enum Reading {
 
 impl Reading {
     /// The reading for a type; `None` where it has no agreed text form.
-    pub fn of(info: &PgTypeInfo) -> Option<Self> {
+    pub fn of(info: &Type) -> Option<Self> {
         match info.kind() {
-            PgTypeKind::Enum(_) => return Some(Self::Text),
-            PgTypeKind::Domain(inner) => return Self::of(inner),
+            Kind::Enum(_) => return Some(Self::Text),
+            Kind::Domain(inner) => return Self::of(inner),
             _ => {}
         }
-        Some(match info.name() {
+        Some(match info.name().to_uppercase().as_str() {
             "BOOL" => Self::Boolean,
             "INT2" => Self::Int2,
             "INT4" => Self::Int4,
@@ -50,7 +49,7 @@ impl Reading {
             "FLOAT4" => Self::Float4,
             "FLOAT8" => Self::Float8,
             "NUMERIC" => Self::Numeric,
-            "TEXT" | "VARCHAR" | "CHAR" | "NAME" | "\"CHAR\"" | "UNKNOWN" | "citext" | "CITEXT" => Self::Text,
+            "TEXT" | "VARCHAR" | "CHAR" | "NAME" | "BPCHAR" | "UNKNOWN" | "CITEXT" => Self::Text,
             "BYTEA" => Self::Bytes,
             "JSON" => Self::Json,
             "JSONB" => Self::Jsonb,
@@ -77,32 +76,33 @@ impl Reading {
         }
     }
 
-    /// Reads one value. The error says why, and never what the value was.
-    pub fn read(self, raw: PgValueRef<'_>) -> Result<Value, String> {
-        if raw.is_null() {
-            return Ok(Value::Null);
-        }
-        match self {
-            Self::Boolean => decode::<bool>(raw).map(Value::Boolean),
-            Self::Int2 => decode::<i16>(raw).map(|number| Value::Integer(number.into())),
-            Self::Int4 => decode::<i32>(raw).map(|number| Value::Integer(number.into())),
-            Self::Int8 => decode::<i64>(raw).map(Value::Integer),
-            Self::Oid => decode::<Oid>(raw).map(|oid| Value::Integer(oid.0.into())),
-            Self::Float4 => decode::<f32>(raw).map(|number| Value::Float(number.into())),
-            Self::Float8 => decode::<f64>(raw).map(Value::Float),
-            Self::Numeric => numeric(raw),
-            Self::Text | Self::Json => text(raw.as_bytes().map_err(|error| error.to_string())?),
-            Self::Jsonb => jsonb(&raw),
-            Self::Bytes => decode::<Vec<u8>>(raw).map(Value::Bytes),
-            Self::Uuid => decode::<uuid::Uuid>(raw).map(|uuid| Value::Text(uuid.to_string())),
-            Self::Date => decode::<i32>(raw)
-                .and_then(|days| moment(Duration::days(days.into())))
-                .map(|at| Value::Text(at.date().to_string())),
-            Self::Time => decode::<i64>(raw).and_then(clock).map(Value::Text),
-            Self::TimeTz => clock_with_offset(raw.as_bytes().map_err(|error| error.to_string())?).map(Value::Text),
-            Self::Timestamp => instant(raw).and_then(|at| written(at.format(TIMESTAMP))).map(Value::Text),
-            Self::TimestampTz => instant(raw).and_then(|at| written(at.assume_utc().format(&Rfc3339))).map(Value::Text),
-        }
+    /// Reads one value that is not null. The error says why, and never what the value was.
+    pub fn read(self, raw: &[u8]) -> Result<Value, String> {
+        Ok(match self {
+            Self::Boolean => Value::Boolean(fixed(raw)? != [0]),
+            Self::Int2 => Value::Integer(i16::from_be_bytes(fixed(raw)?).into()),
+            Self::Int4 => Value::Integer(i32::from_be_bytes(fixed(raw)?).into()),
+            Self::Int8 => Value::Integer(i64::from_be_bytes(fixed(raw)?)),
+            Self::Oid => Value::Integer(u32::from_be_bytes(fixed(raw)?).into()),
+            // By way of its shortest text: widening the bits would invent digits.
+            Self::Float4 => {
+                Value::Float(f32::from_be_bytes(fixed(raw)?).to_string().parse().map_err(|_| UNKNOWN_FORMAT)?)
+            }
+            Self::Float8 => Value::Float(f64::from_be_bytes(fixed(raw)?)),
+            Self::Numeric => Value::Text(numeric(raw)?),
+            Self::Text | Self::Json => text(raw)?,
+            // The text comes behind one byte, the format's version.
+            Self::Jsonb => text(raw.strip_prefix(&[1]).ok_or(UNKNOWN_FORMAT)?)?,
+            Self::Bytes => Value::Bytes(raw.to_vec()),
+            Self::Uuid => Value::Text(uuid::Uuid::from_bytes(fixed(raw)?).to_string()),
+            Self::Date => {
+                Value::Text(moment(Duration::days(i32::from_be_bytes(fixed(raw)?).into()))?.date().to_string())
+            }
+            Self::Time => Value::Text(clock(i64::from_be_bytes(fixed(raw)?))?),
+            Self::TimeTz => Value::Text(clock_with_offset(raw)?),
+            Self::Timestamp => Value::Text(instant(raw)?),
+            Self::TimestampTz => Value::Text(instant(raw)? + "Z"),
+        })
     }
 }
 
@@ -112,8 +112,35 @@ const TIME: &[time::format_description::BorrowedFormatItem<'_>] =
 const TIMESTAMP: &[time::format_description::BorrowedFormatItem<'_>] =
     time::macros::format_description!("[year]-[month]-[day]T[hour]:[minute]:[second].[subsecond digits:6]");
 
-fn decode<'r, T: Decode<'r, Postgres>>(raw: PgValueRef<'r>) -> Result<T, String> {
-    T::decode(raw).map_err(|error| error.to_string())
+const UNKNOWN_FORMAT: &str = "this version does not know its format";
+
+/// A value's bytes as the database sent them.
+pub(super) struct Raw<'a>(pub &'a [u8]);
+
+impl<'a> FromSql<'a> for Raw<'a> {
+    fn from_sql(_: &Type, raw: &'a [u8]) -> Result<Self, Box<dyn std::error::Error + Send + Sync>> {
+        Ok(Self(raw))
+    }
+
+    fn accepts(_: &Type) -> bool {
+        true
+    }
+}
+
+pub(super) fn type_name(of: &Type) -> String {
+    if let Kind::Array(item) = of.kind() { type_name(item) + "[]" } else { of.name().to_uppercase() }
+}
+
+/// A timestamp of a test's rows, in the notation that a query gives it.
+pub(super) fn timestamp_as_read(text: &str) -> Option<String> {
+    match time::OffsetDateTime::parse(text, &Rfc3339) {
+        Ok(zoned) => Some(zoned.checked_to_offset(UtcOffset::UTC)?.format(TIMESTAMP).ok()? + "Z"),
+        Err(_) => time::OffsetDateTime::parse(&format!("{text}Z"), &Rfc3339).ok()?.format(TIMESTAMP).ok(),
+    }
+}
+
+fn fixed<const N: usize>(raw: &[u8]) -> Result<[u8; N], &'static str> {
+    raw.try_into().map_err(|_| UNKNOWN_FORMAT)
 }
 
 fn written(result: Result<String, time::error::Format>) -> Result<String, String> {
@@ -123,7 +150,7 @@ fn written(result: Result<String, time::error::Format>) -> Result<String, String
 /// Where PostgreSQL counts its dates and times from.
 const EPOCH: PrimitiveDateTime = datetime!(2000-01-01 0:00);
 
-/// The library adds without looking and panics at `infinity`, which PostgreSQL sends as the largest number.
+/// PostgreSQL sends `infinity` as the largest number.
 fn moment(since_epoch: Duration) -> Result<PrimitiveDateTime, String> {
     let at = EPOCH.checked_add(since_epoch).filter(|at| (0..=9999).contains(&at.year()));
     at.ok_or_else(|| {
@@ -132,8 +159,8 @@ fn moment(since_epoch: Duration) -> Result<PrimitiveDateTime, String> {
     })
 }
 
-fn instant(raw: PgValueRef<'_>) -> Result<PrimitiveDateTime, String> {
-    decode::<i64>(raw).and_then(|microseconds| moment(Duration::microseconds(microseconds)))
+fn instant(raw: &[u8]) -> Result<String, String> {
+    written(moment(Duration::microseconds(i64::from_be_bytes(fixed(raw)?)))?.format(TIMESTAMP))
 }
 
 /// A time of day. PostgreSQL has a 24:00:00, which is not the midnight before.
@@ -149,11 +176,12 @@ fn clock(microseconds: i64) -> Result<String, String> {
 /// Eight bytes of time, four of seconds west of Greenwich.
 fn clock_with_offset(bytes: &[u8]) -> Result<String, String> {
     let Some((time, zone)) = bytes.split_first_chunk::<8>() else {
-        return Err("this version does not know its format".to_owned());
+        return Err(UNKNOWN_FORMAT.to_owned());
     };
-    let zone: [u8; 4] = zone.try_into().map_err(|_| "this version does not know its format".to_owned())?;
+    let zone: [u8; 4] = zone.try_into().map_err(|_| UNKNOWN_FORMAT.to_owned())?;
     let offset = UtcOffset::from_whole_seconds(-i32::from_be_bytes(zone)).map_err(|error| error.to_string())?;
-    Ok(format!("{}{offset}", clock(i64::from_be_bytes(*time))?))
+    let offset = offset.to_string();
+    Ok(format!("{}{}", clock(i64::from_be_bytes(*time))?, offset.strip_suffix(":00").unwrap_or(&offset)))
 }
 
 /// Text must be UTF-8. A database with the encoding `SQL_ASCII` checks nothing and may hold anything.
@@ -167,30 +195,25 @@ fn text(bytes: &[u8]) -> Result<Value, String> {
     }
 }
 
-fn jsonb(raw: &PgValueRef<'_>) -> Result<Value, String> {
-    let bytes = raw.as_bytes().map_err(|error| error.to_string())?;
-    match (raw.format(), bytes.split_first()) {
-        // The binary form is the text behind one byte, the format's version.
-        (PgValueFormat::Binary, Some((1, json))) => text(json),
-        (PgValueFormat::Binary, _) => Err("this version does not know its jsonb format".to_owned()),
-        (PgValueFormat::Text, _) => text(bytes),
+/// As the database prints it: a `numeric(10, 2)` of 12.5 is `12.50`. Its digits have the base 10,000, and `weight` is the
+/// power of the first.
+fn numeric(raw: &[u8]) -> Result<String, &'static str> {
+    let ([_, weight, sign, scale, digits @ ..], []) = raw.as_chunks::<2>() else { return Err(UNKNOWN_FORMAT) };
+    let mut text = String::from(match sign {
+        [0, 0] => "",
+        [0x40, 0] => "-",
+        _ => return Err("NaN and infinity are not supported: cast the column to text in the query"),
+    });
+    let (weight, scale) = (i32::from(i16::from_be_bytes(*weight)), u16::from_be_bytes(*scale));
+    let (highest, below) = (weight.max(0), scale.div_ceil(4));
+    for power in (-i32::from(below)..=highest).rev() {
+        let digit = usize::try_from(weight - power)
+            .ok()
+            .and_then(|at| digits.get(at))
+            .map_or(0, |digit| u16::from_be_bytes(*digit));
+        let (point, width) = (if power == -1 { "." } else { "" }, if power == highest { 1 } else { 4 });
+        write!(text, "{point}{digit:0width$}").map_err(|_| UNKNOWN_FORMAT)?;
     }
-}
-
-/// As the database prints it: a `numeric(10, 2)` of 12.5 is `12.50`. The library drops the scale, so it is read from the
-/// value's own header (digits, weight, sign, scale; two bytes each).
-fn numeric(raw: PgValueRef<'_>) -> Result<Value, String> {
-    let scale = match (raw.format(), raw.as_bytes().map_err(|error| error.to_string())?) {
-        (PgValueFormat::Binary, [_, _, _, _, _, _, high, low, ..]) => {
-            Some(i64::from(u16::from_be_bytes([*high, *low])))
-        }
-        _ => None,
-    };
-    let number: BigDecimal = decode(raw)
-        .map_err(|why| format!("{why}; NaN and infinity are not supported: cast the column to text in the query"))?;
-    let number = match scale {
-        Some(scale) => number.with_scale(scale),
-        None => number,
-    };
-    Ok(Value::Text(number.to_plain_string()))
+    text.truncate(text.len() + usize::from(scale) - 4 * usize::from(below));
+    Ok(text)
 }

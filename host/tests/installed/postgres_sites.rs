@@ -5,7 +5,7 @@ use waybill_tests::Database;
 use waybill_tests::certificates::Authority;
 use waybill_tests::services::free_port;
 
-use super::site::{CSV, ROWS, Running, Site};
+use super::site::{ROWS, Running, Site};
 
 /// A cluster on loopback that asks for passwords, with the database `ours` of the login `boss`. Its authority is in `ca`.
 struct Cluster {
@@ -78,6 +78,8 @@ async fn an_owner_sets_up_the_logins_and_an_address_means_what_it_means_to_psql(
     ] {
         let url = url(host, parameters);
         assert_eq!(site.run(&format!("psql -U waybill_reader {url} -c SELECT")).code == Some(0), connects, "{url}");
+        let query = site.run(&format!("rm -rf partners; mkdir -p out; SSL_CERT_FILE=ca DB={url}'&user=waybill_reader' waybill partner add acme --to out {ROWS}"));
+        assert_eq!(query.code, Some(if connects { 0 } else { 4 }), "{url}: {}", query.said);
         // What the machine trusts does not count beside a named authority.
         site.run(&format!("SSL_CERT_FILE=ca WAYBILL_DATABASE_URL={url} waybill tenant list"))
             .says((!connects).into(), if connects { &[] } else { &["sslrootcert"] });
@@ -94,9 +96,6 @@ async fn an_owner_sets_up_the_logins_and_an_address_means_what_it_means_to_psql(
     ] {
         assert!(!site.run(&list(&format!("{name}={value}"))).says(1, &[&format!("`{name}`")]).said.contains("hush"));
     }
-    // The same for a tenant's database.
-    site.run(&format!("mkdir out; DB+='&sslmode=require&sslrootcert=wrong' waybill partner add acme --to out {ROWS}"))
-        .says(4, &["certificate"]);
     Ok(())
 }
 
@@ -107,21 +106,38 @@ async fn a_pooler_works_in_session_mode_and_is_named_in_transaction_mode() -> an
     std::fs::write(
         site.path("pooler.ini"),
         format!(
-            "[databases]\nsessions = {behind}\ntransactions = {behind} pool_mode=transaction\n[pgbouncer]\nlisten_addr = 127.0.0.1\n\
+            "[databases]\nsessions = {behind}\ntransactions = {behind} pool_mode=transaction pool_size=1\n[pgbouncer]\nlisten_addr = 127.0.0.1\n\
          listen_port = {pooled}\nunix_socket_dir =\nauth_type = scram-sha-256\nauth_file = users\n"
         ),
     )?;
     let pooler = site.start(&format!(
-        r#"sed -E 's/.*_(.*)=(.*)/"waybill_\L\1" "\2"/' logins >users; exec {as_server} /usr/sbin/pgbouncer pooler.ini"#
+        r#"sed -E 's/.*_(.*)=(.*)/"waybill_\L\1" "\2"/' logins >users; echo '"boss" "a+b"' >>users; exec {as_server} /usr/sbin/pgbouncer pooler.ini"#
     ))?;
     pooler.logs("process up").await?;
-    site.ok(&format!("mkdir out; waybill partner add acme --to out {ROWS}"));
+    // A tenant's database may be behind either kind. This one has a single connection for all its clients.
+    let tenant = |name| format!("postgres://boss:a+b@127.0.0.1:{pooled}/{name}");
+    site.ok("psql $DB -c \"CREATE TYPE mood AS ENUM ('glad'); CREATE SEQUENCE counter\"; mkdir out");
+    for (name, pool, sql) in [
+        ("acme", "transactions", "1"),
+        ("typed", "transactions", "'glad'::mood"),
+        ("writes", "sessions", "nextval('counter')"),
+    ] {
+        site.ok(&format!("echo {} >{name}.url; waybill partner add {name} --to out --from-file {name}.url --all-rows --sql \"SELECT {sql} AS a\" --no-check", tenant(pool)));
+    }
     let through =
         |name| format!("set -a; . ./logins; WAYBILL_DATABASE_URL=postgres://127.0.0.1:{pooled}/{name} exec waybill");
     site.run(&format!("{} serve", through("transactions"))).says(1, &["PgBouncer", "pool_mode = session"]);
     let host = site.start(&format!("{} serve", through("sessions")))?;
-    host.logs("the bundle is served").await?;
-    site.ok(&format!("{} job create --destination acme --wait", through("sessions")));
-    assert_eq!(site.ok("cat out/*").stdout, CSV);
+    for name in ["acme", "typed", "writes"] {
+        host.logs(&format!("the bundle is served bundle=\"{name}\"")).await?;
+    }
+    let create = format!("{} job create --wait --destination", through("sessions"));
+    site.ok(&format!("for name in acme typed acme typed acme acme; do ({create} $name) & done; wait"));
+    let files = site.ok("cat out/*").stdout;
+    assert_eq!((files.matches("a\r\n1\r\n").count(), files.matches("glad").count()), (4, 2));
+    site.ok(&format!("{create} acme"));
+    let inherited = "-c 'SHOW statement_timeout' -c 'SHOW transaction_read_only' -c 'TABLE pg_prepared_statements'";
+    assert_eq!(site.ok(&format!("psql {} -At {inherited}", tenant("transactions"))).stdout, "0\noff\n");
+    site.run(&format!("{create} writes")).says(4, &["read-only"]);
     Ok(())
 }

@@ -129,14 +129,14 @@ const fn number<const N: u16>() -> u16 {
 /// Reads the secret of a table.
 pub(crate) fn secret(table: &str, file: Option<&Path>, variable: Option<&str>) -> Result<String, SettingError> {
     let text = match (file, variable) {
-        (Some(file), None) => std::fs::read_to_string(file)
+        (Some(file), None) => std::fs::read(file)
+            .and_then(waybill_rules::text::from_file)
             .map_err(|error| format!("secret_file {} cannot be read: {error}", file.display())),
         #[expect(clippy::disallowed_methods, reason = "the operator names the variable")]
         (None, Some(name)) => std::env::var(name).map_err(|_| "secret_env names a variable that is not set".to_owned()),
         (None, None) | (Some(_), Some(_)) => Err("needs either secret_file or secret_env".to_owned()),
     };
-    text.map(|text| text.trim_start_matches('\u{feff}').trim().to_owned())
-        .map_err(|why| SettingError(format!("{table} {why}")))
+    text.map(|text| text.trim().to_owned()).map_err(|why| SettingError(format!("{table} {why}")))
 }
 
 /// An address to which secrets may be sent.

@@ -4,7 +4,7 @@
 //! under which headers, delimiter, line ending, and the encoding. Text is quoted where it must be. What the encoding does not
 //! have fails the build, with the row and the column: a partner's file never carries a silent question mark.
 //!
-//! The way of a row: `waybill_guest::table` picks its columns and writes each value as text, the `csv` crate quotes (`table.rs`), and
+//! The way of a row: `waybill_guest::table` picks its columns and writes each value as text, `table.rs` quotes it, and
 //! what they made is encoded, and compressed where the settings say so.
 
 mod options;

@@ -7,16 +7,19 @@
 //! | `columns` | `column=Header text` or `column`, one a line or separated by commas; quote what contains a comma: `"city=City, country"` | all columns, as they come |
 //! | `header` | `yes` or `no`: a first line with the headers | `yes` |
 //! | `delimiter` | one ASCII character, or `tab` | `,` |
-//! | `quote` | `necessary` or `always` | `necessary` |
+//! | `quote` | `necessary`; `always`, which leaves missing values bare; `all`, which quotes those too; or `never`, where a value with the delimiter or a line break fails the build | `necessary` |
+//! | `line_breaks` | inside values: `keep`, `space` (each becomes a blank) or `refuse` | `keep` |
+//! | `decimal_comma` | the columns whose numbers get a comma for their point, separated by commas | none |
 //! | `line_ending` | `crlf` or `lf` | `crlf` |
-//! | `encoding` | `utf-8`, `utf-16le`, `utf-16be`, `us-ascii`, `iso-8859-1`, `windows-1252`, or another name that browsers know | `utf-8` |
+//! | `encoding` | `utf-8`, `utf-16le`, `utf-16be`, `us-ascii`, `iso-8859-1`, `windows-1252`, or another (see Encodings in the guide to settings) | `utf-8` |
+//! | `compose` | when a letter and its separate accent become one character (NFC): `always`, or `necessary`, which is for a value that the encoding cannot hold otherwise, and with `replace` | `necessary` |
+//! | `replace` | characters of values to write otherwise: `ä=ae, ß=ss, €=EUR`. Write a blank, comma, quote or equals sign as its code: `U+00A0=U+0020` | none |
 //! | `bom` | `yes` or `no`: a byte order mark first (only for `utf-8` and `utf-16`) | `no` |
 //! | `null` | the text of a missing value | empty |
 //! | `true`, `false` | the texts of booleans | `true`, `false` |
 //! | `compress` | `none` or `gzip` | `none` |
 
-use csv::{QuoteStyle, Terminator};
-use waybill_guest::table::{Charset, Compression, Query, Wanted, Words, columns};
+use waybill_guest::table::{Charset, Compression, Query, Spelling, Wanted, Words, columns};
 use waybill_guest::{Failure, Job};
 
 #[derive(Debug)]
@@ -26,12 +29,30 @@ pub struct Options {
     pub columns: Vec<Wanted>,
     pub header: bool,
     pub delimiter: u8,
-    pub quote: QuoteStyle,
-    pub line_ending: Terminator,
+    pub quote: Quote,
+    pub line_breaks: LineBreaks,
+    pub decimal_comma: Vec<String>,
+    pub spelling: Spelling,
+    pub line_ending: &'static str,
     pub charset: Charset,
     pub bom: bool,
     pub words: Words,
     pub compression: Compression,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Quote {
+    Necessary,
+    Always,
+    All,
+    Never,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum LineBreaks {
+    Keep,
+    Space,
+    Refuse,
 }
 
 impl Options {
@@ -49,8 +70,25 @@ impl Options {
             columns: columns("columns", job.setting_or("columns", ""), "column=Header text")?,
             header: job.yes_or_no("header", true)?,
             delimiter: delimiter(job.setting_or("delimiter", ","))?,
-            quote: job.one_of("quote", &[("necessary", QuoteStyle::Necessary), ("always", QuoteStyle::Always)])?,
-            line_ending: job.one_of("line_ending", &[("crlf", Terminator::CRLF), ("lf", Terminator::Any(b'\n'))])?,
+            quote: job.one_of(
+                "quote",
+                &[
+                    ("necessary", Quote::Necessary),
+                    ("always", Quote::Always),
+                    ("all", Quote::All),
+                    ("never", Quote::Never),
+                ],
+            )?,
+            line_breaks: job.one_of(
+                "line_breaks",
+                &[("keep", LineBreaks::Keep), ("space", LineBreaks::Space), ("refuse", LineBreaks::Refuse)],
+            )?,
+            decimal_comma: columns("decimal_comma", job.setting_or("decimal_comma", ""), "a column's name")?
+                .into_iter()
+                .map(|wanted| wanted.column)
+                .collect(),
+            spelling: Spelling::read(job, charset)?,
+            line_ending: job.one_of("line_ending", &[("crlf", "\r\n"), ("lf", "\n")])?,
             charset,
             bom,
             words: Words::read(job),
@@ -83,7 +121,7 @@ mod tests {
     fn without_settings_it_is_rfc_4180_in_utf_8() {
         let options = Options::read(&job(&[])).unwrap();
         assert_eq!((options.query.name.as_str(), options.delimiter, options.header), ("rows", b',', true));
-        assert!(matches!(options.line_ending, Terminator::CRLF) && options.columns.is_empty() && !options.bom);
+        assert!(options.line_ending == "\r\n" && options.columns.is_empty() && !options.bom);
         assert_eq!(options.compression, Compression::None);
     }
 

@@ -1,149 +1,129 @@
 //! The format: quoting and encoding.
 
-use std::cell::RefCell;
-use std::io::{self, Write};
-use std::rc::Rc;
+use std::borrow::Cow;
 
-use csv::WriterBuilder;
-use waybill_guest::table::{Encoder, Format, Picked, Unencodable, Words};
-use waybill_guest::{Failure, Row};
+use waybill_guest::table::{Encoder, Format, Picked, Unencodable};
+use waybill_guest::{Failure, Row, Value};
 
-use crate::options::Options;
+use crate::options::{LineBreaks, Options, Quote};
 
 /// A CSV file under construction.
-pub struct Csv {
+pub struct Csv<'a> {
+    options: &'a Options,
     columns: Vec<Picked>,
-    header: bool,
-    bom: bool,
-    words: Words,
-    lines: Lines,
+    encoder: Encoder,
+    /// Kept from one field to the next for its memory.
+    field: String,
 }
 
-impl Csv {
-    pub fn new(options: &Options, columns: Vec<Picked>) -> Self {
-        let lines = Lines::new(options);
-        Self { columns, header: options.header, bom: options.bom, words: options.words.clone(), lines }
+impl<'a> Csv<'a> {
+    pub fn new(options: &'a Options, columns: Vec<Picked>) -> Self {
+        Self { options, columns, encoder: options.charset.encoder(), field: String::new() }
     }
 }
 
-impl Format for Csv {
+impl Format for Csv<'_> {
     fn begin(&mut self, bytes: &mut Vec<u8>) -> Result<(), Failure> {
-        if self.bom {
-            self.lines.byte_order_mark(bytes)?;
+        let Self { options, columns, encoder, .. } = self;
+        if let Some(name) =
+            options.decimal_comma.iter().find(|name| columns.iter().all(|picked| picked.column != **name))
+        {
+            return Err(Failure::Invalid(format!(
+                "the setting \"decimal_comma\" names {name:?}, which is no column of the file"
+            )));
         }
-        if self.header {
-            let headers: Vec<&str> = self.columns.iter().map(|picked| picked.header.as_str()).collect();
-            self.lines.line(&headers, bytes, |Unencodable(character)| {
-                Failure::Invalid(format!(
-                    "the headers in the setting \"columns\" have the character {character:?}, which the encoding does not have"
-                ))
-            })?;
+        let mut line = String::from(if options.bom { "\u{feff}" } else { "" });
+        for (index, picked) in columns.iter().enumerate().filter(|_| options.header) {
+            append(&mut line, Some(&picked.header), (index, columns.len()), options)
+                .map_err(|why| Failure::Invalid(format!("the header {:?}: {why}", picked.header)))?;
         }
-        Ok(())
+        encoder.encode(&line, bytes).map_err(|Unencodable(character)| {
+            Failure::Invalid(format!(
+                "the headers in the setting \"columns\" have the character {character:?}, which the encoding does not have"
+            ))
+        })
     }
 
     fn row(&mut self, number: u64, row: &Row, bytes: &mut Vec<u8>) -> Result<(), Failure> {
-        let mut fields = Vec::with_capacity(self.columns.len());
-        for picked in &self.columns {
-            fields.push(self.words.text(picked.value(number, row)?));
+        let Self { options, columns, encoder, field } = self;
+        for (index, picked) in columns.iter().enumerate() {
+            field.clear();
+            shown(picked.value(number, row)?, picked, options)
+                .and_then(|text| append(field, text.as_deref(), (index, columns.len()), options))
+                .map_err(|why| format!("{}: {why}", picked.place(number)))?;
+            encoder.encode(field, bytes).map_err(|missing| missing.told(&picked.place(number)))?;
         }
-        self.lines.line(&fields, bytes, |missing| unencodable(number, &self.columns, &fields, missing))
+        Ok(())
     }
 
     fn end(&mut self, _: u64, bytes: &mut Vec<u8>) -> Result<(), Failure> {
-        self.lines.end(bytes);
-        Ok(())
-    }
-}
-
-/// Quotes and encodes one line after the other.
-struct Lines {
-    csv: csv::Writer<Line>,
-    line: Line,
-    encoder: Encoder,
-}
-
-impl Lines {
-    fn new(options: &Options) -> Self {
-        let line = Line::default();
-        let csv = WriterBuilder::new()
-            .has_headers(false)
-            .delimiter(options.delimiter)
-            .quote_style(options.quote)
-            .terminator(options.line_ending)
-            .from_writer(line.clone());
-        Self { csv, line, encoder: options.charset.encoder() }
-    }
-
-    /// Appends one line. What cannot be encoded becomes the failure that the function makes of it.
-    fn line(
-        &mut self,
-        fields: &[impl AsRef<str>],
-        bytes: &mut Vec<u8>,
-        unencodable: impl FnOnce(Unencodable) -> Failure,
-    ) -> Result<(), Failure> {
-        self.csv.write_record(fields.iter().map(AsRef::as_ref)).map_err(|error| error.to_string())?;
-        self.csv.flush()?;
-        let line = self.line.take();
-        let text = std::str::from_utf8(&line).map_err(|error| error.to_string())?;
-        self.encoder.encode(text, bytes).map_err(unencodable)?;
-        self.line.give_back(line);
-        Ok(())
-    }
-
-    /// Appends a byte order mark. Every encoding that is allowed one has the character.
-    fn byte_order_mark(&mut self, bytes: &mut Vec<u8>) -> Result<(), Failure> {
-        match self.encoder.encode("\u{feff}", bytes) {
-            Ok(()) => Ok(()),
-            Err(Unencodable(_)) => Err(Failure::Invalid("this encoding has no byte order mark".to_owned())),
-        }
-    }
-
-    /// Appends what the encoding needs after the last line.
-    fn end(&mut self, bytes: &mut Vec<u8>) {
         self.encoder.finish(bytes);
-    }
-}
-
-/// The line under construction, shared with the CSV writer, which gives its own writer away only at its end.
-#[derive(Clone, Default)]
-struct Line(Rc<RefCell<Vec<u8>>>);
-
-impl Line {
-    fn take(&self) -> Vec<u8> {
-        self.0.take()
-    }
-
-    /// Keeps the memory for the next line.
-    fn give_back(&self, mut line: Vec<u8>) {
-        line.clear();
-        self.0.replace(line);
-    }
-}
-
-impl Write for Line {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.0.borrow_mut().extend_from_slice(bytes);
-        Ok(bytes.len())
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
         Ok(())
     }
 }
 
-/// Which column has the character. The text between the fields is ASCII, which every encoding here has.
-fn unencodable(row: u64, columns: &[Picked], fields: &[impl AsRef<str>], missing: Unencodable) -> Failure {
-    let column = columns.iter().zip(fields).find(|(_, field)| field.as_ref().contains(missing.0));
-    let place = column.map_or_else(|| format!("row {row}"), |(picked, _)| picked.place(row));
-    Failure::Other(missing.told(&place))
+/// A value as the partner is to read it. None if it is missing.
+fn shown<'a>(value: &'a Value, picked: &Picked, options: &'a Options) -> Result<Option<Cow<'a, str>>, &'static str> {
+    if matches!(value, Value::Null) {
+        return Ok(None);
+    }
+    let text = options.words.text(value);
+    if options.decimal_comma.contains(&picked.column) {
+        text.parse::<f64>().map_err(|_| "it is not a number, and the setting \"decimal_comma\" names its column")?;
+        return Ok(Some(text.replace('.', ",").into()));
+    }
+    let text = options.spelling.apply(text);
+    match options.line_breaks {
+        LineBreaks::Space if text.contains(['\r', '\n']) => {
+            Ok(Some(text.replace("\r\n", " ").replace(['\r', '\n'], " ").into()))
+        }
+        LineBreaks::Refuse if text.contains(['\r', '\n']) => {
+            Err("it has a line break: correct the data, or set line_breaks = \"space\"")
+        }
+        LineBreaks::Keep | LineBreaks::Space | LineBreaks::Refuse => Ok(Some(text)),
+    }
+}
+
+/// Appends one of a line's fields, and the delimiter or the line ending after it.
+fn append(
+    line: &mut String,
+    value: Option<&str>,
+    (index, fields): (usize, usize),
+    options: &Options,
+) -> Result<(), &'static str> {
+    let text = value.unwrap_or(&options.words.null);
+    let separates = |byte| byte == options.delimiter || matches!(byte, b'\r' | b'\n');
+    // A lone empty field would be an empty line, which readers skip.
+    let needs_quotes = || text.bytes().any(|byte| separates(byte) || byte == b'"') || (fields == 1 && text.is_empty());
+    let quoted = match options.quote {
+        Quote::Never if text.bytes().any(separates) => {
+            return Err(
+                "it has the delimiter or a line break, and quotes are off: correct it, or see the settings \"replace\" and \"line_breaks\"",
+            );
+        }
+        Quote::Never => false,
+        Quote::All => true,
+        Quote::Always => value.is_some() || needs_quotes(),
+        Quote::Necessary => needs_quotes() || (!text.is_empty() && value == Some(&options.words.null)),
+    };
+    if quoted {
+        line.extend(["\"", &text.replace('"', "\"\""), "\""]);
+    } else {
+        line.push_str(text);
+    }
+    if index + 1 == fields {
+        line.push_str(options.line_ending);
+    } else {
+        line.push(options.delimiter.into());
+    }
+    Ok(())
 }
 
 #[cfg(test)]
 mod tests {
+    use waybill_guest::Column;
     use waybill_guest::table::{pick, write};
     use waybill_guest::testing::job;
-    use waybill_guest::{Column, Value};
 
     use super::*;
 
@@ -187,7 +167,7 @@ mod tests {
             ("null", "NULL"),
         ];
         let rows = vec![vec![Value::Integer(1), Value::Null], vec![Value::Integer(2), text("b;c")]];
-        assert_eq!(utf8(&settings, rows), "\"Full name\";\"No\"\n\"NULL\";\"1\"\n\"b;c\";\"2\"\n");
+        assert_eq!(utf8(&settings, rows), "\"Full name\";\"No\"\nNULL;\"1\"\n\"b;c\";\"2\"\n");
         assert_eq!(
             utf8(&[("header", "no"), ("delimiter", "tab")], vec![vec![text("a\tb"), text("c")]]),
             "\"a\tb\"\tc\r\n"

@@ -2,8 +2,11 @@
 
 use waybill_guest::Failure;
 
+use crate::decimal::Decimal;
+
 /// What an error tells to write.
-pub const FORM: &str = "column=WIDTH, with the words right, zero and truncate where they are meant";
+pub const FORM: &str =
+    "column=WIDTH, with the words right, zero, truncate, unsigned and implied:2 where they are meant";
 
 /// One field of a record: `10`, `10 right`, `10 right zero`, `40 truncate`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -15,6 +18,30 @@ pub struct Field {
     pub zeros: bool,
     /// What is too long is cut at its end.
     pub truncate: bool,
+    /// None if any text will do.
+    pub number: Option<Number>,
+}
+
+/// How a field writes numbers.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Number {
+    unsigned: bool,
+    /// So many decimals, and no point.
+    implied: Option<u8>,
+}
+
+impl Number {
+    pub fn write(self, text: &str) -> Result<String, &'static str> {
+        let number = Decimal::parse(text).ok_or("it is not a number of up to 38 digits")?;
+        if self.unsigned && number.is_negative() {
+            return Err("it is negative, and its field is unsigned: give the sign a column of its own in the query");
+        }
+        let Some(scale) = self.implied else { return Ok(number.to_string()) };
+        Ok(number
+            .units_at(scale)
+            .ok_or("it has more decimals than its field implies: round it in the query")?
+            .to_string())
+    }
 }
 
 impl Field {
@@ -26,20 +53,24 @@ impl Field {
         let mut words = words.split_whitespace();
         let width = words.next().and_then(|word| word.parse().ok()).filter(|width| *width > 0);
         let width = width.ok_or_else(|| wrong("it does not begin with a width"))?;
-        let mut field = Self { width, right: false, zeros: false, truncate: false };
+        let mut field = Self { width, right: false, zeros: false, truncate: false, number: None };
         for word in words {
             match word {
                 "left" => field.right = false,
                 "right" => field.right = true,
                 "zero" => field.zeros = true,
                 "truncate" => field.truncate = true,
-                _ => return Err(wrong(&format!("{word:?} is no word of a field"))),
+                "unsigned" => field.number.get_or_insert_default().unsigned = true,
+                _ => match word.strip_prefix("implied:").and_then(|digits| digits.parse().ok()) {
+                    Some(scale) => field.number.get_or_insert_default().implied = Some(scale),
+                    None => return Err(wrong(&format!("{word:?} is no word of a field"))),
+                },
             }
         }
         if field.zeros && !field.right {
             return Err(wrong("zeros at the end of a number would change it, so zero needs right"));
         }
-        if field.zeros && field.truncate {
+        if (field.zeros || field.number.is_some()) && field.truncate {
             return Err(wrong("a number that is cut is another number"));
         }
         Ok(field)
@@ -69,7 +100,7 @@ mod tests {
 
     #[test]
     fn words_say_side_filling_and_cutting() {
-        let plain = Field { width: 10, right: false, zeros: false, truncate: false };
+        let plain = Field { width: 10, right: false, zeros: false, truncate: false, number: None };
         assert_eq!(field("10"), Ok(plain));
         assert_eq!(field(" 10  left "), Ok(plain));
         assert_eq!(field("10 right zero"), Ok(Field { right: true, zeros: true, ..plain }));

@@ -6,6 +6,7 @@
 //!
 //! The way of a row: `waybill_guest::table` picks its columns and writes each value as text, `record` fits and encodes it.
 
+mod decimal;
 mod layout;
 mod options;
 mod record;

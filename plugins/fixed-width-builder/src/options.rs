@@ -4,16 +4,22 @@
 //! | --- | --- | --- |
 //! | `query` | name of the query | `rows` |
 //! | `parameters` | names of the scope's entries that are the query's parameters, separated by commas | all of the scope |
-//! | `columns` | the fields of a record, one a line or separated by commas: `column=WIDTH`, and of the words `left` or `right` (the side of the text), `zero` (filled with zeros, a sign first; needs `right`), `truncate` (what is too long is cut instead of refused): `number=10 right zero` | must be set |
-//! | `header`, `trailer` | fields of a first and a last record, written in the same way with a text in the column's place: `T=1, {rows}=9 right zero, {date}=8`. The text may have `{key}` and `{date}` (the day of the job's creation, `20260302`), and in the trailer `{rows}` and `{records}` (the rows, and all records with header and trailer). Between quotes a comma is text. A record that is shorter than those of the rows is filled with spaces | no such record |
+//! | `columns` | the fields of a record, one a line or separated by commas: `column=WIDTH`, and of the words `left` or `right` (the side of the text), `zero` (filled with zeros, a sign first; needs `right`), `truncate` (what is too long is cut instead of refused), `unsigned` (a negative number fails the build), `implied:2` (so many decimals without a point: 12.5 is `1250`; more fail the build): `number=10 right zero` | must be set |
+//! | `header`, `trailer` | fields of a first and a last record, written in the same way with a text in the column's place: `T=1, {rows}=9 right zero, {date}=8`. The text may have `{key}` and `{date}` (the day of the job's creation, `20260302`), and in the trailer `{rows}` and `{records}` (the rows, and all records with header and trailer) and `{sum:column}`, the exact sum of one of `columns`. Between quotes a comma is text. A record that is shorter than those of the rows is filled with spaces | no such record |
 //! | `count` | what a width counts: `characters` (of Unicode, whatever is seen of them) or `bytes` of the encoding | `characters` |
 //! | `line_ending` | `crlf`, `lf` or `none`, after each record | `crlf` |
-//! | `encoding` | `utf-8`, `utf-16le`, `utf-16be`, `us-ascii`, `iso-8859-1`, `windows-1252`, or another name that browsers know, but none with shift states | `utf-8` |
+//! | `encoding` | `utf-8`, `utf-16le`, `utf-16be`, `us-ascii`, `iso-8859-1`, `windows-1252`, or another (see Encodings in the guide to settings), but none with shift states | `utf-8` |
+//! | `compose` | when a letter and its separate accent become one character (NFC): `always`, or `necessary`, which is for a value that the encoding cannot hold otherwise, and with `replace` | `necessary` |
+//! | `replace` | characters of values to write otherwise: `ä=ae, ß=ss, €=EUR`. Write a blank, comma, quote or equals sign as its code: `U+00A0=U+0020` | none |
+//! | `block`, `filler` | after the trailer, records of this one character are added until all records are a multiple of `block`; `{records}` does not count them | `1`, `9` |
+//! | `end_byte` | the file's last byte, in hexadecimal: `1A` | none |
 //! | `null` | the text of a missing value; its field is filled with spaces, never with zeros | empty |
 //! | `true`, `false` | the texts of booleans | `true`, `false` |
 //! | `compress` | `none` or `gzip` | `none` |
 
-use waybill_guest::table::{Charset, Compression, Query, Wanted, Words, columns};
+use std::num::NonZeroU16;
+
+use waybill_guest::table::{Charset, Compression, Query, Spelling, Wanted, Words, columns};
 use waybill_guest::{Failure, Job, Template};
 
 use crate::layout::{FORM, Field};
@@ -30,6 +36,10 @@ pub struct Options {
     pub charset: Charset,
     pub words: Words,
     pub compression: Compression,
+    pub spelling: Spelling,
+    pub block: NonZeroU16,
+    pub filler: char,
+    pub end_byte: Option<u8>,
     pub key: String,
     pub day: String,
 }
@@ -53,20 +63,40 @@ impl Options {
         if columns.is_empty() {
             return Err(Failure::Invalid(format!("the setting \"columns\" has no column: write {FORM}")));
         }
+        let sums: Vec<String> = columns.iter().map(|wanted| format!("sum:{}", wanted.column)).collect();
+        let in_trailer: Vec<&str> =
+            ["key", "date", "rows", "records"].into_iter().chain(sums.iter().map(String::as_str)).collect();
         Ok(Self {
             query: Query::read(job)?,
             columns,
             header: record(job, "header", &["key", "date"])?,
-            trailer: record(job, "trailer", &["key", "date", "rows", "records"])?,
+            trailer: record(job, "trailer", &in_trailer)?,
             in_bytes,
             line_ending: job.one_of("line_ending", &[("crlf", "\r\n"), ("lf", "\n"), ("none", "")])?,
             charset,
             words: Words::read(job),
             compression: Compression::read(job)?,
+            spelling: Spelling::read(job, charset)?,
+            block: job.parsed("block")?.unwrap_or(NonZeroU16::MIN),
+            filler: filler(job.setting_or("filler", "9"))?,
+            end_byte: job.setting("end_byte").map(end_byte).transpose()?,
             key: job.delivery_key.clone(),
             day: job.day(),
         })
     }
+}
+
+fn filler(text: &str) -> Result<char, Failure> {
+    let character = text.parse().ok().filter(|character| matches!(character, ' '..='~'));
+    character.ok_or_else(|| {
+        Failure::Invalid(format!("the setting \"filler\" is {text:?}: use one printable ASCII character"))
+    })
+}
+
+fn end_byte(text: &str) -> Result<u8, Failure> {
+    u8::from_str_radix(text.trim().trim_start_matches("0x"), 16).map_err(|_| {
+        Failure::Invalid(format!("the setting \"end_byte\" is {text:?}: use two hexadecimal digits, such as 1A"))
+    })
 }
 
 /// The fields of a record that is not a row's.
@@ -74,7 +104,13 @@ fn record(job: &Job, setting: &str, known: &[&str]) -> Result<Vec<(Template, Fie
     columns(setting, job.setting_or(setting, ""), "text=WIDTH")?
         .iter()
         .map(|Wanted { column: text, header: words }| {
-            Ok((Template::parse(setting, text, known)?, Field::parse(setting, text, words)?))
+            let (template, field) = (Template::parse(setting, text, known)?, Field::parse(setting, text, words)?);
+            if field.truncate && text.contains("{sum:") {
+                return Err(Failure::Invalid(format!(
+                    "the setting {setting:?} truncates {text:?}: a sum that is cut is another number"
+                )));
+            }
+            Ok((template, field))
         })
         .collect()
 }

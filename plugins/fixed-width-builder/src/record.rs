@@ -1,27 +1,32 @@
 //! The format: each value fitted into its field, and encoded.
 
-use waybill_guest::table::{Encoder, Format, Picked, Unencodable, Words};
+use std::collections::BTreeMap;
+
+use waybill_guest::table::{Encoder, Format, Picked, Unencodable};
 use waybill_guest::{Failure, Row, Template, Value};
 
+use crate::decimal::Decimal;
 use crate::layout::Field;
 use crate::options::Options;
 
 /// A file of records under construction.
-pub struct Records {
+pub struct Records<'a> {
+    options: &'a Options,
     columns: Vec<(Picked, Field)>,
-    header: Vec<(Template, Field)>,
-    trailer: Vec<(Template, Field)>,
     /// Of the records of rows.
     width: usize,
-    line_ending: &'static str,
-    words: Words,
-    key: String,
-    day: String,
+    /// Those that the trailer has, by their placeholders.
+    sums: BTreeMap<String, (Picked, Decimal)>,
     fitting: Fitting,
 }
 
-impl Records {
-    pub fn new(options: &Options, columns: Vec<Picked>) -> Result<Self, Failure> {
+impl<'a> Records<'a> {
+    pub fn new(options: &'a Options, columns: Vec<Picked>) -> Result<Self, Failure> {
+        let sums = columns
+            .iter()
+            .map(|picked| (format!("sum:{}", picked.column), (picked.clone(), Decimal::default())))
+            .filter(|(placeholder, _)| options.trailer.iter().any(|(template, _)| template.has(placeholder)))
+            .collect();
         let with_field = |picked: Picked| {
             let field = Field::parse("columns", &picked.column, &picked.header)?;
             Ok((picked, field))
@@ -38,15 +43,15 @@ impl Records {
         }
         Ok(Self {
             columns,
-            header: options.header.clone(),
-            trailer: options.trailer.clone(),
+            options,
             width,
-            line_ending: options.line_ending,
-            words: options.words.clone(),
-            key: options.key.clone(),
-            day: options.day.clone(),
+            sums,
             fitting: Fitting { encoder: options.charset.encoder(), in_bytes: options.in_bytes, scratch: Vec::new() },
         })
+    }
+
+    fn records(&self, rows: u64) -> u64 {
+        rows + u64::from(!self.options.header.is_empty()) + u64::from(!self.options.trailer.is_empty())
     }
 
     /// A record that is not a row's.
@@ -60,45 +65,61 @@ impl Records {
         if record.is_empty() {
             return Ok(());
         }
-        let (count, records) = (rows.to_string(), (rows + 2 - u64::from(self.header.is_empty())).to_string());
+        let (count, records) = (rows.to_string(), self.records(rows).to_string());
+        let sums: BTreeMap<&str, String> =
+            self.sums.iter().map(|(placeholder, (_, sum))| (placeholder.as_str(), sum.to_string())).collect();
         let mut left = self.width;
         for (at, (template, field)) in record.iter().enumerate() {
             let text = template.fill(|placeholder| match placeholder {
                 "rows" => &count,
                 "records" => &records,
-                "date" => &self.day,
-                _ => &self.key,
+                "date" => &self.options.day,
+                _ => sums.get(placeholder).unwrap_or(&self.options.key),
             });
             let place = || format!("field {} of the setting {setting:?}", at + 1);
             self.fitting.put(&text, *field, false, place, bytes)?;
             left = left.saturating_sub(field.width);
         }
         self.fitting.plain(&" ".repeat(left), bytes)?;
-        self.fitting.plain(self.line_ending, bytes)
+        self.fitting.plain(self.options.line_ending, bytes)
     }
 }
 
-impl Format for Records {
+impl Format for Records<'_> {
     fn begin(&mut self, bytes: &mut Vec<u8>) -> Result<(), Failure> {
-        let header = std::mem::take(&mut self.header);
-        let result = self.framing("header", &header, 0, bytes);
-        self.header = header;
-        result
+        self.framing("header", &self.options.header, 0, bytes)
     }
 
     fn row(&mut self, number: u64, row: &Row, bytes: &mut Vec<u8>) -> Result<(), Failure> {
+        let Options { words, spelling, line_ending, .. } = self.options;
         for (picked, field) in &self.columns {
             let value = picked.value(number, row)?;
-            let missing = matches!(value, Value::Null);
-            self.fitting.put(&self.words.text(value), *field, missing, || picked.place(number), bytes)?;
+            let (mut text, missing) = (words.text(value), matches!(value, Value::Null));
+            if field.number.is_none() && !missing {
+                text = spelling.apply(text);
+            }
+            self.fitting.put(&text, *field, missing, || picked.place(number), bytes)?;
         }
-        self.fitting.plain(self.line_ending, bytes)
+        for (picked, sum) in self.sums.values_mut() {
+            let value = picked.value(number, row)?;
+            if !matches!(value, Value::Null) {
+                *sum = Decimal::parse(&words.text(value)).and_then(|term| sum.checked_add(term)).ok_or_else(|| {
+                    format!("{}: it is not a number, or takes the trailer's sum beyond 38 digits", picked.place(number))
+                })?;
+            }
+        }
+        self.fitting.plain(line_ending, bytes)
     }
 
     fn end(&mut self, rows: u64, bytes: &mut Vec<u8>) -> Result<(), Failure> {
-        let trailer = std::mem::take(&mut self.trailer);
-        self.framing("trailer", &trailer, rows, bytes)?;
+        let Options { trailer, block, filler, line_ending, end_byte, .. } = self.options;
+        self.framing("trailer", trailer, rows, bytes)?;
+        let (records, filler) = (self.records(rows), filler.to_string().repeat(self.width) + line_ending);
+        for _ in records..records.next_multiple_of(block.get().into()) {
+            self.fitting.plain(&filler, bytes)?;
+        }
         self.fitting.encoder.finish(bytes);
+        bytes.extend(end_byte);
         Ok(())
     }
 }
@@ -120,6 +141,9 @@ impl Fitting {
         place: impl Fn() -> String,
         bytes: &mut Vec<u8>,
     ) -> Result<(), Failure> {
+        let number = field.number.filter(|_| !missing).map(|number| number.write(text));
+        let number = number.transpose().map_err(|why| format!("{}: {why}", place()))?;
+        let text = number.as_deref().unwrap_or(text);
         if let Some((at, character)) = text.chars().enumerate().find(|(_, character)| character.is_control()) {
             return Err(Failure::Other(format!(
                 "{}: character {} is a control character (U+{:04X}), which has no width: take it out in the query",
@@ -245,7 +269,7 @@ mod tests {
         assert_eq!(utf8(&settings, one("abcd€€f")), "abcd  ");
         let said = refusal(&[("columns", "name=6"), ("count", "bytes")], vec![Value::Null, text("Müller")]);
         assert!(said.contains("the value has 7 bytes, but its field 6"), "{said}");
-        let sjis = [("columns", "name=5"), ("count", "bytes"), ("encoding", "shift_jis"), ("line_ending", "none")];
+        let sjis = [("columns", "name=5"), ("count", "bytes"), ("encoding", "windows-31j"), ("line_ending", "none")];
         assert_eq!(file(&sjis, one("ア")).unwrap(), [0x83, 0x41, b' ', b' ', b' ']);
     }
 

@@ -97,7 +97,7 @@ async fn plg_07_rarer_and_wrong_settings_mean_the_same_in_three_languages() -> a
         &[("columns", "\"id=No")],
         &[("delimiter", ";;")],
         &[("delimiter", "\u{e9}")],
-        &[("quote", "never")],
+        &[("line_ending", "cr")],
         &[("header", "perhaps")],
         &[("parameters", "list, since")],
     ];

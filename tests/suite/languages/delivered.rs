@@ -128,7 +128,7 @@ async fn plg_07_three_languages_deliver_the_same_rows_as_the_same_bytes_under_th
         "\"Müller, \"\"Ute\"\"; \\tab\",-1,0.1,-0.001,false,00abff,",
         "line ends,\"two\r\nlines\nand\rmore\",0,1000000000000000000000,12345678901234567890.123456789,,,",
         "nothing,,,,,,,,\n",
-        "empty and blank,,9223372036854775807,0.0000001,0,true,22,2026-03-01T18:15:00Z,",
+        "empty and blank,,9223372036854775807,0.0000001,0,true,22,2026-03-01T18:15:00.000000Z,",
         "-9223372036854775808,NaN,7,false,c3a9,",
         ", blanks stay ,9007199254740993,-Infinity,100000000000000000000,",
         ",42,-0,0.10,true,2c,",

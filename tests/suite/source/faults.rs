@@ -71,11 +71,7 @@ async fn source_a_connection_that_is_not_had_waits_for_the_database_or_for_a_per
         (url("nobody_at_all", database.name()), Remedy::Person, "refuses the login"),
         (url(&barred, database.name()), Remedy::Person, "refuses the login"),
         (url(SUPERUSER, "no_such_database"), Remedy::Person, "correct the url"),
-        (
-            url(&none, database.name()),
-            Remedy::Reachable,
-            "cannot be reached (error returned from database: too many connections",
-        ),
+        (url(&none, database.name()), Remedy::Reachable, "cannot be reached (too many connections"),
         (
             Place::Url(format!("postgres:///crm?host={}", nowhere.path().display())),
             Remedy::Reachable,

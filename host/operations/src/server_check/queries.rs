@@ -14,7 +14,8 @@ fn finding(described: Described) -> Finding {
     match described.columns {
         Ok(columns) => {
             let columns: Vec<String> = columns.iter().map(|column| format!("{} {}", column.name, column.of)).collect();
-            let sentence = format!("valid; it returns {}", columns.join(", "));
+            let runs = described.conventions.map(|words| format!("; it runs with {words}")).unwrap_or_default();
+            let sentence = format!("valid; it returns {}{runs}", columns.join(", "));
             Finding { about, stands: Standing::Agrees, sentence, next: None }
         }
         Err(error) => Finding {

@@ -154,7 +154,9 @@ pub(crate) fn all(tests: &Path, cases: &[String]) -> Result<Vec<Session>, CaseFa
         }
         let name = path.file_stem().unwrap_or_default().to_string_lossy().into_owned();
         let fault = |line, what| CaseFault { file: file_name(&name), line, what };
-        let text = std::fs::read_to_string(&path).map_err(|error| fault(0, format!("cannot be read ({error})")))?;
+        let text = std::fs::read(&path)
+            .and_then(waybill_rules::text::from_file)
+            .map_err(|error| fault(0, format!("cannot be read ({error})")))?;
         let session = Session::read(&name, &text)?;
         if !cases.contains(&session.header.case) {
             let case = &session.header.case;

@@ -55,6 +55,20 @@ pub fn host_key_fault(line: &str) -> Option<&'static str> {
 }
 
 fn parse(line: &str) -> Result<Pin, &'static str> {
+    if line.starts_with("---- BEGIN SSH2") {
+        return Err("is in the format of RFC 4716, which `ssh-keygen -i -f FILE` converts");
+    }
+    if line.contains(['\r', '\n']) {
+        return Err("has several lines; give each key a text of its own in the list");
+    }
+    // `ssh-keygen -l` prints the key's size, its fingerprint and a comment.
+    let line = match line.split_whitespace().collect::<Vec<_>>().as_slice() {
+        [bits, fingerprint, ..] if bits.parse::<u16>().is_ok() => *fingerprint,
+        [_, bits, _] if bits.parse::<u16>().is_ok() => {
+            return Err("has a type and a size; keep its last word, beginning with `SHA256:`");
+        }
+        _ => line,
+    };
     if let Some(digest) = line.strip_prefix("SHA256:") {
         if digest.starts_with("replace this") {
             return Err("is still the placeholder of destinations.example.toml");
@@ -91,7 +105,11 @@ mod tests {
     #[test]
     fn a_key_is_held_in_full_or_by_fingerprint() {
         let key = PublicKey::from_openssh(KEY).unwrap();
-        for line in [format!("{KEY} partner@example"), fingerprint(&key)] {
+        for line in [
+            format!("{KEY} partner@example"),
+            fingerprint(&key),
+            format!("256 {} [a.example]:22 (ED25519)", fingerprint(&key)),
+        ] {
             assert!(Pins::parse(&[line]).unwrap().hold(&key));
         }
         let other = "SHA256:AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA".to_owned();
@@ -100,6 +118,7 @@ mod tests {
 
     #[test]
     fn what_is_no_key_is_named() {
+        assert!(host_key_fault(&format!("{KEY} a\n{KEY} b")).unwrap().contains("several lines"));
         assert!(Pins::parse(&[]).unwrap_err().contains("host_keys"));
         assert!(Pins::parse(&["SHA256:short".to_owned()]).unwrap_err().contains("SHA256:short"));
         assert!(Pins::parse(&["ssh-ed25519 AAAA".to_owned()]).unwrap_err().contains("ssh-ed25519 AAAA"));

@@ -140,7 +140,7 @@ impl Build {
 
 /// Where the manifest pins what was built, it pins it anew.
 fn repin(manifest: &Path, built: &[Built]) -> anyhow::Result<()> {
-    let text = match std::fs::read_to_string(manifest) {
+    let text = match std::fs::read(manifest).and_then(waybill_rules::text::from_file) {
         Ok(text) => text,
         // Whoever tests or serves the bundle is told.
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(()),

@@ -23,8 +23,10 @@ pub(super) fn outdated(bundle: &Path) -> Vec<String> {
     let build = format!("run `waybill plugin build {}`", bundle.display());
     let mut said = Vec::new();
     // Whoever loads the bundle is told of a manifest that cannot be read.
-    let manifest =
-        std::fs::read_to_string(bundle.join("partner.toml")).ok().and_then(|text| Manifest::parse(&text).ok());
+    let manifest = std::fs::read(bundle.join("partner.toml"))
+        .and_then(waybill_rules::text::from_file)
+        .ok()
+        .and_then(|text| Manifest::parse(&text).ok());
     for part in Part::ALL {
         let (sources, component) = (bundle.join(part.name()), part.component());
         let named = manifest.as_ref().map(|manifest| match part {

@@ -31,7 +31,7 @@ const GUEST: Files = files!("plugins/sdk/src/":
     "bindings.rs", "builder.rs", "destination.rs", "failure.rs", "lib.rs", "log.rs", "output.rs", "panics.rs", "rows.rs",
     "settings.rs", "template.rs", "testing.rs");
 const GUEST_TABLE: Files = files!("plugins/sdk/src/table/":
-    "charset.rs", "columns.rs", "compress.rs", "file.rs", "mod.rs", "query.rs", "words.rs");
+    "charset.rs", "columns.rs", "compress.rs", "file.rs", "mod.rs", "query.rs", "spelling.rs", "words.rs");
 const RUST_BUILDER: Files = files!("plugins/csv-builder/src/": "lib.rs", "options.rs", "table.rs");
 const RUST_DESTINATION: Files = files!("plugins/sftp-destination/src/": "done.rs", "lib.rs", "names.rs");
 const JAVASCRIPT: Files =
@@ -39,7 +39,7 @@ const JAVASCRIPT: Files =
 const PYTHON: Files = files!("plugins/python/": "builder.py", "destination.py", "requirements.txt");
 const LOCK: &str = include_str!("../../../../Cargo.lock");
 /// Crates that the examples in Rust are built with, in the versions that they were tested with here.
-const CRATES: [&str; 4] = ["wit-bindgen", "csv", "encoding_rs", "flate2"];
+const CRATES: [&str; 4] = ["wit-bindgen", "unicode-normalization", "encoding_rs", "flate2"];
 
 /// Every file of a new bundle, by its path in it.
 pub(super) fn files(partner: &str, language: Language, parts: &[Part]) -> anyhow::Result<BTreeMap<PathBuf, String>> {
@@ -232,7 +232,7 @@ mod tests {
     #[test]
     fn the_lock_file_holds_what_the_examples_need_and_nothing_else() {
         let lock = lock().unwrap();
-        for name in ["wit-bindgen", "wit-bindgen-rust-macro", "csv-core", "encoding_rs"] {
+        for name in ["wit-bindgen", "wit-bindgen-rust-macro", "tinyvec", "encoding_rs"] {
             assert!(lock.contains(&format!("name = \"{name}\"")), "{name} is missing");
         }
         for name in ["wasmtime", "sqlx", "waybill"] {

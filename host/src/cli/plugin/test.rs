@@ -155,7 +155,7 @@ impl Test {
         };
         bar.finish_and_clear();
         // A manifest that cannot be read is told by the rehearsal itself.
-        let manifest = std::fs::read_to_string(bundle.join("partner.toml")).ok();
+        let manifest = std::fs::read(bundle.join("partner.toml")).and_then(waybill_rules::text::from_file).ok();
         let manifest = manifest.and_then(|text| Manifest::parse(&text).ok());
         let options = manifest.map(|manifest| misspelt(&manifest.options)).unwrap_or_default();
         for warning in outdated(&bundle).into_iter().chain(options) {

@@ -20,8 +20,15 @@ pub enum Charset {
     Table(&'static Encoding),
 }
 
-/// Names whose encoding on the web has more characters than the standard of that name, and the name of what the web means.
-const STRETCHED: [(&str, &str); 2] = [("iso-8859-9", "windows-1254"), ("iso-8859-11", "windows-874")];
+/// Encodings to which the web also gives the names of smaller ones: what their own names contain, and the usual one.
+static STRETCHED: [(&Encoding, &[&str], &str); 6] = [
+    (encoding_rs::WINDOWS_1254, &["1254"], "windows-1254"),
+    (encoding_rs::WINDOWS_874, &["874"], "windows-874"),
+    (encoding_rs::GBK, &["gbk"], "gbk"),
+    (encoding_rs::SHIFT_JIS, &["31j", "932"], "windows-31j"),
+    (encoding_rs::EUC_KR, &["949"], "windows-949"),
+    (encoding_rs::KOI8_U, &["-ru"], "koi8-ru"),
+];
 
 impl Charset {
     /// The encoding that the setting `encoding` names.
@@ -29,19 +36,23 @@ impl Charset {
         let wrong = |why: &str| Failure::Invalid(format!("the setting \"encoding\" is {name:?}: {why}"));
         let lower = name.trim().to_ascii_lowercase();
         match lower.as_str() {
-            "us-ascii" | "ascii" => return Ok(Self::Unicode { last: 0x7f }),
-            "iso-8859-1" | "iso8859-1" | "iso_8859-1" | "latin1" | "latin-1" => {
-                return Ok(Self::Unicode { last: 0xff });
-            }
+            "us-ascii" | "ascii" | "ansi_x3.4-1968" => return Ok(Self::Unicode { last: 0x7f }),
+            "latin-1" => return Ok(Self::Unicode { last: 0xff }),
             "utf-16le" => return Ok(Self::Utf16 { big_endian: false }),
             "utf-16be" => return Ok(Self::Utf16 { big_endian: true }),
             "utf-16" => return Err(wrong("say utf-16le or utf-16be")),
             _ => {}
         }
-        if let Some((_, instead)) = STRETCHED.iter().find(|(strict, _)| *strict == lower) {
+        let resolved = Encoding::for_label(lower.as_bytes());
+        if let Some((_, own, instead)) = STRETCHED.iter().find(|(larger, ..)| resolved == Some(larger))
+            && !own.iter().any(|part| lower.contains(part))
+        {
             return Err(wrong(&format!("it is not offered; if the partner reads {instead}, say so")));
         }
-        match Encoding::for_label(lower.as_bytes()) {
+        match resolved {
+            Some(encoding) if encoding == encoding_rs::WINDOWS_1252 && !lower.contains("1252") => {
+                Ok(Self::Unicode { last: 0xff })
+            }
             None => Err(wrong("it is not known; utf-8, iso-8859-1 and windows-1252 are common ones")),
             Some(encoding) if encoding == encoding_rs::UTF_8 => Ok(Self::Utf8),
             Some(encoding) if encoding == REPLACEMENT || encoding.output_encoding() != encoding => {
@@ -160,7 +171,7 @@ mod tests {
         assert_eq!(encode("iso-8859-15", "é€").unwrap(), [0xe9, 0xa4]);
         assert_eq!(encode("utf-16le", "é\u{1f600}").unwrap(), [0xe9, 0, 0x3d, 0xd8, 0, 0xde]);
         assert_eq!(encode("utf-16be", "é").unwrap(), [0, 0xe9]);
-        assert_eq!(encode("shift_jis", "ア").unwrap(), [0x83, 0x41]);
+        assert_eq!(encode("windows-31j", "ア").unwrap(), [0x83, 0x41]);
     }
 
     #[test]
@@ -177,7 +188,18 @@ mod tests {
 
     #[test]
     fn names_that_would_mean_something_else_are_refused() {
-        for name in ["utf-16", "utf-7", "iso-8859-9", "iso-2022-kr", "klingon"] {
+        for name in [
+            "utf-16",
+            "utf-7",
+            "iso-8859-9",
+            "latin5",
+            "tis-620",
+            "gb2312",
+            "shift_jis",
+            "euc-kr",
+            "iso-2022-kr",
+            "klingon",
+        ] {
             assert!(matches!(Charset::named(name), Err(Failure::Invalid(text)) if text.contains(name)), "{name}");
         }
         assert_eq!(Charset::named(" Latin1 "), Ok(Charset::Unicode { last: 0xff }));

@@ -13,6 +13,7 @@
 //! | `parameters` | [`Query`] | names of the scope's entries that are the query's parameters, separated by commas | all of the scope |
 //! | `null` | [`Words`] | the text of a missing value | empty |
 //! | `true`, `false` | [`Words`] | the texts of booleans | `true`, `false` |
+//! | `compose`, `replace` | [`Spelling`] | when accents are composed, and characters to write otherwise | `necessary`, none |
 //! | `compress` | [`Compression`] | `none` or `gzip` | `none` |
 
 mod charset;
@@ -20,6 +21,7 @@ mod columns;
 mod compress;
 mod file;
 mod query;
+mod spelling;
 mod words;
 
 pub use charset::{Charset, Encoder, Unencodable};
@@ -27,4 +29,5 @@ pub use columns::{Picked, Wanted, columns, named_once, pick};
 pub use compress::{Compressed, Compression};
 pub use file::{File, Format, write};
 pub use query::Query;
+pub use spelling::Spelling;
 pub use words::Words;

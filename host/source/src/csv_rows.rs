@@ -1,0 +1,47 @@
+//! Test rows as a spreadsheet or `psql --csv` saves them.
+//!
+//! The first line names the columns, each as `name` for text or as `name:type`. An empty field is a missing value.
+
+use serde_json::Value as Json;
+
+use crate::Column;
+use crate::typed_rows::{RowsFault, Table, checked_columns, typed_row};
+
+pub(crate) fn parse(text: &str) -> Result<Table, RowsFault> {
+    let first = text.lines().find(|line| !line.is_empty()).unwrap_or_default();
+    let delimiter = [b'\t', b';', b','].into_iter().max_by_key(|byte| first.matches(char::from(*byte)).count());
+    let mut reader =
+        csv::ReaderBuilder::new().delimiter(delimiter.unwrap_or(b',')).flexible(true).from_reader(text.as_bytes());
+    let fault = |position: Option<&csv::Position>, what| RowsFault { line: line(text, position), what };
+    let header = reader.headers().map_err(|error| fault(None, error.to_string()))?;
+    let columns =
+        checked_columns(header.iter().map(column).collect()).map_err(|what| fault(header.position(), what))?;
+    let mut rows = Vec::new();
+    for record in reader.records() {
+        let record = record.map_err(|error| fault(error.position(), error.to_string()))?;
+        let values = record.iter().enumerate().map(|(index, field)| value(field, columns.get(index))).collect();
+        rows.push(typed_row(values, &columns).map_err(|what| fault(record.position(), what))?);
+    }
+    Ok((columns, rows))
+}
+
+/// A record's position lies before the line ends that the reader skips.
+fn line(text: &str, position: Option<&csv::Position>) -> usize {
+    let rest = position.and_then(|position| text.get(usize::try_from(position.byte()).ok()?..)).unwrap_or(text);
+    text.strip_suffix(rest.trim_start_matches(['\r', '\n'])).unwrap_or_default().matches('\n').count() + 1
+}
+
+fn column(header: &str) -> Column {
+    let (name, of) = header.rsplit_once(':').unwrap_or((header, "text"));
+    Column { name: name.trim().to_owned(), of: of.trim().to_owned() }
+}
+
+fn value(field: &str, column: Option<&Column>) -> Json {
+    match (column.map(|column| column.of.as_str()), field.trim().to_lowercase().as_str()) {
+        _ if field.is_empty() => Json::Null,
+        (Some("boolean"), "t" | "true") => true.into(),
+        (Some("boolean"), "f" | "false") => false.into(),
+        (Some("integer" | "float"), number) => number.parse().map_or_else(|_| field.into(), Json::Number),
+        _ => field.into(),
+    }
+}

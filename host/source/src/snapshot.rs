@@ -1,0 +1,161 @@
+//! One read-only snapshot for all queries of a build that have the same address.
+//!
+//! The first query begins a transaction, and later ones run in it. One that is opened while another is still being read
+//! gets a second connection, which imports the snapshot. Every setting is local to its transaction, so a pooler's next
+//! client inherits nothing.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use tokio::sync::Mutex;
+use tokio_postgres::{Client, SimpleQueryMessage};
+
+use super::pool::{Connection, Pool};
+use super::{Database, SourceError, failure};
+
+/// What the database has beyond the time of whoever asks, whose own end says more.
+const BEYOND: Duration = Duration::from_secs(5);
+/// For an answer that takes no work, on a connection that may have died unnoticed.
+const AT_ONCE: Duration = Duration::from_secs(5);
+
+/// How a destination's queries are run.
+#[derive(Clone, Default)]
+pub(super) struct Sessions {
+    pub pool: Pool,
+    pub time_zone: Option<String>,
+    pub within: Option<Duration>,
+}
+
+/// By address, the transaction whose snapshot counts.
+#[derive(Default)]
+pub(super) struct Snapshots(Mutex<HashMap<String, Arc<Transaction>>>);
+
+pub(super) struct Transaction {
+    connection: Arc<Connection>,
+    url: String,
+    pool: Pool,
+    snapshot: String,
+    /// Its time zone and its order of day and month, in words.
+    pub conventions: String,
+    /// No query runs in it, and none has failed.
+    pub idle: AtomicBool,
+    /// False once it has prepared statements that would outlive it.
+    pub reusable: AtomicBool,
+}
+
+impl Snapshots {
+    /// A transaction for one query, which sets `idle` when it has ended well.
+    pub async fn transaction(
+        &self,
+        sessions: &Sessions,
+        query: &str,
+        database: &Database,
+    ) -> Result<Arc<Transaction>, SourceError> {
+        let (url, mut all) = (url(query, database)?, self.0.lock().await);
+        match all.get(&url) {
+            Some(first) if first.idle.swap(false, Ordering::SeqCst) => Ok(Arc::clone(first)),
+            Some(first) => sessions.begin(query, url, Some(&first.snapshot)).await,
+            None => Ok(Arc::clone(all.entry(url.clone()).or_insert(sessions.begin(query, url, None).await?))),
+        }
+    }
+}
+
+impl Sessions {
+    async fn begin(&self, query: &str, url: String, snapshot: Option<&str>) -> Result<Arc<Transaction>, SourceError> {
+        let statements = self.statements(snapshot);
+        let (connection, answers) = if let Some(kept) = self.pool.take(&url)
+            && let Ok(Ok(answers)) = tokio::time::timeout(AT_ONCE, kept.client.simple_query(&statements)).await
+        {
+            (kept, answers)
+        } else {
+            let new = self.pool.connect(query, &url).await?;
+            let answers = new
+                .client
+                .simple_query(&statements)
+                .await
+                .map_err(|error| failure::not_begun(query, snapshot.is_some(), &error))?;
+            (new, answers)
+        };
+        let last = answers
+            .iter()
+            .rev()
+            .find_map(|answer| if let SimpleQueryMessage::Row(row) = answer { Some(row) } else { None });
+        let [snapshot, zone, style] =
+            [0, 1, 2].map(|column| last.and_then(|row| row.try_get(column).ok()?).unwrap_or_default());
+        Ok(Arc::new(Transaction {
+            connection: Arc::new(connection),
+            url,
+            pool: self.pool.clone(),
+            snapshot: snapshot.to_owned(),
+            conventions: format!("the time zone {zone} and the date style {style}"),
+            idle: AtomicBool::new(false),
+            reusable: AtomicBool::new(true),
+        }))
+    }
+
+    fn statements(&self, snapshot: Option<&str>) -> String {
+        let literal = |text: &str| format!("E'{}'", text.replace('\\', "\\\\").replace('\'', "''"));
+        // An operator may have given the login a shorter time.
+        let at_most = |name: &str, time: Duration| {
+            format!(
+                "SELECT set_config('{name}', '{0}', true) WHERE current_setting('{name}', true)::interval NOT BETWEEN '1ms' AND '{0}ms'",
+                time.as_millis()
+            )
+        };
+        let statements = [
+            Some("BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY".to_owned()),
+            snapshot.map(|id| format!("SET TRANSACTION SNAPSHOT {}", literal(id))),
+            self.time_zone.as_deref().map(|zone| format!("SET LOCAL timezone = {}", literal(zone))),
+            self.within.map(|within| at_most("statement_timeout", within + BEYOND)),
+            // Otherwise a database that computes and sends nothing notices only at the end that we have gone.
+            Some(at_most("client_connection_check_interval", Duration::from_secs(2)) + " AND version() LIKE '%linux%'"),
+            // Such a database would fail the query at the first text that is not UTF-8; this way, we can name the row.
+            Some("SELECT set_config('client_encoding', 'SQL_ASCII', true) WHERE current_setting('server_encoding') = 'SQL_ASCII'".to_owned()),
+            Some("SELECT pg_export_snapshot(), current_setting('timezone'), current_setting('datestyle')".to_owned()),
+        ];
+        statements.into_iter().flatten().collect::<Vec<_>>().join("; ")
+    }
+}
+
+impl Transaction {
+    pub fn client(&self) -> &Client {
+        &self.connection.client
+    }
+}
+
+impl Drop for Transaction {
+    /// Any other connection is closed within its transaction, so that a pooler does not hand it on either.
+    fn drop(&mut self) {
+        if *self.idle.get_mut()
+            && *self.reusable.get_mut()
+            && let Ok(runtime) = tokio::runtime::Handle::try_current()
+        {
+            let (connection, url, pool) = (Arc::clone(&self.connection), self.url.clone(), self.pool.clone());
+            runtime.spawn(async move {
+                let ended = tokio::time::timeout(
+                    AT_ONCE,
+                    connection.client.batch_execute("SELECT pg_advisory_unlock_all(); ROLLBACK"),
+                )
+                .await;
+                if let (Ok(Ok(())), Some(connection)) = (ended, Arc::into_inner(connection)) {
+                    pool.keep(url, connection);
+                }
+            });
+        }
+    }
+}
+
+fn url(query: &str, database: &Database) -> Result<String, SourceError> {
+    let url = match database {
+        Database::Url(url) => Ok(url.clone()),
+        Database::UrlFile(path) => std::fs::read(path)
+            .and_then(waybill_rules::text::from_file)
+            .map_err(|error| format!("the file {} cannot be read: {error}", path.display())),
+        #[expect(clippy::disallowed_methods, reason = "the operator names the variable, so config cannot know it")]
+        Database::UrlEnv(name) => std::env::var(name)
+            .map_err(|_| format!("the environment variable {name} is not set; set it for the service")),
+    };
+    url.map(|url| url.trim().to_owned()).map_err(|why| SourceError::Address { query: query.to_owned(), why })
+}
