@@ -2,7 +2,7 @@
 WITH rows AS (
     SELECT number, ARRAY[number::text, first_name, last_name, company, email, phone, street, postal_code, city, country,
                language, newsletter::text, credit_limit::text, last_contact::text,
-               to_char(changed_at AT TIME ZONE 'UTC', 'YYYY-MM-DD"T"HH24:MI:SS"Z"'), notes] AS fields
+               to_char(changed_at AT TIME ZONE 'UTC', 'YYYY-MM-DD"T"HH24:MI:SS.US"Z"'), notes] AS fields
     FROM contacts WHERE tenant_id = :'tenant' AND (:'country' = 'all' OR country = :'country')),
 lines AS (
     SELECT number, (SELECT string_agg(CASE WHEN field ~ E'[",\r\n]' THEN '"' || replace(field, '"', '""') || '"'
