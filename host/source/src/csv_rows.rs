@@ -14,11 +14,19 @@ pub(crate) fn parse(text: &str) -> Result<Table, RowsFault> {
         csv::ReaderBuilder::new().delimiter(delimiter.unwrap_or(b',')).flexible(true).from_reader(text.as_bytes());
     let fault = |position: Option<&csv::Position>, what| RowsFault { line: line(text, position), what };
     let header = reader.headers().map_err(|error| fault(None, error.to_string()))?;
+    if first.starts_with("sep=") || header.iter().any(|name| name.trim().is_empty()) {
+        let what = "it must name every column; remove a title or `sep=` above the names, or a delimiter after them";
+        return Err(fault(header.position(), what.to_owned()));
+    }
     let columns =
         checked_columns(header.iter().map(column).collect()).map_err(|what| fault(header.position(), what))?;
     let mut rows = Vec::new();
     for record in reader.records() {
         let record = record.map_err(|error| fault(error.position(), error.to_string()))?;
+        // A line of blanks; one with all its delimiters is a row of missing values.
+        if record.len() < columns.len() && record.as_slice().trim().is_empty() {
+            continue;
+        }
         let values = record.iter().enumerate().map(|(index, field)| value(field, columns.get(index))).collect();
         rows.push(typed_row(values, &columns).map_err(|what| fault(record.position(), what))?);
     }
@@ -33,7 +41,7 @@ fn line(text: &str, position: Option<&csv::Position>) -> usize {
 
 fn column(header: &str) -> Column {
     let (name, of) = header.rsplit_once(':').unwrap_or((header, "text"));
-    Column { name: name.trim().to_owned(), of: of.trim().to_owned() }
+    Column { name: name.trim().to_owned(), of: of.trim().to_lowercase() }
 }
 
 fn value(field: &str, column: Option<&Column>) -> Json {

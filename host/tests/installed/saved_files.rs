@@ -69,8 +69,9 @@ async fn test_rows_can_be_csv() -> anyhow::Result<()> {
         acme.run("waybill plugin test partners/acme --fault plain")
     };
     test("id:integer,zip,ok:boolean\n1,007,t\n2,\"a;\nb\",").says(0, &[]);
-    test("\u{feff}id:integer;zip;ok:boolean\r\n1;007;TRUE\r\n\r\n2;\"a;\nb\";\r\n").says(0, &[]);
+    test("\u{feff}id:INTEGER;zip;ok:boolean\r\n1;007;TRUE\r\n \r\n2;\"a;\nb\";\r\n").says(0, &[]);
     test("id:integer\tzip\r\n1\ta\r\n1,5\tb\r\n").says(1, &["line 3", "a whole number"]);
+    test("id,zip,\n1,2,\n").says(1, &["line 1", "name every column"]);
     test("id,zip\n1\n").says(1, &["line 2", "there are 2 columns"]);
     Ok(())
 }
