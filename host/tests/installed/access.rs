@@ -109,7 +109,8 @@ async fn api_02_another_tenants_job_takes_the_same_statements_as_a_missing_one()
         service
             .run(&format!("WAYBILL_DATABASE_URL={url} waybill job explain {job} --tenant {}", Uuid::new_v4()))
             .says(3, &[]);
-        proxy.executed().split_off(before)
+        // Each connection begins with a SET, and the pool opens one more when the last is not back yet.
+        proxy.executed().into_iter().skip(before).filter(|statement| *statement != "SET").collect::<Vec<_>>()
     };
     let foreign = statements(&service.delivered("a").await?);
     assert!(
