@@ -2,7 +2,7 @@
 SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := help
-.PHONY: help demo test check mutants-sql services plugins prepare lint clean-services package package-check hosts-check scale-check bench-api
+.PHONY: help demo test check mutants-sql services plugins prepare lint clean-services package package-check hosts-check scale-check bench-api bench-build
 
 help: ## This list.
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## (.*)/  make \1|\2/' | column -t -s '|'
@@ -36,6 +36,10 @@ bench-api: ## Creations a second over HTTP, beside pgbench.
 	@cargo build --release --bin waybill
 	@tests/bench/creations.sh
 
+bench-build: ## A million rows to CSV, beside psql's COPY.
+	@cargo build --release --bin waybill
+	@tests/bench/build.sh
+
 mutants-sql: ## Takes each predicate of each SQL statement out and expects a test to fail. Long; goes on where it stopped.
 	@tests/setup.sh
 	@tests/setup.sh services
@@ -54,7 +58,6 @@ prepare: ## Checks every SQL statement against the schema of migrations/ and wri
 
 lint: ## Formatting and lints; nothing is changed.
 	@cargo fmt --all --check
-	@cargo fmt --manifest-path plugins/openpgp-builder/Cargo.toml --check
 	@cargo clippy --release --all-targets -- -D warnings
 	@plugins/lint.sh
 	@shellcheck .ci/run tests/*.sh tests/bench/*.sh plugins/*.sh deploy/*.sh deploy/debian/{postinst,prerm,waybill-admin}

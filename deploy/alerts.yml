@@ -16,6 +16,11 @@ groups:
         expr: sum(increase(waybill_contradictions_total[1h])) > 0
         labels: { severity: critical }
         annotations: { summary: "Evidence speaks against a recorded outcome." }
+      - alert: WaybillPersonNeeded
+        expr: max by (check) (waybill_doctor_findings{check=~"deadline_missed|small_export|order_blocked|serial_held|schedule_stuck"}) > 0
+        for: 2m
+        labels: { severity: critical }
+        annotations: { summary: "Files are overdue or wait for a person: {{ $labels.check }}." }
       - alert: WaybillOutcomeUnknown
         expr: max by (tenant, destination) (waybill_jobs{state="OutcomeUnknown"}) > 0
         for: 30m

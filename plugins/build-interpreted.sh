@@ -17,7 +17,7 @@ mkdir -p "$1"
 out=$(cd "$1" && pwd)
 cd "$(dirname "$0")/.."
 tools=${WAYBILL_TOOLS:-$PWD/target/cache/waybill/tools}
-contract=$PWD/wit/0.2.0
+contract=$PWD/wit/0.3.0
 mkdir -p "$tools"
 
 say() { printf 'guests: %s\n' "$*"; }
@@ -131,7 +131,8 @@ all_python() {
     for world in builder destination; do
         build "python-$world" python "plugins/python/$world.py" "$world" "$lock"
     done
-    build misbehaving-python python plugins/misbehaving-python/misbehaving.py builder "$lock"
+    # Of the interface 0.2.0, which is served too.
+    contract=$PWD/wit/0.2.0 build misbehaving-python python plugins/misbehaving-python/misbehaving.py builder "$lock"
 }
 
 # One language after the other would leave half of the processors idle.

@@ -8,10 +8,8 @@
 # GUEST_COMPILER=rustup or GUEST_COMPILER=debian takes only that one.
 set -eu
 
-builders="csv-builder fixed-width-builder json-lines-builder xml-builder"
+builders="csv-builder fixed-width-builder json-lines-builder xml-builder template-builder file-builder"
 destinations="sftp-destination"
-# Workspaces of their own, for crates that must not be united with the others'.
-alone="openpgp-builder"
 test_builders="misbehaving-builder earlier-builder"
 test_destinations="misbehaving-destination earlier-destination"
 target=wasm32-unknown-unknown
@@ -50,9 +48,6 @@ build_all() {
         # shellcheck disable=SC2086
         "$@" --quiet --profile guest --target "$target" --target-dir "$build" $packages
     done
-    for plugin in $alone; do
-        "$@" --quiet --profile guest --target "$target" --target-dir "$build" --locked --manifest-path "plugins/$plugin/Cargo.toml"
-    done
 }
 
 if has_rustup_target; then
@@ -69,7 +64,7 @@ else
     exit 1
 fi
 
-for plugin in $builders $destinations $alone $test_builders $test_destinations; do
+for plugin in $builders $destinations $test_builders $test_destinations; do
     # Cargo names the file like the library, with underscores.
     from="$build/$target/guest/$(echo "$plugin" | tr - _).wasm"
     to="$out/$plugin.wasm"

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// What the plugins are made from, relative to the repository.
-const SOURCES: [&str; 10] = [
+const SOURCES: [&str; 11] = [
     "Cargo.lock",
     "wit",
     "plugins/build.sh",
@@ -15,7 +15,8 @@ const SOURCES: [&str; 10] = [
     "plugins/fixed-width-builder",
     "plugins/json-lines-builder",
     "plugins/xml-builder",
-    "plugins/openpgp-builder",
+    "plugins/template-builder",
+    "plugins/file-builder",
     "plugins/sftp-destination",
 ];
 

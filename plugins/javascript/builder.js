@@ -13,16 +13,33 @@
 // | quote                 | necessary or always                                                               | necessary              |
 // | line_ending           | crlf or lf                                                                        | crlf                   |
 // | encoding              | utf-8, and nothing else                                                           | utf-8                  |
-// | compress              | none, and nothing else                                                             | none                   |
 // | null, true, false     | the texts of a missing value and of booleans                                      | empty, true, false     |
 
-import { open } from 'waybill:partner/source@0.2.0';
-import { write as log } from 'waybill:partner/log@0.2.0';
+import { open } from 'waybill:partner/source@0.3.0';
+import { write as log } from 'waybill:partner/log@0.3.0';
 
 /** Rows that are fetched in one call: fewer cost more calls, more are no faster. */
 const BATCH = 500;
 /** Bytes that are written in one call. */
 const CHUNK = 65536;
+
+/** The settings that are read here. The host refuses a bundle that has others. */
+export function declare() {
+  const texts = ['query', 'parameters', 'columns', 'delimiter', 'null', 'true', 'false'];
+  const kinds = {
+    ...Object.fromEntries(texts.map((name) => [name, { tag: 'text' }])),
+    header: { tag: 'flag' },
+    quote: { tag: 'choice', val: ['necessary', 'always'] },
+    line_ending: { tag: 'choice', val: ['crlf', 'lf'] },
+    encoding: { tag: 'choice', val: ['utf-8'] },
+  };
+  return Object.entries(kinds).map(([name, kind]) => ({ name, kind, required: false }));
+}
+
+/** Called when the bundle is loaded, with a job that has no scope. */
+export function check(job) {
+  told(() => readOptions({ ...job, settings: job.settings.filter(({ name }) => name !== 'parameters') }));
+}
 
 export function build(job, output) {
   return told(() => {
@@ -111,7 +128,6 @@ function write(output, whole) {
 
 function readOptions(job) {
   oneOf(job, 'encoding', ['utf-8']);
-  oneOf(job, 'compress', ['none']);
   const given = (name, otherwise) => setting(job, name) ?? otherwise;
   return {
     query: given('query', 'rows'),

@@ -6,19 +6,32 @@
 //
 // | setting      | meaning                                                                                    | default              |
 // | ------------ | ------------------------------------------------------------------------------------------ | -------------------- |
-// | name         | the final name, over {key}, {date} (20260302) and {tenant}                                  | none: it must be set |
+// | name         | the final name, over {key}, {date} (20260302), {serial} and {tenant}                        | none: it must be set |
 // | done_file    | the done-file's name, over {key}, {final} and its parts, such as {final.stem}               | no done-file         |
 // | done_content | empty, or sha256: one line as sha256sum writes and checks it                                | empty                |
 
-import { write as log } from 'waybill:partner/log@0.2.0';
+import { write as log } from 'waybill:partner/log@0.3.0';
+
+/** The settings that are read here. The host refuses a bundle that has others. */
+export function declare() {
+  return [
+    { name: 'name', kind: { tag: 'text' }, required: true },
+    { name: 'done_file', kind: { tag: 'text' }, required: false },
+    { name: 'done_content', kind: { tag: 'choice', val: ['empty', 'sha256'] }, required: false },
+  ];
+}
+
+/** Called when the bundle is loaded, with a made-up job. */
+export function check(job) {
+  finalName(job);
+}
 
 /** The final name: the same for every attempt of a job, so it is made of what never changes. */
 export function finalName(job) {
   return told(() => {
-    const { year, month, day } = job.created;
-    const two = (number) => String(number).padStart(2, '0');
-    const date = String(year).padStart(4, '0') + two(month) + two(day);
-    return fill('name', required(job, 'name'), { key: job.deliveryKey, date, tenant: job.tenant });
+    const { 'local-time': time, serial } = Object.fromEntries(job.extra.map(({ name, value }) => [name, value]));
+    const date = time.slice(0, 10).replaceAll('-', '');
+    return fill('name', required(job, 'name'), { key: job.deliveryKey, date, tenant: job.tenant, ...(serial && { serial }) });
   });
 }
 

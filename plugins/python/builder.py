@@ -14,7 +14,6 @@ There is no file, no socket, no environment and no clock.
 | quote             | necessary or always                                                                    | necessary          |
 | line_ending       | crlf or lf                                                                             | crlf               |
 | encoding          | utf-8, and nothing else                                                                | utf-8              |
-| compress          | none, and nothing else                                                                 | none               |
 | null, true, false | the texts of a missing value and of booleans                                           | empty, true, false |
 """
 
@@ -27,6 +26,7 @@ from componentize_py_types import Err
 from wit_world import Built
 from wit_world.imports import source
 from wit_world.imports.output import File
+from wit_world.imports.settings import Declaration, Kind_Choice, Kind_Flag, Kind_Text
 from wit_world.imports.source import (
     Column,
     Value,
@@ -49,6 +49,21 @@ T = TypeVar("T")
 
 class WitWorld(wit_world.WitWorld):
     """The host looks for a class of this name."""
+
+    def declare(self) -> list[Declaration] | None:
+        """The settings that are read here. The host refuses a bundle that has others."""
+        texts = ["query", "parameters", "columns", "delimiter", "null", "true", "false"]
+        return [Declaration(name, Kind_Text(), False) for name in texts] + [
+            Declaration("header", Kind_Flag(), False),
+            Declaration("quote", Kind_Choice(["necessary", "always"]), False),
+            Declaration("line_ending", Kind_Choice(["crlf", "lf"]), False),
+            Declaration("encoding", Kind_Choice(["utf-8"]), False),
+        ]
+
+    def check(self, job: Job) -> None:
+        """Called when the bundle is loaded, with a job that has no scope."""
+        parse_columns(setting(job, "columns", ""))
+        delimiter(setting(job, "delimiter", ","))
 
     def build(self, job: Job, output: File) -> Built:
         # Everything that a setting can get wrong shows before the first byte is written.
@@ -84,7 +99,6 @@ class Options:
     @staticmethod
     def read(job: Job) -> "Options":
         one_of(job, "encoding", ["utf-8"])
-        one_of(job, "compress", ["none"])
         return Options(
             query=setting(job, "query", "rows"),
             parameters=parameters(job),

@@ -6,7 +6,7 @@ and concludes from what it saw.
 
 | setting      | meaning                                                                       | default              |
 | ------------ | ----------------------------------------------------------------------------- | -------------------- |
-| name         | the final name, over {key}, {date} (20260302) and {tenant}                    | none: it must be set |
+| name         | the final name, over {key}, {date} (20260302), {serial} and {tenant}          | none: it must be set |
 | done_file    | the done-file's name, over {key}, {final} and its parts, such as {final.stem} | no done-file         |
 | done_content | empty, or sha256: one line as sha256sum writes and checks it                  | empty                |
 """
@@ -18,6 +18,7 @@ from componentize_py_types import Err
 from wit_world.imports import log
 from wit_world.imports.evidence import Listing, Observation, Receipt
 from wit_world.imports.remote import Found_Present, Reader, Writer
+from wit_world.imports.settings import Declaration, Kind_Choice, Kind_Text
 from wit_world.imports.types import (
     Failure_Invalid,
     Failure_Stopped,
@@ -34,10 +35,25 @@ class WitWorld(wit_world.WitWorld):
     exceptions too (`Err`), and pass unchanged: they carry their kind.
     """
 
+    def declare(self) -> list[Declaration] | None:
+        """The settings that are read here. The host refuses a bundle that has others."""
+        return [
+            Declaration("name", Kind_Text(), True),
+            Declaration("done_file", Kind_Text(), False),
+            Declaration("done_content", Kind_Choice(["empty", "sha256"]), False),
+        ]
+
+    def check(self, job: Job) -> None:
+        """Called when the bundle is loaded, with a made-up job."""
+        self.final_name(job)
+
     def final_name(self, job: Job) -> str:
         """The same for every attempt of a job, so it is made of what never changes."""
-        date = f"{job.created.year:04}{job.created.month:02}{job.created.day:02}"
-        return fill("name", required(job, "name"), {"key": job.delivery_key, "date": date, "tenant": job.tenant})
+        extra = {entry.name: entry.value for entry in job.extra}
+        parts = {"key": job.delivery_key, "date": extra["local-time"][:10].replace("-", ""), "tenant": job.tenant}
+        if "serial" in extra:
+            parts["serial"] = extra["serial"]
+        return fill("name", required(job, "name"), parts)
 
     def baseline(self, job: Job, final_name: str, look: Reader) -> Listing:
         """What is under the final name before anything is sent. `look` reads, and cannot write."""

@@ -4,13 +4,17 @@ use waybill_operations::OperationError;
 
 use crate::operation::{Endpoint, Result};
 use crate::requests::{
-    access, database, decisions, destinations, installation, job_changes, job_reads, outbox, partners, replacements,
+    access, database, decisions, destinations, holds, installation, job_changes, job_reads, outbox, partners,
+    replacements, schedules,
 };
 
 /// In the order of the API's page.
 pub static ENDPOINTS: &[Endpoint] = &[
     Endpoint::of::<job_changes::CreateJob>(),
+    Endpoint::of::<job_changes::SendFile>(),
     Endpoint::of::<job_changes::EditJob>(),
+    Endpoint::of::<holds::ApproveJob>(),
+    Endpoint::of::<holds::ReleaseTurn>(),
     Endpoint::of::<job_changes::CancelJob>(),
     Endpoint::of::<job_changes::RequestLook>(),
     Endpoint::of::<job_reads::ListJobs>(),
@@ -29,6 +33,10 @@ pub static ENDPOINTS: &[Endpoint] = &[
     Endpoint::of::<destinations::PauseDestination>(),
     Endpoint::of::<destinations::EnableDestination>(),
     Endpoint::of::<destinations::ResumeDestination>(),
+    Endpoint::of::<holds::ShowSerial>(),
+    Endpoint::of::<holds::StateSerial>(),
+    Endpoint::of::<schedules::ListSchedules>(),
+    Endpoint::of::<schedules::ResumeSchedule>(),
     Endpoint::of::<partners::ListPartners>(),
     Endpoint::of::<partners::ShowPartner>(),
     Endpoint::of::<partners::CheckServer>(),

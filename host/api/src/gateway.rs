@@ -11,6 +11,7 @@ use waybill_rules::access::AccessRole;
 use waybill_rules::job::status::Role;
 use waybill_store::audit::{self, NewEntry};
 use waybill_store::{self as store, Pool};
+use waybill_uploads::{Content, Uploads};
 
 use crate::authorize::{self, forbidden};
 use crate::operation::{Caller, Context, Endpoint, PartnersDirectory, Result};
@@ -22,6 +23,7 @@ pub struct Gateway {
     pub corrector: Option<Pool>,
     pub worker: Option<LocalWorker>,
     pub partners: PartnersDirectory,
+    pub uploads: Uploads,
     pub read_only: bool,
     /// Told after each write, so that the dispatchers get one hint for many. Without it, each write sends its own.
     pub wrote: Option<Arc<Notify>>,
@@ -46,19 +48,35 @@ pub struct Call {
 
 impl Gateway {
     /// For a command that has a login of the database, and so may do whatever that login may.
-    pub fn direct(pool: Pool, partners: PartnersDirectory) -> Self {
+    pub fn direct(pool: Pool, partners: PartnersDirectory, uploads: Uploads) -> Self {
         let worker = LocalWorker { pool: pool.clone(), registry: None };
-        Self { corrector: Some(pool.clone()), worker: Some(worker), pool, partners, read_only: false, wrote: None }
+        Self {
+            corrector: Some(pool.clone()),
+            worker: Some(worker),
+            pool,
+            partners,
+            uploads,
+            read_only: false,
+            wrote: None,
+        }
     }
 
     /// Do not drop the future of a write: its outcome would be missing from the audit.
-    pub fn perform(&self, mut call: Call) -> BoxFuture<'_, Result<Value>> {
+    pub fn perform(&self, call: Call) -> BoxFuture<'_, Result<Value>> {
+        self.perform_with(call, None)
+    }
+
+    /// The file is read only once the caller is admitted.
+    pub fn perform_with(&self, mut call: Call, file: Option<Content>) -> BoxFuture<'_, Result<Value>> {
         Box::pin(async move {
             let endpoint = catalog::find(call.operation)?;
             let writes = endpoint.route.writes() && call.input.get("dry_run") != Some(&Value::Bool(true));
             let mut entry = entry(&endpoint.route, &call);
             let result = match self.admit(&endpoint.route, &mut call, &mut entry).await {
-                Ok(context) if writes => self.write(endpoint, &context, call.input.clone().into(), &entry).await,
+                Ok(context) if writes => {
+                    let context = Context { file: file.map(|file| (file, self.uploads.clone())).into(), ..context };
+                    self.write(endpoint, &context, call.input.clone().into(), &entry).await
+                }
                 Ok(context) => self.run(endpoint, &context, call.input.clone().into()).await,
                 Err(OperationError::Refused(refusal)) if writes || refusal.kind == RefusalKind::Forbidden => {
                     audit::record(&self.pool, &entry, Some(&refusal.code)).await?;
@@ -115,6 +133,7 @@ impl Gateway {
             tenant: tenant.unwrap_or_default(),
             idempotency_key: call.idempotency_key.clone(),
             partners: self.partners.clone(),
+            file: None.into(),
         })
     }
 

@@ -13,6 +13,7 @@ use waybill_operations::{JobRef, OperationError, jobs};
 use waybill_plugin::Limits;
 use waybill_rules::access::Grants;
 use waybill_store::Pool;
+use waybill_uploads::{Content, Uploads};
 
 use crate::route::Route;
 
@@ -38,6 +39,8 @@ pub struct Caller {
 pub struct PartnersDirectory {
     pub path: PathBuf,
     pub limits: Limits,
+    /// Where hosts keep compiled plugins.
+    pub compiled: PathBuf,
 }
 
 /// Of a request that is allowed.
@@ -48,6 +51,8 @@ pub struct Context {
     pub tenant: Uuid,
     pub idempotency_key: Option<String>,
     pub partners: PartnersDirectory,
+    /// The file that came with it, and where to keep that.
+    pub file: tokio::sync::Mutex<Option<(Content, Uploads)>>,
 }
 
 impl Context {
@@ -60,7 +65,7 @@ impl Context {
     }
 
     pub async fn bundles(&self) -> Result<Bundles> {
-        Bundles::read(&self.pool, &self.partners.path, self.partners.limits).await
+        Bundles::read(&self.pool, &self.partners.path, self.partners.limits, &self.partners.compiled).await
     }
 }
 

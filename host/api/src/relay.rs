@@ -45,6 +45,7 @@ impl Request {
             caller: self.caller,
             tenant: self.tenant,
             idempotency_key: None,
+            file: None.into(),
             partners: partners.clone(),
         };
         (endpoint.run)(&context, self.input).await

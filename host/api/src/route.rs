@@ -4,6 +4,7 @@ use waybill_rules::access::AccessRole;
 use waybill_rules::job::status::Role;
 
 #[derive(Debug, Clone, Copy)]
+#[expect(clippy::struct_excessive_bools, reason = "independent properties")]
 pub struct Route {
     /// In the audit, and its `operationId`.
     pub name: &'static str,
@@ -24,6 +25,8 @@ pub struct Route {
     pub confidential: bool,
     /// Its own statement writes its idempotency key and its entry in the audit.
     pub atomic: bool,
+    /// Its body is a file, and its fields are in the query.
+    pub takes_file: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -54,7 +57,12 @@ impl Route {
             at_worker: false,
             confidential: false,
             atomic: false,
+            takes_file: false,
         }
+    }
+
+    pub fn has_json_body(&self) -> bool {
+        self.writes() && !self.takes_file
     }
 
     pub fn writes(&self) -> bool {

@@ -1,13 +1,34 @@
 //! The first step: the builder plugin writes the file into the spool.
 
 use waybill_plugin::Built;
+use waybill_rules::export_size::Size;
 use waybill_rules::job::remedy::Remedy;
 
 use super::context::AttemptContext;
-use super::early_end::call_failed;
-use super::record::{End, Release};
+use super::early_end::{call_failed, stopped};
+use super::record::{End, Record, Release};
 
-pub(super) async fn build(context: &AttemptContext) -> Result<Built, End> {
+/// Returns the context with the job's inputs in it, and a file that may leave.
+pub(super) async fn prepare(context: &AttemptContext, record: &dyn Record) -> Result<(AttemptContext, Built), End> {
+    let inputs = context.stop.token().run_until_cancelled(record.inputs(&context.means.spool)).await;
+    let inputs = inputs.ok_or_else(|| stopped(context, "building"))??;
+    let uploaded_bytes = inputs.as_ref().and_then(|inputs| Some(inputs.file.as_ref()?.bytes()));
+    let mut context = context.clone();
+    if let Some(inputs) = inputs {
+        context.destination = waybill_plugin::for_job(&context.destination, inputs).into();
+    }
+    let built = build(&context).await?;
+    let size = match uploaded_bytes.filter(|_| waybill_plugin::sends_unchanged(&context.destination)) {
+        Some(bytes) => Size { rows: None, bytes },
+        None => Size { rows: Some(built.rows), bytes: built.file.bytes() },
+    };
+    let overwrites = context.bundle.manifest.contract.overwrites_last.is_some()
+        || context.job.replacement.as_ref().is_some_and(|one| one.overwrite_agreed);
+    record.admit(size, overwrites).await?;
+    Ok((context, built))
+}
+
+async fn build(context: &AttemptContext) -> Result<Built, End> {
     let limit_bytes = context.bundle.manifest.limits.output_bytes();
     let draft = context
         .means

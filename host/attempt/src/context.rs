@@ -17,6 +17,7 @@ pub struct SharedResources {
 }
 
 /// What one attempt works with, from its claim on. It keeps the components and the contract that it started with.
+#[derive(Clone)]
 pub struct AttemptContext {
     pub job: ClaimedJob,
     pub bundle: Arc<Bundle>,

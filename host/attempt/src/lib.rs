@@ -67,7 +67,7 @@ fn boxed(context: &AttemptContext, record: Arc<dyn Record>) -> BoxFuture<'_, Ter
 }
 
 async fn steps(context: &AttemptContext, record: Arc<dyn Record>) -> Terminal {
-    let built = match build_file::build(context).await {
+    let (ref context, built) = match build_file::prepare(context, record.as_ref()).await {
         Ok(built) => built,
         Err(end) => return record.finish(&end).await,
     };

@@ -14,6 +14,21 @@ use waybill_rules::job::verdict::Conclusion;
 ///
 /// The publish fence and the durable journal are parts of it that `remote` calls by itself, so that no plugin passes them by.
 pub trait Record: Fence + Journal {
+    /// The job's serial number and file. None: the destination has all that it needs.
+    #[doc(hidden)]
+    fn inputs<'a>(
+        &'a self,
+        _: &'a waybill_spool::Spool,
+    ) -> BoxFuture<'a, Result<Option<waybill_plugin::JobInputs>, End>> {
+        Box::pin(async { Ok(None) })
+    }
+
+    /// Whether an export of this size may leave now.
+    #[doc(hidden)]
+    fn admit(&self, _: waybill_rules::export_size::Size, _overwrites: bool) -> BoxFuture<'_, Result<(), End>> {
+        Box::pin(async { Ok(()) })
+    }
+
     /// Cutoff 2.
     fn authorize<'a>(&'a self, expected: &'a FileFacts, place: &'a FinalNameLocation) -> BoxFuture<'a, Authorization>;
     /// One renewal now; true if no takeover has been committed.
@@ -156,6 +171,10 @@ pub enum End {
 /// Why work is handed back before cutoff 2.
 #[derive(Debug)]
 pub enum Release {
+    /// The file is too small or too late. Policy decides what follows.
+    Withheld {
+        why: String,
+    },
     /// The partner could not be reached, or refused us; the destination is paused or needs attention.
     Partner(ConnectError),
     /// The partner's server went silent while we looked.

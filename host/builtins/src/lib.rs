@@ -24,12 +24,16 @@ macro_rules! builtin {
     };
 }
 
-pub static ALL: [Builtin; 6] = [
-    builtin!("csv", "builder", "CSV, with any delimiter and encoding"),
+const CSV: Builtin = builtin!("csv", "builder", "CSV, with any delimiter and encoding");
+
+pub static ALL: [Builtin; 8] = [
+    CSV,
     builtin!("fixed-width", "builder", "fixed-width records, with header and trailer"),
     builtin!("json-lines", "builder", "one JSON object a line"),
     builtin!("xml", "builder", "XML with one element a row"),
-    builtin!("openpgp", "builder", "CSV encrypted with OpenPGP"),
+    builtin!("template", "builder", "nested XML and JSON, or several kinds of records, from a template"),
+    builtin!("file", "builder", "only finished files, which come with their jobs"),
+    Builtin { name: "openpgp", description: "CSV that must be encrypted with OpenPGP", ..CSV },
     builtin!("sftp", "destination", "a file and its done-file, to SFTP, a directory or a bucket"),
 ];
 

@@ -50,6 +50,12 @@ impl JobRecord {
             Write::Refused(found) if found.publish_intended && self.obstacle(&found).is_none() => {
                 store::witness_fence(&self.pool, self.job, self.attempt).await.map(Write::Written)
             }
+            Write::Refused(found) => {
+                if self.too_late().await?.is_some() {
+                    self.is_late.store(true, Ordering::SeqCst);
+                }
+                Ok(Write::Refused(found))
+            }
             write => Ok(write),
         }
     }
@@ -58,6 +64,8 @@ impl JobRecord {
     fn obstacle(&self, found: &Found) -> Option<String> {
         if !found.is(Status::Delivering, self.attempt) {
             Some(format!("the job is {} and this attempt may no longer publish", found.status))
+        } else if self.is_late.load(Ordering::SeqCst) {
+            Some("its `not_after` passed during the upload".to_owned())
         } else if !found.history_known {
             Some("the job is held back after a restore or failover".to_owned())
         } else if found.original == Some(Status::Completed) {

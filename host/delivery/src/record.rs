@@ -4,6 +4,7 @@
 //! statement is repeated for one lease while the database is away. What could not be settled is passed on as
 //! such, and the attempt then writes nothing more to the row.
 
+mod conditions;
 mod end;
 
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -15,11 +16,14 @@ use uuid::Uuid;
 use waybill_attempt::{
     Authorization, EarlierAttempt, End, FinalNameLocation, KnownServer, NotRecorded, Record, Terminal,
 };
+use waybill_plugin::JobInputs;
 use waybill_remote::{Check, Journal, ServerFacts};
+use waybill_rules::export_size::Size;
 use waybill_rules::job::contract::Contract;
 use waybill_rules::job::evidence::{Answer, Evidence, PublishForm};
 use waybill_rules::job::facts::FileFacts;
 use waybill_rules::job::on_record::{AttemptOnRecord, KeyHistory, NameHolder};
+use waybill_spool::Spool;
 use waybill_store::{self as store, CheckedServer, FinishedCheck, Pool, Showed, StoreError, Write};
 
 use self::end::in_words;
@@ -66,6 +70,11 @@ pub struct JobRecord {
     pub began: tokio::time::Instant,
     /// For the log, which is all that a restore leaves of a later job.
     pub key: String,
+    pub is_late: AtomicBool,
+    /// As they were before the claim.
+    pub conditions: waybill_rules::policy::Conditions,
+    pub uploads: waybill_uploads::Uploads,
+    pub rows: std::sync::OnceLock<Option<u64>>,
     pub is_replacement: bool,
     pub fence_asked: AtomicBool,
     /// The receipt shows that the temporary file may still be there.
@@ -89,6 +98,14 @@ impl Journal for JobRecord {
 }
 
 impl Record for JobRecord {
+    fn inputs<'a>(&'a self, spool: &'a Spool) -> BoxFuture<'a, Result<Option<JobInputs>, End>> {
+        Box::pin(async { self.read_inputs(spool).await.map(Some) })
+    }
+
+    fn admit(&self, size: Size, overwrites: bool) -> BoxFuture<'_, Result<(), End>> {
+        Box::pin(self.admit_export(size, overwrites))
+    }
+
     fn authorize<'a>(&'a self, expected: &'a FileFacts, place: &'a FinalNameLocation) -> BoxFuture<'a, Authorization> {
         Box::pin(async move {
             let delivery = store::Delivery {
@@ -100,7 +117,12 @@ impl Record for JobRecord {
                 last_part: place.last_part.clone(),
                 reused: place.reused,
             };
-            match self.patiently(|| store::authorize_delivery(&self.pool, delivery.clone())).await {
+            match self
+                .patiently(|| {
+                    store::authorize_with_rows(&self.pool, delivery.clone(), self.rows.get().copied().flatten())
+                })
+                .await
+            {
                 Ok(store::Authorization::Authorized) => {
                     tracing::info!(job = %self.job, attempt = %self.attempt, from = "Running", to = "Delivering", "delivery authorized");
                     Authorization::Authorized

@@ -25,6 +25,7 @@ use waybill_rules::job::status::Status;
 use waybill_rules::policy::{self, Decision, DestinationRules, Facts};
 use waybill_store::{self as store, Claim, PolicyFacts, Pool, SessionSlot, Write};
 use waybill_telemetry::trace;
+use waybill_uploads::Uploads;
 
 use super::error_chain::chain;
 use super::keeper::{Keeper, Renew, Renewal};
@@ -64,6 +65,7 @@ pub struct Worker {
 }
 
 struct Shared {
+    uploads: Uploads,
     name: String,
     pool: Pool,
     receiver: Receiver,
@@ -95,7 +97,13 @@ pub fn spawn_worker(worker: Worker, shutdown: CancellationToken, grace: Duration
 
 impl Worker {
     pub fn new(parts: WorkerParts) -> Self {
+        Self::with_uploads(parts, Uploads::default())
+    }
+
+    #[doc(hidden)]
+    pub fn with_uploads(parts: WorkerParts, uploads: Uploads) -> Self {
         let shared = Shared {
+            uploads,
             name: parts.name.clone(),
             has_left_out: AtomicBool::new(false),
             watcher: StopWatcher::start(stop_requests(parts.pool.clone()), parts.watch_stop_every),
@@ -213,8 +221,13 @@ impl Shared {
                 }
                 let span =
                     trace::continued(tracing::info_span!("attempt", job = %job.id), facts.trace_parent.as_deref());
-                self.attempt(*job, served, facts.pause.is_some()).instrument(span).await;
+                self.attempt(*job, served, &facts).instrument(span).await;
                 self.give_back(facts.destination, slot).await;
+                if facts.conditions.order.is_some()
+                    && let Err(error) = store::hint_outbox(&self.pool).await
+                {
+                    tracing::debug!(%error, "the next job in the order is woken a little later");
+                }
             }
         }
     }
@@ -248,7 +261,7 @@ impl Shared {
         let served = self.registry.find(read.destination);
         let unruled = DestinationRules::default();
         let facts = policy_input(&read, served.as_ref(), &unruled);
-        let decision = policy::evaluate(&facts);
+        let decision = policy::decide(&facts, &read.conditions);
         match decision {
             Decision::Reject(rejection) => {
                 let document = serde_json::to_value(&rejection).unwrap_or_default();
@@ -364,7 +377,7 @@ impl Shared {
     }
 
     /// From the confirmed claim to the attempt's last write.
-    async fn attempt(&self, job: ClaimedJob, served: Served, was_paused: bool) {
+    async fn attempt(&self, job: ClaimedJob, served: Served, facts: &PolicyFacts) {
         let Served { bundle, destination } = served;
         let (stop, began) = (Stop::new(), Instant::now());
         let lease = self.keeper.keep(job.id, job.attempt, stop.clone());
@@ -382,7 +395,11 @@ impl Shared {
             bounds: self.bounds.clone(),
             lease,
             pauses: self.pauses.clone(),
-            was_paused: was_paused.into(),
+            was_paused: facts.pause.is_some().into(),
+            conditions: facts.conditions.clone(),
+            uploads: self.uploads.clone(),
+            rows: std::sync::OnceLock::new(),
+            is_late: false.into(),
             lease_length: self.lease,
             began,
             key: job.delivery_key.clone(),

@@ -36,6 +36,10 @@ pub enum Action {
     Watch(JobRef),
     Look(JobRef),
     Cancel(JobRef),
+    /// Lets a small export leave.
+    Approve(JobRef),
+    /// Lets later jobs pass.
+    ReleaseTurn(JobRef),
     /// Removes the start time of this version.
     StartNow {
         #[serde(flatten)]
@@ -127,7 +131,11 @@ impl Action {
                 vec![Input::Actor]
             }
             Self::Edit { .. } => vec![Input::Scope, Input::Actor],
-            Self::Cancel(_) | Self::Replace { .. } | Self::EnableDestination { .. } => {
+            Self::Cancel(_)
+            | Self::Approve(_)
+            | Self::ReleaseTurn(_)
+            | Self::Replace { .. }
+            | Self::EnableDestination { .. } => {
                 vec![Input::Reason, Input::Actor]
             }
             Self::Reconcile { .. } | Self::Correct { .. } => vec![Input::Reason, Input::Evidence, Input::Actor],

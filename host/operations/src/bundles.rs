@@ -28,12 +28,13 @@ pub struct Bundles {
 
 impl Bundles {
     /// Reads the partners directory where blocking is allowed.
-    pub async fn read(pool: &Pool, partners: &Path, most: Limits) -> Result<Self, OperationError> {
+    pub async fn read(pool: &Pool, partners: &Path, most: Limits, compiled: &Path) -> Result<Self, OperationError> {
         let (directory, partners) = (partners.to_owned(), partners.to_owned());
         let mut missing = store::all_destinations(pool).await?;
         let known = missing.clone();
         let rank = move |bundle: &Examined| upkeep::distance(bundle, &known);
-        let all = tokio::task::spawn_blocking(move || examine_preferring(&partners, &most, rank)).await??;
+        let mut all = tokio::task::spawn_blocking(move || examine_preferring(&partners, &most, rank)).await??;
+        crate::unserved::add_faults(&mut all, &missing, &directory, compiled).await?;
         let here: HashSet<Uuid> =
             all.iter().flat_map(|bundle| &bundle.destinations).map(|destination| destination.id).collect();
         missing.retain(|state| !here.contains(&state.id));

@@ -36,6 +36,8 @@ fn known_part(action: &Action) -> String {
         Action::Explain(job) => on("explain", job),
         Action::Watch(job) => on("watch", job),
         Action::Look(job) => on("look", job),
+        Action::Approve(job) => on("approve", job),
+        Action::ReleaseTurn(job) => on("release", job),
         Action::Cancel(job) => on("cancel", job),
         Action::StartNow { job, version } => format!("{} --version {version} --no-not-before", on("edit", job)),
         Action::Edit { job, version } => format!("{} --version {version}", on("edit", job)),
@@ -98,7 +100,9 @@ pub fn document(value: &impl serde::Serialize) -> serde_json::Result<Value> {
 
 fn respell_times(key: &str, value: &mut Value) {
     match value {
-        Value::String(text) if ["at", "until", "not_before"].contains(&key) || key.ends_with("_at") => {
+        Value::String(text)
+            if ["at", "until", "not_before", "not_after", "deadline"].contains(&key) || key.ends_with("_at") =>
+        {
             if let Ok(time) = waybill_store::Timestamp::try_from(text.clone()) {
                 *text = time.to_string();
             }

@@ -34,17 +34,23 @@ pub struct Examination {
     pub health: Health,
     /// Those that run.
     pub hosts: Vec<Host>,
+    pub concerns: Vec<health::Concern>,
     pub now: OffsetDateTime,
 }
 
 impl Examination {
     pub async fn read(pool: &Pool) -> Result<Self, StoreError> {
         let hosts = hosts::list(pool).await?.into_iter().filter(|host| host.running).collect();
-        Ok(Self { health: health::read(pool).await?, hosts, now: waybill_store::clock(pool).await? })
+        Ok(Self {
+            health: health::read(pool).await?,
+            hosts,
+            concerns: health::concerns(pool, None).await?,
+            now: waybill_store::clock(pool).await?,
+        })
     }
 
     pub fn diagnoses(&self) -> Vec<Diagnosis> {
-        [self.of_database(), self.of_jobs(), self.of_outbox(), self.of_hosts()].concat()
+        [self.of_database(), self.of_jobs(), self.of_concerns(), self.of_outbox(), self.of_hosts()].concat()
     }
 
     fn of_database(&self) -> Vec<Diagnosis> {
@@ -105,6 +111,36 @@ impl Examination {
                 "These jobs were woken three times, and no worker got the wake-up. Check the broker and the dead letters.",
             ),
         ]
+    }
+
+    fn of_concerns(&self) -> Vec<Diagnosis> {
+        let diagnose = |(kind, advice)| {
+            let own = self.concerns.iter().filter(|one| one.kind == kind);
+            problem(
+                kind,
+                own.map(|one| {
+                    format!(
+                        "{}: {}{}",
+                        one.destination_name,
+                        one.subject,
+                        one.job.map(|job| format!(" (job {job})")).unwrap_or_default()
+                    )
+                }),
+                advice,
+            )
+        };
+        [
+            ("deadline_missed", "These files should be there by now. `waybill job explain` says why they are not."),
+            (
+                "small_export",
+                "These exports are empty or much smaller than expected. `waybill job approve` or cancel them.",
+            ),
+            ("order_blocked", "Later jobs wait for these. Settle or replace them, or `waybill job release` them."),
+            ("serial_held", "After a restore, state the last number with `waybill destination serial --last`."),
+            ("schedule_stuck", "`waybill schedule list` says what is wrong."),
+        ]
+        .map(diagnose)
+        .into()
     }
 
     fn of_outbox(&self) -> Vec<Diagnosis> {
@@ -201,7 +237,7 @@ impl Examination {
             note(
                 "expiry_unknown",
                 expiries().filter(|one| one.at.is_none()).map(|one| one.what.clone()),
-                "The host cannot tell when these end. For OpenPGP keys it needs `gpg`.",
+                "The host cannot tell when these end.",
             ),
         ]
     }
@@ -234,8 +270,12 @@ mod tests {
         let then = "1970-01-01T00:00:00Z";
         let host = json!({ "id": "a", "version": "", "roles": ["worker", "upkeep"], "serves": [], "running": true,
                            "started_at": then, "seen_at": then, "report": report });
-        let examination =
-            Examination { health, hosts: vec![serde_json::from_value(host).unwrap()], now: OffsetDateTime::UNIX_EPOCH };
+        let examination = Examination {
+            health,
+            concerns: Vec::new(),
+            hosts: vec![serde_json::from_value(host).unwrap()],
+            now: OffsetDateTime::UNIX_EPOCH,
+        };
         examination.diagnoses().into_iter().filter(|one| !one.findings.is_empty()).map(|one| one.check).collect()
     }
 

@@ -22,6 +22,8 @@ pub fn request(action: &Action) -> String {
         Action::Explain(job) => on("GET", job, "/explanation"),
         Action::Watch(job) => on("GET", job, "/events"),
         Action::Look(job) => on("POST", job, "/looks"),
+        Action::Approve(job) => on("POST", job, "/approvals"),
+        Action::ReleaseTurn(job) => on("POST", job, "/releases"),
         Action::Cancel(job) => on("POST", job, "/cancellations"),
         Action::StartNow { job, .. } | Action::Edit { job, .. } => on("PATCH", job, "/terms"),
         Action::Reconcile { job, .. } => on("POST", job, "/reconciliations"),

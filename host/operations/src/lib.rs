@@ -22,6 +22,7 @@ mod message;
 pub mod partners;
 pub mod server_check;
 pub mod tenants;
+mod unserved;
 pub mod words;
 
 pub use action::{Action, Input, JobRef, Outcome};

@@ -5,7 +5,7 @@
 /// The world of builders.
 pub(super) mod builder {
     wasmtime::component::bindgen!({
-        path: "../../wit/0.2.0",
+        path: "../../wit/0.3.0",
         world: "builder",
         imports: { default: async | trappable },
         exports: { default: async },
@@ -20,12 +20,13 @@ pub(super) mod builder {
 #[expect(clippy::too_many_arguments, reason = "the contract's `deliver`, in generated code")]
 pub(super) mod destination {
     wasmtime::component::bindgen!({
-        path: "../../wit/0.2.0",
+        path: "../../wit/0.3.0",
         world: "destination",
         imports: { default: async | trappable },
         exports: { default: async },
         with: {
             "waybill:partner/types": super::builder::waybill::partner::types,
+            "waybill:partner/settings": super::builder::waybill::partner::settings,
             "waybill:partner/log": super::builder::waybill::partner::log,
             "waybill:partner/remote.reader": waybill_remote::Reader,
             "waybill:partner/remote.writer": waybill_remote::Writer,
@@ -33,5 +34,5 @@ pub(super) mod destination {
     });
 }
 
-pub(super) use builder::waybill::partner::{entropy, log, output, source, types};
+pub(super) use builder::waybill::partner::{entropy, input, log, output, settings, source, types};
 pub(super) use destination::waybill::partner::{evidence, remote};

@@ -24,6 +24,10 @@ use super::measure::Usage;
 use super::reported::{Reported, bounded_name};
 use super::versions::{BuilderWorld, Delivery, DestinationWorld};
 use super::worlds::{self, About, Handed, State};
+use crate::declarations::Declarations;
+use crate::destinations::sends_unchanged;
+use crate::job_inputs::FileAsQuery;
+use crate::sealing::{Origin, seal};
 
 /// One partner's bundle, ready to be called.
 pub struct Bundle {
@@ -38,6 +42,7 @@ pub struct Bundle {
 /// Components that are compiled and linked. One is missing where the manifest says that the bundle is the other alone.
 pub(super) struct Prepared {
     pub engine: Engine,
+    pub declarations: Declarations,
     pub builder: Option<Arc<dyn BuilderWorld>>,
     pub destination: Option<Arc<dyn DestinationWorld>>,
 }
@@ -76,12 +81,56 @@ impl Bundle {
         output: Draft,
         stop: &CancellationToken,
     ) -> Result<Built, CallError> {
+        if self.must_encrypt(destination) && destination.setting("recipients").is_none() {
+            return Err(CallError::Failed {
+                kind: crate::FailureKind::Invalid,
+                text: "the setting \"recipients\" is missing".to_owned(),
+            });
+        }
+        let built = self.content(destination, job, output, stop).await?;
+        let origin = if sends_unchanged(destination) {
+            Origin::Upload
+        } else {
+            Origin::Builder { may_encrypt: self.prepared.declarations.builder_may_read("recipients") }
+        };
+        Ok(Built {
+            file: seal(destination, built.file, origin, self.manifest.limits.output_bytes(), stop).await?,
+            ..built
+        })
+    }
+
+    /// True if the bundle shows in some way that clear text would be a mistake.
+    pub(crate) fn must_encrypt(&self, destination: &Destination) -> bool {
+        let name = self.manifest.names.final_name.to_string().to_lowercase();
+        let is_named_so = matches!(name.rsplit('.').next(), Some("pgp" | "gpg")) && !destination.queries.is_empty();
+        let is_builtin = crate::builtin_of(&self.manifest.builder).map(|builtin| builtin.name);
+        is_builtin == Some("openpgp") || (is_builtin.is_some() && is_named_so && destination.signing.is_none())
+    }
+
+    async fn content(
+        &self,
+        destination: &Destination,
+        job: &ClaimedJob,
+        output: Draft,
+        stop: &CancellationToken,
+    ) -> Result<Built, CallError> {
+        if let Some(file) = destination.inputs.file.clone().filter(|_| sends_unchanged(destination)) {
+            return Ok(Built { file, rows: 0, handed: Arc::default() });
+        }
         let Some(world) = self.prepared.builder.clone() else {
             return instead_of_a_builder(destination, output).await;
         };
         let guest_job = guest_job(destination, job)?;
-        let source = destination.source.snapshot().unwrap_or_else(|| Arc::clone(&destination.source));
-        let state = self.state("build", destination, job).with_building(source, output, self.manifest.reads_all);
+        let mut source = destination.source.snapshot().unwrap_or_else(|| Arc::clone(&destination.source));
+        if let Some(file) = destination.inputs.file.clone() {
+            source = Arc::new(FileAsQuery {
+                name: destination.setting("query").unwrap_or("rows").to_owned(),
+                file,
+                others: source,
+            });
+        }
+        let mut state = self.state("build", destination, job).with_building(source, output, self.manifest.reads_all);
+        state.input.clone_from(&destination.inputs.file);
         let bounds = Bounds { timeout: self.manifest.limits.build(), limit: "build_seconds", stop: Some(stop) };
         let (state, rows) = run(self.store(state), bounds, |mut store| async move {
             let outcome = async {
@@ -99,7 +148,6 @@ impl Bundle {
             return Err(CallError::host("the built file no longer exists"));
         };
         let file = draft.finish().await.map_err(|error| CallError::host(error.to_string()))?;
-        crate::encryption::require_if_agreed(destination, &file).await?;
         Ok(Built { file, rows, handed })
     }
 
@@ -226,7 +274,7 @@ impl Bundle {
         )
     }
 
-    fn store(&self, state: State) -> Store<State> {
+    pub(crate) fn store(&self, state: State) -> Store<State> {
         call::store(&self.prepared.engine, state)
     }
 
@@ -260,8 +308,14 @@ async fn instead_of_a_builder(destination: &Destination, mut output: Draft) -> R
     Ok(Built { file: output.finish().await.map_err(failed)?, rows: 0, handed: Arc::default() })
 }
 
-fn guest_job(destination: &Destination, job: &ClaimedJob) -> Result<types::Job, CallError> {
-    worlds::job(job, &destination.settings).map_err(CallError::host)
+pub(crate) fn guest_job(destination: &Destination, job: &ClaimedJob) -> Result<types::Job, CallError> {
+    let local = destination.rules.time_zone.clone().unwrap_or_default().rfc_3339(job.created_at);
+    let extra = [("local-time", Some(local)), ("serial", destination.inputs.serial.map(|serial| serial.to_string()))];
+    let extra = extra
+        .into_iter()
+        .filter_map(|(name, value)| Some(types::Setting { name: name.to_owned(), value: value? }))
+        .collect();
+    Ok(types::Job { extra, ..worlds::job(job, &destination.settings).map_err(CallError::host)? })
 }
 
 /// What a call after cutoff 2 is told of its delivery.
@@ -273,4 +327,14 @@ fn delivery(
 ) -> Result<Delivery, CallError> {
     let auxiliary = reader.names().auxiliary.iter().map(|declared| declared.name.clone()).collect();
     Ok(Delivery { job: guest_job(destination, job)?, expected: worlds::file_facts(expected), auxiliary })
+}
+
+/// The file before the host compresses, signs or encrypts it.
+pub async fn build_content(
+    bundle: &Bundle,
+    destination: &Destination,
+    job: &ClaimedJob,
+    output: Draft,
+) -> Result<Built, CallError> {
+    bundle.content(destination, job, output, &CancellationToken::new()).await
 }

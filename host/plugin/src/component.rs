@@ -22,17 +22,19 @@ pub(super) const PACKAGE: &str = "waybill:partner";
 pub enum ContractVersion {
     V0_1_0,
     V0_2_0,
+    V0_3_0,
 }
 
 impl ContractVersion {
-    pub const ALL: [Self; 2] = [Self::V0_1_0, Self::V0_2_0];
+    pub const ALL: [Self; 3] = [Self::V0_1_0, Self::V0_2_0, Self::V0_3_0];
     /// What a plugin that is written today is built for.
-    pub const NEWEST: Self = Self::V0_2_0;
+    pub const NEWEST: Self = Self::V0_3_0;
 
     pub const fn name(self) -> &'static str {
         match self {
             Self::V0_1_0 => "0.1.0",
             Self::V0_2_0 => "0.2.0",
+            Self::V0_3_0 => "0.3.0",
         }
     }
 
@@ -62,8 +64,8 @@ impl Part {
 
     const fn interfaces(self) -> &'static [&'static str] {
         match self {
-            Self::Builder => &["types", "source", "output", "entropy", "log"],
-            Self::Destination => &["types", "remote", "evidence", "log"],
+            Self::Builder => &["types", "settings", "input", "source", "output", "entropy", "log"],
+            Self::Destination => &["types", "settings", "remote", "evidence", "log"],
         }
     }
 

@@ -1,11 +1,15 @@
 //! One `[[destination]]` of `destinations.toml`, as it is written.
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use serde::Deserialize;
 use uuid::Uuid;
+use waybill_remote::SecretRef;
+use waybill_rules::job::delivery_key::KeyPattern;
 use waybill_rules::policy::DestinationRules;
+use waybill_rules::schedule::Schedule;
+use waybill_rules::zone::Zone;
 
 use super::document::{Document, DocumentError};
 
@@ -16,7 +20,13 @@ pub(super) struct WrittenDestination {
     pub name: String,
     pub tenant: Uuid,
     pub tenant_name: Option<String>,
-    pub time_zone: Option<String>,
+    pub time_zone: Option<Zone>,
+    #[serde(default)]
+    pub schedule: Vec<Schedule>,
+    pub signing_key_file: Option<PathBuf>,
+    pub signing_key_env: Option<String>,
+    pub signing_passphrase_file: Option<PathBuf>,
+    pub signing_passphrase_env: Option<String>,
     // Where it lies; not a table of its own, so that unknown keys are still found out.
     pub host: Option<String>,
     pub port: Option<u16>,
@@ -67,8 +77,89 @@ pub(super) struct At<'a> {
 }
 
 impl At<'_> {
+    /// The secret that `NAME_file` or `NAME_env` refers to.
+    pub fn secret(
+        &self,
+        name: &str,
+        file: Option<SecretRef>,
+        variable: Option<SecretRef>,
+    ) -> Result<Option<SecretRef>, DocumentError> {
+        if file.is_some() && variable.is_some() {
+            return Err(self.fault(&[&format!("{name}_env")], format!("keep either {name}_file or {name}_env")));
+        }
+        Ok(file.or(variable))
+    }
+
+    pub fn password(
+        &self,
+        name: &str,
+        file: Option<&Path>,
+        variable: Option<&str>,
+        bundle: &Path,
+    ) -> Result<Option<SecretRef>, DocumentError> {
+        self.secret(
+            name,
+            file.map(|file| SecretRef::PasswordFile(bundle.join(file))),
+            variable.map(|name| SecretRef::PasswordEnv(name.to_owned())),
+        )
+    }
+
     pub(super) fn fault(&self, path: &[&str], what: impl Into<String>) -> DocumentError {
         let whole: Vec<&str> = ["destination", self.index.as_str()].into_iter().chain(path.iter().copied()).collect();
         self.document.fault(&whole, what)
+    }
+}
+
+/// Where our OpenPGP key is.
+#[derive(Clone)]
+pub(crate) struct Signing {
+    pub key: SecretRef,
+    pub passphrase: Option<SecretRef>,
+}
+
+impl WrittenDestination {
+    pub fn signing(&self, at: &At<'_>, bundle: &Path) -> Result<Option<Signing>, DocumentError> {
+        let key = at.secret(
+            "signing_key",
+            self.signing_key_file.as_ref().map(|file| SecretRef::KeyFile(bundle.join(file))),
+            self.signing_key_env.clone().map(SecretRef::KeyEnv),
+        )?;
+        let passphrase = at.password(
+            "signing_passphrase",
+            self.signing_passphrase_file.as_deref(),
+            self.signing_passphrase_env.as_deref(),
+            bundle,
+        )?;
+        if key.is_none() && passphrase.is_some() {
+            return Err(at.fault(&[], "there is a passphrase for signing, but no signing_key_file or signing_key_env"));
+        }
+        Ok(key.map(|key| Signing { key, passphrase }))
+    }
+
+    /// The rules with the zone and the schedules in them, as the database keeps them for all hosts.
+    pub fn all_rules(&self, at: &At<'_>, keys: Option<&KeyPattern>) -> Result<DestinationRules, DocumentError> {
+        let mut rules = self.rules.clone();
+        if rules.time_zone.is_some() || !rules.schedules.is_empty() {
+            return Err(at.fault(
+                &["rules"],
+                "write `time_zone` directly below [[destination]], and each schedule as [[destination.schedule]]",
+            ));
+        }
+        rules.time_zone.clone_from(&self.time_zone);
+        rules.in_order |= rules.serial.is_some();
+        for (index, schedule) in self.schedule.iter().enumerate() {
+            let fault = |(key, what): (&str, String)| at.fault(&["schedule", &index.to_string(), key], what);
+            let schedule =
+                Schedule { time_zone: schedule.time_zone.clone().or(self.time_zone.clone()), ..schedule.clone() };
+            if rules.schedules.iter().any(|other| other.name == schedule.name) {
+                return Err(fault(("name", "another schedule of this destination has this name".to_owned())));
+            }
+            schedule.check(self.id, keys).map_err(fault)?;
+            if let Some(allowed) = &mut rules.scope {
+                allowed.extend(schedule.parameters().map(str::to_owned));
+            }
+            rules.schedules.push(schedule);
+        }
+        Ok(rules)
     }
 }

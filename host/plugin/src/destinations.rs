@@ -25,6 +25,8 @@ use super::measure::Meter;
 use super::open_query::OpenQuery;
 use super::scan::bundle_directories;
 use super::{check_digest, endpoint, files};
+use crate::destination_entry::Signing;
+use crate::job_inputs::JobInputs;
 
 pub(super) const FILE: &str = "destinations.toml";
 
@@ -53,9 +55,31 @@ pub struct Destination {
     pub(super) meter: Option<Meter>,
     /// On a rehearsed one of a bundle without a builder: the file to deliver.
     pub(super) ready: Option<Arc<[u8]>>,
+    pub(super) signing: Option<Signing>,
+    /// Set in the copy that one attempt works with.
+    pub(super) inputs: JobInputs,
+    pub(super) manifest_spellings: Vec<String>,
+}
+
+/// The destination as one job's plugins see it.
+pub fn for_job(destination: &Destination, inputs: JobInputs) -> Destination {
+    Destination { inputs, ..destination.clone() }
+}
+
+/// True if the job has a file, and no builder reads it.
+pub fn sends_unchanged(destination: &Destination) -> bool {
+    destination.inputs.file.is_some() && !destination.says("upload", "input")
 }
 
 impl Destination {
+    pub(crate) fn setting(&self, name: &str) -> Option<&str> {
+        self.settings.iter().find(|(its, _)| its == name).map(|(_, value)| value.as_str())
+    }
+
+    pub(crate) fn says(&self, name: &str, word: &str) -> bool {
+        self.setting(name).is_some_and(|value| value.trim().eq_ignore_ascii_case(word))
+    }
+
     /// Within this, a final name is given once.
     pub fn name_space(&self) -> String {
         match &self.endpoint {
@@ -66,6 +90,13 @@ impl Destination {
 
     /// True if it sees the files that were delivered into this name space.
     pub fn sees(&self, name_space: &str) -> bool {
+        let name_space = &match &self.endpoint {
+            // Earlier releases recorded the address as it was spelt.
+            Endpoint::Sftp(account) => {
+                name_space.replace(&format!("{}:{}", account.host, account.port), &self.endpoint.server())
+            }
+            Endpoint::Directory(_) | Endpoint::Objects(_) => name_space.to_owned(),
+        };
         let server = name_space.rsplit('@').next().filter(|_| self.shared_names).unwrap_or(name_space);
         self.name_space().eq_ignore_ascii_case(name_space) || self.endpoint.server().eq_ignore_ascii_case(server)
     }
@@ -91,7 +122,7 @@ impl std::fmt::Debug for Destination {
 
 /// The digests that one revision of a bundle stands for. A built-in plugin is in them by its name: its bytes belong to
 /// the program, and change with an upgrade. A claim records the digest of the bytes.
-pub fn revision_digests(manifest: &Manifest, destination: &Destination) -> Digests {
+pub fn revision_digests(manifest: &Manifest, destination: &Destination) -> RevisionDigests {
     let mut digests = destination.digests.clone();
     for (component, digest) in
         [(&manifest.builder, &mut digests.builder), (&manifest.destination, &mut digests.destination)]
@@ -100,7 +131,15 @@ pub fn revision_digests(manifest: &Manifest, destination: &Destination) -> Diges
             digest.clone_from(&component.file);
         }
     }
-    digests
+    RevisionDigests { digests, manifest_spellings: destination.manifest_spellings.clone() }
+}
+
+#[derive(Serialize)]
+pub struct RevisionDigests {
+    #[serde(flatten)]
+    digests: Digests,
+    /// A manifest with one of these digests differs only in its line ends.
+    manifest_spellings: Vec<String>,
 }
 
 /// The tenant of each destination in a partners directory, with its name. Files that cannot be read have none.
@@ -116,6 +155,8 @@ pub fn declared_tenants(partners: &Path) -> Result<Vec<(Uuid, Option<String>)>, 
 /// The digests that all destinations of a bundle share.
 pub(super) struct Shared<'a> {
     pub manifest: &'a Manifest,
+    /// Its digests with either kind of line ends.
+    pub spellings: Vec<String>,
     pub builder: Sha256,
     pub destination: Sha256,
     /// Relative paths of secrets and addresses start here.
@@ -131,7 +172,8 @@ struct Written {
 
 /// Reads and checks the destinations of a bundle.
 pub(super) fn parse(text: &str, shared: &Shared<'_>) -> Result<Vec<Destination>, DocumentError> {
-    let document = Document::parse(FILE, text, false)?;
+    let text = text.replace("\r\n", "\n");
+    let document = Document::parse(FILE, &text, false)?;
     refuse_inline_secrets(&document)?;
     refuse_lists(&document)?;
     let written: Written = document.read()?;
@@ -213,14 +255,8 @@ fn destination(one: WrittenDestination, at: &At<'_>, shared: &Shared<'_>) -> Res
             "`tenant_name` must have 1 to 64 characters in one line, no blanks around them, and be no UUID",
         ));
     }
-    // PostgreSQL would take `UTC+1` for one hour west, and `CET` for winter time all year.
-    if one
-        .time_zone
-        .as_ref()
-        .is_some_and(|zone| zone != "UTC" && !(zone.contains('/') && zone.bytes().all(|byte| byte.is_ascii_graphic())))
-    {
-        return Err(at.fault(&["time_zone"], "`time_zone` must be UTC or a name such as Europe/Berlin"));
-    }
+    let (signing, rules) = (one.signing(at, shared.directory)?, one.all_rules(at, shared.manifest.names.key.as_ref())?);
+    let time_zone = one.time_zone.clone().map(String::from);
     let endpoint = endpoint::endpoint(&one, at, shared.directory)?;
     let unfiltered = one.queries.iter().filter(|(_, query)| query.all_rows).map(|(name, _)| name.clone()).collect();
     let mut queries = BTreeMap::new();
@@ -237,7 +273,7 @@ fn destination(one: WrittenDestination, at: &At<'_>, shared: &Shared<'_>) -> Res
     }
     let mut settings = shared.manifest.options.clone();
     settings.extend(one.settings);
-    let digests = digests(shared, &one.name, one.tenant, &endpoint, &settings, &queries, one.time_zone.as_deref())
+    let digests = digests(shared, &one.name, one.tenant, &endpoint, &settings, &queries, time_zone.as_deref())
         .map_err(|error| at.fault(&[], format!("its digest could not be computed: {error}")))?;
     Ok(Destination {
         id: one.id,
@@ -247,11 +283,14 @@ fn destination(one: WrittenDestination, at: &At<'_>, shared: &Shared<'_>) -> Res
         shared_names: one.shared_names,
         endpoint,
         settings: settings.into_iter().collect(),
-        rules: one.rules,
+        rules,
+        signing,
+        inputs: JobInputs::default(),
+        manifest_spellings: shared.spellings.clone(),
         queries: queries.keys().cloned().collect(),
         digests,
         source: Arc::new(
-            waybill_source::in_time_zone(Queries::new(one.tenant, queries), one.time_zone)
+            waybill_source::in_time_zone(Queries::new(one.tenant, queries), time_zone)
                 .without_tenant(unfiltered)
                 .within(shared.manifest.limits.build()),
         ),

@@ -90,6 +90,10 @@ impl<'t> Document<'t> {
         self.tree.get_ref()
     }
 
+    pub(super) fn has(&self, path: &[&str]) -> bool {
+        self.value_at(path).is_some()
+    }
+
     fn at_offset(&self, offset: usize, what: String) -> DocumentError {
         DocumentError { file: self.file, line: line_at(self.text, offset), what }
     }
@@ -255,7 +259,7 @@ pub fn with_fix(message: &str) -> String {
 }
 
 /// The known key that takes the fewest edits, where they are few enough for a typing mistake.
-fn nearest<'a>(unknown: &str, known: &[&'a str]) -> Option<&'a str> {
+pub(crate) fn nearest<'a>(unknown: &str, known: &[&'a str]) -> Option<&'a str> {
     let most = (unknown.chars().count() / 3).max(1);
     known
         .iter()

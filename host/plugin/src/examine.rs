@@ -96,8 +96,8 @@ pub fn examine(directory: &Path, operated: bool) -> Result<Examined, PluginError
     let bundle = directory.file_name().unwrap_or(directory.as_os_str()).to_string_lossy().into_owned();
     let mut examined =
         Examined { bundle, manifest: None, components: Vec::new(), destinations: Vec::new(), problems: Vec::new() };
-    let manifest = match read_text(directory, manifest::FILE)
-        .and_then(|text| Manifest::parse(&text).map_err(BundleFault::Document))
+    let (manifest, spellings) = match read_text(directory, manifest::FILE)
+        .and_then(|text| crate::manifest_files::parse(directory, &text).map_err(BundleFault::Document))
     {
         Ok(manifest) => manifest,
         Err(fault) => {
@@ -113,7 +113,7 @@ pub fn examine(directory: &Path, operated: bool) -> Result<Examined, PluginError
     if operated {
         let none = Sha256([0; 32]);
         let (builder, destination) = (builder.unwrap_or(none), destination.unwrap_or(none));
-        let described = Shared { manifest: &manifest, builder, destination, directory };
+        let described = Shared { manifest: &manifest, spellings, builder, destination, directory };
         match read_text(directory, destinations::FILE)
             .and_then(|text| destinations::parse(&text, &described).map_err(BundleFault::Document))
         {

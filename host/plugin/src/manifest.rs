@@ -77,6 +77,9 @@ struct Written {
     limits: Limits,
     #[serde(default)]
     options: BTreeMap<String, String>,
+    /// Read by `manifest_files`.
+    #[serde(default, rename = "files")]
+    _files: BTreeMap<String, String>,
 }
 
 /// The builder's table has one key more than a destination's.
@@ -134,6 +137,9 @@ impl Manifest {
         manifest.check_limits(&document)?;
         manifest.check_names(&document)?;
         manifest.check_auxiliary(&document)?;
+        if let Some((key, what)) = waybill_rules::export_size::contradiction(&manifest.contract) {
+            return Err(document.fault(&["contract", key], what));
+        }
         manifest.check_acknowledgment(&document)?;
         Ok(manifest)
     }
@@ -210,9 +216,10 @@ impl Manifest {
             return Err(document
                 .fault(&["names", "final"], format!("the final name {text:?} {why}; {}", portable_name::REMEDY)));
         }
-        if !final_name.names_the_key() && !self.contract.names_reused {
+        // With a date or a number in it, cutoff 2 sees to it that no name is given twice.
+        if !final_name.names_the_key() && !text.contains('*') && !self.contract.names_reused {
             let what = format!(
-                "the final name {text:?} is the same for every delivery: add {{key}} to it, or set contract.names_reused if the partner agreed to reuse names"
+                "the final name {text:?} is the same for every delivery: add {{key}} to it, or `*` for a date or number, or set contract.names_reused if the partner agreed to reuse names"
             );
             return Err(document.fault(&["names", "final"], what));
         }

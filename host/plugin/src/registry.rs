@@ -24,10 +24,12 @@ use super::document::DocumentError;
 use super::error::{BundleError, BundleFault, PluginError};
 use super::files::{self, ReadError};
 use super::limits::Limits;
-use super::manifest::{self, Manifest};
+use super::manifest::{self};
 use super::part::Part;
 use super::worlds::{State, link, wasi};
 use super::{engine, versions};
+use crate::declarations::Declarations;
+use crate::settings_check::{self, Sources};
 
 /// How far compiling stands back behind everything else that the host does.
 const NICENESS: i32 = 10;
@@ -100,7 +102,11 @@ impl Plugins {
         let path = directory.to_owned();
         let loading = tokio::task::spawn_blocking(move || load_bundle(&shared, &path, operated, compiling)).await;
         let fault = match loading {
-            Ok(Ok(bundle)) => return Ok(bundle),
+            Ok(Ok((bundle, sources))) => match futures::FutureExt::boxed(settings_check::check(bundle, &sources)).await
+            {
+                Ok(bundle) => return Ok(bundle),
+                Err(fault) => fault,
+            },
             Ok(Err(fault)) => fault,
             // Whatever still panics on hostile bytes costs this bundle only.
             Err(join) => {
@@ -173,10 +179,10 @@ fn load_bundle(
     directory: &Path,
     operated: bool,
     compiling: Compiling,
-) -> Result<Bundle, BundleFault> {
+) -> Result<(Bundle, Sources), BundleFault> {
     let name = directory.file_name().and_then(|name| name.to_str()).ok_or(BundleFault::DirectoryName)?;
     let text = read_text(directory, manifest::FILE)?;
-    let manifest = Manifest::parse(&text).map_err(BundleFault::Document)?;
+    let (manifest, spellings) = crate::manifest_files::parse(directory, &text).map_err(BundleFault::Document)?;
     if let Some(most) = &shared.most {
         manifest.within(most, &text).map_err(BundleFault::Document)?;
     }
@@ -189,10 +195,15 @@ fn load_bundle(
     let builder = read(Part::Builder, &manifest.builder)?;
     let destination = read(Part::Destination, &manifest.destination)?;
     let sha256 = |read: &Option<Read>| read.as_ref().map_or(Sha256([0; 32]), |read| read.sha256);
-    let described =
-        Shared { manifest: &manifest, builder: sha256(&builder), destination: sha256(&destination), directory };
-    let destinations = match destinations_text {
-        Some(text) => destinations::parse(&text, &described).map_err(BundleFault::Document)?,
+    let described = Shared {
+        manifest: &manifest,
+        spellings,
+        builder: sha256(&builder),
+        destination: sha256(&destination),
+        directory,
+    };
+    let destinations = match &destinations_text {
+        Some(text) => destinations::parse(text, &described).map_err(BundleFault::Document)?,
         None => Vec::new(),
     };
 
@@ -216,13 +227,19 @@ fn load_bundle(
             Some(prepared.map_err(|error| types_differ(&manifest.destination, Part::Destination, &error))?)
         }
     };
-    Ok(Bundle {
+    let bundle = Bundle {
         directory: name.to_owned(),
         partner: manifest.partner.clone(),
         manifest,
         destinations: destinations.into_iter().map(Arc::new).collect(),
-        prepared: Prepared { engine: shared.engine.clone(), builder, destination },
-    })
+        prepared: Prepared {
+            engine: shared.engine.clone(),
+            declarations: Declarations::default(),
+            builder,
+            destination,
+        },
+    };
+    Ok((bundle, Sources { manifest: text, destinations: destinations_text.unwrap_or_default() }))
 }
 
 fn types_differ(file: &ComponentFile, world: Part, error: &wasmtime::Error) -> BundleFault {

@@ -59,6 +59,9 @@ impl Bundle {
             shared_names: false,
             meter: Some(meter),
             ready: None,
+            signing: None,
+            inputs: crate::JobInputs::default(),
+            manifest_spellings: Vec::new(),
         }
     }
 
@@ -71,7 +74,8 @@ impl Bundle {
         })?;
         let none = Sha256([0; 32]);
         let directory = file.parent().unwrap_or(Path::new("."));
-        let shared = Shared { manifest: &self.manifest, builder: none, destination: none, directory };
+        let shared =
+            Shared { spellings: Vec::new(), manifest: &self.manifest, builder: none, destination: none, directory };
         let destinations = destinations::parse(&text, &shared);
         let destinations = destinations.map_err(|fault| refused(BundleFault::Document(fault)))?;
         let address = |Destination { id, name, endpoint, .. }| Address { id, name, endpoint };

@@ -1,6 +1,6 @@
 //! What lies in the partners directory, by content. Names, sizes and times only say when to read again.
 //!
-//! A bundle is its `.toml` and `.wasm` files; the keys and passwords that an operator may keep beside them are never read
+//! A bundle is its `.toml` and `.wasm` files and those that its manifest names; the keys and passwords that an operator may keep beside them are never read
 //! here. A file's digest is taken over until its stamp changes, but only once it was read twice under the same stamp:
 //! a write within the clock's grain of the first reading leaves no other trace.
 
@@ -13,6 +13,7 @@ use waybill_rules::job::facts::Sha256;
 
 use super::error::PluginError;
 use super::files::{self, ReadError};
+use crate::manifest_files;
 
 /// Each bundle's directory with a digest of its files' names and contents.
 pub type Contents = BTreeMap<PathBuf, Sha256>;
@@ -38,6 +39,8 @@ struct Read {
     digest: Sha256,
     /// Read twice, and the same.
     confirmed: bool,
+    /// Of a manifest: the files under its `[files]`.
+    names: Vec<String>,
 }
 
 impl Scanner {
@@ -62,19 +65,22 @@ impl Scanner {
             whole.update((text.len() as u64).to_be_bytes());
             whole.update(text);
         };
-        let files = match files_of(directory) {
+        let mut files = match files_of(directory) {
             Ok(files) => files,
             Err(error) => {
                 add(error.to_string().as_bytes());
                 Vec::new()
             }
         };
-        for file in &files {
+        let mut index = 0;
+        while let Some(file) = &files.get(index).cloned() {
+            index += 1;
             add(file.as_os_str().as_encoded_bytes());
             match self.digest_of_file(file) {
                 Ok(digest) => add(&digest.0),
                 Err(error) => add(error.to_string().as_bytes()),
             }
+            files.extend(self.read.get(file).iter().flat_map(|read| &read.names).map(|name| directory.join(name)));
         }
         (Sha256(whole.finalize().into()), files)
     }
@@ -92,9 +98,15 @@ impl Scanner {
         if let Some(Read { digest, confirmed: true, .. }) = before {
             return Ok(*digest);
         }
-        let digest = Sha256(sha2::Sha256::digest(files::read(file, files::limit(file))?).into());
+        let bytes = files::read(file, files::limit(file))?;
+        let digest = Sha256(sha2::Sha256::digest(&bytes).into());
+        let text = file.ends_with(crate::manifest::FILE).then(|| waybill_rules::text::decode(bytes).ok()).flatten();
+        let names = manifest_files::named(&text.unwrap_or_default())
+            .into_values()
+            .filter(|name| manifest_files::is_allowed(name))
+            .collect();
         let confirmed = before.is_some_and(|before| before.digest == digest);
-        self.read.insert(file.to_owned(), Read { stamp, digest, confirmed });
+        self.read.insert(file.to_owned(), Read { stamp, digest, confirmed, names });
         Ok(digest)
     }
 }

@@ -6,8 +6,10 @@
 //! final_name = "inbox/contacts-K-1001.csv"
 //! golden = "golden/contacts.csv"          # the expected bytes; `waybill plugin test --bless` writes them.
 //!                                         # Of a gzip file: those inside
-//! file = "files/contacts.csv"             # only where the bundle is a destination alone: the file to deliver
-//! repeatable = true                       # false: the file is encrypted, so no two builds are the same
+//! file = "files/contacts.csv"             # a finished file that comes with the job
+//! serial = 17                             # its serial number; 1 by default
+//! time_zone = "Europe/Berlin"             # the destination's
+//! repeatable = true                       # false: no two builds are the same, even before the host encrypts them
 //! last = "golden/last-week.csv"           # our file of last time, which is still there under the same name
 //!
 //! [scope]                                 # what the job's creator wrote
@@ -52,6 +54,7 @@ use toml::Spanned;
 use waybill_plugin::{Manifest, Part, with_fix};
 use waybill_rules::job::status::FailureReason;
 use waybill_rules::job::verdict::Conclusion;
+use waybill_rules::zone::Zone;
 use waybill_source::FileRows;
 
 use super::filled::Filled;
@@ -69,6 +72,9 @@ pub(super) struct Case {
     /// The file to deliver, where the bundle has no builder.
     pub file: Option<Arc<[u8]>>,
     pub repeatable: bool,
+    /// Its serial number; and its file, once that is in the spool.
+    pub inputs: waybill_plugin::JobInputs,
+    pub time_zone: Option<Zone>,
     pub scope: serde_json::Value,
     pub settings: BTreeMap<String, String>,
     pub rows: BTreeMap<String, FileRows>,
@@ -169,6 +175,8 @@ fn at_line(line: usize) -> String {
 struct Written {
     key: Spanned<String>,
     created_at: Option<Spanned<WrittenTime>>,
+    serial: Option<u32>,
+    time_zone: Option<Zone>,
     final_name: Option<String>,
     golden: Option<Spanned<String>>,
     file: Option<Spanned<String>>,
@@ -317,6 +325,8 @@ fn read(tests: &Path, path: &Path) -> Result<Case, CaseFault> {
         golden,
         file: ready.map(Arc::from),
         repeatable: written.repeatable,
+        inputs: waybill_plugin::JobInputs { serial: Some(written.serial.unwrap_or(1).into()), file: None },
+        time_zone: written.time_zone,
         scope: serde_json::Value::Object(scope),
         settings: written.settings,
         rows,
@@ -374,8 +384,8 @@ impl Case {
             return fault(self.key_line, what);
         }
         let what = match (manifest.has(Part::Builder), &self.file) {
-            (true, None) | (false, Some(_)) => return Ok(()),
-            (true, Some(_)) => "the bundle has a builder, which creates the file: remove `file`",
+            (true, _) | (false, Some(_)) => return Ok(()),
+
             (false, None) => {
                 "the bundle has only a destination (`part` in partner.toml): set the file to deliver, as in file = \"files/contacts.csv\""
             }

@@ -24,9 +24,10 @@ pub(super) async fn check(stage: &Stage, destination: &Destination, bless: bool)
     let Stage { bundle, case, .. } = stage;
     let mut checks = Vec::new();
     let file = match build(stage, destination, stage::FIRST_ATTEMPT).await? {
-        Ok(Built { file, .. }) if !bundle.manifest.has(Part::Builder) => {
-            checks
-                .push(Check::good("file", format!("{} bytes, taken from the case: there is no builder", file.bytes())));
+        Ok(Built { file, .. })
+            if !bundle.manifest.has(Part::Builder) || waybill_plugin::sends_unchanged(destination) =>
+        {
+            checks.push(Check::good("file", format!("{} bytes, taken from the case", file.bytes())));
             Some(file)
         }
         Ok(Built { file, rows, .. }) => {
@@ -137,6 +138,10 @@ async fn build(
 ) -> Result<Result<Built, CallError>, RehearsalError> {
     let draft = stage.spool.create(stage.bundle.manifest.limits.output_bytes())?;
     let job = stage::job(&stage.case, attempt);
+    // Encryption makes other bytes every time, so what is compared is the file inside.
+    if waybill_plugin::envelope(destination).is_ok_and(|envelope| envelope.is_openpgp()) {
+        return Ok(waybill_plugin::build_content(&stage.bundle, destination, &job, draft).await);
+    }
     Ok(stage.bundle.build(destination, &job, draft, &CancellationToken::new()).await)
 }
 

@@ -47,7 +47,7 @@ impl Opened {
         options.faults()?;
         options.tell(Progress::Loading);
         // Texts first: their faults are told without waiting for a compiler.
-        let (cases, known) = cases(directory, options)?;
+        let (mut cases, known) = cases(directory, options)?;
         let needed = Arc::new(rows::needed(directory)?);
         let own = Own::make()?;
         let cache_dir = options.compiled.clone().unwrap_or_else(|| own.path("compiled"));
@@ -60,7 +60,21 @@ impl Opened {
             *settle = Some(Duration::ZERO);
         }
         let bundle = Arc::new(bundle);
-        for case in &cases {
+        for case in &mut cases {
+            if let Some(what) =
+                case.settings.iter().find_map(|(name, value)| waybill_plugin::setting_fault(&bundle, name, value))
+            {
+                return Err(RehearsalError::Case(case::CaseFault {
+                    file: format!("{}.toml", case.name),
+                    line: 0,
+                    what,
+                }));
+            }
+            if let Some(bytes) = case.file.as_ref().filter(|_| bundle.manifest.has(waybill_plugin::Part::Builder)) {
+                let mut draft = Spool::open(&own.path("spool"))?.create(bundle.manifest.limits.output_bytes())?;
+                draft.write(bytes).await?;
+                case.inputs.file = Some(draft.finish().await?);
+            }
             case.suits(&bundle.manifest).map_err(RehearsalError::Case)?;
         }
         Ok(Self { bundle, directory, cases, known, needed, own })

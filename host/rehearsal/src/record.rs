@@ -250,7 +250,8 @@ impl Concluded {
                 Release::LookFailed { why }
                 | Release::Host { why, .. }
                 | Release::Attention { why }
-                | Release::NameBusy { why },
+                | Release::NameBusy { why }
+                | Release::Withheld { why },
             ) => Self::Released { why: why.clone() },
             End::Released(Release::ShuttingDown) => Self::Released { why: "the host is shutting down".to_owned() },
             End::Delivered(Delivered::Concluded(conclusion)) => Self::By(*conclusion),

@@ -99,7 +99,10 @@ impl Stage {
             secret: SecretRef::PasswordFile(self.password.clone()),
         });
         let rows = Arc::new(RowFiles { rows: self.case.rows.clone(), needed: Arc::clone(&self.needed) });
-        self.bundle.rehearsed_at(endpoint, &self.case.settings, rows, meter).with_file(self.case.file.clone())
+        let mut destination =
+            self.bundle.rehearsed_at(endpoint, &self.case.settings, rows, meter).with_file(self.case.file.clone());
+        destination.rules.time_zone.clone_from(&self.case.time_zone);
+        waybill_plugin::for_job(&destination, self.case.inputs.clone())
     }
 
     /// Delivers under the fault.

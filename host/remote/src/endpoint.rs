@@ -68,7 +68,12 @@ impl Endpoint {
 
 impl SftpEndpoint {
     pub(super) fn server(&self) -> String {
-        format!("{}:{}", self.host, self.port)
+        // An address has many spellings, and is one server.
+        let host = self
+            .host
+            .parse::<std::net::IpAddr>()
+            .map_or_else(|_| self.host.clone(), |address| address.to_canonical().to_string());
+        format!("{host}:{}", self.port)
     }
 }
 

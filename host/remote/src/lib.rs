@@ -53,6 +53,7 @@ pub use names::{AuxiliaryName, Names};
 pub use objects::StoreAddress;
 pub use prove::{Proof, ScratchNames, Shown, choose_form, prove};
 pub use reader::Reader;
+pub use secret::read_secret;
 pub use server_facts::ServerFacts;
 pub use session::Session;
 pub use sessions::{Sessions, close_kept_session, session_idle_time};

@@ -76,6 +76,11 @@ fn read_variable(variable: &str) -> Result<String, String> {
     })
 }
 
+/// The text of a secret that is not for a login.
+pub fn read_secret(secret: &SecretRef) -> Result<String, ConnectError> {
+    secret.fetch().map(|(Secret::Key(text) | Secret::Password(text))| text)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

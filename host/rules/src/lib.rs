@@ -1,6 +1,9 @@
 //! The rules: pure decisions, without input or output, clock or runtime.
 
 pub mod access;
+pub mod export_size;
 pub mod job;
 pub mod policy;
+pub mod schedule;
 pub mod text;
+pub mod zone;

@@ -127,7 +127,7 @@ pub async fn sign_in_link(host: &Host) -> anyhow::Result<Option<String>> {
 async fn registrar(parts: &mut Assembly<'_>) -> anyhow::Result<Option<(Arc<Registrar>, String)>> {
     let Some(pool) = parts.pool(&[Role::Worker, Role::Recovery]) else { return Ok(None) };
     let Config { directories, plugins: settings, .. } = parts.config;
-    let compiled = directories.compiled.clone().unwrap_or_else(|| directories.data.join("compiled"));
+    let compiled = crate::config::partners_directory(parts.config).compiled;
     let plugins = Plugins::open(&PluginSettings { most: Some(settings.limits), ..PluginSettings::new(compiled) })?;
     let every = Duration::from_secs(settings.every_seconds);
     let registrar = Registrar::new(pool, plugins, directories.partners.clone(), parts.registry.clone());

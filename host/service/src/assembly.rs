@@ -76,7 +76,7 @@ impl Assembly<'_> {
         let data = &self.config.directories.data;
         std::fs::create_dir_all(data)
             .with_context(|| format!("the data directory {} cannot be created", data.display()))?;
-        Ok(Worker::new(WorkerParts {
+        let parts = WorkerParts {
             keeper_pool: self.open(Role::Worker, 4).await?,
             receiver: receiver_over(Receiver::new(pool.clone(), &self.name, HOLD), self.nats.clone()),
             poll: POLL,
@@ -97,7 +97,8 @@ impl Assembly<'_> {
                 longest_backoff: Duration::from_secs(settings.longest_backoff_seconds),
                 look_after: Duration::from_secs(self.config.reconciler.first_wait_seconds),
             },
-        }))
+        };
+        Ok(Worker::with_uploads(parts, config::uploads(self.config)?))
     }
 
     pub async fn upkeep(&mut self) -> anyhow::Result<()> {
@@ -135,6 +136,14 @@ impl Assembly<'_> {
         let sweeper =
             upkeep::sweeper_for_broker(pool.clone(), seconds(config.sweeper.threshold_seconds), self.nats.is_none());
         self.duties.every("sweeper", seconds(config.sweeper.every_seconds), sweeper, |duty| Box::pin(duty.run_once()));
+        let scheduler = upkeep::Scheduler { pool: pool.clone(), registry: self.registry.clone() };
+        self.duties.every("scheduler", POLL, scheduler, |duty| Box::pin(duty.run_once()));
+        self.duties.every(
+            "uploads",
+            seconds(config.recovery.every_seconds),
+            (config::uploads(config)?, pool.clone()),
+            |(uploads, pool)| Box::pin(uploads.sweep(pool)),
+        );
         if let Some(nats) = self.nats.clone() {
             let keeper = StreamKeeper::new(nats, config.broker.replicas.into(), pool);
             self.duties.every("stream_keeper", seconds(2), keeper, |duty| Box::pin(duty.run_once()));
@@ -196,6 +205,7 @@ impl Assembly<'_> {
             pool: self.any_pool()?,
             worker: self.pool(&[Role::Worker]).map(|pool| LocalWorker { pool, registry: Some(self.registry.clone()) }),
             partners: config::partners_directory(self.config),
+            uploads: config::uploads(self.config)?,
             read_only: settings.read_only,
             wrote: Some(wrote),
         };

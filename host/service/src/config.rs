@@ -31,6 +31,7 @@ pub struct Config {
     pub webhook: Vec<Webhook>,
     pub broker: Broker,
     pub retention: Retention,
+    pub uploads: waybill_uploads::UploadSettings,
 }
 
 /// Why the configuration cannot be used.
@@ -117,6 +118,7 @@ impl Config {
         if let Some((name, least, most)) = self.plugins.limits.out_of_range() {
             return wrong(&format!("[plugins.limits] {name} must be from {least} to {most}"));
         }
+        uploads(self)?;
         let mut names = std::collections::BTreeSet::new();
         if !self.webhook.iter().all(|webhook| (1..=100).contains(&webhook.name.len()) && names.insert(&webhook.name)) {
             return wrong("each [[webhook]] needs a name of its own, of at most 100 bytes");
@@ -144,7 +146,11 @@ impl Config {
 }
 
 pub fn partners_directory(config: &Config) -> waybill_api::PartnersDirectory {
-    waybill_api::PartnersDirectory { path: config.directories.partners.clone(), limits: config.plugins.limits }
+    waybill_api::PartnersDirectory {
+        path: config.directories.partners.clone(),
+        limits: config.plugins.limits,
+        compiled: config.directories.compiled.clone().unwrap_or_else(|| config.directories.data.join("compiled")),
+    }
 }
 
 /// The password of a role's login, where the environment gives one.
@@ -160,6 +166,10 @@ pub fn password_variable(role: Role) -> String {
 #[expect(clippy::disallowed_methods, reason = "this is the place that reads the environment")]
 pub fn variable(name: &str) -> Option<String> {
     std::env::var(name).ok().filter(|value| !value.is_empty())
+}
+
+pub fn uploads(config: &Config) -> Result<waybill_uploads::Uploads, ConfigError> {
+    waybill_uploads::Uploads::new(&config.uploads).map_err(ConfigError::Value)
 }
 
 #[cfg(test)]

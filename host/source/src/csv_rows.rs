@@ -8,29 +8,48 @@ use crate::Column;
 use crate::typed_rows::{RowsFault, Table, checked_columns, typed_row};
 
 pub(crate) fn parse(text: &str) -> Result<Table, RowsFault> {
-    let first = text.lines().find(|line| !line.is_empty()).unwrap_or_default();
-    let delimiter = [b'\t', b';', b','].into_iter().max_by_key(|byte| first.matches(char::from(*byte)).count());
-    let mut reader =
-        csv::ReaderBuilder::new().delimiter(delimiter.unwrap_or(b',')).flexible(true).from_reader(text.as_bytes());
+    let mut reader = reader(text, text.as_bytes());
     let fault = |position: Option<&csv::Position>, what| RowsFault { line: line(text, position), what };
     let header = reader.headers().map_err(|error| fault(None, error.to_string()))?;
-    if first.starts_with("sep=") || header.iter().any(|name| name.trim().is_empty()) {
-        let what = "it must name every column; remove a title or `sep=` above the names, or a delimiter after them";
-        return Err(fault(header.position(), what.to_owned()));
-    }
-    let columns =
-        checked_columns(header.iter().map(column).collect()).map_err(|what| fault(header.position(), what))?;
+    let columns = columns_of(header).map_err(|what| fault(header.position(), what))?;
     let mut rows = Vec::new();
     for record in reader.records() {
         let record = record.map_err(|error| fault(error.position(), error.to_string()))?;
-        // A line of blanks; one with all its delimiters is a row of missing values.
-        if record.len() < columns.len() && record.as_slice().trim().is_empty() {
-            continue;
-        }
-        let values = record.iter().enumerate().map(|(index, field)| value(field, columns.get(index))).collect();
-        rows.push(typed_row(values, &columns).map_err(|what| fault(record.position(), what))?);
+        rows.extend(row_of(&record, &columns).map_err(|what| fault(record.position(), what))?);
     }
     Ok((columns, rows))
+}
+
+/// With the delimiter that the first line of `start` has most often.
+pub(crate) fn reader<R: std::io::Read>(start: &str, file: R) -> csv::Reader<R> {
+    let first = start.split(['\r', '\n']).find(|line| !line.is_empty()).unwrap_or_default();
+    let delimiter = [b'\t', b';', b','].into_iter().max_by_key(|byte| first.matches(char::from(*byte)).count());
+    csv::ReaderBuilder::new().delimiter(delimiter.unwrap_or(b',')).flexible(true).from_reader(file)
+}
+
+pub(crate) fn columns_of(header: &csv::StringRecord) -> Result<Vec<Column>, String> {
+    if header.as_slice().starts_with("sep=") || header.iter().any(|name| name.trim().is_empty()) {
+        return Err(
+            "it must name every column; remove a title or `sep=` above the names, or a delimiter after them".to_owned()
+        );
+    }
+    if header.len() > MOST_COLUMNS {
+        return Err(format!("it has more than {MOST_COLUMNS} columns"));
+    }
+    checked_columns(header.iter().map(column).collect())
+}
+
+/// As in PostgreSQL.
+const MOST_COLUMNS: usize = 1664;
+
+/// None for a line of blanks; one with all its delimiters is a row of missing values.
+pub(crate) fn row_of(record: &csv::StringRecord, columns: &[Column]) -> Result<Option<Vec<crate::Value>>, String> {
+    if record.len() < columns.len() && record.as_slice().trim().is_empty() {
+        return Ok(None);
+    }
+    let values =
+        record.iter().take(MOST_COLUMNS + 1).enumerate().map(|(index, field)| value(field, columns.get(index)));
+    typed_row(values.collect(), columns).map(Some)
 }
 
 /// A record's position lies before the line ends that the reader skips.

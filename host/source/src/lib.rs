@@ -4,6 +4,7 @@
 //! whole result lies in memory. A build's queries share a snapshot, which ends before the file is delivered. This is the
 //! only place with SQL that was not written by us; it runs read-only, under the login that the operator gave.
 
+mod batch;
 mod csv_rows;
 mod failure;
 mod file;
@@ -12,6 +13,7 @@ mod postgres;
 mod query;
 mod snapshot;
 mod typed_rows;
+mod uploaded;
 mod value;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,10 +21,12 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+pub use batch::Batch;
 pub use file::FileRows;
 use futures::future::BoxFuture;
 pub use query::{check_query, parameters};
 pub use typed_rows::RowsFault;
+pub use uploaded::UploadedRows;
 use uuid::Uuid;
 use waybill_rules::job::remedy::Remedy;
 
@@ -49,6 +53,12 @@ pub trait Rows: Send {
     fn columns(&self) -> &[Column];
     /// At most `most` rows; none at the end, and none again after that.
     fn next(&mut self, most: u32) -> BoxFuture<'_, Result<Vec<Vec<Value>>, SourceError>>;
+
+    /// The next rows, packed. Empty at the end.
+    #[doc(hidden)]
+    fn next_batch(&mut self) -> BoxFuture<'_, Result<Batch, SourceError>> {
+        Box::pin(async move { Ok(Batch::of(&self.next(500).await?)) })
+    }
 }
 
 /// Where a query runs. The address carries a password, so it is a reference; `Url` is for addresses without one.
@@ -134,6 +144,8 @@ pub enum SourceError {
     Lost { query: String, row: u64, why: String },
     #[error("the database canceled the query {query:?} after row {row}: {why}")]
     BrokenOff { query: String, row: u64, why: String },
+    #[error("record {record} of the job's file, counting the line of names: {why}")]
+    Upload { record: u64, why: String },
 }
 
 impl SourceError {
@@ -150,6 +162,7 @@ impl SourceError {
             | Self::TenantIsBound { .. }
             | Self::Refused { .. }
             | Self::UnsupportedType { .. }
+            | Self::Upload { .. }
             | Self::Unreadable { .. } => None,
         }
     }

@@ -2,8 +2,8 @@
 //!
 //! One task reads them into a short queue; the reader's pace holds it back, and it ends when the reader goes away.
 //!
-//! In memory lie at most three batches a query: one that is read, one that waits, one that is handed over. A batch is closed at 1 MiB and a
-//! row has at most 16 MiB, so that is 3 MiB where rows are small, and 51 MiB at the very worst. Beside it stands the one row that the
+//! In memory lie at most three batches a query: one that is read, one that waits, one that is handed over. A batch is closed at 96 KiB and a
+//! row has at most 16 MiB, so that is little where rows are small, and 96 MiB at the very worst (bytes in hex). Beside it stands the one row that the
 //! connection has just received: it is measured when it is there, and let go if it is too large.
 
 use std::sync::Arc;
@@ -21,16 +21,14 @@ use super::query::Bound;
 use super::snapshot::Transaction;
 use super::value::{Raw, Reading};
 use super::{Column, Rows, SourceError, Value};
+use crate::Batch;
 
-/// Rows handed over at once, as long as they are small.
-const BATCH_ROWS: usize = 256;
 /// Bytes of values at which a batch is closed.
-const BATCH_BYTES: usize = 1 << 20;
+const BATCH_BYTES: usize = 96 << 10;
+const GATHER_WITHIN: std::time::Duration = std::time::Duration::from_millis(20);
 /// Bytes that one row may have as the database sends it.
 const ROW_BYTES: usize = 16 << 20;
 const QUEUED_BATCHES: usize = 1;
-
-type Batch = Vec<Vec<Value>>;
 
 pub(super) struct PostgresRows {
     columns: Vec<Column>,
@@ -57,17 +55,25 @@ impl Rows for PostgresRows {
 
     fn next(&mut self, most: u32) -> BoxFuture<'_, Result<Vec<Vec<Value>>, SourceError>> {
         Box::pin(async move {
-            if self.rest.len() == 0 && !self.ended {
-                let Some(batch) = self.batches.recv().await else {
-                    let why = "the connection ended early".to_owned();
-                    return Err(SourceError::Lost { query: self.query.clone(), row: self.handed_over, why });
-                };
-                self.rest = batch?.into_iter();
-                self.ended = self.rest.len() == 0;
+            if self.rest.len() == 0 {
+                self.rest = self.next_batch().await?.rows(self.columns.len()).into_iter();
             }
-            let rows: Vec<Vec<Value>> = self.rest.by_ref().take(most.max(1) as usize).collect();
-            self.handed_over += rows.len() as u64;
-            Ok(rows)
+            Ok(self.rest.by_ref().take(most.max(1) as usize).collect())
+        })
+    }
+
+    fn next_batch(&mut self) -> BoxFuture<'_, Result<Batch, SourceError>> {
+        Box::pin(async move {
+            if self.rest.len() > 0 || self.ended {
+                return Ok(Batch::of(std::mem::take(&mut self.rest).as_slice()));
+            }
+            let Some(batch) = self.batches.recv().await.transpose()? else {
+                let why = "the connection ended early".to_owned();
+                return Err(SourceError::Lost { query: self.query.clone(), row: self.handed_over, why });
+            };
+            self.ended = batch.cells.is_empty();
+            self.handed_over += (batch.cells.len() / self.columns.len().max(1)) as u64;
+            Ok(batch)
         })
     }
 }
@@ -139,40 +145,28 @@ async fn read(
     let mut done: u64 = 0;
     let started = transaction.client().query_raw(&statement, values).await;
     let mut rows = Box::pin(futures::stream::iter([started]).try_flatten());
-    let mut batch = Batch::new();
-    let mut bytes = 0;
+    let mut batch = Batch::default();
     loop {
-        // What is there is gathered; what must be waited for does not hold back what was gathered.
         let next = match rows.next().now_or_never() {
-            Some(next) => next,
-            None if batch.is_empty() => rows.next().await,
-            None => {
-                bytes = 0;
-                if batches.send(Ok(std::mem::take(&mut batch))).await.is_err() {
-                    return;
-                }
-                continue;
+            Some(next) => Some(next),
+            None if batch.cells.is_empty() => Some(rows.next().await),
+            // A slow query does not hold back what was gathered.
+            None => tokio::time::timeout(GATHER_WITHIN, rows.next()).await.ok(),
+        };
+        let read = match &next {
+            None => Ok(()),
+            Some(None) => break,
+            Some(Some(Ok(row))) => {
+                done += 1;
+                read_row(&query, done, row, &readings, &mut batch)
             }
+            Some(Some(Err(error))) => Err(broken_off(&query, done, error)),
         };
-        let row = match next {
-            None => break,
-            Some(Ok(row)) => read_row(&query, done + 1, &row, &readings),
-            Some(Err(error)) => Err(broken_off(&query, done, &error)),
-        };
-        let values = match row {
-            Ok(values) => values,
-            Err(error) => {
-                // A reader that went away needs no error.
-                let _ = batches.send(Err(error)).await;
-                return;
-            }
-        };
-        done += 1;
-        bytes += values.iter().map(held).sum::<usize>();
-        batch.push(values);
-        if batch.len() >= BATCH_ROWS || bytes >= BATCH_BYTES {
-            bytes = 0;
-            if batches.send(Ok(std::mem::take(&mut batch))).await.is_err() {
+        if read.is_err() || next.is_none() || batch.bytes() >= BATCH_BYTES {
+            let failed = read.is_err();
+            let fresh =
+                Batch { text: String::with_capacity(BATCH_BYTES), cells: Vec::with_capacity(batch.cells.len() * 2) };
+            if batches.send(read.map(|()| std::mem::replace(&mut batch, fresh))).await.is_err() || failed {
                 return;
             }
         }
@@ -182,13 +176,13 @@ async fn read(
     transaction.idle.store(true, Ordering::SeqCst);
     drop(transaction);
     // Nobody to tell is no fault: the reader went away between the last row and the end.
-    if !batch.is_empty() {
+    if !batch.cells.is_empty() {
         let _ = batches.send(Ok(batch)).await;
     }
-    let _ = batches.send(Ok(Batch::new())).await;
+    let _ = batches.send(Ok(Batch::default())).await;
 }
 
-fn read_row(query: &str, number: u64, row: &Row, readings: &[Reading]) -> Result<Vec<Value>, SourceError> {
+fn read_row(query: &str, number: u64, row: &Row, readings: &[Reading], batch: &mut Batch) -> Result<(), SourceError> {
     let unreadable = |at: usize, why: String| SourceError::Unreadable {
         query: query.to_owned(),
         row: number,
@@ -207,19 +201,11 @@ fn read_row(query: &str, number: u64, row: &Row, readings: &[Reading]) -> Result
             ),
         ));
     }
-    let mut values = Vec::with_capacity(readings.len());
     for (at, reading) in readings.iter().enumerate() {
-        values.push(raw(at)?.map_or(Ok(Value::Null), |raw| reading.read(raw.0)).map_err(|why| unreadable(at, why))?);
-    }
-    Ok(values)
-}
-
-/// What a value takes in memory, about.
-fn held(value: &Value) -> usize {
-    size_of::<Value>()
-        + match value {
-            Value::Text(text) => text.len(),
-            Value::Bytes(bytes) => bytes.len(),
-            Value::Null | Value::Boolean(_) | Value::Integer(_) | Value::Float(_) => 0,
+        match raw(at)? {
+            None => batch.push(&Value::Null),
+            Some(raw) => reading.read(raw.0, batch).map_err(|why| unreadable(at, why))?,
         }
+    }
+    Ok(())
 }

@@ -1,13 +1,12 @@
 //! PostgreSQL's binary values as plugins see them. What has no agreed text form is refused by column, before any row.
 
-use std::fmt::Write as _;
-
 use time::format_description::well_known::Rfc3339;
 use time::macros::datetime;
 use time::{Duration, PrimitiveDateTime, Time, UtcOffset};
 use tokio_postgres::types::{FromSql, Kind, Type};
 
 use super::Value;
+use crate::batch::{Batch, Case};
 
 /// How a column's values are read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -76,33 +75,41 @@ impl Reading {
         }
     }
 
-    /// Reads one value that is not null. The error says why, and never what the value was.
-    pub fn read(self, raw: &[u8]) -> Result<Value, String> {
-        Ok(match self {
-            Self::Boolean => Value::Boolean(fixed(raw)? != [0]),
-            Self::Int2 => Value::Integer(i16::from_be_bytes(fixed(raw)?).into()),
-            Self::Int4 => Value::Integer(i32::from_be_bytes(fixed(raw)?).into()),
-            Self::Int8 => Value::Integer(i64::from_be_bytes(fixed(raw)?)),
-            Self::Oid => Value::Integer(u32::from_be_bytes(fixed(raw)?).into()),
+    /// Appends the value to the batch.
+    pub fn read(self, raw: &[u8], batch: &mut Batch) -> Result<(), String> {
+        match self {
+            Self::Boolean => batch.push(&Value::Boolean(fixed(raw)? != [0])),
+            Self::Int2 => batch.push(&Value::Integer(i16::from_be_bytes(fixed(raw)?).into())),
+            Self::Int4 => batch.push(&Value::Integer(i32::from_be_bytes(fixed(raw)?).into())),
+            Self::Int8 => batch.push(&Value::Integer(i64::from_be_bytes(fixed(raw)?))),
+            Self::Oid => batch.push(&Value::Integer(u32::from_be_bytes(fixed(raw)?).into())),
             // By way of its shortest text: widening the bits would invent digits.
-            Self::Float4 => {
-                Value::Float(f32::from_be_bytes(fixed(raw)?).to_string().parse().map_err(|_| UNKNOWN_FORMAT)?)
+            Self::Float4 => batch
+                .push(&Value::Float(f32::from_be_bytes(fixed(raw)?).to_string().parse().map_err(|_| UNKNOWN_FORMAT)?)),
+            Self::Float8 => batch.push(&Value::Float(f64::from_be_bytes(fixed(raw)?))),
+            Self::Numeric => {
+                numeric(raw, &mut batch.text)?;
+                batch.end(Case::Text);
             }
-            Self::Float8 => Value::Float(f64::from_be_bytes(fixed(raw)?)),
-            Self::Numeric => Value::Text(numeric(raw)?),
-            Self::Text | Self::Json => text(raw)?,
+            Self::Text | Self::Json => batch.add(Case::Text, text(raw)?),
             // The text comes behind one byte, the format's version.
-            Self::Jsonb => text(raw.strip_prefix(&[1]).ok_or(UNKNOWN_FORMAT)?)?,
-            Self::Bytes => Value::Bytes(raw.to_vec()),
-            Self::Uuid => Value::Text(uuid::Uuid::from_bytes(fixed(raw)?).to_string()),
-            Self::Date => {
-                Value::Text(moment(Duration::days(i32::from_be_bytes(fixed(raw)?).into()))?.date().to_string())
+            Self::Jsonb => batch.add(Case::Text, text(raw.strip_prefix(&[1]).ok_or(UNKNOWN_FORMAT)?)?),
+            Self::Bytes => batch.push(&Value::Bytes(raw.to_vec())),
+            Self::Uuid => {
+                batch.add(Case::Text, uuid::Uuid::from_bytes(fixed(raw)?).hyphenated().encode_lower(&mut [0; 36]));
             }
-            Self::Time => Value::Text(clock(i64::from_be_bytes(fixed(raw)?))?),
-            Self::TimeTz => Value::Text(clock_with_offset(raw)?),
-            Self::Timestamp => Value::Text(instant(raw)?),
-            Self::TimestampTz => Value::Text(instant(raw)? + "Z"),
-        })
+            Self::Time => batch.add(Case::Text, &clock(i64::from_be_bytes(fixed(raw)?))?),
+            Self::TimeTz => batch.add(Case::Text, &clock_with_offset(raw)?),
+            Self::Date => {
+                date(moment(Duration::days(i32::from_be_bytes(fixed(raw)?).into()))?, &mut batch.text);
+                batch.end(Case::Text);
+            }
+            Self::Timestamp | Self::TimestampTz => {
+                instant(moment(Duration::microseconds(i64::from_be_bytes(fixed(raw)?)))?, &mut batch.text);
+                batch.add(Case::Text, if matches!(self, Self::TimestampTz) { "Z" } else { "" });
+            }
+        }
+        Ok(())
     }
 }
 
@@ -159,8 +166,28 @@ fn moment(since_epoch: Duration) -> Result<PrimitiveDateTime, String> {
     })
 }
 
-fn instant(raw: &[u8]) -> Result<String, String> {
-    written(moment(Duration::microseconds(i64::from_be_bytes(fixed(raw)?)))?.format(TIMESTAMP))
+fn date(at: PrimitiveDateTime, text: &mut String) {
+    let (year, month, day) = at.to_calendar_date();
+    padded::<4>("", year.unsigned_abs(), text);
+    padded::<2>("-", u8::from(month).into(), text);
+    padded::<2>("-", day.into(), text);
+}
+
+fn instant(at: PrimitiveDateTime, text: &mut String) {
+    date(at, text);
+    padded::<2>("T", at.hour().into(), text);
+    padded::<2>(":", at.minute().into(), text);
+    padded::<2>(":", at.second().into(), text);
+    padded::<6>(".", at.microsecond(), text);
+}
+
+/// Several times faster than `write!`, which matters with millions of values.
+#[inline]
+fn padded<const WIDTH: u32>(before: &str, number: u32, text: &mut String) {
+    text.push_str(before);
+    for place in (0..WIDTH).rev() {
+        text.push(char::from(b'0' + (number / 10_u32.pow(place) % 10) as u8));
+    }
 }
 
 /// A time of day. PostgreSQL has a 24:00:00, which is not the midnight before.
@@ -185,9 +212,9 @@ fn clock_with_offset(bytes: &[u8]) -> Result<String, String> {
 }
 
 /// Text must be UTF-8. A database with the encoding `SQL_ASCII` checks nothing and may hold anything.
-fn text(bytes: &[u8]) -> Result<Value, String> {
+fn text(bytes: &[u8]) -> Result<&str, String> {
     match std::str::from_utf8(bytes) {
-        Ok(text) => Ok(Value::Text(text.to_owned())),
+        Ok(text) => Ok(text),
         Err(error) => Err(format!(
             "it is not valid UTF-8 from byte {} on; the database probably uses the encoding SQL_ASCII, so convert the column in the query, for example convert_from(column::bytea, 'LATIN1')",
             error.valid_up_to() + 1
@@ -197,9 +224,9 @@ fn text(bytes: &[u8]) -> Result<Value, String> {
 
 /// As the database prints it: a `numeric(10, 2)` of 12.5 is `12.50`. Its digits have the base 10,000, and `weight` is the
 /// power of the first.
-fn numeric(raw: &[u8]) -> Result<String, &'static str> {
+fn numeric(raw: &[u8], text: &mut String) -> Result<(), &'static str> {
     let ([_, weight, sign, scale, digits @ ..], []) = raw.as_chunks::<2>() else { return Err(UNKNOWN_FORMAT) };
-    let mut text = String::from(match sign {
+    text.push_str(match sign {
         [0, 0] => "",
         [0x40, 0] => "-",
         _ => return Err("NaN and infinity are not supported: cast the column to text in the query"),
@@ -211,9 +238,12 @@ fn numeric(raw: &[u8]) -> Result<String, &'static str> {
             .ok()
             .and_then(|at| digits.get(at))
             .map_or(0, |digit| u16::from_be_bytes(*digit));
-        let (point, width) = (if power == -1 { "." } else { "" }, if power == highest { 1 } else { 4 });
-        write!(text, "{point}{digit:0width$}").map_err(|_| UNKNOWN_FORMAT)?;
+        if power == highest {
+            text.push_str(itoa::Buffer::new().format(digit));
+        } else {
+            padded::<4>(if power == -1 { "." } else { "" }, digit.into(), text);
+        }
     }
     text.truncate(text.len() + usize::from(scale) - 4 * usize::from(below));
-    Ok(text)
+    Ok(())
 }

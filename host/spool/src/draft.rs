@@ -29,6 +29,17 @@ struct Inner {
 }
 
 impl Draft {
+    /// As `write`, on the caller's thread.
+    pub(crate) fn write_here(&mut self, bytes: &[u8]) -> Result<(), SpoolError> {
+        self.bytes += bytes.len() as u64;
+        if self.bytes > self.limit_bytes {
+            return Err(SpoolError::TooLarge { limit_bytes: self.limit_bytes });
+        }
+        let inner = self.inner.as_mut().ok_or_else(|| self.spool.error("writing", spoilt()))?;
+        inner.hash.update(bytes);
+        inner.file.write_all(bytes).map_err(|error| self.spool.error("writing", error))
+    }
+
     pub(super) fn new(spool: Spool, file: File, limit_bytes: u64) -> Self {
         let file = BufWriter::with_capacity(BUFFER_BYTES, file);
         Self { spool, inner: Some(Inner { file, hash: sha2::Sha256::new() }), bytes: 0, limit_bytes }

@@ -12,8 +12,8 @@ use super::{Spool, SpoolError};
 /// A finished file. Clones share it; its space is freed with the last one.
 #[derive(Debug, Clone)]
 pub struct SpoolFile {
-    spool: Spool,
-    file: Arc<File>,
+    pub(crate) spool: Spool,
+    pub(crate) file: Arc<File>,
     bytes: u64,
     sha256: Sha256,
 }

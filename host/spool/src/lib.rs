@@ -4,11 +4,13 @@
 //! (`O_TMPFILE`, mode 0600; where a file system lacks that, created and unlinked at once). The host counts and
 //! hashes what is written here; nobody else's count is used. It does not promise to survive the process.
 
+mod blocking;
 mod draft;
 mod file;
 
 use std::path::{Path, PathBuf};
 
+pub use blocking::{derive, reader};
 pub use draft::Draft;
 pub use file::SpoolFile;
 use rustix::fs::{Mode, OFlags};

@@ -59,7 +59,7 @@ impl Backend {
         let origin = waybill_store::audit::own_origin(&pool).await?;
         let caller =
             Caller { name, grants: Grants::everything(), origin, request_id: uuid::Uuid::new_v4().to_string() };
-        let gateway = Gateway::direct(pool, config::partners_directory(&self.config));
+        let gateway = Gateway::direct(pool, config::partners_directory(&self.config), config::uploads(&self.config)?);
         Ok(Session { channel: Channel::Database(Box::new(gateway), caller), tenant: tenant.typed.clone() })
     }
 
@@ -104,15 +104,16 @@ impl Backend {
 
 impl Session {
     pub async fn call<O: Operation>(&self, request: O) -> anyhow::Result<O::Answer> {
-        self.call_once(request, None).await
+        self.call_once(request, None, None).await
     }
 
     pub async fn call_once<O: Operation>(
         &self,
         request: O,
         idempotency_key: Option<String>,
+        file: Option<waybill_uploads::Content>,
     ) -> anyhow::Result<O::Answer> {
-        let answer = self.send(O::ROUTE, serde_json::to_value(request)?, idempotency_key).await?;
+        let answer = self.send(O::ROUTE, serde_json::to_value(request)?, idempotency_key, file).await?;
         serde_json::from_value(answer)
             .context("the request was done, but its answer cannot be read; use the host's version of this program")
     }
@@ -122,14 +123,18 @@ impl Session {
         route: Route,
         input: Value,
         idempotency_key: Option<String>,
+        file: Option<waybill_uploads::Content>,
     ) -> BoxFuture<'_, anyhow::Result<Value>> {
         Box::pin(async move {
             let (input, tenant) = (serde_json::from_value(input)?, self.tenant.clone());
             Ok(match &self.channel {
-                Channel::Api(client) => client.call(&route, input, tenant.as_deref(), idempotency_key).await?,
+                Channel::Api(client) => client.call(&route, input, tenant.as_deref(), idempotency_key, file).await?,
                 Channel::Database(gateway, caller) => {
                     gateway
-                        .perform(Call { operation: route.name, input, tenant, idempotency_key, caller: caller.clone() })
+                        .perform_with(
+                            Call { operation: route.name, input, tenant, idempotency_key, caller: caller.clone() },
+                            file,
+                        )
                         .await?
                 }
             })

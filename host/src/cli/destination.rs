@@ -39,6 +39,11 @@ Exit code 0: its jobs are tried again; 3: no such destination; 4: something else
     /// Run a destination's query, and show its first rows. Nothing is sent.
     #[command(after_help = "Example:\n  waybill destination sample acme --scope region=emea --as ada@example.com")]
     Sample(Sample),
+    /// Show the next serial number, or state the last one after a restore.
+    #[command(
+        after_help = "Examples:\n  waybill destination serial acme\n  waybill destination serial acme --last 4711 --reason 'their import log' --as ada@example.com"
+    )]
+    Serial(super::holds::Serial),
     /// Show, give or withdraw the order to replace failed jobs of which nothing can have reached the partner.
     #[command(
         after_help = "Examples:\n  waybill destination standing-order acme --times 3 --reason 'their line drops at night' --as ada@example.com\n  \
@@ -76,6 +81,7 @@ impl DestinationCommand {
             Self::Pause(command) => command.disable(backend, output).await,
             Self::Enable(command) => command.enable(backend, output).await,
             Self::Resume(command) => command.run(backend, output).await,
+            Self::Serial(command) => command.run(backend, output).await,
             Self::Sample(command) => command.run(backend, output).await,
         }
     }

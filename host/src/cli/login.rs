@@ -40,7 +40,9 @@ impl Login {
             None => std::io::stdin().lines().next().transpose()?.unwrap_or_default(),
         };
         let token = token.trim_start_matches('\u{feff}').trim().to_owned();
-        let me = Client::new(&server, &token)?.call(&access::WhoAmI::ROUTE, serde_json::Map::new(), None, None).await?;
+        let me = Client::new(&server, &token)?
+            .call(&access::WhoAmI::ROUTE, serde_json::Map::new(), None, None, None)
+            .await?;
         let me: access::Identity = serde_json::from_value(me)?;
         let sentence = format!(
             "as {} at {server} ({}); saved as the profile {name}.",

@@ -10,6 +10,7 @@ mod database;
 pub mod demo;
 mod destination;
 mod doctor;
+mod holds;
 mod host;
 mod job;
 mod login;
@@ -22,6 +23,7 @@ mod passwords;
 mod plugin;
 mod profiles;
 mod purge;
+mod schedule;
 mod serve;
 mod standing_order;
 mod tenant;
@@ -123,6 +125,9 @@ Exit code 0: stopped by a signal; 1: it could not start, or its private PostgreS
     /// Add, list and check partners; enable or disable destinations.
     #[command(subcommand)]
     Partner(partner::PartnerCommand),
+    /// Show when jobs are created by themselves.
+    #[command(subcommand)]
+    Schedule(schedule::ScheduleCommand),
     /// List the tenants: the parties whose data is exported.
     #[command(subcommand)]
     Tenant(tenant::TenantCommand),
@@ -178,6 +183,7 @@ async fn run(common: &Common, output: Output, command: Command) -> anyhow::Resul
         Command::Database(command) => Box::pin(command.run(&backend, output)).await,
         Command::Tenant(command) => Box::pin(command.run(&backend, output)).await,
         Command::Job(command) => Box::pin(command.run(&backend, output)).await,
+        Command::Schedule(command) => Box::pin(command.run(&backend, output)).await,
         Command::Host(command) => Box::pin(command.run(&backend, output)).await,
         Command::Token(command) => Box::pin(command.run(&backend, output)).await,
         Command::Outbox(command) => Box::pin(command.run(&backend, output)).await,

@@ -62,3 +62,28 @@ pub async fn read(pool: &Pool) -> Result<Health, StoreError> {
     );
     Ok(run!(pool, "health", query.fetch_one)?.0)
 }
+
+/// Something that does not go on, or is overdue, until a person acts.
+#[derive(Debug, Clone, serde::Serialize, Deserialize, schemars::JsonSchema)]
+pub struct Concern {
+    pub kind: String,
+    pub destination: Uuid,
+    pub destination_name: String,
+    pub job: Option<Uuid>,
+    /// A delivery key, or the name of what waits.
+    pub subject: String,
+}
+
+/// At most 50 of each kind.
+pub async fn concerns(pool: &Pool, tenant: Option<Uuid>) -> Result<Vec<Concern>, StoreError> {
+    let query = sqlx::query_as!(
+        Concern,
+        r#"-- store::concerns
+           SELECT kind AS "kind!", id AS destination, name AS destination_name, job_id AS job, subject AS "subject!"
+           FROM (SELECT *, row_number() OVER (PARTITION BY kind ORDER BY job_id DESC) AS place
+                 FROM waiting_for_people JOIN destinations ON id = destination_id WHERE coalesce(tenant_id = $1, true)) AS ranked
+           WHERE place <= 50"#,
+        tenant
+    );
+    run!(pool, "concerns", query.fetch_all)
+}

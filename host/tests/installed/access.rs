@@ -14,16 +14,16 @@ use super::site::repository;
 const NEEDS: [(&str, &str); 8] = [
     (
         "reader",
-        "job.list job.show job.explain job.events job.history event.follow destination.list destination.show_standing_order installation.tenants access.whoami",
+        "schedule.list destination.serial job.list job.show job.explain job.events job.history event.follow destination.list destination.show_standing_order installation.tenants access.whoami",
     ),
     (
         "reader*",
         "partner.list partner.show outbox.list outbox.show installation.hosts installation.doctor database.show",
     ),
-    ("creator", "job.create"),
+    ("creator", "job.create job.send_file"),
     (
         "operator",
-        "job.edit job.cancel job.look destination.pause destination.enable destination.resume destination.check destination.try_query destination.search access.audit",
+        "job.approve job.release destination.state_serial schedule.resume job.edit job.cancel job.look destination.pause destination.enable destination.resume destination.check destination.try_query destination.search access.audit",
     ),
     ("operator*", "outbox.replay"),
     ("replacer", "job.replace destination.replace_unsent destination.give_standing_order"),
@@ -89,7 +89,8 @@ async fn api_02_every_route_against_every_role_and_another_tenant() -> anyhow::R
 
 fn valid_body(operation: &Value, job: &str, destination: &str) -> Value {
     let schema = &operation["requestBody"]["content"]["application/json"]["schema"];
-    let values = json!({ "job": job, "destination": destination, "reason": "r", "evidence": "e", "outcome": "completed", "to": "completed", "times": 0 });
+    let last = if operation["operationId"] == "schedule.resume" { json!("2026-01-01T00:00:00Z") } else { json!(1) };
+    let values = json!({ "last": last, "job": job, "destination": destination, "reason": "r", "evidence": "e", "outcome": "completed", "to": "completed", "times": 0 });
     values
         .as_object()
         .unwrap()

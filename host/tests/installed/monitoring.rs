@@ -151,7 +151,7 @@ async fn out_02_out_08_leases_that_are_off_and_owners_that_collide_are_said() ->
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn the_doctor_names_a_partners_key_that_ends_soon() -> anyhow::Result<()> {
     let acme = Acme::new(&[KEEPS]).await?;
-    let key = acme.ok("PATH=/usr/bin; ln -s /usr/bin/gpg bin; gpg --batch --passphrase '' --quick-gen-key them future-default default 3d; gpgconf --kill all; gpg -a --export").stdout;
+    let key = acme.ok("PATH=/usr/bin; gpg --batch --passphrase '' --quick-gen-key them future-default default 3d; gpgconf --kill all; gpg -a --export").stdout;
     acme.edit("partners/acme/partner.toml", "[options]", &format!("[options]\nrecipients = '''{key}'''"));
     acme.edit("partners/acme/partner.toml", "builtin = \"csv\"", "builtin = \"openpgp\"");
     let _host = acme.serve(&["acme"]).await?;

@@ -74,3 +74,17 @@ async fn jobs_wait_their_turn_for_a_reused_name() -> anyhow::Result<()> {
     assert_eq!(acme.publishes("feed"), 5);
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn two_spellings_of_an_address_are_one_server() -> anyhow::Result<()> {
+    let acme = Acme::new(&[KEEPS]).await?;
+    acme.edit("partners/acme/partner.toml", "final = \"{key}", "final = \"day*");
+    acme.edit("partners/acme/partner.toml", "name = \"{key}", "name = \"day1");
+    let host = acme.host().await?;
+    acme.delivered("a").await?;
+    host.stop();
+    assert!(acme.server.collect("/day1.csv"));
+    acme.edit("partners/acme/destinations.toml", "127.0.0.1", "0:0:0:0:0:ffff:7f00:1");
+    let _host = acme.host().await?;
+    acme.becomes(&acme.create("b"), "Failed/FinalNameOccupied").await
+}

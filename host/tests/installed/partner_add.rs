@@ -88,7 +88,7 @@ async fn a_wrong_answer_is_named_and_leaves_no_bundle() -> anyhow::Result<()> {
         ("--to out --from-env DB --all-rows --sql 'SELECT * FROM nowhere'", 4, "nowhere"),
         ("--to missing ROWS", 4, "missing"),
         ("--to out --key-env KEY ROWS", 2, "is for an SFTP server"),
-        ("--to out --option recipients=x ROWS", 2, "csv has no setting \"recipients\""),
+        ("--to out --option recipients=x ROWS", 2, "there is no key"),
         ("--to out --option line_ending=windows ROWS", 2, "line_ending"),
         ("--to out --collects yes --keeps 1d ROWS", 2, "--keeps"),
     ] {

@@ -24,22 +24,9 @@ async fn a_query_has_the_databases_zone_and_date_order_unless_the_destination_na
     acme.delivered("b").await?;
     assert_eq!(acme.server.read("/b.csv"), Some("a,b,c\r\n2026-04-03,2026-06-30,19.99\r\n".into()));
     acme.edit("partners/acme/destinations.toml", "America/Chicago", "America/Nowhere");
-    assert!(acme.run("waybill destination sample acme").says(4, &["`time_zone`"]).said.contains("America/Nowhere"));
+    acme.run("waybill partner show acme").says(4, &["destinations.toml line", "`time_zone`"]);
     acme.edit("partners/acme/destinations.toml", "America/Nowhere", "UTC+1");
     acme.run("waybill partner show acme").says(4, &["destinations.toml line", "such as Europe/Berlin"]);
-    Ok(())
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn with_recipients_nothing_leaves_in_clear_text() -> anyhow::Result<()> {
-    let acme = Acme::new(&[KEEPS]).await?;
-    acme.edit("partners/acme/partner.toml", "[options]", "[options]\nrecipients = 'their key'");
-    acme.run("waybill plugin test partners/acme").says(4, &["`recipients` is set"]);
-    let _host = acme.host().await?;
-    let job = acme.create("a");
-    acme.becomes(&job, "Failed/BuildFailed").await?;
-    acme.explain(&job).says(0, &["`recipients` is set", "openpgp"]);
-    assert_eq!(acme.server.names_in("/"), [""; 0]);
     Ok(())
 }
 

@@ -179,8 +179,6 @@ fn a_component_that_its_sources_would_not_make_is_warned_of() -> anyhow::Result<
     bench.component("destination", "sftp-destination")?;
     for (old, warns) in [(false, false), (true, true)] {
         if old {
-            let manifest = String::from_utf8(bench.read("partner.toml")?)?;
-            bench.write("partner.toml", &manifest.replace("[options]\n", "[options]\ndelimeter = \";\"\n"))?;
             let component = std::fs::File::options().write(true).open(bench.bundle().join("builder.wasm"))?;
             component.set_modified(std::time::SystemTime::UNIX_EPOCH)?;
         }
@@ -189,10 +187,14 @@ fn a_component_that_its_sources_would_not_make_is_warned_of() -> anyhow::Result<
             let told = bench.author(command, arguments)?;
             let said = String::from_utf8_lossy(&told.stderr).into_owned();
             let newer = said.contains("builder/ is newer than builder.wasm");
-            let misspelt = said.contains("did you mean `delimiter`?");
-            assert_eq!((told.status.code(), newer, misspelt), (Some(0), warns, warns), "{command}: {said}");
+            assert_eq!((told.status.code(), newer), (Some(0), warns), "{command}: {said}");
         }
     }
+    let manifest = String::from_utf8(bench.read("partner.toml")?)?;
+    bench.write("partner.toml", &manifest.replace("[options]\n", "[options]\ndelimeter = \";\"\n"))?;
+    let misspelt = bench.author("inspect", &[])?;
+    assert_eq!(misspelt.status.code(), Some(4));
+    assert!(String::from_utf8(misspelt.stdout)?.contains("did you mean `delimiter`?"));
     Ok(())
 }
 

@@ -130,8 +130,7 @@ fn passes_with_golden_files(name: &str) -> anyhow::Result<()> {
     let report = under(name, "plain")?;
     for case in list(&report, "cases") {
         let golden = list(case, "checks").iter().any(|check| part(check, "name") == "golden file");
-        // What is encrypted is never the same twice.
-        assert_eq!(golden, name != "dunmore", "{name}: {case}");
+        assert!(golden, "{name}: {case}");
     }
     Ok(())
 }
@@ -154,6 +153,11 @@ fn plg_06_castell_passes() -> anyhow::Result<()> {
 #[test]
 fn plg_06_dunmore_passes() -> anyhow::Result<()> {
     passes_with_golden_files("dunmore")
+}
+
+#[test]
+fn plg_06_the_payment_bundles_pass() -> anyhow::Result<()> {
+    ["sepa", "nacha"].into_iter().try_for_each(passes_with_golden_files)
 }
 
 /// A bundle of which nothing is recorded would be shipped untested.

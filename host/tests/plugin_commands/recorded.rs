@@ -210,10 +210,7 @@ async fn plg_06_what_cannot_be_recorded_says_why_and_keeps_nothing() -> anyhow::
         assert_eq!((code, text.contains(told)), (Some(1), true), "{text}");
     }
     // A plugin that does not deliver leaves no record of it.
-    bench.write(
-        "tests/one.toml",
-        &CASE.replace("[settings]\n", "[settings]\ndone = '../x'\nmake_directories = 'perhaps'\n"),
-    )?;
+    bench.write("tests/one.toml", &CASE.replace("[settings]\n", "[settings]\ndone_file = '../x'\n"))?;
     let (code, report) = bench.report(&RECORD)?;
     assert_eq!(code, Some(4), "{report}");
     assert!(wrong(&report).join("\n").contains("it was not delivered"), "{report}");

@@ -115,7 +115,7 @@ fn with_a_done_file(settings: &str, more: &str) -> anyhow::Result<Bench> {
 #[test]
 fn plg_06_a_declared_file_that_is_never_written_fails_the_bundle_by_its_name() -> anyhow::Result<()> {
     let told = "the contract declares the auxiliary file contacts-K-1.csv.done, but it was never written";
-    let (code, report) = with_a_done_file("donefile = '{final}.done'", "")?.report(&["--fault", "plain"])?;
+    let (code, report) = with_a_done_file("", "")?.report(&["--fault", "plain"])?;
     assert_eq!((code, &fault(&report, "plain")["concluded"]), (Some(4), &"Unknown(trigger_not_confirmed)".into()));
     assert!(wrong(&report).join("\n").contains(told), "{report}");
 
@@ -322,14 +322,9 @@ fn plg_06_a_bundle_of_one_part_is_tested_as_far_as_it_goes() -> anyhow::Result<(
     assert_eq!(checks(&report), ["file", "final name"]);
     assert_eq!(fault(&report, "plain")["concluded"], "Completed(checksum)", "{report}");
 
-    for (bench, case, told) in [
-        (&destination, CASE, "tests/one.toml: the bundle has only a destination"),
-        (&builder, case, "tests/one.toml: the bundle has a builder, which creates the file"),
-    ] {
-        bench.write("tests/one.toml", case)?;
-        let said = String::from_utf8(bench.test(&[])?.stderr)?;
-        assert!(said.contains(told), "{said}");
-    }
+    destination.write("tests/one.toml", CASE)?;
+    let said = String::from_utf8(destination.test(&[])?.stderr)?;
+    assert!(said.contains("tests/one.toml: the bundle has only a destination"), "{said}");
     // Without the word for it a missing component is a fault, not a bundle of one part.
     builder.write("partner.toml", &format!("partner = 'made'\nrevision = 1\n{MANIFEST}"))?;
     let refused = builder.test(&[])?;

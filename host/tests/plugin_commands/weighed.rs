@@ -18,10 +18,13 @@ fn text(text: Option<&XmlString>) -> String {
     text.map(|text| text.as_str().to_owned()).unwrap_or_default()
 }
 
-/// An encrypted file is another one with every build, which its case says; without that word it is a fault.
+/// A file that names its attempt is another one with every build, which its case says; without that word it is a fault.
 #[test]
 fn plg_06_a_builder_whose_second_file_differs_fails_unless_the_case_says_so() -> anyhow::Result<()> {
-    let bench = Bench::shipped("dunmore")?;
+    let case =
+        format!("repeatable = false\n{}", CASE.replace("[settings]\n", "[settings]\nbehaviour = 'name-the-attempt'\n"));
+    let bench = Bench::made(MANIFEST, &case, "sftp-destination")?;
+    bench.component("builder", "misbehaving-builder")?;
     let repeatable = |report: &serde_json::Value| {
         let checks = list(report, "cases").iter().flat_map(|case| list(case, "checks"));
         let check = checks.into_iter().find(|check| part(check, "name") == "repeatable").cloned().unwrap_or_default();
@@ -31,7 +34,7 @@ fn plg_06_a_builder_whose_second_file_differs_fails_unless_the_case_says_so() ->
     assert_eq!(code, Some(0), "{:?}", wrong(&report));
     assert_eq!(repeatable(&report), (true.into(), "not checked: repeatable = false".to_owned()));
 
-    edit(&bench, "tests/contacts.toml", "repeatable = false\n", "")?;
+    edit(&bench, "tests/one.toml", "repeatable = false\n", "")?;
     let (code, report) = bench.report(&["--fault", "plain"])?;
     let (passed, says) = repeatable(&report);
     assert_eq!((code, passed, part(&report, "passed")), (Some(4), false.into(), &false.into()), "{says}");

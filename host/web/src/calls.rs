@@ -24,19 +24,34 @@ pub(crate) async fn handle(
     let ((mut parts, body), route) = (request.into_parts(), &fields.route);
     let caller = authenticate::caller(&site, &visit, &parts.headers, Some(route.name)).await?;
     let mut call = Call { operation: route.name, input: Map::new(), tenant: None, idempotency_key: None, caller };
-    if let Err(problem) = fields.read(&mut call, &mut parts, body).await {
-        if route.writes() {
-            site.gateway.record_refusal(route, call, &problem.0.code).await?;
+    let file = match fields.read(&mut call, &mut parts, body).await {
+        Ok(file) => file,
+        Err(problem) => {
+            if route.writes() {
+                site.gateway.record_refusal(route, call, &problem.0.code).await?;
+            }
+            return Err(problem);
         }
-        return Err(problem);
-    }
+    };
+    let busy = |_| Problem::new(429, "Busy", "this host is receiving as many files as it can; try again");
+    let place = file.as_ref().map(|_| Arc::clone(&site.uploads).try_acquire_owned()).transpose().map_err(busy)?;
     if route.name == FollowEvents::ROUTE.name
         && text(&parts.headers, "accept").is_some_and(|types| types.contains("text/event-stream"))
     {
         return event_stream::open(site, parts.headers, call).await;
     }
     // In a task of its own, so that a client who hangs up does not cut a write in half.
-    let performed = site.tasks.clone().spawn(async move { site.gateway.perform(call).await }.in_current_span()).await;
+    let performed = site
+        .tasks
+        .clone()
+        .spawn(
+            async move {
+                let _place = place;
+                site.gateway.perform_with(call, file).await
+            }
+            .in_current_span(),
+        )
+        .await;
     let answer = performed.map_err(|_| Problem::new(503, "Unavailable", "the request was interrupted"))??;
     Ok(respond(route, &answer))
 }

@@ -3,11 +3,13 @@
 use std::error::Error;
 use std::time::Duration;
 
+use futures::{StreamExt as _, TryStreamExt as _};
 use reqwest::{Method, RequestBuilder, StatusCode, header};
 use serde_json::{Map, Value};
 use url::Url;
 use waybill_api::{Route, Scope};
 use waybill_operations::{Message, OperationError, RefusalKind};
+use waybill_uploads::Content;
 
 use crate::input::IF_MATCH;
 use crate::problem::ProblemDocument;
@@ -67,12 +69,21 @@ impl Client {
         input: Map<String, Value>,
         tenant: Option<&str>,
         key: Option<String>,
+        mut file: Option<Content>,
     ) -> Result<Value, OperationError> {
         let key = key.unwrap_or_else(|| uuid::Uuid::new_v4().to_string());
-        let (mut tries, mut may_have_arrived) = (0, false);
+        // A file is read once.
+        let (mut tries, mut may_have_arrived) = (if file.is_some() { TRIES - 1 } else { 0 }, false);
         loop {
             tries += 1;
-            let why = match exchange(self.request(route, input.clone(), tenant, &key)).await {
+            let mut request = self.request(route, input.clone(), tenant, &key);
+            if let Some(Content { announced_bytes, stream }) = file.take() {
+                request = announced_bytes
+                    .into_iter()
+                    .fold(request, |request, bytes| request.header(header::CONTENT_LENGTH, bytes));
+                request = request.body(streamed(stream)).timeout(Duration::from_hours(24));
+            }
+            let why = match exchange(request).await {
                 Ok((status, Ok(answer))) if status.is_success() => return Ok(answer),
                 Ok((status, body)) => match body.and_then(serde_json::from_value::<ProblemDocument>) {
                     Ok(problem) if problem.status == 429 && tries < TRIES => problem.detail,
@@ -113,12 +124,17 @@ impl Client {
         url.query_pairs_mut()
             .clear()
             .extend_pairs(tenant.filter(|_| route.scope == Scope::Tenant).map(|tenant| ("tenant", tenant)));
-        if !route.writes() {
+        if !route.has_json_body() {
             for (name, value) in input {
                 let values = if let Value::Array(values) = value { values } else { vec![value] };
                 url.query_pairs_mut().extend_pairs(values.into_iter().map(|value| (&name, plain(value))));
             }
-            return self.http.get(url).bearer_auth(&self.token);
+            let request = if route.takes_file {
+                self.http.post(url).header("idempotency-key", format!("\"{key}\""))
+            } else {
+                self.http.get(url)
+            };
+            return request.bearer_auth(&self.token);
         }
         let mut request = self.http.request(route.method.parse().unwrap_or(Method::POST), url).bearer_auth(&self.token);
         if let Some(tag) = input.remove(IF_MATCH) {
@@ -161,4 +177,16 @@ pub(crate) fn http_client(timeout_seconds: u64) -> Result<reqwest::Client, Setti
 
 pub(crate) fn causes(error: &dyn Error) -> String {
     std::iter::successors(Some(error), |&error| error.source()).map(ToString::to_string).collect::<Vec<_>>().join(": ")
+}
+
+/// It begins after a moment, so that a refusal is read before the host closes the line on the rest.
+fn streamed(stream: futures::stream::BoxStream<'static, std::io::Result<bytes::Bytes>>) -> reqwest::Body {
+    let mut stream = tokio::sync::Mutex::new(stream);
+    let frames = futures::stream::poll_fn(move |context| stream.get_mut().poll_next_unpin(context))
+        .map_ok(hyper::body::Frame::data);
+    let delayed = futures::stream::once(async {
+        tokio::time::sleep(Duration::from_millis(300)).await;
+        frames
+    });
+    reqwest::Body::wrap(http_body_util::StreamBody::new(delayed.flatten()))
 }

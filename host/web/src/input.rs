@@ -6,8 +6,10 @@ use axum::body::Body;
 use axum::extract::{FromRequestParts, RawPathParams};
 use axum::http::HeaderMap;
 use axum::http::request::Parts;
+use futures::{StreamExt as _, TryStreamExt as _};
 use serde_json::{Map, Value};
 use waybill_api::{Call, Endpoint, Route, Scope};
+use waybill_uploads::Content;
 
 use crate::problem::Problem;
 
@@ -29,7 +31,7 @@ impl Fields {
     }
 
     /// Completes the call. What it is about comes first, so that the audit has it after a refusal too.
-    pub async fn read(&self, call: &mut Call, parts: &mut Parts, body: Body) -> Result<(), Problem> {
+    pub async fn read(&self, call: &mut Call, parts: &mut Parts, body: Body) -> Result<Option<Content>, Problem> {
         for (name, value) in
             &RawPathParams::from_request_parts(parts, &()).await.map_err(|error| invalid(error.body_text()))?
         {
@@ -38,19 +40,24 @@ impl Fields {
         for (name, value) in url::form_urlencoded::parse(parts.uri.query().unwrap_or_default().as_bytes()) {
             if name == "tenant" && self.route.scope == Scope::Tenant && call.tenant.is_none() {
                 call.tenant = Some(value.into_owned());
-            } else if self.route.writes() {
+            } else if self.route.has_json_body() {
                 return Err(invalid(format!("the query cannot have {name:?} here; fields go into the body")));
             } else {
                 self.add(&mut call.input, &name, &value)?;
             }
         }
-        if self.route.writes() {
+        let mut file = None;
+        if self.route.takes_file {
+            file = Some(content(&parts.headers, body)?);
+        } else if self.route.writes() {
             for (name, value) in read_body(&parts.headers, body).await? {
                 if call.input.contains_key(&name) {
                     return Err(invalid(format!("{name} is given twice")));
                 }
                 call.input.insert(name, value);
             }
+        }
+        if self.route.writes() {
             call.idempotency_key = Some(idempotency_key(&parts.headers)?);
         }
         if self.schemas.get(IF_MATCH).is_some() {
@@ -61,7 +68,7 @@ impl Fields {
         if has_nul(&call.input) {
             return Err(invalid("a text has the character NUL, which cannot be recorded"));
         }
-        Ok(())
+        Ok(file)
     }
 
     /// Adds a text as the type that its field has.
@@ -119,4 +126,20 @@ pub(crate) fn text<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
 
 fn invalid(why: impl Into<String>) -> Problem {
     Problem::new(400, "Invalid", why)
+}
+
+/// The body as a file. What would be delivered with its wrapping is refused.
+fn content(headers: &HeaderMap, body: Body) -> Result<Content, Problem> {
+    if text(headers, "content-type").is_some_and(|kind| kind.starts_with("multipart/"))
+        || headers.contains_key("content-encoding")
+    {
+        return Err(invalid(
+            "the body must be the file itself, without a form or an encoding around it; with curl: -X POST -T FILE",
+        ));
+    }
+    let announced_bytes = text(headers, "content-length").and_then(|length| length.parse().ok());
+    if announced_bytes.is_none() && !headers.contains_key("transfer-encoding") {
+        return Err(invalid("the request has no body; with curl: -X POST -T FILE"));
+    }
+    Ok(Content { announced_bytes, stream: body.into_data_stream().map_err(std::io::Error::other).boxed() })
 }

@@ -68,7 +68,7 @@ fn operation(endpoint: &Endpoint, schemas: &mut SchemaGenerator) -> Value {
             parameters.push(parameter(&name, "path", true, schema));
         } else if name == IF_MATCH {
             parameters.push(parameter("If-Match", "header", true, schema));
-        } else if route.writes() {
+        } else if route.has_json_body() {
             body.insert(name, schema);
         } else {
             parameters.push(parameter(&name, "query", is_required(&name), schema));
@@ -83,7 +83,9 @@ fn operation(endpoint: &Endpoint, schemas: &mut SchemaGenerator) -> Value {
         ("parameters", json!(parameters)),
         ("responses", responses),
     ]);
-    if !body.is_empty() {
+    if route.takes_file {
+        operation.insert("requestBody", json!({ "required": true, "content": { "application/octet-stream": { "schema": { "type": "string", "format": "binary" } } } }));
+    } else if !body.is_empty() {
         let required: Vec<_> = body.keys().filter(|name| is_required(name)).collect();
         let schema =
             json!({ "type": "object", "properties": body, "required": required, "additionalProperties": false });

@@ -81,6 +81,7 @@ impl From<OperationError> for Problem {
     fn from(error: OperationError) -> Self {
         let Refusal { kind, code, message, details } = error.into();
         let status = match (kind, code.as_str()) {
+            (RefusalKind::Invalid, "TooLarge") => 413,
             (RefusalKind::Invalid, _) => 400,
             (RefusalKind::Forbidden, _) => 403,
             (RefusalKind::NotFound, _) => 404,

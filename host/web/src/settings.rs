@@ -119,7 +119,9 @@ pub struct Webhook {
 }
 
 pub(crate) fn default_events() -> Vec<String> {
-    ["job.ended", "job.outcome_unknown", "job.contradicted", "destination.needs_attention"].map(str::to_owned).into()
+    ["job.ended", "job.outcome_unknown", "job.contradicted", "job.deadline_missed", "destination.needs_attention"]
+        .map(str::to_owned)
+        .into()
 }
 
 const fn number<const N: u16>() -> u16 {

@@ -18,6 +18,8 @@ use crate::settings::{Http, SettingError};
 /// Sign-ins, and requests without a valid token, from one address.
 const STRANGERS_PER_MINUTE: NonZeroU32 = NonZeroU32::MIN.saturating_add(59);
 pub(crate) const MOST_STREAMS: usize = 128;
+/// Each holds a chunk of its file in memory.
+const MOST_UPLOADS: usize = 32;
 
 pub(crate) struct Site {
     pub settings: Http,
@@ -28,6 +30,7 @@ pub(crate) struct Site {
     pub by_address: DefaultKeyedRateLimiter<IpAddr>,
     pub streams: Arc<Semaphore>,
     /// Connections, and writes whose clients may have gone.
+    pub uploads: Arc<Semaphore>,
     pub tasks: TaskTracker,
     pub stop: CancellationToken,
 }
@@ -59,6 +62,7 @@ impl Site {
             by_token: RateLimiter::keyed(Quota::per_second(settings.requests_per_second)),
             by_address: RateLimiter::keyed(Quota::per_minute(STRANGERS_PER_MINUTE)),
             streams: Arc::new(Semaphore::new(MOST_STREAMS)),
+            uploads: Arc::new(Semaphore::new(MOST_UPLOADS)),
             tasks: TaskTracker::new(),
             settings: settings.clone(),
             gateway,

@@ -5,25 +5,50 @@
 //! have fails the build, with the row and the column: a partner's file never carries a silent question mark.
 //!
 //! The way of a row: `waybill_guest::table` picks its columns and writes each value as text, `table.rs` quotes it, and
-//! what they made is encoded, and compressed where the settings say so.
+//! what they made is encoded.
 
 mod options;
 mod table;
 
-use waybill_guest::table::{pick, write};
-use waybill_guest::{Builder, Built, Failure, Job, Output};
+use waybill_guest::table::{Format as _, pick};
+use waybill_guest::{Builder, Built, Declaration, Failure, Job, Output};
 
 use crate::options::Options;
 use crate::table::Csv;
 
+/// Bytes that go to the host at a time.
+const CHUNK: usize = 256 << 10;
+
 struct CsvBuilder;
 
 impl Builder for CsvBuilder {
+    fn settings() -> Option<Vec<Declaration>> {
+        Some(Options::declared())
+    }
+
+    fn check(job: &Job) -> Result<(), Failure> {
+        Options::read(job).map(drop)
+    }
+
     fn build(job: &Job, output: &mut Output<'_>) -> Result<Built, Failure> {
         let options = Options::read(job)?;
-        let rows = options.query.open()?;
-        let columns = pick(&options.columns, rows.columns(), &options.query.name)?;
-        let rows = write(Csv::new(&options, columns), rows, options.compression, output)?;
+        let mut source = options.query.open()?;
+        let columns = pick(&options.columns, source.columns(), &options.query.name)?;
+        let (mut csv, width) = (Csv::new(&options, columns), source.columns().len());
+        let (mut bytes, mut rows) = (Vec::new(), 0);
+        csv.begin(&mut bytes)?;
+        while let Some(batch) = source.next_batch()? {
+            for first in (0..batch.cells.len()).step_by(width) {
+                rows += 1;
+                csv.packed_row(rows, &batch, first, &mut bytes)?;
+                if bytes.len() >= CHUNK {
+                    bytes.chunks(2 * CHUNK).try_for_each(|chunk| output.append_at_once(chunk))?;
+                    bytes.clear();
+                }
+            }
+        }
+        csv.end(rows, &mut bytes)?;
+        output.append(&bytes)?;
         Ok(Built { rows })
     }
 }

@@ -17,10 +17,9 @@
 //! | `bom` | `yes` or `no`: a byte order mark first (only for `utf-8` and `utf-16`) | `no` |
 //! | `null` | the text of a missing value | empty |
 //! | `true`, `false` | the texts of booleans | `true`, `false` |
-//! | `compress` | `none` or `gzip` | `none` |
 
-use waybill_guest::table::{Charset, Compression, Query, Spelling, Wanted, Words, columns};
-use waybill_guest::{Failure, Job};
+use waybill_guest::table::{Charset, Query, Spelling, Wanted, Words, columns};
+use waybill_guest::{Declaration, Failure, Job};
 
 #[derive(Debug)]
 pub struct Options {
@@ -37,7 +36,6 @@ pub struct Options {
     pub charset: Charset,
     pub bom: bool,
     pub words: Words,
-    pub compression: Compression,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -56,6 +54,33 @@ pub enum LineBreaks {
 }
 
 impl Options {
+    pub fn declared() -> Vec<Declaration> {
+        let mut all = Vec::from(
+            [
+                "query",
+                "parameters",
+                "columns",
+                "delimiter",
+                "decimal_comma",
+                "encoding",
+                "replace",
+                "null",
+                "true",
+                "false",
+            ]
+            .map(Declaration::text),
+        );
+        all.extend([
+            Declaration::flag("header"),
+            Declaration::flag("bom"),
+            Declaration::choice("quote", &["necessary", "always", "all", "never"]),
+            Declaration::choice("line_breaks", &["keep", "space", "refuse"]),
+            Declaration::choice("line_ending", &["crlf", "lf"]),
+            Declaration::choice("compose", &["necessary", "always"]),
+        ]);
+        all
+    }
+
     pub fn read(job: &Job) -> Result<Self, Failure> {
         let charset = Charset::named(job.setting_or("encoding", "utf-8"))?;
         let bom = job.yes_or_no("bom", false)?;
@@ -92,7 +117,6 @@ impl Options {
             charset,
             bom,
             words: Words::read(job),
-            compression: Compression::read(job)?,
         })
     }
 }
@@ -122,7 +146,6 @@ mod tests {
         let options = Options::read(&job(&[])).unwrap();
         assert_eq!((options.query.name.as_str(), options.delimiter, options.header), ("rows", b',', true));
         assert!(options.line_ending == "\r\n" && options.columns.is_empty() && !options.bom);
-        assert_eq!(options.compression, Compression::None);
     }
 
     #[test]

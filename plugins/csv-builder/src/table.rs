@@ -3,28 +3,107 @@
 use std::borrow::Cow;
 
 use waybill_guest::table::{Encoder, Format, Picked, Unencodable};
-use waybill_guest::{Failure, Row, Value};
+use waybill_guest::{Batch, Failure, Row, Value};
 
 use crate::options::{LineBreaks, Options, Quote};
 
 /// A CSV file under construction.
 pub struct Csv<'a> {
-    options: &'a Options,
     columns: Vec<Picked>,
+    fields: Fields<'a>,
+    /// No setting changes a text, so that only its quotes are to be decided.
+    verbatim: bool,
+}
+
+/// Writes a field under any settings.
+struct Fields<'a> {
+    options: &'a Options,
     encoder: Encoder,
     /// Kept from one field to the next for its memory.
-    field: String,
+    text: String,
 }
 
 impl<'a> Csv<'a> {
     pub fn new(options: &'a Options, columns: Vec<Picked>) -> Self {
-        Self { options, columns, encoder: options.charset.encoder(), field: String::new() }
+        let verbatim = options.spelling.is_verbatim()
+            && options.decimal_comma.is_empty()
+            && options.line_breaks == LineBreaks::Keep
+            && matches!(options.quote, Quote::Necessary | Quote::Always)
+            && options.words.null.is_empty()
+            && columns.len() > 1;
+        Self { columns, fields: Fields { options, encoder: options.charset.encoder(), text: String::new() }, verbatim }
+    }
+
+    /// The row whose first value has this index in the batch.
+    pub fn packed_row(&mut self, number: u64, batch: &Batch, first: usize, bytes: &mut Vec<u8>) -> Result<(), Failure> {
+        let (options, fields) = (self.fields.options, self.columns.len());
+        for (index, picked) in self.columns.iter().enumerate() {
+            let cell = batch.cell(first + picked.index);
+            if !self.verbatim {
+                self.fields.write(&cell.value()?, picked, number, (index, fields), bytes)?;
+                continue;
+            }
+            let text = match cell.text {
+                [b't', ..] if cell.is_boolean() => options.words.yes.as_bytes(),
+                _ if cell.is_boolean() => options.words.no.as_bytes(),
+                text => text,
+            };
+            if has_special(text, options.delimiter) || (options.quote == Quote::Always && !cell.is_null()) {
+                for part in text.split(|byte| *byte == b'"') {
+                    bytes.push(b'"');
+                    bytes.extend_from_slice(part);
+                    bytes.push(b'"');
+                }
+            } else {
+                bytes.extend_from_slice(text);
+            }
+            if index + 1 == fields {
+                bytes.extend_from_slice(options.line_ending.as_bytes());
+            } else {
+                bytes.push(options.delimiter);
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Fields<'_> {
+    fn write(
+        &mut self,
+        value: &Value,
+        picked: &Picked,
+        row: u64,
+        place: (usize, usize),
+        bytes: &mut Vec<u8>,
+    ) -> Result<(), Failure> {
+        self.text.clear();
+        shown(value, picked, self.options)
+            .and_then(|text| append(&mut self.text, text.as_deref(), place, self.options))
+            .map_err(|why| format!("{}: {why}", picked.place(row)))?;
+        Ok(self.encoder.encode(&self.text, bytes).map_err(|missing| missing.told(&picked.place(row)))?)
+    }
+}
+
+/// True if the text has the delimiter, a quote or a line break. It looks at eight bytes at a time.
+fn has_special(text: &[u8], delimiter: u8) -> bool {
+    const ONES: u64 = u64::MAX / 255;
+    let in_word = |word: &[u8; 8]| {
+        // A byte that equals the wanted one becomes zero, and only zero gains its high bit by losing one.
+        let zeros = |wanted: u8| {
+            let word = u64::from_le_bytes(*word) ^ (ONES * u64::from(wanted));
+            word.wrapping_sub(ONES) & !word
+        };
+        (zeros(delimiter) | zeros(b'"') | zeros(b'\r') | zeros(b'\n')) & (ONES << 7) != 0
+    };
+    match text.last_chunk() {
+        Some(last) => in_word(last) || text.chunks_exact(8).filter_map(<[u8]>::first_chunk).any(in_word),
+        None => text.iter().any(|byte| *byte == delimiter || matches!(byte, b'"' | b'\r' | b'\n')),
     }
 }
 
 impl Format for Csv<'_> {
     fn begin(&mut self, bytes: &mut Vec<u8>) -> Result<(), Failure> {
-        let Self { options, columns, encoder, .. } = self;
+        let Self { columns, fields: Fields { options, encoder, .. }, .. } = self;
         if let Some(name) =
             options.decimal_comma.iter().find(|name| columns.iter().all(|picked| picked.column != **name))
         {
@@ -45,19 +124,14 @@ impl Format for Csv<'_> {
     }
 
     fn row(&mut self, number: u64, row: &Row, bytes: &mut Vec<u8>) -> Result<(), Failure> {
-        let Self { options, columns, encoder, field } = self;
-        for (index, picked) in columns.iter().enumerate() {
-            field.clear();
-            shown(picked.value(number, row)?, picked, options)
-                .and_then(|text| append(field, text.as_deref(), (index, columns.len()), options))
-                .map_err(|why| format!("{}: {why}", picked.place(number)))?;
-            encoder.encode(field, bytes).map_err(|missing| missing.told(&picked.place(number)))?;
+        for (index, picked) in self.columns.iter().enumerate() {
+            self.fields.write(picked.value(number, row)?, picked, number, (index, self.columns.len()), bytes)?;
         }
         Ok(())
     }
 
     fn end(&mut self, _: u64, bytes: &mut Vec<u8>) -> Result<(), Failure> {
-        self.encoder.finish(bytes);
+        self.fields.encoder.finish(bytes);
         Ok(())
     }
 }
@@ -138,7 +212,7 @@ mod tests {
         let columns = pick(&options.columns, &present, &options.query.name)?;
         let mut bytes = Vec::new();
         let csv = Csv::new(&options, columns);
-        let count = write(csv, rows.into_iter().map(Ok), options.compression, &mut bytes)?;
+        let count = write(csv, rows.into_iter().map(Ok), waybill_guest::table::Compression::None, &mut bytes)?;
         Ok((bytes, count))
     }
 

@@ -2,7 +2,7 @@
 
 use waybill_guest::Failure;
 
-use crate::decimal::Decimal;
+use waybill_guest::table::Decimal;
 
 /// What an error tells to write.
 pub const FORM: &str =

@@ -6,13 +6,12 @@
 //!
 //! The way of a row: `waybill_guest::table` picks its columns and writes each value as text, `record` fits and encodes it.
 
-mod decimal;
 mod layout;
 mod options;
 mod record;
 
-use waybill_guest::table::{pick, write};
-use waybill_guest::{Builder, Built, Failure, Job, Output};
+use waybill_guest::table::{Compression, pick, write};
+use waybill_guest::{Builder, Built, Declaration, Failure, Job, Output};
 
 use crate::options::Options;
 use crate::record::Records;
@@ -20,11 +19,22 @@ use crate::record::Records;
 struct FixedWidthBuilder;
 
 impl Builder for FixedWidthBuilder {
+    fn settings() -> Option<Vec<Declaration>> {
+        Some(Options::declared())
+    }
+
+    fn check(job: &Job) -> Result<(), Failure> {
+        Options::read(job)?
+            .columns
+            .iter()
+            .try_for_each(|one| layout::Field::parse("columns", &one.column, &one.header).map(drop))
+    }
+
     fn build(job: &Job, output: &mut Output<'_>) -> Result<Built, Failure> {
         let options = Options::read(job)?;
         let rows = options.query.open()?;
         let columns = pick(&options.columns, rows.columns(), &options.query.name)?;
-        let rows = write(Records::new(&options, columns)?, rows, options.compression, output)?;
+        let rows = write(Records::new(&options, columns)?, rows, Compression::None, output)?;
         Ok(Built { rows })
     }
 }

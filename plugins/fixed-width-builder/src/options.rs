@@ -5,7 +5,7 @@
 //! | `query` | name of the query | `rows` |
 //! | `parameters` | names of the scope's entries that are the query's parameters, separated by commas | all of the scope |
 //! | `columns` | the fields of a record, one a line or separated by commas: `column=WIDTH`, and of the words `left` or `right` (the side of the text), `zero` (filled with zeros, a sign first; needs `right`), `truncate` (what is too long is cut instead of refused), `unsigned` (a negative number fails the build), `implied:2` (so many decimals without a point: 12.5 is `1250`; more fail the build): `number=10 right zero` | must be set |
-//! | `header`, `trailer` | fields of a first and a last record, written in the same way with a text in the column's place: `T=1, {rows}=9 right zero, {date}=8`. The text may have `{key}` and `{date}` (the day of the job's creation, `20260302`), and in the trailer `{rows}` and `{records}` (the rows, and all records with header and trailer) and `{sum:column}`, the exact sum of one of `columns`. Between quotes a comma is text. A record that is shorter than those of the rows is filled with spaces | no such record |
+//! | `header`, `trailer` | fields of a first and a last record, written in the same way with a text in the column's place: `T=1, {rows}=9 right zero, {date}=8`. The text may have `{key}`, and `{date}`, `{time}` and `{serial}` as in the file's name, and in the trailer `{rows}` and `{records}` (the rows, and all records with header and trailer) and `{sum:column}`, the exact sum of one of `columns`. Between quotes a comma is text. A record that is shorter than those of the rows is filled with spaces | no such record |
 //! | `count` | what a width counts: `characters` (of Unicode, whatever is seen of them) or `bytes` of the encoding | `characters` |
 //! | `line_ending` | `crlf`, `lf` or `none`, after each record | `crlf` |
 //! | `encoding` | `utf-8`, `utf-16le`, `utf-16be`, `us-ascii`, `iso-8859-1`, `windows-1252`, or another (see Encodings in the guide to settings), but none with shift states | `utf-8` |
@@ -15,12 +15,11 @@
 //! | `end_byte` | the file's last byte, in hexadecimal: `1A` | none |
 //! | `null` | the text of a missing value; its field is filled with spaces, never with zeros | empty |
 //! | `true`, `false` | the texts of booleans | `true`, `false` |
-//! | `compress` | `none` or `gzip` | `none` |
 
 use std::num::NonZeroU16;
 
-use waybill_guest::table::{Charset, Compression, Query, Spelling, Wanted, Words, columns};
-use waybill_guest::{Failure, Job, Template};
+use waybill_guest::table::{Charset, Query, Spelling, Wanted, Words, columns};
+use waybill_guest::{Declaration, Failure, Job, Template};
 
 use crate::layout::{FORM, Field};
 
@@ -35,16 +34,41 @@ pub struct Options {
     pub line_ending: &'static str,
     pub charset: Charset,
     pub words: Words,
-    pub compression: Compression,
     pub spelling: Spelling,
     pub block: NonZeroU16,
     pub filler: char,
     pub end_byte: Option<u8>,
     pub key: String,
-    pub day: String,
 }
 
 impl Options {
+    pub fn declared() -> Vec<Declaration> {
+        let mut all = Vec::from(
+            [
+                "query",
+                "parameters",
+                "header",
+                "trailer",
+                "encoding",
+                "replace",
+                "filler",
+                "end_byte",
+                "null",
+                "true",
+                "false",
+            ]
+            .map(Declaration::text),
+        );
+        all.extend([
+            Declaration::text("columns").required(),
+            Declaration::number("block"),
+            Declaration::choice("count", &["characters", "bytes"]),
+            Declaration::choice("line_ending", &["crlf", "lf", "none"]),
+            Declaration::choice("compose", &["necessary", "always"]),
+        ]);
+        all
+    }
+
     pub fn read(job: &Job) -> Result<Self, Failure> {
         let encoding = job.setting_or("encoding", "utf-8");
         let charset = Charset::named(encoding)?;
@@ -65,23 +89,22 @@ impl Options {
         }
         let sums: Vec<String> = columns.iter().map(|wanted| format!("sum:{}", wanted.column)).collect();
         let in_trailer: Vec<&str> =
-            ["key", "date", "rows", "records"].into_iter().chain(sums.iter().map(String::as_str)).collect();
+            ["key", "rows", "records"].into_iter().chain(sums.iter().map(String::as_str)).collect();
         Ok(Self {
             query: Query::read(job)?,
             columns,
-            header: record(job, "header", &["key", "date"])?,
+            header: record(job, "header", &["key"])?,
             trailer: record(job, "trailer", &in_trailer)?,
             in_bytes,
             line_ending: job.one_of("line_ending", &[("crlf", "\r\n"), ("lf", "\n"), ("none", "")])?,
             charset,
             words: Words::read(job),
-            compression: Compression::read(job)?,
+
             spelling: Spelling::read(job, charset)?,
             block: job.parsed("block")?.unwrap_or(NonZeroU16::MIN),
             filler: filler(job.setting_or("filler", "9"))?,
             end_byte: job.setting("end_byte").map(end_byte).transpose()?,
             key: job.delivery_key.clone(),
-            day: job.day(),
         })
     }
 }
@@ -104,10 +127,11 @@ fn record(job: &Job, setting: &str, known: &[&str]) -> Result<Vec<(Template, Fie
     columns(setting, job.setting_or(setting, ""), "text=WIDTH")?
         .iter()
         .map(|Wanted { column: text, header: words }| {
-            let (template, field) = (Template::parse(setting, text, known)?, Field::parse(setting, text, words)?);
-            if field.truncate && text.contains("{sum:") {
+            let (template, field) =
+                (Template::parse_for(job, setting, text, known)?, Field::parse(setting, text, words)?);
+            if field.truncate && ["{sum:", "{serial", "{rows", "{records"].iter().any(|number| text.contains(number)) {
                 return Err(Failure::Invalid(format!(
-                    "the setting {setting:?} truncates {text:?}: a sum that is cut is another number"
+                    "the setting {setting:?} truncates {text:?}: a number that is cut is another number"
                 )));
             }
             Ok((template, field))

@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use waybill_guest::table::{Encoder, Format, Picked, Unencodable};
 use waybill_guest::{Failure, Row, Template, Value};
 
-use crate::decimal::Decimal;
 use crate::layout::Field;
 use crate::options::Options;
+use waybill_guest::table::Decimal;
 
 /// A file of records under construction.
 pub struct Records<'a> {
@@ -73,7 +73,7 @@ impl<'a> Records<'a> {
             let text = template.fill(|placeholder| match placeholder {
                 "rows" => &count,
                 "records" => &records,
-                "date" => &self.options.day,
+
                 _ => sums.get(placeholder).unwrap_or(&self.options.key),
             });
             let place = || format!("field {} of the setting {setting:?}", at + 1);
@@ -205,7 +205,7 @@ mod tests {
         let present = ["id", "name"].map(|name| Column { name: name.into(), of: "text".into() });
         let records = Records::new(&options, pick(&options.columns, &present, "rows")?)?;
         let mut bytes = Vec::new();
-        write(records, rows.into_iter().map(Ok), options.compression, &mut bytes)?;
+        write(records, rows.into_iter().map(Ok), waybill_guest::table::Compression::None, &mut bytes)?;
         Ok(bytes)
     }
 

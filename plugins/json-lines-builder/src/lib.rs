@@ -9,8 +9,8 @@
 mod object;
 mod options;
 
-use waybill_guest::table::{named_once, pick, write};
-use waybill_guest::{Builder, Built, Failure, Job, Output};
+use waybill_guest::table::{Compression, named_once, pick, write};
+use waybill_guest::{Builder, Built, Declaration, Failure, Job, Output};
 
 use crate::object::Objects;
 use crate::options::Options;
@@ -18,12 +18,20 @@ use crate::options::Options;
 struct JsonLinesBuilder;
 
 impl Builder for JsonLinesBuilder {
+    fn settings() -> Option<Vec<Declaration>> {
+        Some(Options::declared())
+    }
+
+    fn check(job: &Job) -> Result<(), Failure> {
+        Options::read(job).map(drop)
+    }
+
     fn build(job: &Job, output: &mut Output<'_>) -> Result<Built, Failure> {
         let options = Options::read(job)?;
         let rows = options.query.open()?;
         let columns = pick(&options.columns, rows.columns(), &options.query.name)?;
         named_once(&columns)?;
-        let rows = write(Objects::new(&options, columns)?, rows, options.compression, output)?;
+        let rows = write(Objects::new(&options, columns)?, rows, Compression::None, output)?;
         Ok(Built { rows })
     }
 }

@@ -162,7 +162,7 @@ mod tests {
             .map(|(name, of)| Column { name: name.into(), of: of.into() });
         let objects = Objects::new(&options, pick(&options.columns, &present, "rows")?)?;
         let mut bytes = Vec::new();
-        write(objects, rows.into_iter().map(Ok), options.compression, &mut bytes)?;
+        write(objects, rows.into_iter().map(Ok), waybill_guest::table::Compression::None, &mut bytes)?;
         Ok(String::from_utf8(bytes).unwrap())
     }
 

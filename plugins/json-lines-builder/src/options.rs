@@ -8,13 +8,12 @@
 //! | `null` | `keep` (a key with null) or `omit` (no key) | `keep` |
 //! | `numbers` | columns whose text is written as a number, digit by digit: exact numerics arrive as text, and are text without this | none |
 //! | `texts` | columns whose numbers are written as text: readers that keep numbers as doubles lose digits past 2^53 | none |
-//! | `compress` | `none` or `gzip` | `none` |
 //!
 //! Integers and floats are numbers, booleans are `true` and `false`, bytes are text in lower-case hex, and a column of the kind `json`
 //! is a value in the value. A float that is no number has no form in JSON and fails the build, unless `texts` names its column.
 
-use waybill_guest::table::{Compression, Query, Wanted, columns};
-use waybill_guest::{Failure, Job};
+use waybill_guest::table::{Query, Wanted, columns};
+use waybill_guest::{Declaration, Failure, Job};
 
 #[derive(Debug)]
 pub struct Options {
@@ -24,10 +23,15 @@ pub struct Options {
     pub omit_null: bool,
     pub numbers: Vec<String>,
     pub texts: Vec<String>,
-    pub compression: Compression,
 }
 
 impl Options {
+    pub fn declared() -> Vec<Declaration> {
+        let mut all = Vec::from(["query", "parameters", "columns", "numbers", "texts"].map(Declaration::text));
+        all.extend([Declaration::choice("null", &["keep", "omit"])]);
+        all
+    }
+
     pub fn read(job: &Job) -> Result<Self, Failure> {
         let options = Self {
             query: Query::read(job)?,
@@ -35,7 +39,6 @@ impl Options {
             omit_null: job.one_of("null", &[("keep", false), ("omit", true)])?,
             numbers: names(job, "numbers"),
             texts: names(job, "texts"),
-            compression: Compression::read(job)?,
         };
         match options.numbers.iter().find(|name| options.texts.contains(name)) {
             None => Ok(options),

@@ -78,6 +78,14 @@ impl Builder for Misbehaving {
 struct WithoutTheSdk;
 
 impl Guest for WithoutTheSdk {
+    fn declare() -> Option<Vec<waybill_guest::Declaration>> {
+        None
+    }
+
+    fn check(_: Job) -> Result<(), Failure> {
+        Ok(())
+    }
+
     fn build(job: Job, output: &File) -> Result<Built, Failure> {
         if job.setting("behaviour") == Some("swallow-full-spool") {
             return swallow_full_spool(&job, output);

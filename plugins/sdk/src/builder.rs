@@ -2,12 +2,23 @@
 
 use std::marker::PhantomData;
 
+use crate::Declaration;
 use crate::bindings::builder::waybill::partner::output::File;
 use crate::panics::report_panics;
 use crate::{Built, Failure, Job, Output, bindings};
 
 /// Builds the partner's file from rows.
 pub trait Builder {
+    /// The settings that it reads. With them, the host refuses a misspelt one when it loads the bundle.
+    fn settings() -> Option<Vec<Declaration>> {
+        None
+    }
+
+    /// Judges the settings of a made-up job when the bundle is loaded.
+    fn check(_job: &Job) -> Result<(), Failure> {
+        Ok(())
+    }
+
     /// Writes the whole file to `output`. Called first in an attempt, before anything is authorized, and again in each later one.
     fn build(job: &Job, output: &mut Output<'_>) -> Result<Built, Failure>;
 }
@@ -16,6 +27,19 @@ pub trait Builder {
 pub struct BuilderExport<B>(PhantomData<B>);
 
 impl<B: Builder> bindings::builder::Guest for BuilderExport<B> {
+    fn declare() -> Option<Vec<Declaration>> {
+        report_panics();
+        B::settings()
+    }
+
+    fn check(job: Job) -> Result<(), Failure> {
+        report_panics();
+        // A real job would have these.
+        let names = job.setting_or("parameters", "").split(',');
+        let scope = names.map(|name| crate::Setting { name: name.trim().to_owned(), value: String::new() }).collect();
+        B::check(&Job { scope, ..job })
+    }
+
     fn build(job: Job, output: &File) -> Result<Built, Failure> {
         report_panics();
         let mut writer = Output::new(output);

@@ -2,11 +2,22 @@
 
 use std::marker::PhantomData;
 
+use crate::Declaration;
 use crate::panics::report_panics;
 use crate::{Failure, FileFacts, Job, Listing, Observation, Reader, Receipt, Writer, bindings};
 
 /// Speaks the partner's conventions over a session that the host holds.
 pub trait Destination {
+    /// The settings that it reads. With them, the host refuses a misspelt one when it loads the bundle.
+    fn settings() -> Option<Vec<Declaration>> {
+        None
+    }
+
+    /// Judges the settings of a made-up job when the bundle is loaded.
+    fn check(_job: &Job) -> Result<(), Failure> {
+        Ok(())
+    }
+
     /// The final name of the job's file: always the same for the same delivery key, creation time and settings.
     fn final_name(job: &Job) -> Result<String, Failure>;
 
@@ -63,6 +74,16 @@ impl Observation {
 pub struct DestinationExport<D>(PhantomData<D>);
 
 impl<D: Destination> bindings::destination::Guest for DestinationExport<D> {
+    fn declare() -> Option<Vec<Declaration>> {
+        report_panics();
+        D::settings()
+    }
+
+    fn check(job: Job) -> Result<(), Failure> {
+        report_panics();
+        D::check(&job)
+    }
+
     fn final_name(job: Job) -> Result<String, Failure> {
         report_panics();
         D::final_name(&job)

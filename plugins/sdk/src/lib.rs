@@ -3,7 +3,7 @@
 //! A partner has two plugins: a [`Builder`] that makes the file from rows, and a [`Destination`] that speaks the partner's
 //! conventions. Each is a crate of type `cdylib` that depends on this one with the feature `builder` or `destination` (and
 //! `default-features = false`), implements one trait and names the implementation in one macro. It is built for
-//! `wasm32-unknown-unknown` and imports nothing but the contract, `wit/0.2.0/partner.wit`, whose comments say what each call
+//! `wasm32-unknown-unknown` and imports nothing but the contract, `wit/0.3.0/partner.wit`, whose comments say what each call
 //! means, its units and its bounds.
 //!
 //! A plugin reports, the host decides: nothing that these functions return makes a delivery completed or failed by itself.
@@ -86,6 +86,7 @@ compile_error!(
 mod bindings;
 #[cfg(feature = "builder")]
 mod builder;
+mod declaration;
 #[cfg(feature = "destination")]
 mod destination;
 mod failure;
@@ -101,17 +102,21 @@ pub mod table;
 mod template;
 #[cfg(not(target_family = "wasm"))]
 pub mod testing;
+mod time;
 
 #[cfg(feature = "builder")]
 pub use bindings::builder::Built;
 #[cfg(feature = "builder")]
 pub use bindings::builder::waybill::partner::entropy::random;
 #[cfg(feature = "builder")]
-pub use bindings::builder::waybill::partner::source::{Column, Value};
+pub use bindings::builder::waybill::partner::input;
+#[cfg(feature = "builder")]
+pub use bindings::builder::waybill::partner::source::{Batch, Column, Value};
 #[cfg(feature = "destination")]
 pub use bindings::destination::waybill::partner::evidence::{Acknowledgment, Listing, Observation, Receipt};
 #[cfg(feature = "destination")]
 pub use bindings::destination::waybill::partner::remote::{Entry, Found, Reader, Sent, Writer};
+pub use bindings::shared::waybill::partner::settings::{Declaration, Kind};
 pub use bindings::shared::waybill::partner::types::{Failure, FileFacts, Job, Moment, Replacement, Setting};
 #[cfg(feature = "builder")]
 pub use builder::Builder;
@@ -120,8 +125,9 @@ pub use destination::Destination;
 #[cfg(feature = "builder")]
 pub use output::Output;
 #[cfg(feature = "builder")]
-pub use rows::{BATCH, Row, Rows, rows};
+pub use rows::{BATCH, Cell, Row, Rows, rows};
 pub use template::{Template, base_name, split_extension};
+pub use time::format_time;
 
 #[doc(hidden)]
 pub mod export {

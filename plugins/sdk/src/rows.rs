@@ -1,11 +1,11 @@
-//! Rows of a query, one by one, fetched in batches.
+//! Rows of a query, one by one or in packed batches.
 
 use std::vec::IntoIter;
 
 use crate::bindings::builder::waybill::partner::source;
-use crate::{Column, Failure, Setting, Value};
+use crate::{Batch, Column, Failure, Setting, Value};
 
-/// Rows that are fetched in one call: fewer cost more calls, more are no faster.
+/// A good number of rows to handle at a time.
 pub const BATCH: u32 = 500;
 
 /// One row, with a value for each column.
@@ -13,15 +13,15 @@ pub type Row = Vec<Value>;
 
 /// Opens a query by its configured name. The host binds the tenant by itself.
 pub fn rows(query: &str, parameters: &[Setting]) -> Result<Rows, Failure> {
-    let rows = source::open(query, parameters)?;
-    let columns = rows.columns();
-    Ok(Rows { columns, batches: Batches::new(Box::new(move || rows.next(BATCH))) })
+    let handle = source::open(query, parameters)?;
+    Ok(Rows { columns: handle.columns(), handle: Some(handle), unpacked: Vec::new().into_iter() })
 }
 
 /// The rows of one query, in its order. After a failure or the end there is nothing more.
 pub struct Rows {
     columns: Vec<Column>,
-    batches: Batches,
+    handle: Option<source::Rows>,
+    unpacked: IntoIter<Value>,
 }
 
 impl Rows {
@@ -29,75 +29,84 @@ impl Rows {
     pub fn columns(&self) -> &[Column] {
         &self.columns
     }
+
+    /// The next rows, without an allocation for each value. Use either this or the iterator.
+    pub fn next_batch(&mut self) -> Result<Option<Batch>, Failure> {
+        if self.unpacked.len() > 0 {
+            return Err("a batch was asked for while single rows were waiting".into());
+        }
+        let Some(handle) = self.handle.take() else { return Ok(None) };
+        let batch = Some(handle.next_batch()?).filter(|batch| !batch.cells.is_empty());
+        self.handle = batch.is_some().then_some(handle);
+        Ok(batch)
+    }
+
+    fn next_row(&mut self) -> Result<Option<Row>, Failure> {
+        if self.unpacked.len() == 0 {
+            let Some(batch) = self.next_batch()? else { return Ok(None) };
+            self.unpacked = batch.values().map(Cell::value).collect::<Result<Vec<_>, _>>()?.into_iter();
+        }
+        Ok(Some(self.unpacked.by_ref().take(self.columns.len()).collect()))
+    }
 }
 
 impl Iterator for Rows {
     type Item = Result<Row, Failure>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        self.batches.next()
+        self.next_row().transpose()
     }
 }
 
-/// An iterator over single rows, from a function that fetches a batch, or an empty one at the end.
-struct Batches {
-    fetch: Box<dyn FnMut() -> Result<Vec<Row>, Failure>>,
-    batch: IntoIter<Row>,
-    ended: bool,
+/// One value of a batch, as text.
+#[derive(Debug, Clone, Copy)]
+pub struct Cell<'a> {
+    /// UTF-8. Empty for a missing value; `true` or `false`; a number in decimal notation; bytes in hex.
+    pub text: &'a [u8],
+    case: u32,
 }
 
-impl Batches {
-    fn new(fetch: Box<dyn FnMut() -> Result<Vec<Row>, Failure>>) -> Self {
-        Self { fetch, batch: Vec::new().into_iter(), ended: false }
+impl Batch {
+    /// All values, row after row.
+    pub fn values(&self) -> impl Iterator<Item = Cell<'_>> {
+        (0..self.cells.len()).map(|index| self.cell(index))
     }
-}
 
-impl Iterator for Batches {
-    type Item = Result<Row, Failure>;
-
-    fn next(&mut self) -> Option<Self::Item> {
-        if let Some(row) = self.batch.next() {
-            return Some(Ok(row));
-        }
-        if self.ended {
-            return None;
-        }
-        match (self.fetch)() {
-            Ok(batch) => {
-                self.ended = batch.is_empty();
-                self.batch = batch.into_iter();
-                self.batch.next().map(Ok)
-            }
-            Err(failure) => {
-                self.ended = true;
-                Some(Err(failure))
-            }
+    /// The value at `row * columns + column`.
+    #[inline]
+    pub fn cell(&self, index: usize) -> Cell<'_> {
+        let [before, own] = [index.wrapping_sub(1), index].map(|at| self.cells.get(at).copied().unwrap_or(0));
+        Cell {
+            text: self.text.as_bytes().get((before >> 3) as usize..(own >> 3) as usize).unwrap_or_default(),
+            case: own & 7,
         }
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn over(batches: Vec<Result<Vec<Row>, Failure>>) -> Batches {
-        let mut batches = batches.into_iter();
-        Batches::new(Box::new(move || batches.next().expect("no fetch after the end")))
+impl Cell<'_> {
+    #[inline]
+    pub const fn is_null(self) -> bool {
+        self.case == 0
     }
 
-    #[test]
-    fn batches_become_rows_and_the_end_is_asked_for_once() {
-        let row = |number| vec![Value::Integer(number)];
-        let mut rows = over(vec![Ok(vec![row(1), row(2)]), Ok(vec![row(3)]), Ok(vec![])]);
-        assert_eq!(rows.by_ref().collect::<Result<Vec<_>, _>>().unwrap(), [row(1), row(2), row(3)]);
-        assert_eq!(rows.next(), None);
+    #[inline]
+    pub const fn is_boolean(self) -> bool {
+        self.case == 1
     }
 
-    #[test]
-    fn a_failure_ends_the_rows() {
-        let mut rows = over(vec![Ok(vec![vec![Value::Null]]), Err(Failure::Stopped)]);
-        assert_eq!(rows.next(), Some(Ok(vec![Value::Null])));
-        assert_eq!(rows.next(), Some(Err(Failure::Stopped)));
-        assert_eq!(rows.next(), None);
+    /// The value with its type.
+    pub fn value(self) -> Result<Value, Failure> {
+        let typed = |text: &str| {
+            let byte = |at| u8::from_str_radix(text.get(at..at + 2)?, 16).ok();
+            Some(match self.case {
+                0 => Value::Null,
+                1 => Value::Boolean(text == "true"),
+                2 => Value::Integer(text.parse().ok()?),
+                3 => Value::Float(text.parse().ok()?),
+                5 => Value::Bytes((0..text.len()).step_by(2).map(byte).collect::<Option<_>>()?),
+                _ => Value::Text(text.to_owned()),
+            })
+        };
+        std::str::from_utf8(self.text).ok().and_then(typed).ok_or_else(|| "the host's batch cannot be read".into())
     }
 }

@@ -49,10 +49,22 @@ impl Job {
         if self.setting(name).is_none() { Ok(default) } else { self.one_of(name, &words) }
     }
 
-    /// The day on which the original was created, in UTC: `20260302`. The same for every attempt and for a replacement.
+    /// The day of [`Job::local_time`]: `20260302`.
     pub fn day(&self) -> String {
-        let Moment { year, month, day, .. } = self.created;
-        format!("{year:04}{month:02}{day:02}")
+        self.local_time().chars().take(10).filter(char::is_ascii_digit).collect()
+    }
+
+    /// When the original was created or scheduled, in the destination's time zone: `2026-03-02T09:15:00+01:00`. The same
+    /// for every attempt and for a replacement.
+    pub fn local_time(&self) -> String {
+        let Moment { year, month, day, hour, minute, second } = self.created;
+        let utc = || format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}+00:00");
+        value_of(&self.extra, "local-time").map_or_else(utc, str::to_owned)
+    }
+
+    /// The delivery's serial number, where the destination has them.
+    pub fn serial(&self) -> Option<u64> {
+        value_of(&self.extra, "serial")?.parse().ok()
     }
 
     /// An entry of the export's scope, if it is there.

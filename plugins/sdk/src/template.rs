@@ -5,6 +5,7 @@
 //! can be the same text.
 
 use crate::Failure;
+use crate::{Job, format_time};
 
 /// A text with placeholders. Parsed once, so that a mistake shows before anything is sent.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -21,6 +22,15 @@ enum Piece {
 impl Template {
     /// Parses the value of a setting. Only the known placeholders may occur in it.
     pub fn parse(setting: &str, text: &str, known: &[&str]) -> Result<Self, Failure> {
+        Self::read(None, setting, text, known)
+    }
+
+    /// The same, and fills in the job's `{date}`, `{time}`, `{date:%d%m%y}`, `{serial}` and `{serial:6}` at once.
+    pub fn parse_for(job: &Job, setting: &str, text: &str, known: &[&str]) -> Result<Self, Failure> {
+        Self::read(Some(job), setting, text, &[known, &["date", "time", "serial"]].concat())
+    }
+
+    fn read(job: Option<&Job>, setting: &str, text: &str, known: &[&str]) -> Result<Self, Failure> {
         let wrong = |why: String| Failure::Invalid(format!("the setting {setting:?} is {text:?}: {why}"));
         let mut pieces = Vec::new();
         let mut rest = text;
@@ -33,11 +43,12 @@ impl Template {
             let Some((name, after)) = tail.split_once('}') else {
                 return Err(wrong("a brace is not closed".to_owned()));
             };
-            if !known.contains(&name) {
+            let filled = job.and_then(|job| of_job(job, name)).transpose().map_err(wrong)?;
+            if filled.is_none() && !known.contains(&name) {
                 return Err(wrong(format!("there is no placeholder {{{name}}}; known are {{{}}}", known.join("}, {"))));
             }
             pieces.push(Piece::Text(plain(before)));
-            pieces.push(Piece::Placeholder(name.to_owned()));
+            pieces.push(filled.map_or_else(|| Piece::Placeholder(name.to_owned()), Piece::Text));
             rest = after;
         }
         pieces.push(Piece::Text(plain(rest)));
@@ -58,6 +69,30 @@ impl Template {
                 Piece::Placeholder(name) => value(name),
             })
             .collect()
+    }
+}
+
+fn of_job(job: &Job, placeholder: &str) -> Option<Result<String, String>> {
+    let (name, format) = placeholder.split_once(':').map_or((placeholder, None), |(name, format)| (name, Some(format)));
+    match name {
+        "date" => Some(format_time(&job.local_time(), format.unwrap_or("%Y%m%d"))),
+        "time" => Some(format_time(&job.local_time(), format.unwrap_or("%H%M%S"))),
+        "serial" => Some(serial(job, format)),
+        _ => None,
+    }
+}
+
+fn serial(job: &Job, digits: Option<&str>) -> Result<String, String> {
+    let number = job
+        .serial()
+        .ok_or("the job has no serial number: add `serial = { first = 1 }` to [destination.rules]")?
+        .to_string();
+    let Some(digits) = digits else { return Ok(number) };
+    let width = usize::from(digits.parse::<u8>().map_err(|_| "write the number of digits, as in {serial:6}")?);
+    if number.len() > width {
+        Err(format!("the serial number {number} has more than {width} digits"))
+    } else {
+        Ok(format!("{number:0>width$}"))
     }
 }
 

@@ -5,7 +5,7 @@
 //! | --- | --- | --- |
 //! | `done_file` | the name of the file that is written after the publish, over `{final}`, `{final.stem}`, `{final.extension}`, `{final.name}`, `{final.name.stem}` and `{key}`: the text that the manifest declares | no such file |
 //! | `done_content` | `empty`; `sha256`: one line as `sha256sum` writes and checks it; or `text` | `empty` |
-//! | `done_text` | that text, over the same placeholders, `{bytes}` and `{sha256}`; a brace that stands for itself is doubled | |
+//! | `done_text` | that text, over the same placeholders, `{bytes}`, `{sha256}`, `{date}`, `{time}` and `{serial}`; a brace that stands for itself is doubled | |
 //! | `before_file`, `before_content`, `before_text` | the same for a file that is written before the publish, which the manifest declares `before_publish` | no such file |
 
 use std::fmt::Write as _;
@@ -58,7 +58,7 @@ impl Beside {
             Content::Empty => vec![],
             // The digest, two blanks, and the name without its directory.
             Content::Sha256 => format!("{}  {}\n", parts.sha256, base_name(&expected.name)).into_bytes(),
-            Content::Text => parts.fill(&Template::parse(text, job.required(text)?, &TEXT)?).into_bytes(),
+            Content::Text => parts.fill(&Template::parse_for(job, text, job.required(text)?, &TEXT)?).into_bytes(),
         };
         Ok(Some(Self { name, bytes, setting: file }))
     }

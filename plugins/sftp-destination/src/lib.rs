@@ -12,7 +12,8 @@ mod done;
 mod names;
 
 use waybill_guest::{
-    Destination, Failure, FileFacts, Found, Job, Listing, Observation, Reader, Receipt, Setting, Writer, log,
+    Declaration, Destination, Failure, FileFacts, Found, Job, Listing, Observation, Reader, Receipt, Setting, Writer,
+    log,
 };
 
 use crate::done::{Beside, When};
@@ -20,6 +21,22 @@ use crate::done::{Beside, When};
 struct Sftp;
 
 impl Destination for Sftp {
+    fn settings() -> Option<Vec<Declaration>> {
+        let mut all = Vec::from(["done_file", "done_text", "before_file", "before_text"].map(Declaration::text));
+        all.extend([
+            Declaration::text("name").required(),
+            Declaration::flag("make_directories"),
+            Declaration::choice("done_content", &["empty", "sha256", "text"]),
+            Declaration::choice("before_content", &["empty", "sha256", "text"]),
+        ]);
+        Some(all)
+    }
+
+    fn check(job: &Job) -> Result<(), Failure> {
+        let file = FileFacts { name: names::final_name(job)?, bytes: 0, sha256: Vec::new() };
+        [When::Before, When::Done].into_iter().try_for_each(|when| Beside::of(job, &file, when).map(drop))
+    }
+
     fn final_name(job: &Job) -> Result<String, Failure> {
         names::final_name(job)
     }

@@ -3,22 +3,25 @@
 //! | placeholder | stands for |
 //! | --- | --- |
 //! | `{key}` | the delivery key |
-//! | `{date}` | the day on which the original job was created, in UTC, as `20260302` |
+//! | `{date}` | the day on which the original job was created or scheduled, in the destination's `time_zone` or else UTC, as `20260302` |
+//! | `{time}` | its time of day, as `081500` |
+//! | `{date:%d%m%y}` | the same in a format with `%Y`, `%y`, `%m`, `%d`, `%j` (day of the year), `%H`, `%M`, `%S` |
+//! | `{serial}`, `{serial:6}` | the serial number; with so many digits, and a longer one fails the job |
 //! | `{tenant}` | the tenant's id |
 //!
-//! All three stay the same for every attempt and for a replacement, and so does the name. Whether a name may do without `{key}` is
+//! All stay the same for every attempt and for a replacement, and so does the name. Whether a name may do without `{key}` is
 //! agreed in the manifest (`names_reused`), and the host holds it.
 
 use waybill_guest::{Failure, Job, Template};
 
-const PLACEHOLDERS: [&str; 3] = ["key", "date", "tenant"];
+const PLACEHOLDERS: [&str; 2] = ["key", "tenant"];
 
 pub fn final_name(job: &Job) -> Result<String, Failure> {
-    let template = Template::parse("name", job.required("name")?, &PLACEHOLDERS)?;
-    let date = job.day();
+    let template = Template::parse_for(job, "name", job.required("name")?, &PLACEHOLDERS)?;
+
     Ok(template.fill(|placeholder| match placeholder {
         "key" => &job.delivery_key,
-        "date" => &date,
+
         _ => &job.tenant,
     }))
 }

@@ -167,7 +167,7 @@ mod tests {
         let present = ["id", "name"].map(|name| Column { name: name.into(), of: "text".into() });
         let document = Document::new(&options, pick(&options.columns, &present, "rows")?)?;
         let mut bytes = Vec::new();
-        write(document, rows.into_iter().map(Ok), options.compression, &mut bytes)?;
+        write(document, rows.into_iter().map(Ok), waybill_guest::table::Compression::None, &mut bytes)?;
         Ok(bytes)
     }
 

@@ -11,8 +11,8 @@ mod document;
 mod escape;
 mod options;
 
-use waybill_guest::table::{named_once, pick, write};
-use waybill_guest::{Builder, Built, Failure, Job, Output};
+use waybill_guest::table::{Compression, named_once, pick, write};
+use waybill_guest::{Builder, Built, Declaration, Failure, Job, Output};
 
 use crate::document::Document;
 use crate::options::Options;
@@ -20,6 +20,14 @@ use crate::options::Options;
 struct XmlBuilder;
 
 impl Builder for XmlBuilder {
+    fn settings() -> Option<Vec<Declaration>> {
+        Some(Options::declared())
+    }
+
+    fn check(job: &Job) -> Result<(), Failure> {
+        Options::read(job).map(drop)
+    }
+
     fn build(job: &Job, output: &mut Output<'_>) -> Result<Built, Failure> {
         let options = Options::read(job)?;
         let rows = options.query.open()?;
@@ -28,7 +36,7 @@ impl Builder for XmlBuilder {
             // Elements may repeat, attributes may not.
             named_once(&columns)?;
         }
-        let rows = write(Document::new(&options, columns)?, rows, options.compression, output)?;
+        let rows = write(Document::new(&options, columns)?, rows, Compression::None, output)?;
         Ok(Built { rows })
     }
 }

@@ -11,12 +11,11 @@
 //! | `null` | a missing value: `omit` (nothing), `empty` (an element or attribute without content), `nil` (an element with `xsi:nil`) | `omit` |
 //! | `true`, `false` | the texts of booleans | `true`, `false` |
 //! | `encoding` | `utf-8`, `us-ascii`, `iso-8859-1` or `windows-1252`; a character that it lacks is a character reference | `utf-8` |
-//! | `compress` | `none` or `gzip` | `none` |
 //!
 //! Numbers have a decimal point and no exponent, bytes are lower-case hex (`xs:hexBinary`). One row stands on one line.
 
-use waybill_guest::table::{Charset, Compression, Query, Wanted, Words, columns};
-use waybill_guest::{Failure, Job};
+use waybill_guest::table::{Charset, Query, Wanted, Words, columns};
+use waybill_guest::{Declaration, Failure, Job};
 
 use crate::escape::check_name;
 
@@ -34,7 +33,6 @@ pub struct Options {
     /// As the declaration names it.
     pub encoding: &'static str,
     pub charset: Charset,
-    pub compression: Compression,
 }
 
 /// What stands for a missing value.
@@ -46,6 +44,18 @@ pub enum Missing {
 }
 
 impl Options {
+    pub fn declared() -> Vec<Declaration> {
+        let mut all = Vec::from(
+            ["query", "parameters", "columns", "root", "row", "namespace", "true", "false"].map(Declaration::text),
+        );
+        all.extend([
+            Declaration::choice("values", &["elements", "attributes"]),
+            Declaration::choice("null", &["omit", "empty", "nil"]),
+            Declaration::choice("encoding", &["utf-8", "us-ascii", "iso-8859-1", "windows-1252"]),
+        ]);
+        all
+    }
+
     pub fn read(job: &Job) -> Result<Self, Failure> {
         let encodings = ["utf-8", "us-ascii", "iso-8859-1", "windows-1252"].map(|name| (name, name));
         let encoding = job.one_of("encoding", &encodings)?;
@@ -65,7 +75,6 @@ impl Options {
             words: Words::read(job),
             encoding,
             charset: Charset::named(encoding)?,
-            compression: Compression::read(job)?,
         };
         if options.attributes && options.null == Missing::Nil {
             return Err(Failure::Invalid(

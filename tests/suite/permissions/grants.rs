@@ -12,13 +12,20 @@ const INSUFFICIENT_PRIVILEGE: &str = "42501";
 
 use Role::{Api, Corrector, Dispatcher, Reader, Reconciler, Recovery, Worker};
 
-/// It can only be read.
-const VIEW: &str = "destination_limits";
+/// They can only be read.
+const VIEWS: [&str; 2] = ["destination_limits", "waiting_for_people"];
 const ALL: &[Role] = &[Api, Worker, Dispatcher, Recovery, Reconciler, Corrector, Reader];
 const BUT_DISPATCHER: &[Role] = &[Api, Worker, Recovery, Reconciler, Corrector, Reader];
 
 /// Who may read a table: every column of it, unless columns are named.
 const SELECT: &[(&str, &[Role], &str)] = &[
+    ("uploads", BUT_DISPATCHER, ""),
+    ("serial_numbers", BUT_DISPATCHER, ""),
+    ("turns", BUT_DISPATCHER, ""),
+    ("schedules", BUT_DISPATCHER, ""),
+    ("small_exports", BUT_DISPATCHER, ""),
+    ("waiting_for_people", BUT_DISPATCHER, ""),
+    ("upload_chunks", &[Worker], ""),
     ("_sqlx_migrations", ALL, ""),
     ("hosts", ALL, ""),
     ("export_jobs", BUT_DISPATCHER, ""),
@@ -53,6 +60,10 @@ const SELECT: &[(&str, &[Role], &str)] = &[
 ];
 
 const INSERT: &[(&str, &[Role], &str)] = &[
+    ("uploads", &[Api], "id in_bucket review_at"),
+    ("upload_chunks", &[Api], "upload_id number content"),
+    ("deliveries", &[Api], "upload_id not_after deadline"),
+    ("small_exports", &[Worker], "job_id version size skip why"),
     (
         "export_jobs",
         &[Api],
@@ -99,6 +110,11 @@ const INSERT: &[(&str, &[Role], &str)] = &[
 ];
 
 const UPDATE: &[(&str, &[Role], &str)] = &[
+    ("uploads", &[Api], "chunks bytes sha256 review_at"),
+    ("schedules", &[Api], "since last_occurrence problem known_system known_timeline"),
+    ("export_jobs", &[Worker], "row_count"),
+    ("small_exports", &[Worker], "version size skip why approved_by"),
+    ("small_exports", &[Api], "approved_by"),
     (
         "export_jobs",
         &[Api],
@@ -218,7 +234,7 @@ async fn prm_01_every_privilege_on_every_column_is_granted_exactly_where_listed(
                     ),
                     ("UPDATE", UPDATE, format!("UPDATE {table} SET {column} = DEFAULT WHERE false")),
                 ] {
-                    if table == VIEW && privilege != "SELECT" {
+                    if VIEWS.contains(&table.as_str()) && privilege != "SELECT" {
                         continue;
                     }
                     tried += 1;
@@ -232,7 +248,7 @@ async fn prm_01_every_privilege_on_every_column_is_granted_exactly_where_listed(
                     }
                 }
             }
-            if table == VIEW {
+            if VIEWS.contains(&table.as_str()) {
                 continue;
             }
             for (privilege, statement) in

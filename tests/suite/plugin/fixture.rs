@@ -62,7 +62,9 @@ impl Partners {
     /// A whole bundle of the given guests; `more` is appended to its manifest.
     pub fn bundle(&self, name: &str, builder: &str, destination: &str, more: &str) -> anyhow::Result<()> {
         self.write(name, "partner.toml", manifest(name, more))?;
-        self.write(name, "destinations.toml", destination_of(name, 22, HOST_KEY))?;
+        let required =
+            if destination.starts_with("misbehaving") { "" } else { "settings.name = 'contacts-{key}.csv'\n" };
+        self.write(name, "destinations.toml", destination_of(name, 22, HOST_KEY) + required)?;
         self.write(name, "builder.wasm", guest(builder))?;
         self.write(name, "destination.wasm", guest(destination))
     }

@@ -26,25 +26,9 @@ impl Gpg {
         Ok(fingerprint.with_context(|| format!("no fingerprint in {listed}"))?.to_owned())
     }
 
-    /// Adds a subkey that encrypts.
-    pub fn subkey(&self, fingerprint: &str, algorithm: &str, until: &str) -> anyhow::Result<()> {
-        self.run(&["--quick-add-key", fingerprint, algorithm, "encr", until], &[]).map(drop)
-    }
-
-    /// Takes the revocation into effect that GnuPG prepares with each key, and makes harmless by a colon.
-    pub fn revoke(&self, fingerprint: &str) -> anyhow::Result<()> {
-        let prepared = self.home.path().join(format!("openpgp-revocs.d/{fingerprint}.rev"));
-        let text = std::fs::read_to_string(prepared)?.replace("\n:-----", "\n-----");
-        self.run(&["--import"], text.as_bytes()).map(drop)
-    }
-
     /// The public key as armored text.
     pub fn public(&self, fingerprint: &str) -> anyhow::Result<String> {
         Ok(String::from_utf8(self.run(&["--armor", "--export", fingerprint], &[])?)?)
-    }
-
-    pub fn private(&self, fingerprint: &str) -> anyhow::Result<String> {
-        Ok(String::from_utf8(self.run(&["--armor", "--export-secret-keys", fingerprint], &[])?)?)
     }
 
     /// What is inside. A message whose integrity is not shown is refused.

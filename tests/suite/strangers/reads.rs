@@ -51,7 +51,10 @@ fn timeless(record: Option<AttemptOnRecord>) -> Option<AttemptOnRecord> {
 }
 
 fn timeless_facts(facts: Option<PolicyFacts>) -> Option<PolicyFacts> {
-    facts.map(|facts| PolicyFacts { second_of_day: 0, weekday: 0, oldest_start: Duration::ZERO, ..facts })
+    facts.map(|mut facts| {
+        facts.conditions.now = time::OffsetDateTime::UNIX_EPOCH;
+        PolicyFacts { second_of_day: 0, weekday: 0, oldest_start: Duration::ZERO, ..facts }
+    })
 }
 
 /// Everything that is read about it, by the name of the read.

@@ -10,7 +10,7 @@ const SOURCES: [&str; 8] = [
     "fixed-width-builder/src/options.rs",
     "json-lines-builder/src/options.rs",
     "xml-builder/src/options.rs",
-    "openpgp-builder/src/lib.rs",
+    "template-builder/src/lib.rs",
     "sftp-destination/src/lib.rs",
     "sftp-destination/src/names.rs",
     "sftp-destination/src/done.rs",

@@ -27,6 +27,10 @@ pub struct CreateJob {
     /// Identifies the delivery to the partner, and is unique in the tenant. Generated if absent.
     pub delivery_key: Option<String>,
     pub not_before: Option<Timestamp>,
+    /// An alert is raised if it is not delivered by then.
+    pub deadline: Option<Timestamp>,
+    /// The file does not leave after this time.
+    pub not_after: Option<Timestamp>,
     /// Higher ones start first.
     #[serde(default)]
     pub priority: i16,
@@ -44,10 +48,24 @@ impl Operation for CreateJob {
     const ROUTE: Route = Route { status: 201, atomic: true, ..Route::post("job.create", "/jobs", AccessRole::Creator) };
 
     async fn run(self, context: &Context) -> Result<Self::Answer> {
+        let request = self.checked(context)?;
+        let made = jobs::create(&context.pool, context.tenant, request).await?;
+        Ok(CreatedJob { job: JobRef { tenant: context.tenant, id: made.job }, delivery_key: made.delivery_key })
+    }
+}
+
+impl CreateJob {
+    fn checked(self, context: &Context) -> Result<jobs::CreateRequest> {
         if let Some(Err(why)) = self.delivery_key.as_deref().map(waybill_rules::job::delivery_key::check_delivery_key) {
             return Err(OperationError::invalid(format!("delivery_key is part of the file's name, but it {why}")));
         }
-        let request = jobs::CreateRequest {
+        if self.not_before.zip(self.not_after).is_some_and(|(first, last)| first.0 >= last.0) {
+            return Err(OperationError::invalid("not_after must be later than not_before"));
+        }
+        if self.deadline.iter().chain(&self.not_after).any(|time| !(2000..9999).contains(&time.0.year())) {
+            return Err(OperationError::invalid("deadline and not_after must be in the years 2000 to 9998"));
+        }
+        Ok(jobs::CreateRequest {
             destination: self.destination,
             scope: self.scope.into_iter().collect(),
             delivery_key: self.delivery_key,
@@ -55,13 +73,59 @@ impl Operation for CreateJob {
             not_before: self.not_before.map(|time| time.0),
             priority: self.priority,
             by: context.by(),
-            from: store::Provenance {
+            from: store::CreationDetails {
+                upload: None,
+                deadline: self.deadline.map(|time| time.0),
+                not_after: self.not_after.map(|time| time.0),
                 origin: Some(context.caller.origin.clone()),
                 request_id: Some(context.caller.request_id.clone()),
                 trace_parent: waybill_telemetry::trace::current_parent(),
             },
-        };
-        let made = jobs::create(&context.pool, context.tenant, request).await?;
+        })
+    }
+}
+
+/// Create a job for a finished file, which is the body of the request.
+///
+/// The job exists only once the whole file is stored. The limit is the destination's `output_mib`, 1 GiB by default.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct SendFile {
+    /// The destination's name or id.
+    pub destination: String,
+    /// Identifies the delivery to the partner, and is unique in the tenant. Generated if absent.
+    pub delivery_key: Option<String>,
+    /// In hex. A file with another digest makes no job.
+    pub sha256: Option<String>,
+    /// For plugins that read it; each as `name=value`.
+    #[serde(default)]
+    pub scope: Vec<String>,
+    pub not_before: Option<Timestamp>,
+    /// An alert is raised if it is not delivered by then.
+    pub deadline: Option<Timestamp>,
+    /// The file does not leave after this time.
+    pub not_after: Option<Timestamp>,
+    #[serde(default)]
+    pub priority: i16,
+}
+
+impl Operation for SendFile {
+    type Answer = CreatedJob;
+    const ROUTE: Route = Route { name: "job.send_file", path: "/files", takes_file: true, ..CreateJob::ROUTE };
+
+    async fn run(self, context: &Context) -> Result<Self::Answer> {
+        let Self { destination, delivery_key, sha256, scope, not_before, deadline, not_after, priority } = self;
+        let scope: Option<_> = scope
+            .iter()
+            .map(|entry| entry.split_once('=').map(|(name, value)| (name.to_owned(), value.to_owned())))
+            .collect();
+        let scope = scope.ok_or_else(|| OperationError::invalid("write each scope as name=value"))?;
+        let request = CreateJob { destination, scope, delivery_key, not_before, deadline, not_after, priority }
+            .checked(context)?;
+        let (file, uploads) =
+            context.file.lock().await.take().ok_or_else(|| OperationError::invalid("the file is missing"))?;
+        let made =
+            jobs::create_with_file(&context.pool, &uploads, context.tenant, request, file, sha256.as_deref()).await?;
         Ok(CreatedJob { job: JobRef { tenant: context.tenant, id: made.job }, delivery_key: made.delivery_key })
     }
 }

@@ -35,7 +35,8 @@ impl JobRecord {
     }
 
     async fn release(&self, release: &Release) -> Terminal {
-        let mut counts = !matches!(release, Release::ShuttingDown | Release::NameBusy { .. });
+        let mut counts =
+            !matches!(release, Release::ShuttingDown | Release::NameBusy { .. } | Release::Withheld { .. });
         let (why, backoff) = match release {
             Release::Partner(error)
                 if self.pauses.was_crowded_out(self.destination, self.job, self.began, error).await =>
@@ -72,6 +73,7 @@ impl JobRecord {
                 (why.clone(), self.backoff())
             }
             Release::NameBusy { why } => (why.clone(), self.backoff()),
+            Release::Withheld { why } => (why.clone(), Duration::ZERO),
             // Nothing is wrong with the partner: another host may go on at once.
             Release::ShuttingDown => ("the host is shutting down".to_owned(), Duration::ZERO),
         };
@@ -172,7 +174,8 @@ pub(super) fn in_words(end: &End) -> String {
             Release::LookFailed { why }
             | Release::Host { why, .. }
             | Release::Attention { why }
-            | Release::NameBusy { why },
+            | Release::NameBusy { why }
+            | Release::Withheld { why },
         )
         | End::Nothing { why } => why.clone(),
         End::Released(Release::ShuttingDown) => "the host is shutting down".to_owned(),

@@ -13,6 +13,7 @@
 //! evidence that completed it, never "not delivered" without its proof.
 
 pub(crate) mod alert;
+mod conditions;
 mod evidence;
 mod family;
 pub(crate) mod held;
@@ -88,6 +89,7 @@ pub struct Record {
     scheduled: Option<OffsetDateTime>,
     /// What the destination's rules make it wait for, in a sentence.
     ruled: Option<String>,
+    conditions: waybill_rules::policy::Conditions,
     family: Family,
     partner: PartnerSide,
 }
@@ -104,6 +106,7 @@ impl Record {
         let held = held::is_held(pool, &job).await?;
         Ok(Self {
             held,
+            conditions: store::job_conditions(pool, job.id).await?,
             purged_at: store::retention::purged_at(pool, job.id).await?,
             partner: read_partner_side(pool, &job, &family).await?,
             cancellations: store::cancellations_of(pool, job.tenant, job.id).await?,
@@ -131,11 +134,15 @@ impl Record {
             return held::STATUS.to_owned();
         }
         let because = status_text::because(self.family.events(self.job.id));
-        status_text::status(&self.job, because.as_deref(), &self.queue_reason(), &self.partner)
+        let status = status_text::status(&self.job, because.as_deref(), &self.queue_reason(), &self.partner);
+        conditions::remarks(&self.job, &self.conditions).fold(status, |text, remark| text + " " + &remark)
     }
 
-    /// True if the partner answered against a delivery whose outcome is not known: no later look settles it.
+    /// True if it needs an approval, or the partner answered against a delivery whose outcome is not known.
     pub fn waits_for_a_person(&self) -> bool {
+        if conditions::awaits_approval(&self.job, &self.conditions) {
+            return true;
+        }
         let answer = self.partner.answer.as_ref();
         self.job.status == Status::OutcomeUnknown
             && answer.is_some_and(|answer| answer.kind != partner_side::AnswerKind::Accepted)
@@ -210,7 +217,11 @@ impl Story {
         } else {
             (
                 status_text::to_the_partner(job, record.family.key(job), &record.partner),
-                next::steps(job, &record.family, &record.partner, &record.queue_reason()),
+                conditions::steps(
+                    job,
+                    &record.conditions,
+                    next::steps(job, &record.family, &record.partner, &record.queue_reason()),
+                ),
             )
         };
         Self {

@@ -48,7 +48,8 @@ pub(super) async fn ruled(pool: &Pool, job: &Job) -> Result<Option<String>, Stor
     let period = rules.rate.map(|rate| Duration::from_secs(rate.seconds.into()));
     let Some(read) = store::policy_facts(pool, job.id, period).await? else { return Ok(None) };
     let facts = store::policy_input(&read, &rules);
-    Ok(match policy::evaluate(&facts) {
+    Ok(match policy::decide(&facts, &read.conditions) {
+        Decision::Later { code: "small_export" | "in_order" | "serial_held", sentence, .. } => Some(sentence),
         Decision::Later { after, code: "window_closed" | "rate_limited", sentence } => {
             let next = store::clock(pool).await? + after;
             Some(format!("{sentence} It is tried again soon after {}.", at(next)))
@@ -78,7 +79,7 @@ impl QueueReason<'_> {
         match (self.scheduled, self.blocked(job)) {
             (Some(time), Some(blocked)) => format!("It does not start before {}. {blocked}", at(time)),
             (Some(time), None) => format!("It does not start before {}. Then it waits for {}.", at(time), self.host()),
-            (None, Some(blocked)) => blocked,
+            (None, Some(blocked)) => self.ruled.map_or(blocked.clone(), |ruled| format!("{ruled} {blocked}")),
             (None, None) => match self.ruled {
                 Some(ruled) => ruled.to_owned(),
                 None => match &self.returned {

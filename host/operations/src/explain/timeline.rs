@@ -127,8 +127,12 @@ fn of_event(event: &AttemptEvent) -> String {
         EventKind::DeliveryAuthorized => {
             let bytes = detail.and_then(|detail| detail.pointer("/expected/bytes")).and_then(serde_json::Value::as_u64);
             let bytes = bytes.map_or_else(|| "an unknown number of".to_owned(), |bytes| bytes.to_string());
+            let rows = detail
+                .and_then(|detail| detail.get("rows")?.as_u64())
+                .map(|rows| format!(", {}", crate::words::counted(rows, "row")))
+                .unwrap_or_default();
             format!(
-                "Delivery was authorized: {}, {bytes} bytes, SHA-256 {}. From here on, it is too late to cancel.",
+                "Delivery was authorized: {}, {bytes} bytes, SHA-256 {}{rows}. From here on, it is too late to cancel.",
                 text("/expected/name"),
                 short(&text("/expected/sha256"))
             )

@@ -28,27 +28,18 @@ pub struct CreateRequest {
     pub not_before: Option<OffsetDateTime>,
     pub priority: i16,
     pub by: String,
-    pub from: store::Provenance,
+    pub from: store::CreationDetails,
 }
 
 pub async fn create(pool: &Pool, tenant: Uuid, request: CreateRequest) -> Result<store::Made, OperationError> {
-    let no_destination = || {
-        let advice = ". If its bundle is new, start a host that has it first, and wait until it reports that the bundle is served";
-        OperationError::not_found("NoSuchDestination", destinations::missing(tenant, &request.destination).text(advice))
-    };
-    let mut terms = store::naming_terms(pool, tenant, &request.destination).await?;
-    if terms.is_none()
-        && let Some(id) = destinations::resolve(pool, tenant, &request.destination).await?
-    {
-        terms = store::naming_terms(pool, tenant, &id.to_string()).await?;
+    let terms = terms_of(pool, tenant, &request.destination).await?;
+    if terms.needs_file && request.from.upload.is_none() {
+        return Err(OperationError::invalid(
+            "this destination gets only finished files; give one with --file, or send it to /v1/files",
+        ));
     }
-    let terms = terms.ok_or_else(no_destination)?;
     let delivery_key = request.delivery_key.clone().unwrap_or_else(|| Uuid::new_v4().simple().to_string());
-    let forbidden = serde_json::from_value::<Option<KeyPattern>>(terms.key_pattern.into())?
-        .filter(|pattern| !pattern.accepts(&delivery_key))
-        .map(|pattern| key_forbidden(&request, &pattern.to_string()))
-        .or(serde_json::from_value::<Option<NamePattern>>(terms.final_name.into())?
-            .and_then(|name| unportable(&name, &delivery_key)));
+    let forbidden = forbidden_key(&request, &terms, &delivery_key)?;
     let id = Uuid::now_v7();
     let job = NewJob {
         id,
@@ -69,7 +60,7 @@ pub async fn create(pool: &Pool, tenant: Uuid, request: CreateRequest) -> Result
         {
             Creation::Created => Ok(store::Made { job: id, delivery_key }),
             Creation::KeyTaken => Err(key_taken(pool, tenant, &delivery_key).await?),
-            Creation::NoSuchDestination => Err(no_destination()),
+            Creation::NoSuchDestination => Err(no_destination(tenant, &request.destination)),
         };
     };
     let names_delivery_key = request.delivery_key.is_some();
@@ -97,8 +88,36 @@ pub async fn create(pool: &Pool, tenant: Uuid, request: CreateRequest) -> Result
             Err(OperationError::try_again("InFlight", Message::new(text)))
         }
         CreatedOnce::KeyTaken => Err(key_taken(pool, tenant, &delivery_key).await?),
-        CreatedOnce::NoSuchDestination => Err(no_destination()),
+        CreatedOnce::NoSuchDestination => Err(no_destination(tenant, &request.destination)),
     }
+}
+
+pub(super) async fn terms_of(pool: &Pool, tenant: Uuid, typed: &str) -> Result<store::NamingTerms, OperationError> {
+    let mut terms = store::naming_terms(pool, tenant, typed).await?;
+    if terms.is_none()
+        && let Some(id) = destinations::resolve(pool, tenant, typed).await?
+    {
+        terms = store::naming_terms(pool, tenant, &id.to_string()).await?;
+    }
+    terms.ok_or_else(|| no_destination(tenant, typed))
+}
+
+fn no_destination(tenant: Uuid, typed: &str) -> OperationError {
+    let advice =
+        ". If its bundle is new, start a host that has it first, and wait until it reports that the bundle is served";
+    OperationError::not_found("NoSuchDestination", destinations::missing(tenant, typed).text(advice))
+}
+
+pub(super) fn forbidden_key(
+    request: &CreateRequest,
+    terms: &store::NamingTerms,
+    key: &str,
+) -> serde_json::Result<Option<OperationError>> {
+    let keys: Option<KeyPattern> = serde_json::from_value(terms.key_pattern.clone().into())?;
+    let name: Option<NamePattern> = serde_json::from_value(terms.final_name.clone().into())?;
+    let unwanted =
+        keys.filter(|pattern| !pattern.accepts(key)).map(|pattern| key_forbidden(request, &pattern.to_string()));
+    Ok(unwanted.or(name.and_then(|name| unportable(&name, key))))
 }
 
 /// The refusal of a key that would make a name which the contract does not allow.

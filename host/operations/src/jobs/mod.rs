@@ -11,6 +11,7 @@ mod read;
 mod reconcile;
 mod replace;
 mod unsent;
+mod upload;
 
 pub use cancel::{CancelAnswer, CancelRequest, cancel};
 pub use correct::{correct, correction_consequence};
@@ -23,3 +24,4 @@ pub use read::{JobList, JobQuery, JobSummary, find, list, record, resolve, show}
 pub use reconcile::{reconcile, reconciliation_consequence};
 pub use replace::{ReplaceRequest, Replacement, replace};
 pub use unsent::{BulkReplacement, BulkRequest, replace_unsent};
+pub use upload::create_with_file;

@@ -23,7 +23,18 @@ pub async fn show(pool: &Pool, job: JobRef) -> Result<JobSummary, OperationError
     let partner = explain::read_partner_side(pool, &job, &family).await?;
     let awaited = partner.awaited.map(explain::Awaited::sentence);
     let alert = held(pool, &job).await?.or(partner.alert.as_ref().map(Alert::sentence));
-    Ok(JobSummary { answer: partner.answer, awaited, alert, ..JobSummary::of(&job) })
+    let waybill_rules::policy::Conditions { rows, serial, deadline, not_after, .. } =
+        store::job_conditions(pool, job.id).await?;
+    Ok(JobSummary {
+        rows,
+        serial,
+        deadline: deadline.map(Timestamp),
+        not_after: not_after.map(Timestamp),
+        answer: partner.answer,
+        awaited,
+        alert,
+        ..JobSummary::of(&job)
+    })
 }
 
 /// Everything that is recorded about a job, from which [`explain::Story`] is made.
@@ -124,6 +135,15 @@ pub struct JobSummary {
     /// Its own start time, if it has one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub not_before: Option<Timestamp>,
+    /// This and the next three are left out of lists.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub rows: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub serial: Option<i64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub deadline: Option<Timestamp>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub not_after: Option<Timestamp>,
     pub attempts: i32,
     pub file: Option<String>,
     pub bytes: Option<u64>,
@@ -161,6 +181,10 @@ impl JobSummary {
             sha256: job.expected.as_ref().map(|file| file.sha256.to_string()),
             answer: None,
             awaited: None,
+            rows: None,
+            serial: None,
+            deadline: None,
+            not_after: None,
             alert: None,
             rejection: job.rejection.clone(),
             replaces: job.replaces,

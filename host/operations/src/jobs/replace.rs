@@ -40,6 +40,9 @@ pub struct Replacement {
 pub async fn replace(pool: &Pool, job: JobRef, request: ReplaceRequest) -> Result<Replacement, OperationError> {
     let job = find(pool, job).await?;
     super::read::require_history(pool, &job).await?;
+    if let Some(why) = store::job_conditions(pool, job.id).await?.bars_replacement() {
+        return Err(OperationError::conflict("NotReplaceable", Message::new(why).text(" Create a new job instead.")));
+    }
     let original = JobRef { tenant: job.tenant, id: job.replaces.unwrap_or(job.id) };
     let note = job
         .replaces

@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 
 use serde::Serialize;
 use waybill_plugin::{Examined, Limits, Manifest};
-use waybill_rules::job::contract::Contract;
+use waybill_rules::job::contract::{Contract, SmallExportRule};
 use waybill_rules::job::names::NamePattern;
 
 /// A bundle, for people and for scripts.
@@ -152,6 +152,18 @@ fn in_words(contract: &Contract) -> Vec<String> {
         let names = acknowledgment.names().map(word).collect::<Vec<_>>().join(" or ");
         said.push(format!("the partner answers with the file {names}, within {} s", acknowledgment.period.as_secs()));
     }
+    let fate = |rule| match rule {
+        Some(SmallExportRule::Deliver) => "is sent",
+        Some(SmallExportRule::Skip) => "is skipped",
+        Some(SmallExportRule::Wait) | None => "waits for approval",
+    };
+    said.extend(contract.empty.map(|rule| format!("an export without rows {}", fate(Some(rule)))));
+    said.extend(contract.min_rows.map(|rows| format!("an export of fewer than {rows} rows {}", fate(contract.small))));
+    said.extend(
+        contract
+            .min_percent
+            .map(|part| format!("an export below {part}% of the last one's rows {}", fate(contract.small))),
+    );
     if said.is_empty() {
         said.push("the partner promises nothing".to_owned());
     }

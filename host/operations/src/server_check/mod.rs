@@ -1,5 +1,6 @@
 //! A destination's server held against its contract: checked now, or by the check on record.
 
+mod keys;
 mod queries;
 mod recorded;
 mod run;

@@ -50,6 +50,7 @@ fn next(error: &SourceError) -> &'static str {
         | SourceError::ManyStatements
         | SourceError::MissingParameter { .. }
         | SourceError::TenantIsBound { .. }
+        | SourceError::Upload { .. }
         | SourceError::Unreadable { .. } => "correct the query's `sql` in destinations.toml",
     }
 }

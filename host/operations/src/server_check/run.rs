@@ -67,7 +67,17 @@ pub async fn check(
     let (reached, described) = tokio::join!(reach(destination, manifest), destination.describe_queries(QUERY_WITHIN));
     let recorded = store::keep_check(pool, finished(destination, by, &reached)?).await?;
     let state = store::destination_state(pool, destination.id).await?;
-    Ok(report(destination, manifest, reached, queries::findings(described), recorded, state))
+    let mut report = report(destination, manifest, reached, queries::findings(described), recorded, state);
+    let own = destination.clone();
+    if let Some(keys) = tokio::task::spawn_blocking(move || super::keys::finding(&own)).await? {
+        if keys.stands == Standing::Contradicts && report.refusal.is_none() {
+            (report.outcome, report.refusal, report.problem) =
+                ("NotPossible", Some(RefusalKind::Conflict), Some(keys.sentence));
+        } else {
+            report.findings.push(keys);
+        }
+    }
+    Ok(report)
 }
 
 /// Checks only the server of a destination that no host knows yet.

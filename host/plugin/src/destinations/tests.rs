@@ -20,6 +20,7 @@ fn read(text: &str) -> Result<Vec<Destination>, DocumentError> {
     )
     .unwrap();
     let shared = Shared {
+        spellings: Vec::new(),
         manifest: &manifest,
         builder: Sha256([1; 32]),
         destination: Sha256([2; 32]),

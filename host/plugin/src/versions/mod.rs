@@ -5,6 +5,7 @@
 
 mod v0_1;
 mod v0_2;
+mod v0_3;
 
 use std::sync::Arc;
 
@@ -17,6 +18,7 @@ use super::bindings::evidence::{Listing, Observation, Receipt};
 use super::bindings::types::{Failure, FileFacts, Job};
 use super::component::ContractVersion;
 use super::worlds::State;
+use crate::bindings::settings::Declaration;
 use crate::resources::OutputFile;
 
 /// A call's end: a trap, the plugin's failure, or what it returned.
@@ -28,16 +30,28 @@ type File = Resource<OutputFile>;
 type Look = Resource<Reader>;
 type Put = Resource<Writer>;
 
+/// Before 0.3.0, a plugin says nothing of its settings.
+#[async_trait]
+pub(super) trait Configurable: Send + Sync {
+    async fn settings(&self, _: In<'_>) -> wasmtime::Result<Option<Vec<Declaration>>> {
+        Ok(None)
+    }
+
+    async fn check(&self, _: In<'_>, _: &Job) -> Answer<()> {
+        Ok(Ok(()))
+    }
+}
+
 /// A builder that is ready to be called.
 #[async_trait]
-pub(super) trait BuilderWorld: Send + Sync {
+pub(super) trait BuilderWorld: Configurable {
     /// The rows that the builder counted.
     async fn build(&self, store: In<'_>, job: &Job, file: File) -> Answer<u64>;
 }
 
 /// A destination plugin that is ready to be called.
 #[async_trait]
-pub(super) trait DestinationWorld: Send + Sync {
+pub(super) trait DestinationWorld: Configurable {
     async fn final_name(&self, store: In<'_>, job: &Job) -> Answer<String>;
     async fn baseline(&self, store: In<'_>, job: &Job, name: &str, look: Look) -> Answer<Listing>;
     async fn deliver(&self, store: In<'_>, of: &Delivery, before: &Listing, look: Look, send: Put) -> Answer<Receipt>;
@@ -57,6 +71,7 @@ pub(super) fn builder(version: ContractVersion, of: InstancePre<State>) -> wasmt
     Ok(match version {
         ContractVersion::V0_1_0 => Arc::new(v0_1::BuilderPre::new(of)?),
         ContractVersion::V0_2_0 => Arc::new(v0_2::BuilderPre::new(of)?),
+        ContractVersion::V0_3_0 => Arc::new(v0_3::BuilderPre::new(of)?),
     })
 }
 
@@ -68,5 +83,6 @@ pub(super) fn destination(
     Ok(match version {
         ContractVersion::V0_1_0 => Arc::new(v0_1::DestinationPre::new(of)?),
         ContractVersion::V0_2_0 => Arc::new(v0_2::DestinationPre::new(of)?),
+        ContractVersion::V0_3_0 => Arc::new(v0_3::DestinationPre::new(of)?),
     })
 }

@@ -112,6 +112,9 @@ fn failure(failure: earlier::Failure) -> types::Failure {
     }
 }
 
+impl super::Configurable for BuilderPre<State> {}
+impl super::Configurable for DestinationPre<State> {}
+
 #[cfg(test)]
 mod tests {
     use super::*;

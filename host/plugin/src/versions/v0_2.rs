@@ -1,13 +1,45 @@
-//! 0.2.0, the newest: nothing is converted.
+//! 0.2.0: it has no declarations, input or packed rows. Its types are the newest.
 
 use async_trait::async_trait;
 
+pub(super) use self::builder::BuilderPre;
+pub(super) use self::destination::DestinationPre;
 use super::{Answer, BuilderWorld, Delivery, DestinationWorld, File, In, Look, Put};
-pub(super) use crate::bindings::builder::BuilderPre;
-pub(super) use crate::bindings::destination::DestinationPre;
 use crate::bindings::evidence::{Listing, Observation, Receipt};
 use crate::bindings::types::Job;
 use crate::worlds::State;
+
+mod builder {
+    wasmtime::component::bindgen!({
+        path: "../../wit/0.2.0",
+        world: "builder",
+        imports: { default: async | trappable },
+        exports: { default: async },
+        with: {
+            "waybill:partner/types": crate::bindings::builder::waybill::partner::types,
+            "waybill:partner/source": crate::bindings::builder::waybill::partner::source,
+            "waybill:partner/output": crate::bindings::builder::waybill::partner::output,
+            "waybill:partner/entropy": crate::bindings::builder::waybill::partner::entropy,
+            "waybill:partner/log": crate::bindings::builder::waybill::partner::log,
+        },
+    });
+}
+
+#[expect(clippy::too_many_arguments, reason = "generated code")]
+mod destination {
+    wasmtime::component::bindgen!({
+        path: "../../wit/0.2.0",
+        world: "destination",
+        imports: { default: async | trappable },
+        exports: { default: async },
+        with: {
+            "waybill:partner/types": crate::bindings::builder::waybill::partner::types,
+            "waybill:partner/log": crate::bindings::builder::waybill::partner::log,
+            "waybill:partner/remote": crate::bindings::destination::waybill::partner::remote,
+            "waybill:partner/evidence": crate::bindings::destination::waybill::partner::evidence,
+        },
+    });
+}
 
 #[async_trait]
 impl BuilderWorld for BuilderPre<State> {
@@ -37,3 +69,6 @@ impl DestinationWorld for DestinationPre<State> {
         instance.call_observe(store, &of.job, &of.expected, before, &of.auxiliary, look).await
     }
 }
+
+impl super::Configurable for BuilderPre<State> {}
+impl super::Configurable for DestinationPre<State> {}

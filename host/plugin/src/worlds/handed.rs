@@ -8,7 +8,7 @@ use std::collections::{BTreeSet, VecDeque};
 use std::ops::Range;
 
 use waybill_rules::job::evidence::A_VALUE;
-use waybill_source::Value;
+use waybill_source::{Batch, Value};
 
 /// Bytes of values that are remembered, the newest; a batch of a thousand rows has about a quarter of that.
 const MOST_BYTES: usize = 1 << 20;
@@ -27,9 +27,29 @@ pub struct Handed {
     /// The lengths of those that still count, which are the last `bytes` of the text.
     lengths: VecDeque<usize>,
     bytes: usize,
+    /// The latest batches, and which of their columns are JSON. They are taken apart only when they are needed.
+    packed: VecDeque<(Vec<bool>, Batch)>,
+    packed_bytes: usize,
 }
 
 impl Handed {
+    pub(super) fn remember_packed(&mut self, json: Vec<bool>, batch: Batch) {
+        self.packed_bytes += batch.bytes();
+        self.packed.push_back((json, batch));
+        while let Some((_, oldest)) =
+            self.packed.pop_front_if(|(_, oldest)| self.packed_bytes - oldest.bytes() >= MOST_BYTES)
+        {
+            self.packed_bytes -= oldest.bytes();
+        }
+    }
+
+    pub(super) fn unpack(&mut self) {
+        self.packed_bytes = 0;
+        for (json, batch) in std::mem::take(&mut self.packed) {
+            self.remember(&json, &batch.rows(json.len()));
+        }
+    }
+
     /// `json` says which columns hold documents: a guest's words quote what is in them.
     pub(super) fn remember(&mut self, json: &[bool], batch: &[Vec<Value>]) {
         for row in batch {
@@ -98,6 +118,11 @@ impl Handed {
     /// The text without the values. One that lies within a name of the host's own (`own`) stays: it says nothing that the host
     /// does not say itself, and a name that is compared must stay what it is.
     pub(super) fn without(&self, text: &str, own: &[String]) -> String {
+        if !self.packed.is_empty() {
+            let mut whole = self.clone();
+            whole.unpack();
+            return whole.without(text, own);
+        }
         let own: Vec<Range<usize>> = own.iter().flat_map(|name| places(text, name)).collect();
         let is_own = |place: &Range<usize>| own.iter().any(|own| own.start <= place.start && place.end <= own.end);
         // Each once: a column that holds the same in every row must not cost the host a list of all of them.

@@ -1,6 +1,6 @@
 //! What a component of each world is linked with, under the names that its version of the contract gives them.
 //!
-//! All versions that are served import the same interfaces with the same types, so one implementation serves them under
+//! What several versions import has the same types in each, so one implementation serves them under
 //! each version's names. A version that needs another implementation gets one here; the linker compares types when a
 //! component is prepared, so nothing is served by mistake.
 
@@ -9,16 +9,16 @@ use wasmtime::component::{Linker, Resource, ResourceType};
 use waybill_remote::{Reader, Writer};
 
 use super::State;
-use crate::bindings::{entropy, log, output, remote, source, types};
+use crate::bindings::{entropy, input, log, output, remote, source, types};
 use crate::component::{ContractVersion, PACKAGE};
 use crate::part::Part;
 use crate::resources::{OpenRows, OutputFile};
 
 /// Links one function: its name in the contract, the method that answers, and the types of its arguments.
 macro_rules! function {
-    ($interface:expr, $name:literal, $method:path, $($argument:ident: $of:ty),+) => {
-        $interface.func_wrap_async($name, |mut store: StoreContextMut<'_, State>, ($($argument,)+): ($($of,)+)| {
-            Box::new(async move { $method(store.data_mut(), $($argument),+).await.map(|answer| (answer,)) })
+    ($interface:expr, $name:literal, $method:path, $($argument:ident: $of:ty),*) => {
+        $interface.func_wrap_async($name, |mut store: StoreContextMut<'_, State>, ($($argument,)*): ($($of,)*)| {
+            Box::new(async move { $method(store.data_mut(), $($argument),*).await.map(|answer| (answer,)) })
         })?
     };
 }
@@ -36,6 +36,7 @@ macro_rules! resource {
 pub(crate) fn link(linker: &mut Linker<State>, world: Part, version: ContractVersion) -> wasmtime::Result<()> {
     let name = |interface: &str| format!("{PACKAGE}/{interface}@{}", version.name());
     let _types_only = linker.instance(&name("types"))?;
+    let _types_only = linker.instance(&name("settings"))?;
     linker.instance(&name("log"))?.func_wrap_async(
         "write",
         |mut store: StoreContextMut<'_, State>, (level, message): (log::Level, String)| {
@@ -54,6 +55,11 @@ fn builder(linker: &mut Linker<State>, name: impl Fn(&str) -> String) -> wasmtim
     function!(instance, "open", source::Host::open, query: String, parameters: Vec<types::Setting>);
     function!(instance, "[method]rows.columns", source::HostRows::columns, rows: Resource<OpenRows>);
     function!(instance, "[method]rows.next", source::HostRows::next, rows: Resource<OpenRows>, most: u32);
+    function!(instance, "[method]rows.next-batch", source::HostRows::next_batch, rows: Resource<OpenRows>);
+
+    let mut instance = linker.instance(&name("input"))?;
+    function!(instance, "size", input::Host::size,);
+    function!(instance, "read", input::Host::read, offset: u64, most: u32);
     let mut instance = linker.instance(&name("output"))?;
     resource!(instance, "file", OutputFile, output::HostFile::drop);
     function!(instance, "[method]file.write", output::HostFile::write, file: Resource<OutputFile>, bytes: Vec<u8>);

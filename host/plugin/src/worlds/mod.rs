@@ -7,6 +7,7 @@
 mod convert;
 mod entropy;
 mod handed;
+mod input;
 pub(super) mod link;
 mod log;
 pub(super) mod output;
@@ -45,6 +46,7 @@ const WORDS: [&str; 7] = ["accepted", "refused", "duplicate", "pending", "file",
 /// What one call has in its hands.
 pub(super) struct State {
     pub(crate) source_wait: SourceWait,
+    pub(crate) input: Option<waybill_spool::SpoolFile>,
     pub(super) table: ResourceTable,
     pub(super) consumption: Consumption,
     pub(super) usage: Usage,
@@ -90,6 +92,7 @@ impl State {
             handed: Arc::default(),
             own: Vec::new(),
             source: None,
+            input: None,
             output: None,
             queries: 0,
             source_wait: SourceWait::default(),
@@ -170,7 +173,8 @@ impl State {
     }
 
     /// The file, and the data that came on the way to it.
-    pub(super) fn into_built(self) -> Option<(Draft, Arc<Handed>)> {
+    pub(super) fn into_built(mut self) -> Option<(Draft, Arc<Handed>)> {
+        Arc::make_mut(&mut self.handed).unpack();
         Some((self.output?.into_draft(), self.handed))
     }
 
@@ -208,4 +212,5 @@ impl State {
 
 /// These interfaces have no functions, so nothing can be called on them.
 impl bindings::types::Host for State {}
+impl bindings::settings::Host for State {}
 impl bindings::evidence::Host for State {}

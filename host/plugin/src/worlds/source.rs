@@ -6,7 +6,7 @@ use wasmtime::component::Resource;
 use waybill_source::{self as source, SourceError};
 
 use super::{QUERIES, State};
-use crate::bindings::source::{Column, Host, HostRows, Value};
+use crate::bindings::source::{Batch, Column, Host, HostRows, Value};
 use crate::bindings::types::{Failure, Setting};
 use crate::call_error::{Fault, HostTrap, LimitKind};
 use crate::resources::OpenRows;
@@ -48,6 +48,21 @@ impl Host for State {
 }
 
 impl HostRows for State {
+    async fn next_batch(&mut self, rows: Resource<OpenRows>) -> wasmtime::Result<Result<Batch, Failure>> {
+        self.usage.host_call("rows.next");
+        let open = self.table.get_mut(&rows)?;
+        let batch = self.source_wait.during(open.rows.next_batch()).await;
+        open.ended = batch.as_ref().map_or(true, |batch| batch.cells.is_empty());
+        let json = open.rows.columns().iter().map(|column| column.of == "json").collect();
+        Ok(batch.map_err(|error| self.failure(&error)).map(|batch| {
+            if !batch.cells.is_empty() {
+                self.settle_last_error();
+                Arc::make_mut(&mut self.handed).remember_packed(json, batch.clone());
+            }
+            Batch { text: batch.text, cells: batch.cells }
+        }))
+    }
+
     async fn columns(&mut self, rows: Resource<OpenRows>) -> wasmtime::Result<Vec<Column>> {
         let columns = self.table.get(&rows)?.rows.columns();
         Ok(columns.iter().map(|column| Column { name: column.name.clone(), of: column.of.clone() }).collect())
@@ -141,7 +156,8 @@ impl State {
                 self.note_fault(Fault::Rows { what: text.clone() });
                 Failure::Refused(text)
             }
-            SourceError::Unreadable { .. }
+            SourceError::Upload { .. }
+            | SourceError::Unreadable { .. }
             | SourceError::Address { .. }
             | SourceError::Login { .. }
             | SourceError::Forbidden { .. }

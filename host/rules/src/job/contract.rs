@@ -44,6 +44,17 @@ pub struct Contract {
     /// The server takes names that Windows does not, such as one with a colon.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub any_names: bool,
+    /// What an export without rows means.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub empty: Option<SmallExportRule>,
+    /// What one below `min_rows` or `min_percent` means; by default it waits.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub small: Option<SmallExportRule>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub min_rows: Option<u64>,
+    /// Of the destination's last delivery.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub min_percent: Option<u16>,
     /// The partner's acknowledgment files.
     pub acknowledgment: Option<Acknowledgment>,
     /// Files that the partner expects beside the data file, in order.
@@ -73,6 +84,16 @@ pub struct Acknowledgment {
     /// How long after a delivery an acknowledgment may come.
     #[serde(with = "required_seconds", rename = "period_seconds")]
     pub period: Duration,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum SmallExportRule {
+    Deliver,
+    /// The job ends without a file.
+    Skip,
+    /// For a person's approval.
+    Wait,
 }
 
 impl Acknowledgment {

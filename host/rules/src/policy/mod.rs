@@ -8,10 +8,12 @@
 //! It rejects only what no waiting can mend on these terms. A missing plugin, a disabled destination or a partner that
 //! does not answer is always `Later`.
 
+mod conditions;
 mod delay;
 mod evaluate;
 mod rules;
 
+pub use conditions::{Conditions, Upload, decide};
 pub use delay::{growing_delay, with_jitter};
 pub use evaluate::{Clock, Decision, DestinationFacts, Facts, Load, Pause, Rejection, State, evaluate, is_probe};
 pub use rules::{DestinationRules, Rate, RulesError, TimeOfDay, Weekday, Window};

@@ -27,6 +27,26 @@ pub struct DestinationRules {
     /// The keys that a job's scope may have. None: any.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub scope: Option<BTreeSet<String>>,
+    /// False: no job may bring a file of its own.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub files: Option<bool>,
+    /// One job at a time, in the order of their creation.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub in_order: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub serial: Option<Serial>,
+    /// The destination's, in which its windows are meant.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub time_zone: Option<crate::zone::Zone>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub schedules: Vec<crate::schedule::Schedule>,
+}
+
+/// Each delivery key gets the next number when its turn comes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Serial {
+    pub first: u32,
 }
 
 /// A daily window; one that ends before it begins crosses midnight and belongs to the day on which it begins.
@@ -70,7 +90,7 @@ pub struct TimeOfDay {
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum RulesError {
-    #[error("{text:?} is not a time of day; write it as HH:MM in UTC, from 00:00 to 24:00")]
+    #[error("{text:?} is not a time of day; write it as HH:MM, from 00:00 to 24:00")]
     NotATime { text: String },
     #[error("a rate needs at least one job and one second; to stop deliveries, disable the destination")]
     EmptyRate,
@@ -110,7 +130,9 @@ impl TryFrom<String> for TimeOfDay {
         };
         let minute = text
             .split_once(':')
-            .and_then(|(hours, minutes)| two_digits(hours).zip(two_digits(minutes)))
+            .and_then(|(hours, minutes)| {
+                two_digits(&format!("{hours:0>2}")).filter(|_| !hours.is_empty()).zip(two_digits(minutes))
+            })
             .filter(|(_, minutes)| *minutes < 60)
             .map(|(hours, minutes)| hours * 60 + minutes)
             .filter(|minute| u32::from(*minute) <= DAY);
@@ -183,7 +205,7 @@ mod tests {
     fn what_cannot_be_meant_is_refused_in_a_sentence() {
         for (text, says) in [
             ("[[window]]\nfrom = '25:00'\nto = '04:00'", "HH:MM"),
-            ("[[window]]\nfrom = '7:00'\nto = '04:00'", "HH:MM"),
+            ("[[window]]\nfrom = '7:0'\nto = '04:00'", "HH:MM"),
             ("[[window]]\nfrom = '07:60'\nto = '24:00'", "HH:MM"),
             ("rate = { jobs = 0, seconds = 60 }", "disable the destination"),
             ("raet = { jobs = 1, seconds = 60 }", "raet"),

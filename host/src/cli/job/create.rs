@@ -18,6 +18,9 @@ pub(in crate::cli) struct Create {
     /// The destination's name, or its id from destinations.toml.
     #[arg(long)]
     destination: String,
+    /// Deliver this finished file. It is stored first, so you can remove it once the job is created.
+    #[arg(long, value_name = "PATH")]
+    file: Option<std::path::PathBuf>,
     /// A parameter of the export, as the partner's bundle defines it. Repeat for several.
     #[arg(long, value_name = "NAME=VALUE", value_parser = pair)]
     scope: Vec<(String, String)>,
@@ -31,6 +34,12 @@ pub(in crate::cli) struct Create {
     /// Do not start before this time (with its zone, for example 2026-12-01T06:00Z).
     #[arg(long, value_parser = timestamp)]
     not_before: Option<Timestamp>,
+    /// Raise an alert if it is not delivered by this time (RFC 3339).
+    #[arg(long, value_name = "TIME", value_parser = timestamp)]
+    deadline: Option<Timestamp>,
+    /// Do not let the file leave after this time (RFC 3339).
+    #[arg(long, value_name = "TIME", value_parser = timestamp)]
+    not_after: Option<Timestamp>,
     /// Jobs with a higher priority start first.
     #[arg(long, default_value_t = 0, allow_negative_numbers = true)]
     priority: i16,
@@ -44,14 +53,34 @@ pub(in crate::cli) struct Create {
 impl Create {
     pub async fn run(self, backend: &Backend, output: Output) -> anyhow::Result<Ended> {
         let session = backend.open(Role::Api, &self.tenant, Some(&self.by)).await?;
-        let request = job_changes::CreateJob {
-            destination: self.destination,
-            scope: self.scope.into_iter().collect(),
-            delivery_key: self.key,
-            not_before: self.not_before,
-            priority: self.priority,
+        let Self { destination, scope, key: delivery_key, not_before, deadline, not_after, priority, .. } = self;
+        let created = if let Some(path) = &self.file {
+            let scope = scope.iter().map(|(name, value)| format!("{name}={value}")).collect();
+            let request = job_changes::SendFile {
+                destination,
+                delivery_key,
+                sha256: None,
+                scope,
+                not_before,
+                deadline,
+                not_after,
+                priority,
+            };
+            session
+                .call_once(request, self.idempotency_key, Some(super::file::open(path, !output.is_json()).await?))
+                .await?
+        } else {
+            let request = job_changes::CreateJob {
+                destination,
+                scope: scope.into_iter().collect(),
+                delivery_key,
+                not_before,
+                deadline,
+                not_after,
+                priority,
+            };
+            session.call_once(request, self.idempotency_key, None).await?
         };
-        let created = session.call_once(request, self.idempotency_key).await?;
         let text = format!("created job {}\ndelivery key  {}", created.job.id, created.delivery_key);
         if self.wait {
             output.follow(&created, || text)?;

@@ -7,6 +7,7 @@ mod correct;
 mod create;
 mod decide;
 mod edit;
+mod file;
 mod list;
 mod look;
 mod reconcile;
@@ -80,6 +81,16 @@ Exit code 0: canceled, or asked to stop; 3: no such job; 4: too late, or it had 
 with the same --request-id."
     )]
     Cancel(cancel::Cancel),
+    /// Let an export leave that waits because it is empty or much smaller than expected.
+    #[command(
+        after_help = "Example:\n  waybill job approve 018f… --reason 'no orders on a holiday' --as ada@example.com\n\nExit code 0: approved; 3: no such job; 4: it does not wait for that."
+    )]
+    Approve(super::holds::WaitingJob),
+    /// Let later jobs of an ordered destination pass a failed one, which can then no longer be replaced.
+    #[command(
+        after_help = "Example:\n  waybill job release 018f… --reason 'paid by hand' --as ada@example.com\n\nIts serial number goes to the next job, unless a file with it may have arrived.\nExit code 0: released; 3: no such job; 4: it holds nothing up."
+    )]
+    Release(super::holds::WaitingJob),
     /// Deliver a job's file again, with a replacement job.
     ///
     /// Use this for a job that is `OutcomeUnknown`, or Failed with `BuildFailed`, `AttemptsExhausted` or `NotDelivered`, after
@@ -130,6 +141,8 @@ impl JobCommand {
             Self::ReplaceUnsent(command) => Box::pin(command.run(backend, output)).await,
             Self::Reconcile(command) => Box::pin(command.run(backend, output)).await,
             Self::Correct(command) => Box::pin(command.run(backend, output)).await,
+            Self::Approve(command) => command.approve(backend, output).await,
+            Self::Release(command) => command.release(backend, output).await,
             Self::Show(target) => show::show(backend, target, output).await,
             Self::Explain(target) => show::explain(backend, target, output).await,
             Self::History(target) => show::history(backend, target).await,

@@ -25,6 +25,10 @@ pub(super) async fn show(backend: &Backend, target: OneJob, output: Output) -> a
         if let (Some(file), Some(bytes), Some(sha256)) = (&shown.file, shown.bytes, &shown.sha256) {
             lines.push(format!("file          {file}, {bytes} bytes, SHA-256 {sha256}"));
         }
+        lines.extend(shown.rows.map(|rows| format!("rows          {rows}")));
+        lines.extend(shown.serial.map(|number| format!("serial        {number}")));
+        lines.extend(shown.deadline.map(|time| format!("deadline      {time}")));
+        lines.extend(shown.not_after.map(|time| format!("not after     {time}")));
         lines.extend(shown.alert.iter().map(|alert| format!("note          {alert}")));
         if let Some(answer) = &shown.answer {
             lines.push(format!("partner       {}", answer.in_few_words()));

@@ -7,17 +7,17 @@ use waybill_operations::partners::describe;
 use waybill_plugin::{PluginSettings, Plugins, examine};
 
 use super::cached::Compiled;
-use super::options::misspelt;
 use super::sources::outdated;
 use crate::cli::output::{Ended, Output};
 
 pub(super) const HELP: &str = "Example:\n  waybill plugin inspect partners/northwind\n\n\
-destinations.toml is checked too, if there is one. Settings under [options], and which queries and columns the plugins read, are \
+destinations.toml is checked too, if there is one. Which queries and columns the plugins read is \
 up to the plugins and not checked here: use `waybill plugin test` for those.\n\n\
 Exit code 0: a host would serve it; 3: no such directory; 4: a host would refuse it.";
 
 /// What reading a bundle does not show.
-const UNKNOWN: &str = "\nNot checked: the settings under [options], and the queries and columns that the plugins read. `waybill plugin test` checks those.";
+const UNKNOWN: &str =
+    "\nNot checked: the queries and columns that the plugins read. `waybill plugin test` checks those.";
 
 #[derive(Debug, clap::Args)]
 pub(in crate::cli) struct Inspect {
@@ -46,6 +46,7 @@ impl Inspect {
         let path = directory.clone();
         let examined = tokio::task::spawn_blocking(move || examine(&path, operated)).await??;
         let mut described = describe(&examined);
+        let mut warnings = Vec::new();
         if described.problems.is_empty() {
             // What only the linker sees.
             let own = tempfile::tempdir().context("no temporary directory for compiled components could be created")?;
@@ -53,6 +54,7 @@ impl Inspect {
             let plugins = Plugins::open(&PluginSettings::new(cache_dir))?;
             let loaded =
                 if operated { plugins.load_one(&directory).await } else { plugins.load_alone(&directory).await };
+            warnings.extend(loaded.iter().flat_map(waybill_plugin::undeclared_warnings));
             described.problems.extend(loaded.err().map(|refused| refused.fault.to_string()));
         }
         let serves = described.problems.is_empty();
@@ -67,8 +69,7 @@ impl Inspect {
             };
             format!("{}\n{end}{}", described.in_words(), if serves { UNKNOWN } else { "" })
         })?;
-        let options = examined.manifest.as_ref().map(|manifest| misspelt(&manifest.options)).unwrap_or_default();
-        for warning in outdated(&directory).into_iter().chain(options) {
+        for warning in outdated(&directory).into_iter().chain(warnings) {
             output.notice(&warning);
         }
         Ok(if serves { Ended::Done } else { Ended::Refused })

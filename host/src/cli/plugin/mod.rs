@@ -10,7 +10,6 @@ mod cached;
 mod inspect;
 mod list;
 mod new;
-pub(super) mod options;
 mod sources;
 mod template;
 mod test;

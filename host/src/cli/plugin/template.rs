@@ -26,12 +26,12 @@ macro_rules! files {
 
 type Files = &'static [(&'static str, &'static str)];
 
-const CONTRACT: Files = files!("wit/0.2.0/": "partner.wit");
+const CONTRACT: Files = files!("wit/0.3.0/": "partner.wit");
 const GUEST: Files = files!("plugins/sdk/src/":
-    "bindings.rs", "builder.rs", "destination.rs", "failure.rs", "lib.rs", "log.rs", "output.rs", "panics.rs", "rows.rs",
-    "settings.rs", "template.rs", "testing.rs");
+    "bindings.rs", "builder.rs", "declaration.rs", "destination.rs", "failure.rs", "lib.rs", "log.rs", "output.rs", "panics.rs", "rows.rs",
+    "settings.rs", "template.rs", "testing.rs", "time.rs");
 const GUEST_TABLE: Files = files!("plugins/sdk/src/table/":
-    "charset.rs", "columns.rs", "compress.rs", "file.rs", "mod.rs", "query.rs", "spelling.rs", "words.rs");
+    "charset.rs", "columns.rs", "compress.rs", "decimal.rs", "file.rs", "mod.rs", "query.rs", "spelling.rs", "words.rs");
 const RUST_BUILDER: Files = files!("plugins/csv-builder/src/": "lib.rs", "options.rs", "table.rs");
 const RUST_DESTINATION: Files = files!("plugins/sftp-destination/src/": "done.rs", "lib.rs", "names.rs");
 const JAVASCRIPT: Files =
@@ -104,7 +104,7 @@ pub(super) fn files(partner: &str, language: Language, parts: &[Part]) -> anyhow
         add("waybill-guest/Cargo.toml", &manifest);
         for (name, text) in GUEST {
             // In the repository the contract lies two directories up, in one of its versions.
-            add(&format!("waybill-guest/src/{name}"), &text.replace("../../wit/0.2.0", "../wit"));
+            add(&format!("waybill-guest/src/{name}"), &text.replace("../../wit/0.3.0", "../wit"));
         }
         for (name, text) in GUEST_TABLE {
             add(&format!("waybill-guest/src/table/{name}"), text);
@@ -182,7 +182,7 @@ mod tests {
     #[test]
     fn every_source_of_the_examples_is_embedded() {
         for (folder, embedded) in [
-            ("wit/0.2.0", CONTRACT),
+            ("wit/0.3.0", CONTRACT),
             ("plugins/sdk/src", GUEST),
             ("plugins/sdk/src/table", GUEST_TABLE),
             ("plugins/csv-builder/src", RUST_BUILDER),

@@ -14,11 +14,9 @@ use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use junit::Junit;
 use serde_json::json;
 use waybill_operations::words::counted;
-use waybill_plugin::Manifest;
 use waybill_rehearsal::{Against, Options, Progress, Recording, RehearsalError, record_session, rehearse};
 
 use super::cached::Compiled;
-use super::options::misspelt;
 use super::sources::outdated;
 use crate::cli::output::{Ended, Output};
 
@@ -154,11 +152,7 @@ impl Test {
             }
         };
         bar.finish_and_clear();
-        // A manifest that cannot be read is told by the rehearsal itself.
-        let manifest = std::fs::read(bundle.join("partner.toml")).and_then(waybill_rules::text::from_file).ok();
-        let manifest = manifest.and_then(|text| Manifest::parse(&text).ok());
-        let options = manifest.map(|manifest| misspelt(&manifest.options)).unwrap_or_default();
-        for warning in outdated(&bundle).into_iter().chain(options) {
+        for warning in outdated(&bundle) {
             output.notice(&warning);
         }
         let (document, ended, why) = match rehearsed {

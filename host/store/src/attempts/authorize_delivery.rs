@@ -60,10 +60,20 @@ pub enum Authorization {
 
 /// Authorizes delivery for an attempt. Nothing was written unless it answers `Authorized`.
 pub async fn authorize_delivery(pool: &Pool, delivery: Delivery) -> Result<Authorization, StoreError> {
+    authorize_with_rows(pool, delivery, None).await
+}
+
+/// The same, with the builder's count for the record.
+pub async fn authorize_with_rows(
+    pool: &Pool,
+    delivery: Delivery,
+    rows: Option<u64>,
+) -> Result<Authorization, StoreError> {
     let bytes = i64::try_from(delivery.expected.bytes).map_err(|error| StoreError::unreadable(ACT, error))?;
     let place = Place::of(&delivery);
     let detail = serde_json::json!({
-        "expected": delivery.expected, "endpoint": delivery.endpoint, "directory": delivery.directory,
+        "expected": delivery.expected,
+        "rows": rows.and_then(|rows| i64::try_from(rows).ok()), "endpoint": delivery.endpoint, "directory": delivery.directory,
     });
     let Delivery { job, attempt, ref expected, reused, .. } = delivery;
     let boundary = Boundary {

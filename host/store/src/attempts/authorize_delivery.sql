@@ -11,6 +11,7 @@ authorized AS (
     SET status = 'Delivering',
         expected_file_name = $3,
         expected_file_bytes = $4,
+        row_count = ($10::jsonb ->> 'rows')::bigint,
         expected_file_sha256 = $5,
         delivery_authorized_at = clock_timestamp()
     WHERE job.id = $1
@@ -45,5 +46,5 @@ named AS (
                           THEN held.held_since ELSE excluded.held_since END),
 event AS (
     INSERT INTO export_attempt_events (job_id, attempt_id, kind, worker_id, detail, recorded_at)
-    SELECT id, attempt_id, 'DeliveryAuthorized', claimed_by, $10, delivery_authorized_at FROM authorized)
+    SELECT id, attempt_id, 'DeliveryAuthorized', claimed_by, jsonb_strip_nulls($10), delivery_authorized_at FROM authorized)
 SELECT id AS "id!" FROM authorized

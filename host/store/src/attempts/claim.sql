@@ -14,10 +14,11 @@ WITH claimed AS (
       AND job.version = $3
       AND coalesce(job.not_before <= clock_timestamp(), true)
       AND history_is_known(job.id, job.known_system, job.known_timeline, false)
-      AND EXISTS (SELECT FROM destinations AS destination WHERE destination.id = job.destination_id AND destination.enabled)
+      AND EXISTS (SELECT FROM destinations AS destination WHERE destination.id = job.destination_id AND destination.enabled
+                    AND (NOT destination.rules ? 'in_order' OR admit_in_order(job)))
       AND (SELECT admit_claim(destination_id, $2, $5) FROM export_jobs WHERE id = $1 AND status = 'Queued')
     RETURNING job.id, job.tenant_id, job.attempt_id, job.attempt_count, job.version, job.destination_id, job.delivery_key,
-              job.scope, job.created_at, job.claimed_by, job.replaces_job_id, job.overwrite_agreement_ref),
+              job.scope, job.created_at, job.occurrence, job.claimed_by, job.replaces_job_id, job.overwrite_agreement_ref),
 settled AS (
     DELETE FROM wakeups USING claimed WHERE wakeups.message_id = $7),
 event AS (
@@ -30,7 +31,7 @@ SELECT claimed.tenant_id AS "tenant_id!",
        claimed.destination_id AS "destination_id!",
        claimed.delivery_key AS "delivery_key!",
        claimed.scope AS "scope!",
-       coalesce(original.created_at, claimed.created_at) AS "created_at!",
+       coalesce(original.occurrence, original.created_at, claimed.occurrence, claimed.created_at) AS "created_at!",
        claimed.replaces_job_id AS "replaces_job_id?",
        claimed.overwrite_agreement_ref IS NOT NULL AS "overwrite_agreed!",
        original.expected_file_name AS "original_name?",

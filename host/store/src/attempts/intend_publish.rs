@@ -55,6 +55,10 @@ pub async fn intend_publish(pool: &Pool, job: Uuid, attempt: Uuid, form: Publish
                      WHERE id = $1 AND attempt_id = $2 AND status = 'Delivering' AND publish_intended_at IS NULL
                        AND history_is_known(id, known_system, known_timeline, false)
                        AND NOT EXISTS (SELECT FROM earlier WHERE earlier.status = 'Completed')
+                       AND NOT EXISTS (SELECT FROM deliveries AS key
+                                       WHERE (key.tenant_id, key.delivery_key) = (export_jobs.tenant_id, export_jobs.delivery_key)
+                                         AND key.not_after < clock_timestamp()
+                                         AND (replaces_job_id IS NULL OR standing_order_id IS NOT NULL))
                      RETURNING id, attempt_id, claimed_by, publish_intended_at)
                  INSERT INTO export_attempt_events (job_id, attempt_id, kind, worker_id, detail, recorded_at)
                  SELECT id, attempt_id, 'PublishIntended', claimed_by, $3, publish_intended_at FROM intended

@@ -2,12 +2,16 @@
 
 use std::time::Duration;
 
+use sqlx::types::Json;
 use uuid::Uuid;
 use waybill_rules::job::status::Status;
-use waybill_rules::policy::{Clock, DestinationFacts, DestinationRules, Facts, Load, Pause, State, Weekday};
+use waybill_rules::policy::{
+    Clock, Conditions, DestinationFacts, DestinationRules, Facts, Load, Pause, State, Weekday,
+};
 
 use crate::database::error::{StoreError, stored};
 use crate::database::pools::Pool;
+use crate::database::statement::run;
 use crate::destinations::destination_state::{DestinationPause, pause, seconds};
 
 const ACT: &str = "policy_facts";
@@ -48,6 +52,7 @@ pub struct PolicyFacts {
     pub sessions_limited: bool,
     /// The trace of the request that created the job.
     pub trace_parent: Option<String>,
+    pub conditions: Conditions,
 }
 
 /// Reads the facts; `None` if there is no such job. `rate_period`: that of the destination's rules; without one, starts
@@ -84,6 +89,7 @@ pub async fn policy_facts(
         rules: row.rules,
         sessions_limited: row.sessions_limited,
         trace_parent: row.trace_parent,
+        conditions: row.conditions.0,
     }))
 }
 
@@ -94,7 +100,10 @@ pub fn policy_input<'a>(read: &'a PolicyFacts, rules: &'a DestinationRules) -> F
         (None, Some(pause)) => State::Paused(Pause { left: pause.left, probing: pause.probing.is_some() }),
         (None, None) => State::Ready,
     };
-    let day = Weekday::ALL.get(usize::from(read.weekday)).copied().unwrap_or(Weekday::Monday);
+    const DAY: u32 = 86_400;
+    let offset = rules.time_zone.as_ref().map_or(0, |zone| zone.at(read.conditions.now).offset().seconds());
+    let local = ((u32::from(read.weekday) + 7) * DAY + read.second_of_day).saturating_add_signed(offset);
+    let day = Weekday::ALL.get((local / DAY % 7) as usize).copied().unwrap_or(Weekday::Monday);
     Facts {
         tenant: read.tenant,
         scope: &read.scope,
@@ -110,7 +119,17 @@ pub fn policy_input<'a>(read: &'a PolicyFacts, rules: &'a DestinationRules) -> F
             keys: None,
             load: Load { started: read.started, oldest: read.oldest_start },
         }),
-        clock: Clock { day, second: read.second_of_day },
+        clock: Clock { day, second: local % DAY },
         jitter: 0,
     }
+}
+
+/// Of a job that exists.
+pub async fn job_conditions(pool: &Pool, job: Uuid) -> Result<Conditions, StoreError> {
+    let query = sqlx::query_scalar!(
+        r#"-- store::job_conditions
+           SELECT job_conditions(job) AS "conditions!: Json<Conditions>" FROM export_jobs AS job WHERE id = $1"#,
+        job
+    );
+    Ok(run!(pool, "job_conditions", query.fetch_one)?.0)
 }

@@ -23,7 +23,8 @@ SELECT job.status,
        coalesce(extract(epoch FROM here.now - load.oldest), 0)::float8 AS "oldest_start!",
        destination.rules,
        EXISTS (SELECT FROM destination_limits WHERE destination_id = destination.id AND sessions IS NOT NULL) AS "sessions_limited!",
-       job.trace_parent
+       job.trace_parent,
+       job_conditions(job) AS "conditions!: Json<Conditions>"
 FROM here
 CROSS JOIN export_jobs AS job
 JOIN destinations AS destination ON destination.id = job.destination_id

@@ -42,6 +42,9 @@ pub struct NamingTerms {
     pub key_pattern: Option<String>,
     /// None if the contract allows any name.
     pub final_name: Option<String>,
+    pub takes_files: bool,
+    pub needs_file: bool,
+    pub output_mib: i64,
 }
 
 /// Reads them for a tenant's destination, given by name or id.
@@ -50,7 +53,10 @@ pub async fn naming_terms(pool: &Pool, tenant: Uuid, typed: &str) -> Result<Opti
         NamingTerms,
         r#"-- store::naming_terms
         SELECT id AS destination, manifest #>> '{names,key}' AS key_pattern,
-               CASE WHEN NOT contract @> '{"any_names": true}' THEN manifest #>> '{names,final}' END AS final_name
+               CASE WHEN NOT contract @> '{"any_names": true}' THEN manifest #>> '{names,final}' END AS final_name,
+                  NOT rules @> '{"files": false}' AS "takes_files!",
+                  manifest @> '{"builder": {"file": "builtin:file"}}' AS "needs_file!",
+                  coalesce((manifest #>> '{limits,output_mib}')::bigint, 0) AS "output_mib!"
         FROM destinations WHERE tenant_id = $1 AND (id = $2 OR ($2 IS NULL AND name = $3))"#,
         tenant,
         typed.parse::<Uuid>().ok(),

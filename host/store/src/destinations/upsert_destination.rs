@@ -41,7 +41,8 @@ pub struct JoinedDestination {
 
 /// Digests that may differ under one revision: the operator's part, and what follows from the manifest and from this
 /// program, which reads it.
-const FREE: [&str; 3] = ["settings", "contract", "checked"];
+const FREE: [&str; 4] = ["settings", "contract", "checked", SPELLINGS];
+const SPELLINGS: &str = "manifest_spellings";
 
 /// What came of joining.
 #[must_use = "only `Joined` is in force"]
@@ -186,7 +187,10 @@ async fn upsert_destination(
            AND destination.partner = excluded.partner
            AND (destination.revision < excluded.revision
                 OR (destination.revision = excluded.revision
-                    AND destination.digests - $11::text[] = excluded.digests - $11::text[]))",
+                    AND destination.digests - $11::text[] - 'manifest' = excluded.digests - $11::text[] - 'manifest'
+                    AND (destination.digests -> 'manifest' IS NOT DISTINCT FROM excluded.digests -> 'manifest'
+                         OR destination.digests -> 'manifest_spellings' = excluded.digests -> 'manifest_spellings'
+                         OR excluded.digests -> 'manifest_spellings' @> (destination.digests -> 'manifest'))))",
         joined.id,
         joined.tenant,
         joined.name,
@@ -248,5 +252,16 @@ pub fn differing_digests(one: &serde_json::Value, other: &serde_json::Value) -> 
     let names: BTreeSet<&String> =
         [one, other].into_iter().filter_map(|digests| digests.as_object()).flat_map(|digests| digests.keys()).collect();
     let differs = |name: &&String| !FREE.contains(&name.as_str()) && one.get(name.as_str()) != other.get(name.as_str());
-    names.into_iter().filter(differs).cloned().collect()
+    let spellings = |digests: &serde_json::Value| -> Vec<serde_json::Value> {
+        digests
+            .get(SPELLINGS)
+            .and_then(serde_json::Value::as_array)
+            .into_iter()
+            .flatten()
+            .chain(digests.get("manifest"))
+            .cloned()
+            .collect()
+    };
+    let same_manifest = spellings(one).iter().any(|digest| spellings(other).contains(digest));
+    names.into_iter().filter(differs).filter(|name| !(same_manifest && *name == "manifest")).cloned().collect()
 }

@@ -40,15 +40,18 @@ pub enum Creation {
 /// Creates a job. Sent again after a lost answer, with the same id, it says `Created` and makes no second one only if
 /// the row shows it; a caller that retries on its own sees `KeyTaken`.
 pub async fn create(pool: &Pool, job: NewJob) -> Result<Creation, StoreError> {
-    create_from(pool, job, Provenance::default()).await
+    create_from(pool, job, CreationDetails::default()).await
 }
 
-/// The request behind a job. With an origin, its entry in the audit commits with the job.
+/// Where a request came from, and what holds for all jobs of its key.
 #[derive(Debug, Clone, Default)]
-pub struct Provenance {
+pub struct CreationDetails {
     pub origin: Option<String>,
     pub request_id: Option<String>,
     pub trace_parent: Option<String>,
+    pub upload: Option<waybill_rules::policy::Upload>,
+    pub deadline: Option<OffsetDateTime>,
+    pub not_after: Option<OffsetDateTime>,
 }
 
 /// An idempotency key that commits with the job.
@@ -59,14 +62,14 @@ pub(crate) struct RequestKey {
 }
 
 /// [`create`], with the request on record.
-pub async fn create_from(pool: &Pool, job: NewJob, from: Provenance) -> Result<Creation, StoreError> {
+pub async fn create_from(pool: &Pool, job: NewJob, from: CreationDetails) -> Result<Creation, StoreError> {
     write(pool, job, from, None).await
 }
 
 pub(crate) async fn write(
     pool: &Pool,
     job: NewJob,
-    from: Provenance,
+    from: CreationDetails,
     key: Option<RequestKey>,
 ) -> Result<Creation, StoreError> {
     let boundary = Boundary {
@@ -94,7 +97,7 @@ pub(crate) async fn write(
 async fn insert(
     connection: &mut Connection,
     job: &NewJob,
-    from: &Provenance,
+    from: &CreationDetails,
     key: Option<&RequestKey>,
 ) -> Result<(), sqlx::Error> {
     sqlx::query_file!(
@@ -112,7 +115,10 @@ async fn insert(
         key.map_or(0, |key| key.lock_timeout.as_millis().max(1)).to_string(),
         from.origin,
         from.request_id,
-        from.trace_parent
+        from.trace_parent,
+        from.upload.as_ref().map(|upload| upload.id),
+        from.deadline,
+        from.not_after
     )
     .fetch_one(connection)
     .await

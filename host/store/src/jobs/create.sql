@@ -9,7 +9,7 @@ audited AS (
     INSERT INTO audit (tenant_id, actor, action, target, origin, request_id, outcome)
     SELECT $2, $8, 'job.create', $1::text, $12, $13, 'Done' WHERE $12::text IS NOT NULL),
 minted AS (
-    INSERT INTO deliveries (tenant_id, delivery_key, original_job_id) VALUES ($2, $7, $1)),
+    INSERT INTO deliveries (tenant_id, delivery_key, original_job_id, upload_id, deadline, not_after) VALUES ($2, $7, $1, $15, $16, $17)),
 created AS (
     INSERT INTO export_jobs (id, tenant_id, status, version, destination_id, scope, not_before, priority, delivery_key,
                              created_by, woken_at, known_system, known_timeline, trace_parent)

@@ -18,7 +18,7 @@ use uuid::Uuid;
 use crate::database::connection::Connection;
 use crate::database::error::{StoreError, sqlstate};
 use crate::database::pools::Pool;
-use crate::jobs::create::{self, Creation, NewJob, Provenance, RequestKey};
+use crate::jobs::create::{self, Creation, CreationDetails, NewJob, RequestKey};
 
 const ACT: &str = "create_once";
 
@@ -69,16 +69,26 @@ pub enum CreatedOnce {
 ///
 /// A lost answer is settled by the key: the answer that stands there is this request's, whichever submission wrote it.
 pub async fn create_once(pool: &Pool, request: KeyedCreation) -> Result<CreatedOnce, StoreError> {
-    create_once_from(pool, request, Provenance::default()).await
+    create_once_from(pool, request, CreationDetails::default()).await
 }
 
 /// [`create_once`], with the request on record.
 pub async fn create_once_from(
     pool: &Pool,
     request: KeyedCreation,
-    from: Provenance,
+    from: CreationDetails,
 ) -> Result<CreatedOnce, StoreError> {
-    let asked = Asked::of(&request);
+    let mut asked = Asked::of(&request);
+    // Only if there are any, so that the keys of earlier releases still match.
+    if from.upload.is_some() || from.deadline.or(from.not_after).is_some() {
+        let more = json!([
+            asked.fingerprint,
+            from.upload.as_ref().map(|upload| upload.sha256),
+            from.deadline.map(time::OffsetDateTime::unix_timestamp),
+            from.not_after.map(time::OffsetDateTime::unix_timestamp)
+        ]);
+        asked.fingerprint = Sha256::digest(more.to_string()).into();
+    }
     let made = Made { job: request.job.id, delivery_key: request.job.delivery_key.clone() };
     let key =
         RequestKey { key: request.idempotency_key, fingerprint: asked.fingerprint, lock_timeout: request.lock_timeout };

@@ -100,6 +100,9 @@ fn file_of<'a>(manifest: &'a Manifest, part: &'a str) -> &'a str {
     match part {
         "builder" => &manifest.builder.file,
         "destination" => &manifest.destination.file,
+        "manifest" if manifest.options.contains_key("template") || manifest.options.contains_key("recipients") => {
+            "partner.toml (or one of its [files])"
+        }
         "manifest" => "partner.toml",
         part => part,
     }
@@ -113,7 +116,10 @@ pub(super) fn may_be_a_mixture(served: &Bundle, now: &Bundle) -> bool {
     served.manifest.sha256 == now.manifest.sha256 && plugins(served) != plugins(now)
 }
 
-pub(super) fn warn_if_unpinned(bundle: &Bundle) {
+pub(super) fn warn_of_weaknesses(bundle: &Bundle) {
+    for warning in waybill_plugin::undeclared_warnings(bundle) {
+        tracing::warn!(bundle = bundle.directory, "{warning}");
+    }
     for component in [&bundle.manifest.builder, &bundle.manifest.destination] {
         if component.sha256.is_none() && waybill_plugin::builtin_of(component).is_none() {
             tracing::warn!(

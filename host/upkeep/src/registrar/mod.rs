@@ -36,7 +36,7 @@ use waybill_store::{self as store, Joining, Pool, StoreError};
 
 pub use self::changes::Registered;
 pub use self::joining::registration_problem;
-use self::joining::{joined, may_be_a_mixture, newer_in_database, refusal, warn_if_unpinned};
+use self::joining::{joined, may_be_a_mixture, newer_in_database, refusal, warn_of_weaknesses};
 
 /// A registrar over the worker's login.
 pub struct Registrar {
@@ -345,7 +345,7 @@ impl Registrar {
         let mut changed = Vec::new();
         for Candidate { directory, contents, bundle } in candidates {
             let (name, revision) = (name(&directory), bundle.manifest.revision);
-            warn_if_unpinned(&bundle);
+            warn_of_weaknesses(&bundle);
             let newer = newer_in_database(&bundle, &answers);
             let known = Known { contents, served: Some(Arc::clone(&bundle)), waits: None };
             let old = state.known.insert(directory, known).and_then(|known| known.served);

@@ -19,6 +19,7 @@
 mod charset;
 mod columns;
 mod compress;
+mod decimal;
 mod file;
 mod query;
 mod spelling;
@@ -27,6 +28,7 @@ mod words;
 pub use charset::{Charset, Encoder, Unencodable};
 pub use columns::{Picked, Wanted, columns, named_once, pick};
 pub use compress::{Compressed, Compression};
+pub use decimal::Decimal;
 pub use file::{File, Format, write};
 pub use query::Query;
 pub use spelling::Spelling;

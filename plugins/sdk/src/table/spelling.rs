@@ -32,6 +32,11 @@ impl Spelling {
         Ok(Self { always_compose: always || !replacements.is_empty(), replacements, charset })
     }
 
+    /// True if every text is written as it is, in UTF-8.
+    pub fn is_verbatim(&self) -> bool {
+        !self.always_compose && self.charset == Charset::Utf8
+    }
+
     /// What a replacement brings is not replaced again.
     pub fn apply<'a>(&self, mut text: Cow<'a, str>) -> Cow<'a, str> {
         if self.composes(&text) {

@@ -35,6 +35,9 @@ pub(super) fn rejected(job: &Job, family: &Family) -> Vec<Step> {
         bounded(&job.delivery_key, KEY)
     );
     let code = job.rejection.as_ref().and_then(|rejection| rejection.get("code")).and_then(|code| code.as_str());
+    if matches!(code, Some("too_late" | "nothing_to_send")) {
+        return vec![create_anew(job)];
+    }
     if code == Some("destination_not_found") {
         let action = Action::Create { tenant: job.tenant, destination: None, needs_scope: true, needs_key: true };
         let instruction = format!("{used_up} Create a new job with another key, for one of the tenant's destinations.");

@@ -14,6 +14,10 @@ pub fn stricter(then: &Contract, now: &Contract) -> Contract {
     let both = |word: fn(&Contract) -> bool| word(then) && word(now);
     let agreed_equally = then.overwrites_last == now.overwrites_last;
     Contract {
+        empty: None,
+        small: None,
+        min_rows: None,
+        min_percent: None,
         agreement: if then.agreement == now.agreement {
             now.agreement.clone()
         } else {
@@ -70,6 +74,10 @@ mod tests {
 
     fn generous() -> Contract {
         Contract {
+            empty: None,
+            small: None,
+            min_rows: None,
+            min_percent: None,
             any_names: true,
             agreement: "2026-01".to_owned(),
             publishes_whole: true,

@@ -12,12 +12,17 @@ use super::contract::Answers;
 use super::endpoint::Entries;
 use super::query::{ADDRESS_FILE, Query};
 use super::tenant::ChosenTenant;
-use crate::cli::arguments::{UsageError, pair};
-use crate::cli::plugin::options::settings_of;
+use crate::cli::arguments::pair;
 
 /// The built-in builders, each with the ending of its files.
-const FORMATS: [(&str, &str); 5] =
-    [("csv", "csv"), ("fixed-width", "txt"), ("json-lines", "jsonl"), ("xml", "xml"), ("openpgp", "csv.pgp")];
+const FORMATS: [(&str, &str); 6] = [
+    ("csv", "csv"),
+    ("fixed-width", "txt"),
+    ("json-lines", "jsonl"),
+    ("xml", "xml"),
+    ("openpgp", "csv"),
+    ("file", "dat"),
+];
 
 #[derive(Debug, clap::Args)]
 pub(super) struct FileOptions {
@@ -41,26 +46,13 @@ pub(super) struct Draft {
     pub id: Uuid,
     pub tenant: ChosenTenant,
     pub endpoint: Entries,
-    pub query: Query,
+    /// None for finished files.
+    pub query: Option<Query>,
     pub file: FileOptions,
     pub contract: Answers,
 }
 
 impl FileOptions {
-    /// Refuses a setting that this builder would ignore.
-    pub fn check(&self) -> Result<(), UsageError> {
-        let mut known = settings_of(&self.format);
-        known.retain(|name| *name != "query");
-        match self.options.iter().find(|(name, _)| !known.contains(&name.as_str())) {
-            Some((name, _)) => Err(UsageError(format!(
-                "--option: {} has no setting {name:?}; it has {}",
-                self.format,
-                known.join(", ")
-            ))),
-            None => Ok(()),
-        }
-    }
-
     pub fn option(&self, name: &str) -> Option<&str> {
         self.options.iter().rfind(|(its, _)| its == name).map(|(_, value)| value.as_str())
     }
@@ -68,26 +60,27 @@ impl FileOptions {
     pub fn ending(&self) -> &'static str {
         FORMATS.iter().find(|(name, _)| *name == self.format).map_or("", |(_, ending)| ending)
     }
-
-    pub fn is_encrypted(&self) -> bool {
-        self.format == "openpgp"
-    }
 }
 
 impl Draft {
+    pub fn parameters(&self) -> impl Iterator<Item = &str> {
+        self.query.iter().flat_map(Query::parameters)
+    }
+
     /// The setting that makes each file's name.
     pub fn file_name(&self) -> String {
-        let gzip = if self.file.option("compress") == Some("gzip") && !self.file.is_encrypted() { ".gz" } else { "" };
+        let gzip = if self.file.option("compress") == Some("gzip") { ".gz" } else { "" };
+        let pgp = if self.file.option("recipients").is_some() { ".pgp" } else { "" };
         self.file
             .file_name
             .clone()
-            .unwrap_or_else(|| format!("{}-{{date}}-{{key}}.{}{gzip}", self.name, self.file.ending()))
+            .unwrap_or_else(|| format!("{}-{{date}}-{{key}}.{}{gzip}{pgp}", self.name, self.file.ending()))
     }
 
     pub fn write(&self, bundle: &Path) -> anyhow::Result<()> {
         write_file(&bundle.join("partner.toml"), &self.manifest(), SHARED)?;
         write_file(&bundle.join("destinations.toml"), &self.destinations(), SHARED)?;
-        if let Some(address) = &self.query.secret_address {
+        if let Some(address) = self.query.as_ref().and_then(|query| query.secret_address.as_ref()) {
             write_file(&bundle.join(ADDRESS_FILE), address, 0o600)?;
             write_file(&bundle.join(".gitignore"), &format!("/{ADDRESS_FILE}\n"), SHARED)?;
         }
@@ -121,15 +114,18 @@ impl Draft {
         ];
         entry.extend(self.tenant.name.clone().map(|name| ("tenant_name", name.into())));
         entry.extend(self.endpoint.clone());
-        let mut query = vec![self.query.database.clone(), ("sql", self.query.sql.as_str().into())];
-        query.extend(self.query.all_rows.then(|| ("all_rows", true.into())));
+        let query = self.query.as_ref().map(|query| {
+            let mut entries = vec![query.database.clone(), ("sql", query.sql.as_str().into())];
+            entries.extend(query.all_rows.then(|| ("all_rows", true.into())));
+            format!("[destination.queries.rows]\n{}\n\n", lines(entries))
+        });
         format!(
             "# Where the files go, and where their rows come from. The ids never change; secrets are only named here.\n\n\
-             [[destination]]\n{}\n\n[destination.queries.rows]\n{}\n\n\
+             [[destination]]\n{}\n\n{}\
              [destination.rules]\n# A job with any other parameter is rejected.\nscope = {}\n",
             lines(entry),
-            lines(query),
-            Value::from(Vec::from_iter(self.query.parameters()))
+            query.unwrap_or_default(),
+            Value::from(self.parameters().collect::<Vec<_>>())
         )
     }
 }

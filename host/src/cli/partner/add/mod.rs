@@ -70,13 +70,13 @@ impl Add {
         let (partners, prompt) = (&config.directories.partners, Prompt::new(self.no_input || output.is_json()));
         let cannot_write = || format!("the partners directory {} cannot be written to", partners.display());
         std::fs::create_dir_all(partners).with_context(cannot_write)?;
-        self.file.check()?;
+
         refuse_existing(&self.name, config)?;
         let draft = Draft {
             id: Uuid::new_v4(),
             tenant: tenant::choose(partners, self.tenant.as_deref())?,
             endpoint: self.endpoint.complete(prompt, !self.no_check).await?,
-            query: self.query.complete(prompt, config)?,
+            query: (self.file.format != "file").then(|| self.query.complete(prompt, config)).transpose()?,
             contract: self.contract.complete(prompt)?,
             file: self.file,
             name: self.name,
@@ -90,9 +90,11 @@ impl Add {
             output.say(&format!("Checking {} with scratch files.", destination.endpoint))?;
             findings = check_server(&destination, &manifest).await?;
             output.say(&findings_text(&findings))?;
-            columns = draft.query.columns(&destination).await?;
+            if let Some(query) = &draft.query {
+                columns = query.columns(&destination).await?;
+            }
         }
-        if columns.is_none() {
+        if columns.is_none() && draft.query.is_some() {
             output.say("The query has not been checked, so the test case has sample columns.")?;
         }
         test_case::write(&staged, &draft, columns).await?;
@@ -153,12 +155,16 @@ async fn check_server(destination: &Destination, manifest: &Manifest) -> anyhow:
 
 fn added(draft: &Draft, bundle: &Path, embedded: bool) -> String {
     let (name, tenant, bundle) = (&draft.name, &draft.tenant, bundle.display());
-    let embedded = if embedded || draft.query.is_embedded { " --embedded" } else { "" };
+    let embedded =
+        if embedded || draft.query.as_ref().is_some_and(|query| query.is_embedded) { " --embedded" } else { "" };
     let mut create = format!("waybill job create{embedded} --destination {name}");
     if !tenant.is_only {
         create += &format!(" --tenant {}", tenant.typed());
     }
-    for parameter in draft.query.parameters() {
+    if draft.query.is_none() {
+        create += " --file PATH";
+    }
+    for parameter in draft.parameters() {
         create += &format!(" --scope {parameter}=VALUE");
     }
     format!(

@@ -15,11 +15,21 @@ use crate::cli::plugin::compiled_directory;
 /// Writes the case, and has it delivered once to a simulated server, which also makes its golden file.
 pub(super) async fn write(bundle: &Path, draft: &Draft, columns: Option<Vec<Column>>) -> anyhow::Result<()> {
     let columns = columns.unwrap_or_else(|| sample_columns(draft.file.option("columns").unwrap_or("number, name")));
-    write_file(&bundle.join("tests/rows/first.jsonl"), &rows(&columns), SHARED)?;
+    let (name, content) = if draft.query.is_some() {
+        ("tests/rows/first.jsonl", rows(&columns))
+    } else {
+        ("tests/first.txt", "a finished file\n".to_owned())
+    };
+    write_file(&bundle.join(name), &content, SHARED)?;
     write_file(&bundle.join("tests/first.toml"), &case(draft), SHARED)?;
     let options =
         Options { bless: true, fault: Some("plain".to_owned()), compiled: compiled_directory(), ..Options::default() };
-    let report = rehearse(bundle, &options).await?;
+    let report = match rehearse(bundle, &options).await {
+        Err(waybill_rehearsal::RehearsalError::Bundle(refusal)) => {
+            anyhow::bail!(UsageError(format!("no bundle was written; check --option: {}", refusal.fault)))
+        }
+        report => report?,
+    };
     if report.passed {
         return Ok(());
     }
@@ -33,12 +43,13 @@ pub(super) async fn write(bundle: &Path, draft: &Draft, columns: Option<Vec<Colu
 
 fn case(draft: &Draft) -> String {
     let final_name = Value::from(draft.file_name().replace("{date}", "20260302").replace("{key}", "K-1"));
-    let expected = if draft.file.is_encrypted() {
-        "repeatable = false".to_owned()
-    } else {
-        format!("golden = \"golden/first.{}\"", draft.file.ending())
-    };
-    let scope: Table = draft.query.parameters().into_iter().map(|name| (name.to_owned(), "sample".into())).collect();
+    let expected = format!("golden = \"golden/first.{}\"", draft.file.ending());
+    if draft.query.is_none() {
+        return format!(
+            "# For `waybill plugin test`: a finished file, and its name.\nkey = \"K-1\"\nfinal_name = {final_name}\nfile = \"first.txt\"\n"
+        );
+    }
+    let scope: Table = draft.parameters().map(|name| (name.to_owned(), "sample".into())).collect();
     format!(
         "# For `waybill plugin test`: the file that this job must make of these made-up rows, and its name.\n\
          key = \"K-1\"\ncreated_at = 2026-03-02T08:15:00Z\nfinal_name = {final_name}\n{expected}\n\n\

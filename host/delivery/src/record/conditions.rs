@@ -1,0 +1,67 @@
+//! A job's conditions during its attempt: its number and file before the build, its size and time after it.
+
+use waybill_attempt::{End, Release};
+use waybill_plugin::JobInputs;
+use waybill_rules::export_size::{self, Size};
+use waybill_rules::job::remedy::Remedy;
+use waybill_rules::job::status::FailureReason;
+use waybill_spool::Spool;
+use waybill_store::{self as store, StoreError};
+use waybill_uploads::UploadError;
+
+use super::JobRecord;
+use crate::error_chain::chain;
+
+impl JobRecord {
+    pub(super) async fn read_inputs(&self, spool: &Spool) -> Result<JobInputs, End> {
+        let mut inputs = JobInputs { serial: self.conditions.serial, file: None };
+        if self.conditions.order.is_some() && inputs.serial.is_none() {
+            inputs.serial = store::job_conditions(&self.pool, self.job).await.map_err(again)?.serial;
+        }
+        if let Some(upload) = &self.conditions.upload {
+            inputs.file = Some(self.uploads.fetch(&self.pool, upload, spool).await.map_err(|error| match error {
+                UploadError::Lost => End::Failed { reason: FailureReason::BuildFailed, cause: error.to_string() },
+                UploadError::NoBucket => End::Released(Release::Attention { why: error.to_string() }),
+                _ => End::Released(Release::Host { why: error.to_string(), remedy: Remedy::AnotherAttempt }),
+            })?);
+        }
+        Ok(inputs)
+    }
+
+    /// What may not leave returns to the queue, where policy ends it or keeps it waiting.
+    pub(super) async fn admit_export(&self, size: Size, overwrites: bool) -> Result<(), End> {
+        self.rows.get_or_init(|| size.rows);
+        if let Some(why) = self.too_late().await.map_err(again)? {
+            return Err(End::Released(Release::Withheld { why }));
+        }
+        if self
+            .conditions
+            .small
+            .as_ref()
+            .is_some_and(|small| small.approved_by.is_some() && small.size <= size.amount())
+        {
+            return Ok(());
+        }
+        let compares = self.contract.min_percent.is_some() || size.amount() == 0;
+        let last = if compares {
+            store::export_sizes::last_delivered(&self.pool, self.destination).await.map_err(again)?
+        } else {
+            None
+        };
+        let Some(small) = export_size::judge(&self.contract, size, last, overwrites) else { return Ok(()) };
+        store::export_sizes::hold(&self.pool, self.job, self.attempt, &small).await.map_err(again)?;
+        Err(End::Released(Release::Withheld { why: small.why }))
+    }
+
+    pub(crate) async fn too_late(&self) -> Result<Option<String>, StoreError> {
+        match self.conditions.not_after {
+            None => Ok(None),
+            Some(_) => Ok(store::job_conditions(&self.pool, self.job).await?.too_late()),
+        }
+    }
+}
+
+#[expect(clippy::needless_pass_by_value, reason = "for map_err")]
+fn again(error: StoreError) -> End {
+    End::Released(Release::Host { why: chain(&error), remedy: Remedy::AnotherAttempt })
+}

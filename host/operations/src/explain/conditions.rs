@@ -1,0 +1,72 @@
+//! What a job's deadline, size and place in the order add to its story.
+
+use waybill_rules::job::model::Job;
+use waybill_rules::job::status::Status;
+use waybill_rules::policy::Conditions;
+
+use super::step::Step;
+use crate::action::{Action, JobRef};
+use crate::words::at;
+
+/// Sentences that follow the job's status.
+pub(super) fn remarks(job: &Job, conditions: &Conditions) -> impl Iterator<Item = String> {
+    [
+        conditions.serial.map(|serial| format!("Its serial number is {serial}.")),
+        conditions
+            .deadline
+            .filter(|_| conditions.deadline_missed)
+            .map(|time| format!("It missed its deadline, {}.", at(time))),
+        conditions
+            .small
+            .as_ref()
+            .and_then(|small| Some(format!("Its small export was approved by {}.", small.approved_by.as_ref()?))),
+        holds_up(conditions)
+            .then(|| "Later jobs of its destination wait until its key is delivered or released.".to_owned()),
+        conditions.bars_replacement().filter(|_| job.status.is_replaceable(job.failure_reason)),
+    ]
+    .into_iter()
+    .flatten()
+}
+
+pub(super) fn awaits_approval(job: &Job, conditions: &Conditions) -> bool {
+    job.status == Status::Queued && conditions.unapproved().is_some_and(|small| !small.skip)
+}
+
+/// The steps of the job's state, with those that its conditions add or take away.
+pub(super) fn steps(job: &Job, conditions: &Conditions, mut steps: Vec<Step>) -> Vec<Step> {
+    if conditions.bars_replacement().is_some() {
+        steps.retain(|step| !matches!(step.action, Some(Action::Replace { .. })));
+    }
+    for step in steps
+        .iter_mut()
+        .filter(|step| conditions.upload.is_some() && matches!(step.action, Some(Action::Create { .. })))
+    {
+        // Without the file, that action would export the query's rows.
+        *step = Step::elsewhere("If the file is still needed, create a new job with it, under a new key.");
+    }
+    if holds_up(conditions) {
+        let words = "Or let later jobs pass. It can then no longer be replaced. Its serial number, if it has one, goes to the next job, unless a file with it may have arrived.";
+        steps.push(Step::new(Action::ReleaseTurn(job.into()), words));
+    }
+    if let Some(ahead) = conditions.order.as_ref().and_then(|order| order.ahead.as_ref()) {
+        steps.insert(
+            0,
+            Step::new(Action::Explain(JobRef { tenant: job.tenant, id: ahead.job }), "See the job before it."),
+        );
+    }
+    if awaits_approval(job, conditions) {
+        steps.retain(|step| !matches!(step.action, Some(Action::Watch(_))));
+        steps.insert(
+            0,
+            Step::new(
+                Action::Approve(job.into()),
+                "If so little is right, approve it. The file is built again, and leaves unless it has become smaller.",
+            ),
+        );
+    }
+    steps
+}
+
+fn holds_up(conditions: &Conditions) -> bool {
+    conditions.order.as_ref().is_some_and(|order| order.holds_up)
+}

@@ -1,0 +1,55 @@
+//! A new job with a finished file.
+
+use uuid::Uuid;
+use waybill_store::{self as store, Pool};
+use waybill_uploads::{Content, UploadError, Uploads};
+
+use super::create::{CreateRequest, create, forbidden_key, terms_of};
+use crate::error::{OperationError, RefusalKind};
+use crate::message::Message;
+
+/// The job is created only once its whole file is durable, and has the digest that was named.
+pub async fn create_with_file(
+    pool: &Pool,
+    uploads: &Uploads,
+    tenant: Uuid,
+    mut request: CreateRequest,
+    content: Content,
+    sha256: Option<&str>,
+) -> Result<store::Made, OperationError> {
+    let terms = terms_of(pool, tenant, &request.destination).await?;
+    if !terms.takes_files {
+        return Err(OperationError::conflict(
+            "FilesRefused",
+            Message::new("this destination's rules have `files = false`; nothing was created"),
+        ));
+    }
+    if let Some(key) = &request.delivery_key {
+        forbidden_key(&request, &terms, key)?.map_or(Ok(()), Err)?;
+    }
+    let id = Uuid::new_v4();
+    let created = async {
+        let upload =
+            uploads.receive(pool, id, content, terms.output_mib.unsigned_abs() << 20).await.map_err(refusal)?;
+        if sha256.is_some_and(|named| !named.eq_ignore_ascii_case(&upload.sha256.to_string())) {
+            return Err(refusal(UploadError::Cut(format!("its SHA-256 is {}", upload.sha256))));
+        }
+        request.from.upload = Some(upload);
+        create(pool, tenant, request).await
+    };
+    let created = Box::pin(created).await;
+    if let Err(error) = store::uploads::hand_over(pool, id).await {
+        tracing::debug!(%error, "an upload is reviewed only in an hour");
+    }
+    created
+}
+
+fn refusal(error: UploadError) -> OperationError {
+    let (kind, code) = match error {
+        UploadError::Store(error) => return error.into(),
+        UploadError::TooLarge(_) => (RefusalKind::Invalid, "TooLarge"),
+        UploadError::Cut(_) => (RefusalKind::Invalid, "Incomplete"),
+        _ => (RefusalKind::Unavailable, "Unavailable"),
+    };
+    OperationError::refused(kind, code, Message::new(format!("{error}; no job was created")))
+}

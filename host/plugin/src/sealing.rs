@@ -1,0 +1,83 @@
+//! Compresses, signs and encrypts a job's file as its destination says, whoever made the file.
+
+use std::io::{self, Read};
+
+use time::OffsetDateTime;
+use tokio_util::sync::CancellationToken;
+use waybill_envelope::{Envelope, Signer};
+use waybill_rules::job::remedy::Remedy;
+use waybill_spool::{SpoolError, SpoolFile};
+
+use crate::call_error::{CallError, LimitKind};
+use crate::destinations::Destination;
+
+/// Where a file comes from, which says what may have been done to it already.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Origin {
+    Upload,
+    Builder { may_encrypt: bool },
+}
+
+pub(crate) async fn seal(
+    destination: &Destination,
+    file: SpoolFile,
+    origin: Origin,
+    limit_bytes: u64,
+    stop: &CancellationToken,
+) -> Result<SpoolFile, CallError> {
+    if destination.signing.is_none()
+        && destination.setting("recipients").is_none()
+        && !destination.says("compress", "gzip")
+    {
+        return Ok(file);
+    }
+    let start = file.read_at(0, 32).await.map_err(|error| CallError::host(error.to_string()))?;
+    if origin == (Origin::Builder { may_encrypt: true }) && waybill_envelope::is_encrypted(&start) {
+        let what = "it encrypts by itself, so the file cannot be signed inside; use a builder that leaves encryption to the host";
+        return if destination.signing.is_some() { Err(CallError::Broke { what: what.to_owned() }) } else { Ok(file) };
+    }
+    let (destination, stop) = (destination.clone(), stop.clone());
+    let sealing = tokio::task::spawn_blocking(move || {
+        let mut envelope = envelope(&destination).map_err(|what| CallError::Host { what, remedy: Remedy::Person })?;
+        envelope.gzip &= origin == Origin::Upload || !waybill_envelope::is_gzip(&start);
+        let content = Stoppable(waybill_spool::reader(&file), &stop);
+        waybill_spool::derive(&file, limit_bytes, |output| envelope.wrap(content, output)).map_err(
+            |error| match error {
+                _ if stop.is_cancelled() => CallError::Stopped,
+                SpoolError::TooLarge { .. } => CallError::Limit { limit: LimitKind::Output, detail: error.to_string() },
+                SpoolError::Full { .. } | SpoolError::Io { .. } => CallError::host(error.to_string()),
+            },
+        )
+    });
+    sealing.await.map_err(|error| CallError::host(error.to_string()))?
+}
+
+/// Reads and judges a destination's keys. It blocks.
+#[expect(clippy::disallowed_methods, reason = "a key ends by the calendar, also where there is no database")]
+pub fn envelope(destination: &Destination) -> Result<Envelope, String> {
+    let now = OffsetDateTime::now_utc();
+    let recipients = destination.setting("recipients").map(|text| waybill_envelope::recipients(text, now));
+    let signer = destination.signing.as_ref().map(|signing| {
+        let read = |secret| waybill_remote::read_secret(secret).map_err(|error| format!("for signing, {error}"));
+        let passphrase = signing.passphrase.as_ref().map(read).transpose()?.unwrap_or_default();
+        Signer::read(&read(&signing.key)?, passphrase, now)
+            .map_err(|error| format!("the signing {}: {error}", signing.key))
+    });
+    Ok(Envelope {
+        gzip: destination.says("compress", "gzip"),
+        recipients: recipients
+            .transpose()
+            .map_err(|error| format!("the setting \"recipients\": {error}"))?
+            .unwrap_or_default(),
+        signer: signer.transpose()?,
+        armor: destination.says("armor", "yes") || destination.says("armor", "true"),
+    })
+}
+
+struct Stoppable<'a, R>(R, &'a CancellationToken);
+
+impl<R: Read> Read for Stoppable<'_, R> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        if self.1.is_cancelled() { Err(io::Error::other("stopped")) } else { self.0.read(buffer) }
+    }
+}

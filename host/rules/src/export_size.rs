@@ -1,0 +1,66 @@
+//! What the contract makes of an export that is empty, or much smaller than the last.
+
+use serde::{Deserialize, Serialize};
+
+use crate::job::contract::{Contract, SmallExportRule};
+
+/// An export that does not leave by itself.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SmallExport {
+    pub size: u64,
+    /// It ends without a file; otherwise it waits for a person.
+    pub skip: bool,
+    pub why: String,
+    pub approved_by: Option<String>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Size {
+    /// None of a finished file, and of what earlier releases delivered.
+    pub rows: Option<u64>,
+    pub bytes: u64,
+}
+
+impl Size {
+    pub fn amount(self) -> u64 {
+        self.rows.unwrap_or(self.bytes)
+    }
+}
+
+/// None if it may leave. `last` is the destination's latest delivery; `overwrites` says that this one may replace a file.
+pub fn judge(contract: &Contract, size: Size, last: Option<Size>, overwrites: bool) -> Option<SmallExport> {
+    let (amount, unit) = (size.amount(), if size.rows.is_some() { "rows" } else { "bytes" });
+    let before =
+        last.and_then(|last| if size.rows.is_some() { last.rows } else { last.rows.is_none().then_some(last.bytes) });
+    let small = contract.small.unwrap_or(SmallExportRule::Wait);
+    let (rule, why) = match (contract.empty, contract.min_rows, contract.min_percent.zip(before)) {
+        (Some(rule), ..) if amount == 0 => (rule, "The export is empty.".to_owned()),
+        (_, Some(least), _) if size.rows.is_some_and(|rows| rows < least) => {
+            (small, format!("The export has {amount} rows, and the contract expects at least {least}."))
+        }
+        (.., Some((percent, before))) if u128::from(amount) * 100 < u128::from(before) * u128::from(percent) => (
+            small,
+            format!("The export has {amount} {unit}, less than {percent} % of the {before} that were delivered last."),
+        ),
+        _ if amount == 0 && (size.bytes == 0 || (overwrites && before != Some(0))) => {
+            let effect = if overwrites { "may replace a full file" } else { "would be a file of 0 bytes" };
+            (SmallExportRule::Wait, format!("The export is empty and {effect}, and the contract has no term `empty`."))
+        }
+        _ => return None,
+    };
+    (rule != SmallExportRule::Deliver).then_some(SmallExport {
+        size: amount,
+        skip: rule == SmallExportRule::Skip,
+        why,
+        approved_by: None,
+    })
+}
+
+/// A term that cannot be meant, and why.
+pub fn contradiction(contract: &Contract) -> Option<(&'static str, &'static str)> {
+    if contract.min_percent > Some(100) {
+        return Some(("min_percent", "min_percent must be from 0 to 100"));
+    }
+    let is_alone = contract.small.is_some() && contract.min_rows.is_none() && contract.min_percent.is_none();
+    is_alone.then_some(("small", "`small` needs `min_rows` or `min_percent`, which say what is small"))
+}

@@ -1,0 +1,155 @@
+//! What applies to a job besides the terms in its row: its times, its file, its size and its place in the order.
+
+use std::time::Duration;
+
+use serde::Deserialize;
+use time::OffsetDateTime;
+use uuid::Uuid;
+
+use super::evaluate::{Decision, Facts, Rejection, evaluate};
+use crate::export_size::SmallExport;
+use crate::job::facts::Sha256;
+use crate::job::status::Status;
+use crate::zone::Zone;
+
+/// Whatever ends such a wait wakes the job, so these only back that up.
+const NEXT_IN_LINE: Duration = Duration::from_secs(30);
+const UNTIL_WOKEN: Duration = Duration::from_mins(10);
+
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+pub struct Conditions {
+    /// By the database's clock.
+    #[serde(with = "time::serde::rfc3339")]
+    pub now: OffsetDateTime,
+    #[serde(default, with = "time::serde::rfc3339::option")]
+    pub not_after: Option<OffsetDateTime>,
+    #[serde(default, with = "time::serde::rfc3339::option")]
+    pub deadline: Option<OffsetDateTime>,
+    #[serde(default)]
+    pub deadline_missed: bool,
+    pub rows: Option<u64>,
+    pub upload: Option<Upload>,
+    pub small: Option<SmallExport>,
+    pub serial: Option<i64>,
+    pub released_by: Option<String>,
+    pub order: Option<Order>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+pub struct Upload {
+    pub id: Uuid,
+    pub in_bucket: bool,
+    pub chunks: i32,
+    pub bytes: u64,
+    pub sha256: Sha256,
+    pub removed: bool,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+pub struct Order {
+    pub serial_held: bool,
+    /// Its key has ended without a delivery, and later jobs wait for it.
+    pub holds_up: bool,
+    pub ahead: Option<JobAhead>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+pub struct JobAhead {
+    pub job: Uuid,
+    pub delivery_key: String,
+    pub status: Status,
+}
+
+/// Policy's whole decision about a queued job.
+pub fn decide(facts: &Facts<'_>, conditions: &Conditions) -> Decision {
+    if let Some(sentence) = conditions.too_late() {
+        return Decision::Reject(Rejection { code: "too_late", sentence });
+    }
+    let mut decision = match evaluate(facts) {
+        rejection @ Decision::Reject(_) => rejection,
+        otherwise => conditions.obstacle().unwrap_or(otherwise),
+    };
+    if let Decision::Later { after, code, .. } = &mut decision {
+        if let Some(zone) =
+            facts.destination.as_ref().and_then(|one| one.rules.time_zone.as_ref()).filter(|_| *code == "window_closed")
+        {
+            *after = in_real_time(zone, conditions.now, *after);
+        }
+        if let Some(latest) = conditions.not_after {
+            *after = (*after).min((latest - conditions.now).unsigned_abs() + Duration::from_secs(1));
+        }
+    }
+    decision
+}
+
+impl Conditions {
+    pub fn too_late(&self) -> Option<String> {
+        let latest = self.not_after.filter(|latest| *latest < self.now)?;
+        Some(format!("It was not to leave after {}.", Zone::default().at(latest).strftime("%F %TZ")))
+    }
+
+    pub fn unapproved(&self) -> Option<&SmallExport> {
+        self.small.as_ref().filter(|small| small.approved_by.is_none())
+    }
+
+    /// Why its key cannot be delivered again, whatever its state.
+    pub fn bars_replacement(&self) -> Option<String> {
+        let released =
+            self.released_by.as_ref().map(|who| format!("Its turn was released by {who}, so it cannot be replaced."));
+        let removed = self.upload.as_ref().filter(|upload| upload.removed);
+        released.or(removed.map(|_| "Its uploaded file is no longer kept, so it cannot be replaced.".to_owned()))
+    }
+
+    fn obstacle(&self) -> Option<Decision> {
+        if let Some(SmallExport { skip, why, .. }) = self.unapproved() {
+            return Some(if *skip {
+                Decision::Reject(Rejection {
+                    code: "nothing_to_send",
+                    sentence: format!("{why} The contract wants no file then."),
+                })
+            } else {
+                Decision::Later {
+                    after: UNTIL_WOKEN,
+                    code: "small_export",
+                    sentence: format!("{why} It waits for a person to approve or cancel it."),
+                }
+            });
+        }
+        let order = self.order.as_ref()?;
+        if let Some(JobAhead { job, delivery_key, status }) = &order.ahead {
+            let after = if *status == Status::Queued { UNTIL_WOKEN } else { NEXT_IN_LINE };
+            return Some(Decision::Later {
+                after,
+                code: "in_order",
+                sentence: format!("It waits for the job before it, {job} (key {delivery_key}), which is {status}."),
+            });
+        }
+        let sentence = "The database was restored, so serial numbers wait until a person states the last one: `waybill destination serial --help`.";
+        order.serial_held.then(|| Decision::Later {
+            after: NEXT_IN_LINE,
+            code: "serial_held",
+            sentence: sentence.to_owned(),
+        })
+    }
+}
+
+/// A wait by the wall clock is an hour shorter when summer time begins in it, and an hour longer when it ends.
+fn in_real_time(zone: &Zone, now: OffsetDateTime, wall: Duration) -> Duration {
+    let local = zone.at(now);
+    let then = local.datetime().checked_add(wall).and_then(|then| then.to_zoned_datetime(local.time_zone().clone()));
+    then.ok().and_then(|then| local.duration_until(&then).try_into().ok()).unwrap_or(wall)
+}
+
+#[cfg(test)]
+mod tests {
+    use time::macros::datetime;
+
+    use super::*;
+
+    #[test]
+    fn a_window_opens_by_the_wall_clock() {
+        let berlin = Zone::try_from("Europe/Berlin".to_owned()).unwrap();
+        let six_hours = |now| in_real_time(&berlin, now, Duration::from_hours(6)).as_secs() / 3600;
+        assert_eq!([datetime!(2026-03-28 23:00 UTC), datetime!(2026-10-24 22:00 UTC)].map(six_hours), [5, 7]);
+    }
+}

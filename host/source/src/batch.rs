@@ -1,0 +1,76 @@
+//! Rows packed into one text, as the plugin interface hands them over: no allocation for each value.
+
+use crate::Value;
+
+/// The cases of [`Value`], numbered as in the interface.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Case {
+    Null,
+    Boolean,
+    Integer,
+    Float,
+    Text,
+    Bytes,
+}
+
+#[derive(Debug, Clone, Default)]
+pub struct Batch {
+    pub text: String,
+    /// For each value, row after row: where its text ends, times eight, plus its case.
+    pub cells: Vec<u32>,
+}
+
+impl Batch {
+    pub fn of(rows: &[Vec<Value>]) -> Self {
+        let mut batch = Self::default();
+        rows.iter().flatten().for_each(|value| batch.push(value));
+        batch
+    }
+
+    /// In memory.
+    pub fn bytes(&self) -> usize {
+        self.text.len() + size_of_val(self.cells.as_slice())
+    }
+
+    pub fn rows(&self, columns: usize) -> Vec<Vec<Value>> {
+        let mut start = 0;
+        let mut value = |cell: &u32| {
+            let end = (cell >> 3) as usize;
+            let text = self.text.get(std::mem::replace(&mut start, end)..end).unwrap_or_default();
+            let typed = match cell & 7 {
+                0 => Some(Value::Null),
+                1 => text.parse().ok().map(Value::Boolean),
+                2 => text.parse().ok().map(Value::Integer),
+                3 => text.parse().ok().map(Value::Float),
+                5 => data_encoding::HEXLOWER.decode(text.as_bytes()).ok().map(Value::Bytes),
+                _ => None,
+            };
+            typed.unwrap_or_else(|| Value::Text(text.to_owned()))
+        };
+        self.cells.chunks(columns.max(1)).map(|row| row.iter().map(&mut value).collect()).collect()
+    }
+
+    pub(crate) fn push(&mut self, value: &Value) {
+        match value {
+            Value::Null => self.end(Case::Null),
+            Value::Boolean(yes) => self.add(Case::Boolean, if *yes { "true" } else { "false" }),
+            Value::Integer(number) => self.add(Case::Integer, itoa::Buffer::new().format(*number)),
+            Value::Float(f64::INFINITY) => self.add(Case::Float, "Infinity"),
+            Value::Float(f64::NEG_INFINITY) => self.add(Case::Float, "-Infinity"),
+            Value::Float(number) => self.add(Case::Float, &number.to_string()),
+            Value::Text(text) => self.add(Case::Text, text),
+            Value::Bytes(bytes) => self.add(Case::Bytes, &data_encoding::HEXLOWER.encode(bytes)),
+        }
+    }
+
+    pub(crate) fn add(&mut self, case: Case, text: &str) {
+        self.text.push_str(text);
+        self.end(case);
+    }
+
+    /// Ends the value whose text was appended.
+    #[expect(clippy::cast_possible_truncation, reason = "rows and batches are bounded far below 512 MiB")]
+    pub(crate) fn end(&mut self, case: Case) {
+        self.cells.push((self.text.len() as u32) << 3 | case as u32);
+    }
+}

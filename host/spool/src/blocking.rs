@@ -1,0 +1,53 @@
+//! Reading and writing for code that runs on a thread of its own.
+
+use std::io::{self, BufReader, Read, Write};
+use std::os::unix::fs::FileExt as _;
+
+use crate::{Draft, SpoolError, SpoolFile};
+
+/// From the beginning, whoever else reads the file.
+pub fn reader(file: &SpoolFile) -> impl Read + Send + use<> {
+    BufReader::with_capacity(64 << 10, Reader { file: file.clone(), offset: 0 })
+}
+
+/// A new file in the same spool, of what `fill` writes.
+pub fn derive(
+    beside: &SpoolFile,
+    limit_bytes: u64,
+    fill: impl FnOnce(&mut dyn Write) -> io::Result<()>,
+) -> Result<SpoolFile, SpoolError> {
+    let mut writer = Writer { draft: beside.spool.create(limit_bytes)?, failure: None };
+    let filled = fill(&mut writer).map_err(|error| beside.spool.error("converting", error));
+    writer.failure.map_or(filled, Err)?;
+    tokio::runtime::Handle::current().block_on(writer.draft.finish())
+}
+
+struct Reader {
+    file: SpoolFile,
+    offset: u64,
+}
+
+impl Read for Reader {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        self.file.file.read_at(buffer, self.offset).inspect(|read| self.offset += *read as u64)
+    }
+}
+
+struct Writer {
+    draft: Draft,
+    /// Libraries turn it into errors of their own.
+    failure: Option<SpoolError>,
+}
+
+impl Write for Writer {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.draft
+            .write_here(bytes)
+            .map_err(|error| io::Error::other(self.failure.get_or_insert(error).to_string()))?;
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}

@@ -1,0 +1,49 @@
+//! The size of the last delivery, and exports that were kept from leaving.
+
+use uuid::Uuid;
+use waybill_rules::export_size::{Size, SmallExport};
+
+use crate::database::error::StoreError;
+use crate::database::pools::Pool;
+use crate::database::statement::run;
+
+pub async fn last_delivered(pool: &Pool, destination: Uuid) -> Result<Option<Size>, StoreError> {
+    let query = sqlx::query!(
+        r#"-- store::last_delivered
+           SELECT row_count, coalesce(upload.bytes, expected_file_bytes) AS "bytes!"
+           FROM (SELECT * FROM export_jobs WHERE destination_id = $1 AND status = 'Completed' AND expected_file_bytes IS NOT NULL
+                 ORDER BY created_at DESC LIMIT 100) AS recent
+           JOIN deliveries USING (tenant_id, delivery_key) LEFT JOIN uploads AS upload ON upload.id = upload_id
+           ORDER BY delivery_authorized_at DESC LIMIT 1"#,
+        destination
+    );
+    let row = run!(pool, "last_delivered", query.fetch_optional)?;
+    Ok(row.map(|row| Size { rows: row.row_count.map(i64::unsigned_abs), bytes: row.bytes.unsigned_abs() }))
+}
+
+/// Written only while the attempt owns the job. It voids an approval.
+pub async fn hold(pool: &Pool, job: Uuid, attempt: Uuid, small: &SmallExport) -> Result<(), StoreError> {
+    let query = sqlx::query!(
+        "-- store::hold_small_export
+         INSERT INTO small_exports (job_id, version, size, skip, why)
+         SELECT id, version, $3, $4, $5 FROM export_jobs WHERE id = $1 AND attempt_id = $2 AND status = 'Running'
+         ON CONFLICT (job_id) DO UPDATE SET version = excluded.version, size = $3, skip = $4, why = $5, approved_by = NULL",
+        job, attempt, i64::try_from(small.size).unwrap_or(i64::MAX), small.skip, small.why);
+    run!(pool, "hold_small_export", query.execute).map(drop)
+}
+
+/// Lets a waiting export leave, and wakes its job. None if it does not wait; otherwise, why it did.
+pub async fn approve(pool: &Pool, job: Uuid, by: &str) -> Result<Option<String>, StoreError> {
+    let query = sqlx::query_scalar!(
+        "-- store::approve_small_export
+         WITH approved AS (
+             UPDATE small_exports AS small SET approved_by = $2 FROM export_jobs AS job
+             WHERE job_id = $1 AND job.id = $1 AND job.version = small.version AND status = 'Queued' AND NOT skip AND approved_by IS NULL
+             RETURNING gen_random_uuid() AS message_id, priority, why),
+         wake AS (
+             INSERT INTO outbox (message_id, kind, job_id, created_at) SELECT message_id, 'ExportReady', $1, clock_timestamp() FROM approved),
+         ready AS (
+             INSERT INTO outbox_claims (message_id, priority, ready_at) SELECT message_id, priority, clock_timestamp() FROM approved)
+         SELECT why FROM approved", job, by);
+    run!(pool, "approve_small_export", query.fetch_optional)
+}

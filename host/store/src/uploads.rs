@@ -1,0 +1,88 @@
+//! Files that come with jobs: their rows, and their chunks where the database keeps them.
+
+use std::time::Duration;
+
+use uuid::Uuid;
+use waybill_rules::policy::Upload;
+
+use crate::database::error::StoreError;
+use crate::database::pools::Pool;
+use crate::database::statement::run;
+
+pub async fn begin(pool: &Pool, id: Uuid, in_bucket: bool) -> Result<(), StoreError> {
+    let query = sqlx::query!(
+        "-- store::begin_upload
+         INSERT INTO uploads (id, in_bucket, review_at) VALUES ($1, $2, clock_timestamp() + interval '1 hour')",
+        id,
+        in_bucket
+    );
+    run!(pool, "begin_upload", query.execute).map(drop)
+}
+
+/// Without content, the chunk is about to be written to the bucket. False if the upload was given up meanwhile.
+pub async fn add_chunk(pool: &Pool, id: Uuid, number: i32, content: Option<&[u8]>) -> Result<bool, StoreError> {
+    let query = sqlx::query_scalar!(
+        "-- store::add_chunk
+         WITH alive AS (
+             UPDATE uploads SET chunks = $2 + 1, review_at = clock_timestamp() + interval '1 hour'
+             WHERE id = $1 AND removed_at IS NULL RETURNING id),
+         kept AS (INSERT INTO upload_chunks (upload_id, number, content) SELECT id, $2, $3 FROM alive WHERE $3::bytea IS NOT NULL)
+         SELECT id FROM alive", id, number, content);
+    Ok(run!(pool, "add_chunk", query.fetch_optional)?.is_some())
+}
+
+pub async fn complete(pool: &Pool, upload: &Upload) -> Result<(), StoreError> {
+    let query = sqlx::query!(
+        "-- store::complete_upload
+         UPDATE uploads SET bytes = $2, sha256 = $3 WHERE id = $1",
+        upload.id,
+        upload.bytes.cast_signed(),
+        &upload.sha256.0
+    );
+    run!(pool, "complete_upload", query.execute).map(drop)
+}
+
+/// Its request has ended. From now on it is kept only if a job needs it.
+pub async fn hand_over(pool: &Pool, id: Uuid) -> Result<(), StoreError> {
+    let query = sqlx::query!(
+        "-- store::hand_over_upload
+         UPDATE uploads SET review_at = clock_timestamp() WHERE id = $1",
+        id
+    );
+    run!(pool, "hand_over_upload", query.execute).map(drop)
+}
+
+pub async fn chunk(pool: &Pool, id: Uuid, number: i32) -> Result<Option<Vec<u8>>, StoreError> {
+    let query = sqlx::query_scalar!(
+        "-- store::read_chunk
+         SELECT content FROM upload_chunks WHERE upload_id = $1 AND number = $2",
+        id,
+        number
+    );
+    run!(pool, "read_chunk", query.fetch_optional)
+}
+
+pub struct RetiredUpload {
+    pub id: Uuid,
+    pub chunks_in_bucket: i32,
+}
+
+pub async fn retire(pool: &Pool, keep: Duration, with_bucket: bool) -> Result<Vec<RetiredUpload>, StoreError> {
+    let query = sqlx::query_as!(
+        RetiredUpload,
+        r#"-- store::retire_uploads
+           SELECT id AS "id!", chunks * in_bucket::integer AS "chunks_in_bucket!" FROM retire_uploads(make_interval(secs => $1), $2)"#,
+        keep.as_secs_f64(),
+        with_bucket
+    );
+    run!(pool, "retire_uploads", query.fetch_all)
+}
+
+pub async fn erase(pool: &Pool, id: Uuid) -> Result<(), StoreError> {
+    let query = sqlx::query_scalar!(
+        "-- store::erase_upload
+         SELECT erase_upload($1)",
+        id
+    );
+    run!(pool, "erase_upload", query.fetch_one).map(drop)
+}

@@ -1,0 +1,106 @@
+//! Encrypted and signed files, judged by GnuPG.
+
+use crate::acme::{Acme, KEEPS};
+use crate::site::{CSV, Ran, Site};
+
+/// Runs a script in which `gpg` has its keys in the site, and `key NAME ALGORITHM USE END` makes one in 2020 as `$key`.
+#[track_caller]
+pub fn gpg(site: &Site, script: &str) -> Ran {
+    site.ok(&format!(
+        r#"PATH=$PATH:/usr/bin; umask 077; trap 'gpgconf --kill all' EXIT
+        gpg() {{ command gpg --batch --pinentry-mode loopback --passphrase "${{phrase:-}}" "$@"; }}
+        then_() {{ gpg --faked-system-time '20200101T000000!' "$@"; }}
+        key() {{ key=$(then_ --status-fd 1 --quick-gen-key "$@" | awk '/KEY_CREATED/ {{ print $4 }}'); }}
+        {script}"#
+    ))
+}
+
+/// Acme's files are encrypted to two keys, and signed with one that has a passphrase.
+pub fn seal(acme: &Acme) {
+    gpg(
+        acme,
+        "key bank future-default default never; key archive rsa2048 encr never; gpg -a --export >partners/acme/bank.asc
+        phrase=secret; key alder ed25519 cert never; then_ --quick-add-key $key rsa2048 sign never
+        gpg -a --export-secret-keys alder >our.key; echo secret >phrase",
+    );
+    acme.edit("partners/acme/partner.toml", "[options]", "[files]\nrecipients = 'bank.asc'\n[options]");
+    acme.edit(
+        "partners/acme/destinations.toml",
+        "[[destination]]",
+        "[[destination]]\nsigning_key_file = '../../our.key'\nsigning_passphrase_file = '../../phrase'",
+    );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn built_and_finished_files_are_compressed_signed_and_encrypted() -> anyhow::Result<()> {
+    let acme = Acme::new(&[KEEPS]).await?;
+    seal(&acme);
+    acme.edit("partners/acme/partner.toml", "[options]", "[options]\ncompress = 'gzip'\narmor = 'yes'");
+    acme.ok("waybill plugin test partners/acme --fault plain; echo wrong >phrase; echo finished >file");
+    let _host = acme.serve(&["acme"]).await?;
+    acme.run("waybill partner check acme").says(4, &["signing_passphrase_file"]);
+    acme.tells(&acme.create("a"), "cannot sign").await?;
+    acme.run("echo secret >phrase; waybill partner check acme; waybill destination resume acme")
+        .says(0, &["signed by"]);
+    acme.create("b --file file");
+    acme.completes(2).await?;
+    for (name, content) in [("/a.csv", CSV), ("/b.csv", "finished\n")] {
+        std::fs::write(acme.path("got"), acme.server.read(name).unwrap())?;
+        let opened = gpg(&acme, "grep -q 'BEGIN PGP MESSAGE' got; gpg -d got | gunzip");
+        assert_eq!(opened.says(0, &["Good signature from \"alder\"", "\"bank\"", "\"archive\""]).stdout, content);
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn keys_are_judged_as_gnupg_judges_them() -> anyhow::Result<()> {
+    let acme = Acme::new(&[KEEPS]).await?;
+    acme.edit("partners/acme/partner.toml", "[options]", "[files]\nrecipients = 'bank.asc'\n[options]");
+    gpg(&acme, "key revoker ed25519 cert never");
+    let revoker = r"printf 'addrevoker\nrevoker\ny\nsave\n' | gpg --faked-system-time 20200102T000000 --command-fd 0 --edit-key $key";
+    for (make, code, words) in [
+        (format!("key one rsa2048 encr never; {revoker}"), 0, "encrypted to"),
+        (format!("key two rsa2048 encr 20200229T120000; {revoker}"), 4, "expired on 2020-02-29"),
+        ("key three ed25519 sign never".to_owned(), 4, "no part for encryption"),
+        (
+            "key four ed25519 cert never; then_ --quick-add-key $key cv25519 encr 20201231T120000".to_owned(),
+            4,
+            "which expired on 2020-12-31",
+        ),
+        (
+            "key five future-default default never; sed s/^:-/-/ .gnupg/openpgp-revocs.d/$key.rev | gpg --import"
+                .to_owned(),
+            4,
+            "was revoked",
+        ),
+        (
+            "key six ed25519 cert never; then_ --quick-add-key $key brainpoolP256r1 encr never".to_owned(),
+            4,
+            "Brainpool do not",
+        ),
+    ] {
+        gpg(&acme, &format!("{make}; gpg -a --export $key >partners/acme/bank.asc"));
+        acme.run("waybill partner check acme").says(code, &[words]);
+    }
+    gpg(&acme, "gpg -a --export-secret-keys three >partners/acme/bank.asc");
+    acme.run("waybill plugin inspect partners/acme").says(4, &["no plugin may see"]);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_builder_that_cannot_declare_runs_with_a_warning_and_sends_no_clear_text() -> anyhow::Result<()> {
+    let acme = Acme::new(&[KEEPS]).await?;
+    seal(&acme);
+    std::fs::copy(
+        crate::site::repository().join("target/plugins/earlier-builder.wasm"),
+        acme.path("partners/acme/builder.wasm"),
+    )?;
+    acme.edit("partners/acme/partner.toml", "builtin = \"csv\"", "");
+    acme.edit("partners/acme/partner.toml", "[options]", "[options]\nits_own = 'x'\nquery = 'rows'");
+    let host = acme.host().await?;
+    host.logs("builder.wasm does not declare its settings").await?;
+    acme.delivered("a").await?;
+    std::fs::write(acme.path("got"), acme.server.read("/a.csv").unwrap())?;
+    gpg(&acme, "gpg -d got").says(0, &["encrypted with", "Jürg"]);
+    Ok(())
+}

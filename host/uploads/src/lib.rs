@@ -1,0 +1,168 @@
+//! Keeps the files that come with jobs, in chunks, in the database or in a bucket.
+//!
+//! A file is durable before its job is created. One chunk at a time is in memory. A worker checks the whole against its
+//! digest before anything is sent.
+
+mod settings;
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::StreamExt as _;
+use futures::stream::BoxStream;
+use sha2::Digest as _;
+use uuid::Uuid;
+use waybill_remote::{ConnectError, Endpoint, RemoteError, Session, SessionLimits};
+use waybill_rules::job::facts::Sha256;
+use waybill_rules::policy::Upload;
+use waybill_spool::{Spool, SpoolError, SpoolFile};
+use waybill_store::{Pool, StoreError, uploads};
+
+pub use crate::settings::UploadSettings;
+
+const CHUNK_BYTES: u32 = 4 << 20;
+const SILENCE: Duration = Duration::from_mins(1);
+
+/// A file on its way in. The stream fails if it is cut.
+pub struct Content {
+    pub announced_bytes: Option<u64>,
+    pub stream: BoxStream<'static, std::io::Result<Bytes>>,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub enum UploadError {
+    #[error("the file has more than {} MiB, this destination's limit (output_mib under [limits] in partner.toml)", .0 >> 20)]
+    TooLarge(u64),
+    #[error("the file did not arrive whole ({0})")]
+    Cut(String),
+    #[error("the job's uploaded file is missing or damaged where it was kept; create a new job with it")]
+    Lost,
+    #[error("the job's file is in a bucket, and this host's configuration has none under [uploads]")]
+    NoBucket,
+    #[error("the bucket under [uploads] cannot be used: {}", .0.to_string().replace("destinations.toml", "the configuration"))]
+    Connect(#[from] ConnectError),
+    #[error("the bucket under [uploads] failed: {0}")]
+    Bucket(#[from] RemoteError),
+    #[error(transparent)]
+    Store(#[from] StoreError),
+    #[error(transparent)]
+    Spool(#[from] SpoolError),
+}
+
+#[derive(Debug, Clone, Default)]
+pub struct Uploads {
+    bucket: Option<Endpoint>,
+    keep: Duration,
+}
+
+impl Uploads {
+    pub fn new(settings: &UploadSettings) -> Result<Self, String> {
+        let keep =
+            humantime::parse_duration(&settings.keep).ok().filter(|keep| *keep <= Duration::from_hours(24 * 3660));
+        let keep = keep.ok_or("[uploads] keep must be a duration of up to ten years, such as \"7d\"")?;
+        Ok(Self { bucket: settings.endpoint().map_err(|why| format!("[uploads] {why}"))?, keep })
+    }
+
+    pub async fn receive(
+        &self,
+        pool: &Pool,
+        id: Uuid,
+        mut content: Content,
+        limit_bytes: u64,
+    ) -> Result<Upload, UploadError> {
+        if content.announced_bytes > Some(limit_bytes) {
+            return Err(UploadError::TooLarge(limit_bytes));
+        }
+        let bucket = self.session(self.bucket.is_some()).await?;
+        uploads::begin(pool, id, bucket.is_some()).await?;
+        let (mut hash, mut bytes, mut chunks, mut rest) = (sha2::Sha256::new(), 0, 0, Bytes::new());
+        loop {
+            let chunk = next_chunk(&mut content, &mut rest).await?;
+            let is_last = chunk.len() < CHUNK_BYTES as usize;
+            bytes += chunk.len() as u64;
+            if bytes > limit_bytes {
+                return Err(UploadError::TooLarge(limit_bytes));
+            }
+            hash.update(&chunk);
+            if !uploads::add_chunk(pool, id, chunks, bucket.is_none().then_some(&chunk)).await? {
+                return Err(UploadError::Cut("less than 4 MiB came in an hour".to_owned()));
+            }
+            if let Some(bucket) = &bucket {
+                bucket.create(&object(id, chunks), chunk).await.map_err(|failure| failure.error)?;
+            }
+            chunks += 1;
+            if is_last {
+                break;
+            }
+        }
+        if let Some(announced) = content.announced_bytes.filter(|announced| *announced != bytes) {
+            return Err(UploadError::Cut(format!("it had {announced} bytes, and {bytes} were read")));
+        }
+        let upload = Upload {
+            id,
+            in_bucket: bucket.is_some(),
+            chunks,
+            bytes,
+            sha256: Sha256(hash.finalize().into()),
+            removed: false,
+        };
+        uploads::complete(pool, &upload).await?;
+        Ok(upload)
+    }
+
+    pub async fn fetch(&self, pool: &Pool, upload: &Upload, spool: &Spool) -> Result<SpoolFile, UploadError> {
+        let (bucket, mut draft) = (self.session(upload.in_bucket).await?, spool.create(u64::MAX)?);
+        for number in 0..upload.chunks {
+            let chunk = match &bucket {
+                None => uploads::chunk(pool, upload.id, number).await?,
+                Some(bucket) => unless_absent(bucket.read(&object(upload.id, number), 0, CHUNK_BYTES).await)?,
+            };
+            draft.write(&chunk.ok_or(UploadError::Lost)?).await?;
+        }
+        Some(draft.finish().await?).filter(|file| file.sha256() == upload.sha256).ok_or(UploadError::Lost)
+    }
+
+    /// Removes what no job can need any more.
+    pub async fn sweep(&self, pool: &Pool) -> Result<(), UploadError> {
+        for retired in uploads::retire(pool, self.keep, self.bucket.is_some()).await? {
+            if let Some(bucket) = self.session(retired.chunks_in_bucket > 0).await? {
+                for number in 0..retired.chunks_in_bucket {
+                    unless_absent(bucket.remove(&object(retired.id, number)).await)?;
+                }
+            }
+            uploads::erase(pool, retired.id).await?;
+        }
+        Ok(())
+    }
+
+    async fn session(&self, is_needed: bool) -> Result<Option<Session>, UploadError> {
+        if !is_needed {
+            return Ok(None);
+        }
+        Ok(Some(Session::connect(self.bucket.as_ref().ok_or(UploadError::NoBucket)?, &SessionLimits::default()).await?))
+    }
+}
+
+/// Shorter than a whole one only at the end.
+async fn next_chunk(content: &mut Content, rest: &mut Bytes) -> Result<Vec<u8>, UploadError> {
+    let mut chunk = Vec::new();
+    while chunk.len() < CHUNK_BYTES as usize {
+        if rest.is_empty() {
+            match tokio::time::timeout(SILENCE, content.stream.next()).await {
+                Ok(Some(piece)) => *rest = piece.map_err(|error| UploadError::Cut(error.to_string()))?,
+                Ok(None) => break,
+                Err(_) => return Err(UploadError::Cut("nothing came for a minute".to_owned())),
+            }
+        }
+        chunk.extend_from_slice(&rest.split_to(rest.len().min(CHUNK_BYTES as usize - chunk.len())));
+    }
+    Ok(chunk)
+}
+
+fn object(upload: Uuid, number: i32) -> String {
+    format!("{upload}/{number:06}")
+}
+
+fn unless_absent<T>(answer: Result<T, RemoteError>) -> Result<Option<T>, RemoteError> {
+    answer.map(Some).or_else(|error| if error.says_absent() { Ok(None) } else { Err(error) })
+}

@@ -1,0 +1,93 @@
+//! Filters for exact numbers and fields of fixed width. None rounds, and only `cut` shortens.
+
+use minijinja::value::Kwargs;
+use minijinja::{Environment, Error, Value};
+use waybill_guest::format_time;
+use waybill_guest::table::Decimal;
+
+use crate::escape::{text, wrong};
+
+pub fn add(environment: &mut Environment<'_>) {
+    // These go by way of floating point.
+    environment.remove_filter("float");
+    environment.remove_filter("round");
+    environment.add_filter("int", |value: &Value| units(value, 0));
+    environment.add_filter("units", units);
+    environment.add_filter("from_units", |value: &Value, scale: u8| {
+        Ok::<_, Error>(bare(Decimal::new(units(value, 0)?, scale)))
+    });
+    environment.add_filter("decimal", decimal);
+    environment.add_filter("sum", sum);
+    environment.add_filter("count", count);
+    environment.add_filter("length", count);
+    environment.add_filter("fit", fit);
+    environment.add_filter("cut", |value: &Value, width: usize| {
+        text(value).map(|text| text.chars().take(width).collect::<String>())
+    });
+    environment
+        .add_filter("left", |value: &Value, width: usize| fit(value, width).map(|text| format!("{text:<width$}")));
+    environment
+        .add_filter("right", |value: &Value, width: usize| fit(value, width).map(|text| format!("{text:>width$}")));
+    environment.add_filter("zeros", zeros);
+    environment.add_filter("date", |value: &Value, format: &str| format_time(&text(value)?, format).map_err(wrong));
+    environment.add_function("fail", |why: &str| Err::<Value, _>(wrong(why)));
+}
+
+fn number(value: &Value) -> Result<Decimal, Error> {
+    Decimal::parse(&text(value)?).ok_or_else(|| wrong("the value is missing, or is not a number of up to 38 digits"))
+}
+
+/// In JSON it gets no quotes.
+fn bare(number: Decimal) -> Value {
+    Value::from_safe_string(number.to_string())
+}
+
+fn units(value: &Value, scale: u8) -> Result<i128, Error> {
+    number(value)?
+        .units_at(scale)
+        .ok_or_else(|| wrong(format!("the value has more than {scale} decimals, or 38 digits: round it in the query")))
+}
+
+fn decimal(value: &Value, scale: Option<u8>) -> Result<Value, Error> {
+    Ok(bare(match scale {
+        Some(scale) => Decimal::new(units(value, scale)?, scale),
+        None => number(value)?,
+    }))
+}
+
+#[expect(clippy::needless_pass_by_value, reason = "the engine's signature")]
+fn sum(items: &Value, column: Option<&str>, named: Kwargs) -> Result<Value, Error> {
+    let (column, mut total) = (column.or(named.get("attribute")?), Decimal::default());
+    named.assert_all_used()?;
+    for item in each(items)? {
+        let term = column.map_or(Ok(item.clone()), |column| item.get_attr(column))?;
+        if !term.is_none() {
+            total = total.checked_add(number(&term)?).ok_or_else(|| wrong("the sum has more than 38 digits"))?;
+        }
+    }
+    Ok(bare(total))
+}
+
+fn count(items: &Value) -> Result<usize, Error> {
+    Ok(each(items)?.count())
+}
+
+/// A misspelt name must not count as no rows.
+fn each(items: &Value) -> Result<impl Iterator<Item = Value>, Error> {
+    if items.is_undefined() { Err(wrong("there are no such rows: check the name")) } else { items.try_iter() }
+}
+
+fn fit(value: &Value, width: usize) -> Result<String, Error> {
+    let text = text(value)?;
+    match text.chars().count() {
+        length if length > width => Err(wrong(format!("the value has {length} characters, but its field {width}"))),
+        _ => Ok(text),
+    }
+}
+
+fn zeros(value: &Value, width: usize) -> Result<String, Error> {
+    match units(value, 0)? {
+        ..0 => Err(wrong("the number is negative: write its sign by itself, and use `abs`")),
+        number => Ok(format!("{:0>width$}", fit(&number.into(), width)?)),
+    }
+}

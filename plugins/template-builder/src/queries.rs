@@ -1,0 +1,166 @@
+//! Queries as values that a template loops over. Each pass reads anew, and all passes must find the same rows.
+
+use std::collections::BTreeMap;
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use minijinja::value::{Enumerator, Kwargs, Object, ObjectRepr};
+use minijinja::{Error, Value};
+use waybill_guest::table::{Spelling, Words};
+use waybill_guest::{Failure, Job, Rows, Setting};
+
+use crate::escape::text;
+
+/// What all queries of a build share.
+#[derive(Debug)]
+pub struct Queries {
+    main: String,
+    scope: Vec<Setting>,
+    spelling: Spelling,
+    words: Words,
+    /// The template asks loops for their end or length, which costs a pass before each.
+    needs_lengths: bool,
+    log: Mutex<Log>,
+}
+
+#[derive(Debug, Default)]
+struct Log {
+    /// By the query's name and parameters.
+    passes: BTreeMap<(String, String), Tally>,
+    failure: Option<Failure>,
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+struct Tally {
+    rows: usize,
+    /// The same in any order.
+    checksum: u64,
+}
+
+impl Queries {
+    pub fn new(job: &Job, spelling: Spelling) -> Arc<Self> {
+        let template = job.setting_or("template", "");
+        Arc::new(Self {
+            main: job.setting_or("query", "rows").to_owned(),
+            scope: job.scope.clone(),
+            spelling,
+            words: Words::read(job),
+            needs_lengths: ["loop.last", "loop.length", "loop.revindex"].iter().any(|word| template.contains(word)),
+            log: Mutex::default(),
+        })
+    }
+
+    pub fn main(self: &Arc<Self>) -> Value {
+        Value::from_object(Query { all: self.clone(), name: self.main.clone(), parameters: self.scope.clone() })
+    }
+
+    pub fn with_parameters(self: &Arc<Self>, name: &str, given: &Kwargs) -> Result<Value, Error> {
+        let mut parameters: Vec<Setting> = self.scope.iter().filter(|entry| !given.has(&entry.name)).cloned().collect();
+        for name in given.args() {
+            parameters.push(Setting { name: name.to_owned(), value: text(&given.get(name)?)? });
+        }
+        Ok(Value::from_object(Query { all: self.clone(), name: name.to_owned(), parameters }))
+    }
+
+    /// The rows of the main query, or of all if it was not read; or why a query failed.
+    pub fn rows_read(&self) -> Result<u64, Failure> {
+        let log = self.log();
+        let has_main = log.passes.keys().any(|(name, _)| *name == self.main);
+        let counted = log.passes.iter().filter(|((name, _), _)| !has_main || *name == self.main);
+        log.failure.clone().map_or(Ok(counted.map(|(_, tally)| tally.rows as u64).sum()), Err)
+    }
+
+    fn log(&self) -> MutexGuard<'_, Log> {
+        self.log.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn value(&self, value: &waybill_guest::Value) -> Value {
+        match value {
+            waybill_guest::Value::Null => Value::from(()),
+            waybill_guest::Value::Boolean(yes) => Value::from(*yes),
+            waybill_guest::Value::Integer(number) => Value::from(*number),
+            other => Value::from(self.spelling.apply(self.words.text(other)).as_ref()),
+        }
+    }
+}
+
+#[derive(Debug)]
+struct Query {
+    all: Arc<Queries>,
+    name: String,
+    parameters: Vec<Setting>,
+}
+
+impl Query {
+    fn key(&self) -> (String, String) {
+        (self.name.clone(), self.parameters.iter().flat_map(|one| [&one.name, "\0", &one.value, "\0"]).collect())
+    }
+
+    fn pass(self: &Arc<Self>, length: Option<usize>) -> Pass {
+        Pass { query: self.clone(), rows: None, tally: Tally::default(), length }
+    }
+
+    fn length(self: &Arc<Self>) -> usize {
+        let known = self.all.log().passes.get(&self.key()).copied();
+        known.map_or_else(|| self.pass(None).count(), |tally| tally.rows)
+    }
+}
+
+impl Object for Query {
+    fn repr(self: &Arc<Self>) -> ObjectRepr {
+        ObjectRepr::Iterable
+    }
+
+    fn enumerate(self: &Arc<Self>) -> Enumerator {
+        Enumerator::Iter(Box::new(self.pass(self.all.needs_lengths.then(|| self.length()))))
+    }
+
+    fn is_true(self: &Arc<Self>) -> bool {
+        self.length() > 0
+    }
+}
+
+/// One reading of a query, which is opened when its first row is asked for.
+struct Pass {
+    query: Arc<Query>,
+    rows: Option<Rows>,
+    tally: Tally,
+    length: Option<usize>,
+}
+
+impl Pass {
+    fn read(&mut self) -> Result<Option<Value>, Failure> {
+        let Query { all, name, parameters } = &*self.query;
+        let rows = match &mut self.rows {
+            Some(rows) => rows,
+            unopened => unopened.insert(waybill_guest::rows(name, parameters)?),
+        };
+        let Some(row) = rows.next().transpose()? else {
+            if *all.log().passes.entry(self.query.key()).or_insert(self.tally) == self.tally {
+                return Ok(None);
+            }
+            return Err(format!("the query {name:?} gave other rows when it was read again, so counts and sums may be wrong: remove what is random in it").into());
+        };
+        let (values, mut hasher): (Vec<Value>, _) =
+            (row.iter().map(|value| all.value(value)).collect(), DefaultHasher::new());
+        values.hash(&mut hasher);
+        self.tally = Tally { rows: self.tally.rows + 1, checksum: self.tally.checksum.wrapping_add(hasher.finish()) };
+        Ok(Some(Value::from_pairs(rows.columns().iter().map(|column| column.name.as_str()).zip(values))))
+    }
+}
+
+impl Iterator for Pass {
+    type Item = Value;
+
+    fn next(&mut self) -> Option<Value> {
+        self.read().unwrap_or_else(|failure| {
+            self.query.all.log().failure.get_or_insert(failure);
+            None
+        })
+    }
+
+    fn size_hint(&self) -> (usize, Option<usize>) {
+        let left = self.length.map(|length| length.saturating_sub(self.tally.rows));
+        (left.unwrap_or(0), left)
+    }
+}
