@@ -2,7 +2,7 @@
 SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := help
-.PHONY: help demo test check mutants-sql services plugins prepare lint clean-services package package-check hosts-check scale-check bench-api bench-build
+.PHONY: help demo test check mutants-sql services plugins prepare lint clean-services package package-check hosts-check scale-check bench-api bench-build bench-console screenshots
 
 help: ## This list.
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## (.*)/  make \1|\2/' | column -t -s '|'
@@ -36,6 +36,14 @@ bench-api: ## Creations a second over HTTP, beside pgbench.
 	@cargo build --release --bin waybill
 	@tests/bench/creations.sh
 
+bench-console: ## Pages at a million jobs, beside their limit.
+	@cargo build --release --bin waybill
+	@tests/bench/console.sh
+
+screenshots: ## Pictures of every page in target/screenshots, and those of docs/console.md.
+	@SCREENSHOTS=$$PWD/target/screenshots tests/installed.sh
+	@cp target/screenshots/{overview,job}-light.png docs/pictures/
+
 bench-build: ## A million rows to CSV, beside psql's COPY.
 	@cargo build --release --bin waybill
 	@tests/bench/build.sh
@@ -60,11 +68,13 @@ lint: ## Formatting and lints; nothing is changed.
 	@cargo fmt --all --check
 	@cargo clippy --release --all-targets -- -D warnings
 	@plugins/lint.sh
-	@shellcheck .ci/run tests/*.sh tests/bench/*.sh plugins/*.sh deploy/*.sh deploy/debian/{postinst,prerm,waybill-admin}
+	@shellcheck .ci/run tests/*.sh tests/bench/*.sh plugins/*.sh host/console/vendor/*.sh deploy/*.sh deploy/debian/{postinst,prerm,waybill-admin}
 	@promtool check rules deploy/alerts.yml
 	@tests/setup.sh tools
 	@target/tools/python/bin/ruff check --quiet --no-cache tests/tools plugins/python/*.py
-	@target/tools/node/node_modules/.bin/biome lint --error-on-warnings tests/tools host/web/src plugins/javascript/*.js
+	@target/tools/node/node_modules/.bin/biome lint --error-on-warnings tests/tools plugins/javascript/*.js
+	@target/tools/node/node_modules/.bin/biome check --error-on-warnings host/console/assets tests/tools/{browser,flows}.js
+	@target/tools/node/node_modules/.bin/tsc --noEmit --allowJs --checkJs --strict --target es2022 --module es2022 host/console/assets/*.{js,ts}
 
 clean-services: ## Stops the tests' PostgreSQL and removes its data.
 	@tests/setup.sh clean

@@ -1,14 +1,24 @@
 #!/usr/bin/env bash
 # Installs the program as the README says, and runs its demo in an empty directory, with no compiler on the PATH and
 # nothing of Cargo's in the environment. host/tests/installed does the same with the quick start.
+# Then Chromium looks at every page of the kept demo's console, and does the work that was left there.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
+tests/setup.sh tools
+tools=$PWD/target/tools/node
 place=$(mktemp -d)
-trap 'rm -rf "$place"' EXIT
+trap 'jobs -p | xargs -r kill; wait; rm -rf "$place"' EXIT
 chmod 755 "$place"
 cargo install --locked --path host --root "$place" --quiet
 for tool in psql sftp ssh ssh-keygen; do ln -s "$(command -v "$tool")" "$place/bin/"; done
 mkdir "$place/empty"
 cd "$place/empty"
-env -i PATH="$place/bin" waybill demo
+env -i PATH="$place/bin" waybill demo --keep >../demo.log 2>&1 &
+demo=$!
+until grep -qs /login/link ../demo.log || [ ! -e "/proc/$demo" ]; do sleep 1; done
+cat ../demo.log
+link=$(grep -o 'http[^ ]*/login/link[^ ]*' ../demo.log)
+"$tools/node" "$tools/browser.js" "$link" - everyPage phoneCall
+kill "$demo"
+wait "$demo"

@@ -43,6 +43,7 @@ packages() {
     # Partners of the tests: OpenSSH is not the only server.
     [ -x /usr/sbin/proftpd ] || missing+=(proftpd-core)
     [ -e /usr/lib/proftpd/mod_sftp.so ] || missing+=(proftpd-mod-crypto)
+    command -v chromium >/dev/null || missing+=(chromium fonts-dejavu-core)
     command -v shellcheck >/dev/null || missing+=(shellcheck)
     [ -x /usr/sbin/nats-server ] || missing+=(nats-server)
     [ -x /usr/sbin/pgbouncer ] || missing+=(pgbouncer)
@@ -132,7 +133,7 @@ tools() {
     local directory=target/tools/node
     mkdir -p "$directory"
     cp tests/tools/{*.js,package*.json} "$directory"
-    ln -sf "$(node --print process.execPath)" "$directory/node"
+    ln -sf "$(PATH=$PWD/target/node:$PATH node --print process.execPath)" "$directory/node"
     if cmp -s tests/tools/package-lock.json "$directory/complete"; then return; fi
     step "installing tests/tools/package.json into $directory"
     npm ci --silent --ignore-scripts --no-audit --no-fund --prefix "$directory" >&2
@@ -293,7 +294,7 @@ schema() {
 }
 
 case "${1:-all}" in
-    all) packages; python_packages servers; tools; plugins ;;
+    all) packages; python_packages servers; plugins; tools ;;
     packages) packages ;;
     plugins) plugins ;;
     servers) python_packages servers ;;

@@ -4,8 +4,8 @@ use waybill_operations::OperationError;
 
 use crate::operation::{Endpoint, Result};
 use crate::requests::{
-    access, database, decisions, destinations, holds, installation, job_changes, job_reads, outbox, partners,
-    replacements, schedules,
+    access, bulk, database, decisions, destinations, holds, installation, job_changes, job_reads, outbox, overview,
+    partners, replacements, schedules,
 };
 
 /// In the order of the API's page.
@@ -16,6 +16,7 @@ pub static ENDPOINTS: &[Endpoint] = &[
     Endpoint::of::<holds::ApproveJob>(),
     Endpoint::of::<holds::ReleaseTurn>(),
     Endpoint::of::<job_changes::CancelJob>(),
+    Endpoint::of::<bulk::CancelJobs>(),
     Endpoint::of::<job_changes::RequestLook>(),
     Endpoint::of::<job_reads::ListJobs>(),
     Endpoint::of::<job_reads::ShowJob>(),
@@ -30,6 +31,7 @@ pub static ENDPOINTS: &[Endpoint] = &[
     Endpoint::of::<decisions::ReconcileJob>(),
     Endpoint::of::<decisions::CorrectJob>(),
     Endpoint::of::<destinations::ListDestinations>(),
+    Endpoint::of::<destinations::ShowDestination>(),
     Endpoint::of::<destinations::PauseDestination>(),
     Endpoint::of::<destinations::EnableDestination>(),
     Endpoint::of::<destinations::ResumeDestination>(),
@@ -45,6 +47,8 @@ pub static ENDPOINTS: &[Endpoint] = &[
     Endpoint::of::<outbox::ListDeadLetters>(),
     Endpoint::of::<outbox::ShowDeadLetter>(),
     Endpoint::of::<outbox::ReplayDeadLetters>(),
+    Endpoint::of::<overview::ListConcerns>(),
+    Endpoint::of::<overview::ShowStatistics>(),
     Endpoint::of::<installation::ListTenants>(),
     Endpoint::of::<installation::ListHosts>(),
     Endpoint::of::<installation::Diagnose>(),

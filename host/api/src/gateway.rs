@@ -104,6 +104,18 @@ impl Gateway {
         }
     }
 
+    /// Whether the caller may use the route on this host, and under which login it then runs.
+    pub fn permit(&self, route: &Route, caller: &Caller, tenant: Option<uuid::Uuid>) -> Result<&Pool> {
+        authorize::require_role(route, caller, tenant)?;
+        if self.read_only && route.writes() {
+            return Err(forbidden("ReadOnly", "this host is read-only (`[http] read_only`); send changes to another"));
+        }
+        let pool = if route.login == Role::Corrector { self.corrector.as_ref() } else { Some(&self.pool) };
+        pool.ok_or_else(|| {
+            forbidden("CorrectionsOff", "this host does not have the corrector's login (`[http] corrections`); use one that does, or the command at the database")
+        })
+    }
+
     /// Checks the caller, and completes the audit's entry with what the request turns out to be about.
     async fn admit(&self, route: &Route, call: &mut Call, entry: &mut NewEntry) -> Result<Context> {
         let grants = &call.caller.grants;
@@ -115,14 +127,7 @@ impl Gateway {
             (Scope::Granted, Some(&[only])) => Some(only),
             _ => tenant.filter(|_| grants.allow(AccessRole::Reader, tenant)),
         };
-        authorize::require_role(route, &call.caller, tenant)?;
-        if self.read_only && route.writes() {
-            return Err(forbidden("ReadOnly", "this host is read-only (`[http] read_only`); send changes to another"));
-        }
-        let pool = if route.login == Role::Corrector { self.corrector.as_ref() } else { Some(&self.pool) };
-        let pool = pool.ok_or_else(|| {
-            forbidden("CorrectionsOff", "this host does not have the corrector's login (`[http] corrections`); use one that does, or the command at the database")
-        })?;
+        let pool = self.permit(route, &call.caller, tenant)?;
         if let (Some(tenant), Some(Value::String(job))) = (tenant, call.input.get_mut("job")) {
             *job = jobs::resolve(&self.pool, tenant, job).await?.id.to_string();
             entry.target.clone_from(job);

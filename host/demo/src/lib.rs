@@ -12,12 +12,14 @@ mod history;
 mod jobs;
 mod line;
 mod lost_workers;
+mod open_work;
 mod output;
 mod partners;
 mod psql;
 mod scenes;
 mod stage;
 mod table;
+mod tenants;
 mod verify;
 mod watch;
 
@@ -58,10 +60,10 @@ impl Demo {
         }
         let directory = Directory::prepare(self.directory.as_deref())?;
         let interrupted = interruption()?;
-        let mut stage = unless(&interrupted, Box::pin(Stage::set(&directory, output))).await?;
+        let mut stage = unless(&interrupted, Box::pin(Stage::set(&directory, output, self.keep))).await?;
         let performed =
             unless(&interrupted, Box::pin(stage.perform(&directory, self.plugins.as_deref(), WITHIN))).await;
-        let told = match performed {
+        let mut told = match performed {
             Ok(mut told) => {
                 told.seconds = began.elapsed().as_secs_f32();
                 told.print(output)
@@ -69,8 +71,10 @@ impl Demo {
             Err(error) => Err(error),
         };
         if self.keep && told.is_ok() {
-            output.say(&stage.look_around(&directory)?)?;
-            interrupted.cancelled().await;
+            told = unless(&interrupted, Box::pin(stage.keep(&directory))).await.and_then(|text| output.say(&text));
+            if told.is_ok() {
+                interrupted.cancelled().await;
+            }
         }
         stage.end().await?;
         told

@@ -12,6 +12,7 @@ use uuid::Uuid;
 use waybill_embedded::openssh::{OpenSsh, Settings};
 
 use super::line::Line;
+use crate::tenants::TENANTS;
 
 const BUNDLES: [Bundle; 2] = [
     Bundle {
@@ -184,6 +185,9 @@ fn place(entry: &mut Table, partner: &'static str, servers: &Servers, crm: &str)
         site,
         directory: text("directory")?,
     };
+    entry.extend(
+        TENANTS.iter().find(|one| one.id == place.tenant).map(|one| ("tenant_name".to_owned(), one.name.into())),
+    );
     let server = servers.at(site);
     let port = if slow { servers.slow.port() } else { server.port() };
     reach(entry, server, port, crm)?;

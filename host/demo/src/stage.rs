@@ -15,7 +15,7 @@ use waybill_service::config::{Config, Directories, Dispatcher, Recovery, Worker}
 
 use super::directory::Directory;
 use super::findings::Claims;
-use super::jobs::{self, Case, Planned, TENANTS, the_one};
+use super::jobs::{self, Case, Planned, the_one};
 use super::lost_workers::{Act, HostProcess};
 use super::partners::{self, Servers, Site};
 use super::psql::Psql;
@@ -24,6 +24,7 @@ use super::table::{Explained, Told};
 use super::verify::{FOREIGN, Witnesses};
 use super::watch::{self, Watch};
 use crate::output::Output;
+use crate::tenants::TENANTS;
 
 /// Everything that the demo has started.
 pub(super) struct Stage {
@@ -37,6 +38,7 @@ pub(super) struct Stage {
     hosts: TaskTracker,
     /// The host that settled what the second act's lost hosts have left.
     second: Option<HostProcess>,
+    sign_in: Option<String>,
 }
 
 /// How long the worker may take to end.
@@ -44,7 +46,7 @@ const GRACE: Duration = Duration::from_secs(5);
 
 impl Stage {
     /// Starts PostgreSQL and the partners' servers.
-    pub async fn set(directory: &Directory, output: Output) -> anyhow::Result<Self> {
+    pub async fn set(directory: &Directory, output: Output, with_console: bool) -> anyhow::Result<Self> {
         let watch = Watch::new(output);
         let mut config = Config {
             directories: Directories { data: directory.data(), partners: directory.partners(), compiled: None },
@@ -61,6 +63,10 @@ impl Stage {
             recovery: Recovery { every_seconds: 3600 },
             ..Config::default()
         };
+        if with_console {
+            config.http.listen = Some((std::net::Ipv4Addr::LOCALHOST, 0).into());
+            config.http.corrections = true;
+        }
         let (database, servers) = watch
             .step("starting PostgreSQL and four OpenSSH servers", async {
                 let servers = directory.servers();
@@ -73,7 +79,7 @@ impl Stage {
         let psql = Psql::new(address, "postgres");
         watch.tell("PostgreSQL and four OpenSSH servers are running, on loopback and a private socket")?;
         let (shutdown, hosts) = (CancellationToken::new(), TaskTracker::new());
-        Ok(Self { watch, config, database, psql, servers, shutdown, hosts, second: None })
+        Ok(Self { watch, config, database, psql, servers, shutdown, hosts, second: None, sign_in: None })
     }
 
     /// From the first contact to the last check.
@@ -94,6 +100,7 @@ impl Stage {
             anyhow::Ok(host)
         });
         let (contacts, host) = tokio::try_join!(fill, start)?;
+        self.sign_in = app::sign_in_link(&host).await?;
         self.watch.tell(&format!("the customer database has {contacts} contacts of two tenants"))?;
         self.watch.tell(&format!("two partners are set up, with {} destinations", places.len()))?;
 
@@ -170,8 +177,23 @@ impl Stage {
         self.watch.tell(&format!("{}: someone else uploads a file under its final name", job.key))
     }
 
+    /// Leaves work for a person, and says where it is.
+    pub async fn keep(&self, directory: &Directory) -> anyhow::Result<String> {
+        let (pool, crm) =
+            (app::connect(&self.config, false, Role::Api).await?, crm_url(&directory.data().join("postgres"))?);
+        let partners = directory.partners();
+        let left = crate::open_work::leave(&pool, &partners, self.servers.at(Site::Northwind), &crm);
+        tokio::time::timeout(Duration::from_mins(2), left).await.context("the console's two jobs did not start")??;
+        pool.close().await;
+        let link = self.sign_in.as_deref().unwrap_or_default();
+        Ok(format!(
+            "{}\nIn the console, PO-4711 has an unknown outcome to settle, and PO-4712 runs until you cancel it.\nSign in, once and within an hour: {link}\n",
+            self.look_around(directory)?
+        ))
+    }
+
     /// How to look around while it runs.
-    pub fn look_around(&self, directory: &Directory) -> anyhow::Result<String> {
+    fn look_around(&self, directory: &Directory) -> anyhow::Result<String> {
         let data = directory.data();
         let mut text = format!("\nEverything keeps running until Ctrl-C, in {}.\n\n", directory.path().display());
         let mut add = |line: String| {

@@ -10,8 +10,9 @@ use waybill_rules::job::model::Job;
 use waybill_rules::job::status::Status;
 use waybill_store::{self as store, JobFilter, Pool};
 
-use super::jobs::{Planned, TENANTS};
+use super::jobs::Planned;
 use crate::output::Output;
+use crate::tenants::TENANTS;
 
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 

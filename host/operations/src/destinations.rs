@@ -32,18 +32,22 @@ pub struct DestinationSummary {
 pub async fn list(pool: &Pool, tenant: Uuid) -> Result<Vec<DestinationSummary>, OperationError> {
     let mut all = Vec::new();
     for state in store::destinations_of(pool, tenant).await? {
-        let ((status, why), next) = (status(&state), resumed_by(&state));
-        let why = if state.enabled { why } else { disabled_by(pool, state.id).await? };
-        all.push(DestinationSummary {
-            destination: state.id,
-            partner: state.partner,
-            name: state.name,
-            status: status.to_owned(),
-            why,
-            next,
-        });
+        all.push(summarize(pool, state).await?);
     }
     Ok(all)
+}
+
+pub(crate) async fn summarize(pool: &Pool, state: DestinationState) -> Result<DestinationSummary, StoreError> {
+    let ((status, why), next) = (status(&state), resumed_by(&state));
+    let why = if state.enabled { why } else { disabled_by(pool, state.id).await? };
+    Ok(DestinationSummary {
+        destination: state.id,
+        partner: state.partner,
+        name: state.name,
+        status: status.to_owned(),
+        why,
+        next,
+    })
 }
 
 /// A destination that was resumed.
@@ -119,7 +123,7 @@ async fn switch(pool: &Pool, tenant: Uuid, request: &SwitchRequest) -> Result<Sw
     Ok(Switch { tenant, destination, switched_by: request.by.clone(), reason: request.reason.clone() })
 }
 
-fn not_found(tenant: Uuid, typed: &str) -> OperationError {
+pub(crate) fn not_found(tenant: Uuid, typed: &str) -> OperationError {
     OperationError::not_found("NotFound", missing(tenant, typed)).with("destination", typed)
 }
 

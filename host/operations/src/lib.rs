@@ -11,6 +11,7 @@ mod action;
 pub mod bundles;
 pub mod command_line;
 pub mod database;
+pub mod destination_profile;
 pub mod destinations;
 pub mod doctor;
 mod error;

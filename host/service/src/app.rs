@@ -71,7 +71,11 @@ impl Host {
         report_database(&pool).await?;
         let (registrar, served) = Box::pin(registrar(&mut parts)).await?.unzip();
         Box::pin(parts.heartbeat(HostRole::ALL.into_iter().filter(|role| has(*role)).collect())).await?;
-        let offers = if has(HostRole::Api) { "the API is described at /v1/docs" } else { "health and metrics only" };
+        let offers = if has(HostRole::Api) {
+            "the console; the API is described at /v1/docs"
+        } else {
+            "health and metrics only"
+        };
         let listening = url.as_ref().map(|url| format!("listening on {url} ({offers})\n"));
         Ok(Self {
             name: parts.name,

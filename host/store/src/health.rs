@@ -67,6 +67,7 @@ pub async fn read(pool: &Pool) -> Result<Health, StoreError> {
 #[derive(Debug, Clone, serde::Serialize, Deserialize, schemars::JsonSchema)]
 pub struct Concern {
     pub kind: String,
+    pub tenant: Uuid,
     pub destination: Uuid,
     pub destination_name: String,
     pub job: Option<Uuid>,
@@ -75,15 +76,15 @@ pub struct Concern {
 }
 
 /// At most 50 of each kind.
-pub async fn concerns(pool: &Pool, tenant: Option<Uuid>) -> Result<Vec<Concern>, StoreError> {
+pub async fn concerns(pool: &Pool, tenants: Option<&[Uuid]>) -> Result<Vec<Concern>, StoreError> {
     let query = sqlx::query_as!(
         Concern,
         r#"-- store::concerns
-           SELECT kind AS "kind!", id AS destination, name AS destination_name, job_id AS job, subject AS "subject!"
+           SELECT kind AS "kind!", tenant_id AS tenant, id AS destination, name AS destination_name, job_id AS job, subject AS "subject!"
            FROM (SELECT *, row_number() OVER (PARTITION BY kind ORDER BY job_id DESC) AS place
-                 FROM waiting_for_people JOIN destinations ON id = destination_id WHERE coalesce(tenant_id = $1, true)) AS ranked
+                 FROM concerns JOIN destinations ON id = destination_id WHERE coalesce(tenant_id = ANY ($1), true)) AS ranked
            WHERE place <= 50"#,
-        tenant
+        tenants
     );
     run!(pool, "concerns", query.fetch_all)
 }

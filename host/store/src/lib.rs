@@ -32,6 +32,7 @@ mod replacements;
 mod restores;
 pub mod retention;
 pub mod schedules;
+pub mod statistics;
 pub mod uploads;
 mod wakeups;
 
@@ -60,7 +61,9 @@ pub use database::pools::{ConnectOptions, Pool, connect, connect_with_own_sessio
 pub use database::timestamp::Timestamp;
 pub use database::write::Write;
 pub use destinations::acknowledgment_period::acknowledgment_period;
-pub use destinations::agreement_in_force::{AgreementInForce, NamingTerms, agreement_in_force, naming_terms};
+pub use destinations::agreement_in_force::{
+    AgreementInForce, NamingTerms, agreement_in_force, naming_terms, registered_terms,
+};
 pub use destinations::clear_pause::clear_pause;
 pub use destinations::destination_state::{
     Attention, DestinationPause, DestinationState, all_destinations, destination_state, destinations_of,
@@ -88,7 +91,9 @@ pub use jobs::create::{Creation, CreationDetails, NewJob, create, create_from};
 pub use jobs::create_once::{CreatedOnce, KeyedCreation, Made, create_once, create_once_from, created_before};
 pub use jobs::edit_terms::{Edit, TermsEdit, edit_terms};
 pub use jobs::find_job::{find_job, find_tenant_job, job_ids_between};
-pub use jobs::list_jobs::{JobCursor, JobFilter, JobPage, LARGEST_PAGE, list_jobs};
+pub use jobs::list_jobs::{
+    JobCursor, JobFilter, JobPage, JobSearch, LARGEST_PAGE, list_jobs, noteworthy_jobs, search_jobs,
+};
 pub use jobs::request_cancellation::{Cancellation, CancellationRequest, request_cancellation};
 pub use looks::claim_look::{DueLook, Purpose, claim_look};
 pub use looks::find_look::{ComingLook, LaterLooks, find_look};

@@ -14,7 +14,7 @@ use super::site::repository;
 const NEEDS: [(&str, &str); 8] = [
     (
         "reader",
-        "schedule.list destination.serial job.list job.show job.explain job.events job.history event.follow destination.list destination.show_standing_order installation.tenants access.whoami",
+        "installation.concerns job.statistics destination.show schedule.list destination.serial job.list job.show job.explain job.events job.history event.follow destination.list destination.show_standing_order installation.tenants access.whoami",
     ),
     (
         "reader*",
@@ -23,7 +23,7 @@ const NEEDS: [(&str, &str); 8] = [
     ("creator", "job.create job.send_file"),
     (
         "operator",
-        "job.approve job.release destination.state_serial schedule.resume job.edit job.cancel job.look destination.pause destination.enable destination.resume destination.check destination.try_query destination.search access.audit",
+        "job.cancel_many job.approve job.release destination.state_serial schedule.resume job.edit job.cancel job.look destination.pause destination.enable destination.resume destination.check destination.try_query destination.search access.audit",
     ),
     ("operator*", "outbox.replay"),
     ("replacer", "job.replace destination.replace_unsent destination.give_standing_order"),
@@ -90,7 +90,7 @@ async fn api_02_every_route_against_every_role_and_another_tenant() -> anyhow::R
 fn valid_body(operation: &Value, job: &str, destination: &str) -> Value {
     let schema = &operation["requestBody"]["content"]["application/json"]["schema"];
     let last = if operation["operationId"] == "schedule.resume" { json!("2026-01-01T00:00:00Z") } else { json!(1) };
-    let values = json!({ "last": last, "job": job, "destination": destination, "reason": "r", "evidence": "e", "outcome": "completed", "to": "completed", "times": 0 });
+    let values = json!({ "last": last, "search": "key:none", "job": job, "destination": destination, "reason": "r", "evidence": "e", "outcome": "completed", "to": "completed", "times": 0 });
     values
         .as_object()
         .unwrap()
@@ -217,7 +217,7 @@ async fn people_sign_in_at_a_provider_and_get_the_roles_of_their_groups() -> any
     sign_in("unverified", "").says(0, &["no verified email"]);
     service.run("curl -s $(cat last)").says(0, &["did not begin in this browser"]);
     service.run("curl -s -b jar $(cat last)").says(0, &["did not confirm"]);
-    sign_in("ada", "").says(0, &["Signed in as <b>ada@example.com"]);
+    sign_in("ada", "").says(0, &["<summary>ada@example.com"]);
     service
         .run(&format!("curl -s -b jar {url}/v1/me {url}/v1/tokens"))
         .says(0, &["\"role\":\"operator\"", "Forbidden"]);

@@ -10,6 +10,7 @@ mod builtins;
 mod bundles;
 mod chains;
 mod command_line;
+mod console;
 mod evidence;
 mod formats;
 mod hosts_check;

@@ -213,7 +213,7 @@ async fn plg_06_what_cannot_be_recorded_says_why_and_keeps_nothing() -> anyhow::
     bench.write("tests/one.toml", &CASE.replace("[settings]\n", "[settings]\ndone_file = '../x'\n"))?;
     let (code, report) = bench.report(&RECORD)?;
     assert_eq!(code, Some(4), "{report}");
-    assert!(wrong(&report).join("\n").contains("it was not delivered"), "{report}");
+    assert!(wrong(&report).join("\n").contains("is not declared in the manifest"), "{report}");
     assert!(!bench.bundle().join(FILE).exists());
 
     bench.write("tests/two.toml", CASE)?;

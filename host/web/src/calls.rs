@@ -33,8 +33,7 @@ pub(crate) async fn handle(
             return Err(problem);
         }
     };
-    let busy = |_| Problem::new(429, "Busy", "this host is receiving as many files as it can; try again");
-    let place = file.as_ref().map(|_| Arc::clone(&site.uploads).try_acquire_owned()).transpose().map_err(busy)?;
+    let place = file.as_ref().map(|_| site.place_for_upload()).transpose()?;
     if route.name == FollowEvents::ROUTE.name
         && text(&parts.headers, "accept").is_some_and(|types| types.contains("text/event-stream"))
     {

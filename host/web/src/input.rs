@@ -86,13 +86,17 @@ impl Fields {
     }
 }
 
-async fn read_body(headers: &HeaderMap, body: Body) -> Result<Map<String, Value>, Problem> {
+pub(crate) async fn small_body(headers: &HeaderMap, body: Body) -> Result<axum::body::Bytes, Problem> {
     let too_large = || Problem::new(413, "TooLarge", format!("a body may have {MOST_BODY_BYTES} bytes"));
     if text(headers, "content-length").and_then(|length| length.parse().ok()) > Some(MOST_BODY_BYTES) {
         return Err(too_large());
     }
     let read = tokio::time::timeout(BODY_WITHIN, axum::body::to_bytes(body, MOST_BODY_BYTES)).await;
-    let bytes = read.map_err(|_| invalid("the body did not arrive within 30 s"))?.map_err(|_| too_large())?;
+    read.map_err(|_| invalid("the body did not arrive within 30 s"))?.map_err(|_| too_large())
+}
+
+async fn read_body(headers: &HeaderMap, body: Body) -> Result<Map<String, Value>, Problem> {
+    let bytes = small_body(headers, body).await?;
     match bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&bytes) {
         [] => Ok(Map::new()),
         json => serde_json::from_slice(json)
@@ -100,7 +104,7 @@ async fn read_body(headers: &HeaderMap, body: Body) -> Result<Map<String, Value>
     }
 }
 
-fn idempotency_key(headers: &HeaderMap) -> Result<String, Problem> {
+pub(crate) fn idempotency_key(headers: &HeaderMap) -> Result<String, Problem> {
     let key = text(headers, "idempotency-key")
         .map(|key| key.strip_prefix('"').and_then(|key| key.strip_suffix('"')).unwrap_or(key));
     key.filter(|key| (1..=255).contains(&key.chars().count())).map(str::to_owned).ok_or_else(|| {
@@ -129,7 +133,7 @@ fn invalid(why: impl Into<String>) -> Problem {
 }
 
 /// The body as a file. What would be delivered with its wrapping is refused.
-fn content(headers: &HeaderMap, body: Body) -> Result<Content, Problem> {
+pub(crate) fn content(headers: &HeaderMap, body: Body) -> Result<Content, Problem> {
     if text(headers, "content-type").is_some_and(|kind| kind.starts_with("multipart/"))
         || headers.contains_key("content-encoding")
     {

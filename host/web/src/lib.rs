@@ -19,6 +19,7 @@ mod calls;
 mod problem;
 
 // Beside the operations.
+mod console;
 mod docs_page;
 mod event_stream;
 mod health;

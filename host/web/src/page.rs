@@ -1,27 +1,12 @@
-//! The frame of every page.
+//! Pages outside the console.
 
 use axum::response::{Html, IntoResponse, Response};
-use maud::{DOCTYPE, Markup, html};
+use maud::{Markup, html};
 
 use crate::problem::Problem;
 
-pub(crate) const STYLE: &str = include_str!("style.css");
-
 pub(crate) fn page(title: &str, body: &Markup) -> Html<String> {
-    let page = html! {
-        (DOCTYPE)
-        html lang="en" {
-            head {
-                meta charset="utf-8";
-                meta name="viewport" content="width=device-width, initial-scale=1";
-                title { (title) " · Waybill" }
-                link rel="icon" href="data:,";
-                link rel="stylesheet" href="/style.css";
-            }
-            body { main { h1 { (title) } (body) } }
-        }
-    };
-    Html(page.into_string())
+    Html(waybill_console::plain_page(title, body))
 }
 
 /// A problem, for a person at a browser.
@@ -36,6 +21,10 @@ impl<E: Into<Problem>> From<E> for ErrorPage {
 impl IntoResponse for ErrorPage {
     fn into_response(self) -> Response {
         let Self(problem) = self;
-        (problem.status(), page(&problem.0.title, &html! { p { (problem.0.detail) } })).into_response()
+        (
+            problem.status(),
+            page(&problem.0.title, &html! { p { (problem.0.detail) } p { a href="/" { "Go to the first page" } } }),
+        )
+            .into_response()
     }
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use axum::extract::{MatchedPath, Request, State};
 use axum::http::{HeaderMap, HeaderValue, header};
 use axum::middleware::{self, Next};
-use axum::response::{Redirect, Response};
+use axum::response::Response;
 use axum::routing::{MethodFilter, get, on, post};
 use axum::{Extension, Router};
 use tokio::time::Instant;
@@ -17,10 +17,9 @@ use waybill_telemetry::{metric, trace};
 use crate::input::{Fields, text};
 use crate::problem::Problem;
 use crate::site::{Site, Visit};
-use crate::{calls, docs_page, health, openapi, page, sign_in};
+use crate::{calls, console, docs_page, health, openapi, sign_in};
 
-const POLICY: &str =
-    "default-src 'none'; style-src 'self'; img-src data:; form-action 'self'; base-uri 'none'; frame-ancestors 'none'";
+const POLICY: &str = "default-src 'none'; style-src 'self'; script-src 'self'; connect-src 'self'; img-src 'self'; form-action 'self'; base-uri 'none'; frame-ancestors 'none'";
 
 pub(crate) fn router(site: &Arc<Site>, api: bool) -> Router {
     let health = Router::new()
@@ -40,8 +39,9 @@ pub(crate) fn router(site: &Arc<Site>, api: bool) -> Router {
 
 fn api_routes() -> Router<Arc<Site>> {
     let mut router = Router::new()
-        .route("/", get(Redirect::to("/v1/docs")))
-        .route("/style.css", get(([(header::CONTENT_TYPE, "text/css")], page::STYLE)))
+        .route("/assets/{name}", get(console::asset))
+        .route("/actions/{name}", post(console::action))
+        .route("/login/token", post(sign_in::by_token))
         .route("/login", get(sign_in::begin))
         .route("/login/callback", get(sign_in::callback))
         .route("/login/link", get(sign_in::by_link))
@@ -51,6 +51,9 @@ fn api_routes() -> Router<Arc<Site>> {
             "/v1/openapi.json",
             get(async || ([(header::CONTENT_TYPE, "application/json")], format!("{:#}\n", *openapi::DOCUMENT))),
         );
+    for path in waybill_console::PATHS {
+        router = router.route(path, get(console::page));
+    }
     for endpoint in ENDPOINTS {
         let method = match endpoint.route.method {
             "GET" => MethodFilter::GET,

@@ -1,11 +1,12 @@
-//! Signing in, by a provider of OpenID Connect or by the link that an embedded host prints. A session is a token.
+//! Signing in, by a provider of OpenID Connect, a token, or the link that an embedded host prints. A session is a token.
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use axum::body::Body;
 use axum::extract::State;
 use axum::http::{HeaderMap, HeaderName, Uri, header};
-use axum::response::{IntoResponse, Redirect, Response};
+use axum::response::{Html, IntoResponse, Redirect, Response};
 use axum::{BoxError, Extension};
 use maud::html;
 use waybill_api::secret;
@@ -14,6 +15,7 @@ use waybill_store::tokens::{self, NewToken, TokenKind};
 use waybill_store::{Pool, StoreError};
 
 use crate::authenticate::{self, SESSION_COOKIE, cookie, limit_stranger};
+use crate::input::{small_body, text};
 use crate::oidc::{Provider, derived};
 use crate::page::{ErrorPage, page};
 use crate::problem::Problem;
@@ -37,6 +39,63 @@ pub async fn sign_in_link(pool: &Pool, url: &str) -> Result<String, StoreError> 
         lasts: LINK,
     };
     Ok(format!("{url}/login/link?token={}", secret::issue(pool, &link).await?.token))
+}
+
+/// What every page of the console is for somebody who is not signed in.
+pub(crate) fn form(site: &Site, message: &str) -> Html<String> {
+    let body = html! {
+        div #sign-in.card {
+            @if !message.is_empty() { p.note.bad role="alert" { (message) } }
+            @if site.provider.is_some() { a.button.primary href="/login" { "Sign in with your company's account" } }
+            form.fields method="post" action="/login/token" {
+                label {
+                    "Token" input type="password" name="token" required;
+                    small { "An admin makes one under System, Tokens, or with " code { "waybill token create" } "." }
+                }
+                button.primary[site.provider.is_none()] { "Sign in with the token" }
+            }
+        }
+    };
+    page("Sign in", &body)
+}
+
+/// The cookie is the token itself, so the sign-in ends with it.
+pub(crate) async fn by_token(
+    State(site): State<Arc<Site>>,
+    Extension(visit): Extension<Visit>,
+    headers: HeaderMap,
+    body: Body,
+) -> Result<Response, ErrorPage> {
+    limit_stranger(&site, &visit)?;
+    if !is_own_form(&site, &headers) {
+        return refuse(
+            &site,
+            &visit,
+            "unknown",
+            "This form came from another site. Behind a proxy, set public_url under [http].",
+        )
+        .await;
+    }
+    let body = small_body(&headers, body).await?;
+    let token = url::form_urlencoded::parse(&body).find(|(name, _)| name == "token").unwrap_or_default().1;
+    let bearer = tokens::bearer(&site.gateway.pool, &secret::digest(token.trim())).await?;
+    let Some(bearer) = bearer.filter(|bearer| bearer.valid) else {
+        authenticate::record(&site, &visit, "unknown", ACTION, "Unauthenticated").await?;
+        return Ok(form(&site, "This token is not known here, or has ended.").into_response());
+    };
+    authenticate::record(&site, &visit, &bearer.name, ACTION, "Done").await?;
+    Ok((set_cookie(&site, SESSION_COOKIE, token.trim(), SESSION), Redirect::to("/")).into_response())
+}
+
+/// Another site must not sign a visitor in under a name of its choice.
+fn is_own_form(site: &Site, headers: &HeaderMap) -> bool {
+    if let Some(relation) = text(headers, "sec-fetch-site") {
+        return relation == "same-origin";
+    }
+    text(headers, "origin").is_none_or(|origin| {
+        origin.split_once("://").is_some_and(|(_, host)| text(headers, "host") == Some(host))
+            || site.settings.public_url.as_ref().is_some_and(|url| url.trim_end_matches('/') == origin)
+    })
 }
 
 pub(crate) async fn by_link(
@@ -123,12 +182,12 @@ pub(crate) async fn end(
     headers: HeaderMap,
 ) -> Result<Response, ErrorPage> {
     if let Some(session) = authenticate::bearer(&site, &headers).await?.filter(|session| session.valid) {
-        tokens::revoke(&site.gateway.pool, session.id).await?;
+        tokens::end_session(&site.gateway.pool, session.id).await?;
         authenticate::record(&site, &visit, &session.name, "access.sign_out", "Done").await?;
     }
     Ok((
         set_cookie(&site, SESSION_COOKIE, "", Duration::ZERO),
-        page("Signed out", &html! { p { a href="/login" { "Sign in again" } } }),
+        page("Signed out", &html! { p { a href="/" { "Sign in again" } } }),
     )
         .into_response())
 }

@@ -13,6 +13,7 @@ use uuid::Uuid;
 use waybill_api::Gateway;
 
 use crate::oidc::Provider;
+use crate::problem::Problem;
 use crate::settings::{Http, SettingError};
 
 /// Sign-ins, and requests without a valid token, from one address.
@@ -29,8 +30,8 @@ pub(crate) struct Site {
     pub by_token: DefaultKeyedRateLimiter<Uuid>,
     pub by_address: DefaultKeyedRateLimiter<IpAddr>,
     pub streams: Arc<Semaphore>,
+    uploads: Arc<Semaphore>,
     /// Connections, and writes whose clients may have gone.
-    pub uploads: Arc<Semaphore>,
     pub tasks: TaskTracker,
     pub stop: CancellationToken,
 }
@@ -68,6 +69,11 @@ impl Site {
             gateway,
             stop,
         })
+    }
+
+    pub fn place_for_upload(&self) -> Result<tokio::sync::OwnedSemaphorePermit, Problem> {
+        let busy = |_| Problem::new(429, "Busy", "this host is receiving as many files as it can; try again");
+        Arc::clone(&self.uploads).try_acquire_owned().map_err(busy)
     }
 
     /// True if browsers reach it over TLS.

@@ -13,7 +13,7 @@ const INSUFFICIENT_PRIVILEGE: &str = "42501";
 use Role::{Api, Corrector, Dispatcher, Reader, Reconciler, Recovery, Worker};
 
 /// They can only be read.
-const VIEWS: [&str; 2] = ["destination_limits", "waiting_for_people"];
+const VIEWS: [&str; 3] = ["concerns", "destination_limits", "waiting_for_people"];
 const ALL: &[Role] = &[Api, Worker, Dispatcher, Recovery, Reconciler, Corrector, Reader];
 const BUT_DISPATCHER: &[Role] = &[Api, Worker, Recovery, Reconciler, Corrector, Reader];
 
@@ -24,6 +24,7 @@ const SELECT: &[(&str, &[Role], &str)] = &[
     ("turns", BUT_DISPATCHER, ""),
     ("schedules", BUT_DISPATCHER, ""),
     ("small_exports", BUT_DISPATCHER, ""),
+    ("concerns", BUT_DISPATCHER, ""),
     ("waiting_for_people", BUT_DISPATCHER, ""),
     ("upload_chunks", &[Worker], ""),
     ("_sqlx_migrations", ALL, ""),

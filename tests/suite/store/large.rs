@@ -24,7 +24,7 @@ async fn measure(world: &World, jobs: u32) -> anyhow::Result<()> {
     let mut run = async |sql: String| connection.fetch_all(AssertSqlSafe(sql)).await;
     run(include_str!("large.sql").replace(":jobs", &jobs.to_string()) + "SET jit = off").await?;
     let (tenant, served) = (world.tenant, format!("'{{{}}}'", world.destination));
-    let list = |filter: &str| format!("'{tenant}', {filter}, NULL, NULL, NULL, 50");
+    let list = |filter: &str| format!("'{tenant}', {filter}, NULL, NULL, NULL, 50, NULL, NULL, NULL, NULL, NULL, NULL");
     let mut too_many = Vec::new();
     for (statement, arguments, rows, most_pages) in [
         ("outbox/claim_outbox", "'me', job(0), 10, 60, 'broker'".to_owned(), 1, 70),
@@ -33,9 +33,10 @@ async fn measure(world: &World, jobs: u32) -> anyhow::Result<()> {
         ("looks/claim_look", format!("'me', job(0), 600, {served}, 600"), 1, 90),
         // Itself, the latest hundred, and the old one with the same content.
         ("history/key_history", "job(2), job(2), NULL, NULL, NULL".to_owned(), 102, 2000),
-        ("jobs/list_jobs", list("'{Failed,OutcomeUnknown}', NULL, NULL"), 1, 30),
-        ("jobs/list_jobs", list("'{}', NULL, '000000007'"), 1, 30),
-        ("jobs/list_jobs", list("'{}', NULL, NULL"), 50, 300),
+        ("jobs/list_jobs", list("'{}', ARRAY[job(0)], NULL"), 0, 30),
+        ("jobs/list_jobs", list("'{Failed,OutcomeUnknown}', '{}', NULL"), 1, 30),
+        ("jobs/list_jobs", list("'{}', '{}', '000000007'"), 1, 30),
+        ("jobs/list_jobs", list("'{}', '{}', NULL"), 50, 300),
     ] {
         let sql = std::fs::read_to_string(format!("{}/../host/store/src/{statement}.sql", env!("CARGO_MANIFEST_DIR")))?;
         run(format!("DEALLOCATE ALL; PREPARE asked AS {sql}")).await?;

@@ -3,8 +3,8 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
-use waybill_operations::destinations;
 use waybill_operations::destinations::{DestinationSummary, SwitchRequest};
+use waybill_operations::{destination_profile, destinations};
 use waybill_rules::access::AccessRole;
 
 use super::fields::{Done, Words};
@@ -135,5 +135,22 @@ fn jobs_tried(woken: Option<i64>) -> String {
         Some(0) => "No jobs are waiting.".to_owned(),
         Some(1) => "1 waiting job is tried now.".to_owned(),
         Some(several) => format!("{several} waiting jobs are tried now."),
+    }
+}
+
+/// Show a destination: its contract in words, and the last check of its server.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ShowDestination {
+    /// The destination's name or id.
+    pub destination: String,
+}
+
+impl Operation for ShowDestination {
+    type Answer = destination_profile::DestinationProfile;
+    const ROUTE: Route = Route::get("destination.show", "/destinations/{destination}");
+
+    async fn run(self, context: &Context) -> Result<Self::Answer> {
+        destination_profile::read(&context.pool, context.tenant, &self.destination).await
     }
 }

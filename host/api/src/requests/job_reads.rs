@@ -17,9 +17,13 @@ use crate::route::Route;
 /// List jobs, newest first.
 ///
 /// Pages neither skip nor repeat a job while others are created.
-#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ListJobs {
+    /// As in the console: `partner:acme state:unknown since:monday`, a key, or a file's name.
+    pub search: Option<String>,
+    /// Of the days and times in the search; UTC by default.
+    pub time_zone: Option<String>,
     /// Only these states, such as `Queued` or `OutcomeUnknown`.
     #[serde(default)]
     pub status: Vec<String>,
@@ -46,6 +50,8 @@ impl Operation for ListJobs {
             .map(|typed| words::status(typed).map_err(OperationError::invalid));
         let wrong = || OperationError::invalid("the cursor must be the `next` of an earlier page");
         let query = jobs::JobQuery {
+            search: self.search,
+            time_zone: self.time_zone,
             statuses: statuses.collect::<Result<_>>()?,
             destination: self.destination,
             delivery_key: self.delivery_key,

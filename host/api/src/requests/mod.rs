@@ -1,6 +1,7 @@
 //! The requests and their answers, a file for each subject. The work is done by `waybill_operations`.
 
 pub mod access;
+pub mod bulk;
 pub mod database;
 pub mod decisions;
 pub mod destinations;
@@ -10,6 +11,7 @@ pub mod installation;
 pub mod job_changes;
 pub mod job_reads;
 pub mod outbox;
+pub mod overview;
 pub mod partners;
 pub mod replacements;
 pub mod schedules;

@@ -25,12 +25,13 @@ use waybill_embedded::openssh::OpenSsh;
 use waybill_rules::job::model::Job;
 use waybill_store::{self as store, AttemptEvent, Creation, NewJob};
 
-use super::jobs::{OPERATOR, TENANTS, Tenant};
+use super::jobs::OPERATOR;
 use super::line::Line;
 use super::partners;
 use super::psql::Psql;
 use super::scenes::Operator;
 use super::watch::Watch;
+use crate::tenants::{TENANTS, Tenant};
 
 /// How long a fact is waited for.
 const PATIENCE: Duration = Duration::from_secs(60);

@@ -10,6 +10,7 @@ mod look;
 mod read;
 mod reconcile;
 mod replace;
+pub mod search;
 mod unsent;
 mod upload;
 

@@ -5,8 +5,10 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 use waybill_rules::job::model::Job;
 use waybill_rules::job::status::Status;
+use waybill_rules::zone::Zone;
 use waybill_store::{self as store, JobFilter, Pool, Timestamp};
 
+use super::search;
 use crate::action::{Action, JobRef};
 use crate::error::OperationError;
 use crate::explain::alert::Alert;
@@ -43,8 +45,11 @@ pub async fn record(pool: &Pool, job: JobRef) -> Result<explain::Record, Operati
 }
 
 /// Which jobs to list.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct JobQuery {
+    /// As [`search::parse`] reads it, in the time zone.
+    pub search: Option<String>,
+    pub time_zone: Option<String>,
     pub statuses: Vec<Status>,
     /// A name or an id.
     pub destination: Option<String>,
@@ -61,19 +66,17 @@ pub struct JobList {
 
 /// A tenant's jobs, newest first.
 pub async fn list(pool: &Pool, tenant: Uuid, query: JobQuery) -> Result<JobList, OperationError> {
-    let mut filter = JobFilter {
-        statuses: query.statuses,
-        delivery_key: query.delivery_key,
-        created_by: query.created_by,
-        destination: None,
+    let Some(search) = conditions(pool, tenant, &query).await? else {
+        return Ok(JobList { jobs: Vec::new(), next: None });
     };
-    if let Some(typed) = &query.destination {
-        let missing = || OperationError::not_found("NoSuchDestination", destinations::missing(tenant, typed));
-        filter.destination = Some(destinations::resolve(pool, tenant, typed).await?.ok_or_else(missing)?);
-    }
-    let page = store::list_jobs(pool, tenant, &filter, query.after, query.limit).await?;
+    let page = store::search_jobs(pool, tenant, &search, query.after, query.limit).await?;
+    let noteworthy = store::noteworthy_jobs(pool, &page.jobs.iter().map(|job| job.id).collect::<Vec<_>>()).await?;
     let mut jobs = Vec::new();
     for job in &page.jobs {
+        if !noteworthy.contains(&job.id) {
+            jobs.push(JobSummary::of(job));
+            continue;
+        }
         // Only what was to be published can have been answered.
         let events = if job.publish_intended_at.is_some() { store::events_of(pool, job.id).await? } else { Vec::new() };
         let answer = explain::PartnerAnswer::of(job, &events);
@@ -82,6 +85,46 @@ pub async fn list(pool: &Pool, tenant: Uuid, query: JobQuery) -> Result<JobList,
         jobs.push(JobSummary { answer, alert, ..JobSummary::of(job) });
     }
     Ok(JobList { jobs, next: page.next })
+}
+
+/// The query's fields and its search together; none if they exclude each other.
+async fn conditions(pool: &Pool, tenant: Uuid, query: &JobQuery) -> Result<Option<store::JobSearch>, OperationError> {
+    let mut search = store::JobSearch::default();
+    if let Some(text) = query.search.as_ref().filter(|text| !text.is_empty()) {
+        let zone = query
+            .time_zone
+            .clone()
+            .map(Zone::try_from)
+            .transpose()
+            .map_err(OperationError::invalid)?
+            .unwrap_or_default();
+        let (all, now) = (store::destinations_of(pool, tenant).await?, store::clock(pool).await?);
+        search = search::parse(text, &all, &zone, now).map_err(OperationError::invalid)?;
+    }
+    let mut destination = None;
+    if let Some(typed) = &query.destination {
+        let missing = || OperationError::not_found("NoSuchDestination", destinations::missing(tenant, typed));
+        destination = Some(destinations::resolve(pool, tenant, typed).await?.ok_or_else(missing)?);
+    }
+    let narrowed = || {
+        let filter = JobFilter {
+            statuses: both(&search.filter.statuses, &query.statuses)?,
+            delivery_key: both(search.filter.delivery_key.as_slice(), query.delivery_key.as_slice())?.pop(),
+            created_by: both(search.filter.created_by.as_slice(), query.created_by.as_slice())?.pop(),
+            destination: None,
+        };
+        Some(store::JobSearch { filter, destinations: both(&search.destinations, destination.as_slice())?, ..search })
+    };
+    Ok(narrowed())
+}
+
+/// What two lists allow together. An empty one allows everything.
+fn both<T: Clone + PartialEq>(one: &[T], other: &[T]) -> Option<Vec<T>> {
+    if one.is_empty() || other.is_empty() {
+        return Some([one, other].concat());
+    }
+    Some(one.iter().filter(|item| other.contains(item)).cloned().collect::<Vec<_>>())
+        .filter(|common| !common.is_empty())
 }
 
 async fn held(pool: &Pool, job: &Job) -> Result<Option<String>, OperationError> {

@@ -35,7 +35,7 @@ pub fn describe(examined: &Examined) -> Described {
     Described {
         bundle: examined.bundle.clone(),
         manifest: examined.manifest.clone(),
-        contract: examined.manifest.as_ref().map(|manifest| in_words(&manifest.contract)).unwrap_or_default(),
+        contract: examined.manifest.as_ref().map(|manifest| contract_in_words(&manifest.contract)).unwrap_or_default(),
         components: examined
             .components
             .iter()
@@ -108,7 +108,7 @@ fn limits(limits: &Limits) -> String {
 }
 
 /// What the contract promises, and what its silence means where deliveries feel it.
-fn in_words(contract: &Contract) -> Vec<String> {
+pub(crate) fn contract_in_words(contract: &Contract) -> Vec<String> {
     let mut said = Vec::new();
     let mut say = |promised: bool, sentence: &str| {
         if promised {
@@ -185,7 +185,7 @@ mod tests {
             beside("md5", "before the data file"),
             beside("ok", "after the data file, which starts the partner's processing"),
         ];
-        assert_eq!(in_words(&toml::from_str(contract).unwrap()), told);
+        assert_eq!(contract_in_words(&toml::from_str(contract).unwrap()), told);
     }
 
     #[test]

@@ -6,6 +6,7 @@ mod list;
 mod sample;
 mod show;
 
+pub(crate) use described::contract_in_words;
 pub use described::{Described, describe};
 pub use find::find;
 pub use list::{PartnerSummary, list};

@@ -23,6 +23,9 @@ pub(in crate::cli) struct List {
     /// Only jobs with this delivery key: the original and its replacements.
     #[arg(long)]
     key: Option<String>,
+    /// As in the console, with times in UTC: `partner:acme since:monday`, a key, or a file's name.
+    #[arg(long)]
+    search: Option<String>,
     /// Maximum number of jobs to list.
     #[arg(long, default_value_t = 50)]
     limit: u16,
@@ -44,6 +47,8 @@ impl List {
             let status = self.status.iter().map(ToString::to_string).collect();
             let page = session
                 .call(job_reads::ListJobs {
+                    search: self.search.clone(),
+                    time_zone: None,
                     status,
                     destination: self.destination.clone(),
                     delivery_key: self.key.clone(),

@@ -29,6 +29,8 @@ pub struct AuditEntry {
     pub actor: String,
     pub action: String,
     pub target: String,
+    /// The delivery key or the destination's name, if the target is the id of one.
+    pub target_name: Option<String>,
     pub reason: Option<String>,
     /// The client's address and token, or the database login and its address.
     pub origin: String,
@@ -87,7 +89,10 @@ pub async fn list(
         AuditEntry,
         r#"-- store::list_audit
         SELECT id, recorded_at, tenant_id AS tenant, actor, action, target, detail ->> 'reason' AS reason,
-               origin AS "origin!", outcome, request_id
+               origin AS "origin!", outcome, request_id,
+                  CASE WHEN target ~ '^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$' THEN coalesce(
+                      (SELECT delivery_key FROM export_jobs WHERE id = target::uuid AND tenant_id = audit.tenant_id),
+                      (SELECT name FROM destinations WHERE id = target::uuid AND tenant_id = audit.tenant_id)) END AS target_name
         FROM audit
         WHERE origin IS NOT NULL AND id < $3
           AND ($1::uuid[] IS NULL OR tenant_id = ANY ($1))

@@ -117,3 +117,13 @@ pub async fn revoke(pool: &Pool, id: Uuid) -> Result<(), StoreError> {
     );
     run!(pool, "revoke_token", query.execute).map(drop)
 }
+
+/// Revokes it only if a sign-in made it.
+pub async fn end_session(pool: &Pool, id: Uuid) -> Result<(), StoreError> {
+    let query = sqlx::query!(
+        "-- store::end_session
+         UPDATE api_tokens SET revoked_at = clock_timestamp() WHERE id = $1 AND kind = 'session' AND revoked_at IS NULL",
+        id
+    );
+    run!(pool, "end_session", query.execute).map(drop)
+}

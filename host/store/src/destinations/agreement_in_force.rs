@@ -64,3 +64,29 @@ pub async fn naming_terms(pool: &Pool, tenant: Uuid, typed: &str) -> Result<Opti
     );
     run!(pool, "naming_terms", query.fetch_optional)
 }
+
+/// What its bundle said when it was registered.
+pub struct RegisteredTerms {
+    pub revision: i32,
+    pub endpoint: String,
+    pub manifest: serde_json::Value,
+    pub contract: serde_json::Value,
+    pub rules: serde_json::Value,
+    pub checked: Option<String>,
+}
+
+pub async fn registered_terms(
+    pool: &Pool,
+    tenant: Uuid,
+    destination: Uuid,
+) -> Result<Option<RegisteredTerms>, StoreError> {
+    let query = sqlx::query_as!(
+        RegisteredTerms,
+        "-- store::registered_terms
+         SELECT revision, endpoint, manifest, contract, rules, digests ->> 'checked' AS checked
+         FROM destinations WHERE tenant_id = $1 AND id = $2",
+        tenant,
+        destination
+    );
+    run!(pool, "registered_terms", query.fetch_optional)
+}

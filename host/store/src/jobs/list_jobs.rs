@@ -3,11 +3,13 @@
 use time::OffsetDateTime;
 use uuid::Uuid;
 use waybill_rules::job::model::Job;
+use waybill_rules::job::names::fold_name;
 use waybill_rules::job::status::Status;
 
 use crate::database::error::StoreError;
 use crate::database::pools::Pool;
 use crate::database::rows::JobRow;
+use crate::database::statement::run;
 
 const ACT: &str = "list_jobs";
 
@@ -47,6 +49,32 @@ pub async fn list_jobs(
     after: Option<JobCursor>,
     most: u16,
 ) -> Result<JobPage, StoreError> {
+    search_jobs(pool, tenant, &JobSearch { filter: filter.clone(), ..JobSearch::default() }, after, most).await
+}
+
+/// A filter, with what else people search by.
+#[derive(Debug, Default)]
+pub struct JobSearch {
+    pub filter: JobFilter,
+    /// Any of these; the filter's destination goes first.
+    pub destinations: Vec<Uuid>,
+    pub since: Option<OffsetDateTime>,
+    pub before: Option<OffsetDateTime>,
+    /// A key or a file's name; in the newest jobs, also a part of one.
+    pub text: Option<String>,
+    /// The ids that begin with the text.
+    pub ids: Option<std::ops::RangeInclusive<Uuid>>,
+}
+
+pub async fn search_jobs(
+    pool: &Pool,
+    tenant: Uuid,
+    search: &JobSearch,
+    after: Option<JobCursor>,
+    most: u16,
+) -> Result<JobPage, StoreError> {
+    let filter = &search.filter;
+    let destinations = filter.destination.map_or(search.destinations.clone(), |one| vec![one]);
     let most = most.clamp(1, LARGEST_PAGE);
     let statuses: Vec<String> = filter.statuses.iter().map(|status| status.as_str().to_owned()).collect();
     let mut connection = pool.acquire(ACT).await?;
@@ -55,13 +83,19 @@ pub async fn list_jobs(
         "src/jobs/list_jobs.sql",
         tenant,
         &statuses,
-        filter.destination,
+        &destinations,
         filter.delivery_key,
         filter.created_by,
         after.map(|cursor| cursor.created_at),
         after.map(|cursor| cursor.job),
         // One more than asked for tells whether another page follows.
-        i64::from(most) + 1
+        i64::from(most) + 1,
+        search.since,
+        search.before,
+        search.text,
+        search.text.as_ref().and_then(|text| text.rsplit('/').next()).map(fold_name),
+        search.ids.as_ref().map(|ids| *ids.start()),
+        search.ids.as_ref().map(|ids| *ids.end())
     )
     .fetch_all(&mut *connection)
     .await
@@ -73,4 +107,18 @@ pub async fn list_jobs(
     jobs.truncate(usize::from(most));
     let next = jobs.last().filter(|_| more).map(|job| JobCursor { created_at: job.created_at, job: job.id });
     Ok(JobPage { jobs, next })
+}
+
+/// Those of the jobs about which a list may have more to say than their state.
+pub async fn noteworthy_jobs(pool: &Pool, jobs: &[Uuid]) -> Result<Vec<Uuid>, StoreError> {
+    let query = sqlx::query_scalar!(
+        "-- store::noteworthy_jobs
+         SELECT id FROM export_jobs AS job
+         WHERE id = ANY ($1)
+           AND (status IN ('Queued', 'Running', 'Delivering', 'OutcomeUnknown') AND NOT history_is_known(id, known_system, known_timeline, false)
+                OR (SELECT bool_or(detail ?| '{acknowledgments,unread,not_understood,differences}')
+                    FROM export_attempt_events WHERE job_id = job.id))",
+        jobs
+    );
+    run!(pool, "noteworthy_jobs", query.fetch_all)
 }

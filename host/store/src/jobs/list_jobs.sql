@@ -1,29 +1,48 @@
 -- store::list_jobs
--- One branch runs, each by an index of its own: a key, states that are rare, or the newest jobs.
+-- One branch runs, each by an index of its own: a key, a text, states that are rare, destinations, or the newest jobs.
 WITH matching AS NOT MATERIALIZED (
-    SELECT id, created_at, status, delivery_key
-    FROM export_jobs
+    SELECT id, created_at, status, delivery_key, destination_id, expected_file_name FROM export_jobs
     WHERE tenant_id = $1
       AND (cardinality($2::text[]) = 0 OR status = ANY($2))
-      AND ($3::uuid IS NULL OR destination_id = $3)
+      AND (cardinality($3::uuid[]) = 0 OR destination_id = ANY($3))
       AND ($5::text IS NULL OR created_by = $5)
-      AND (created_at, id) < (coalesce($6::timestamptz, 'infinity'), coalesce($7::uuid, $1))),
-page AS (
-    SELECT id FROM matching WHERE delivery_key = $4
+      AND (created_at, id) < (coalesce($6::timestamptz, 'infinity'), coalesce($7::uuid, $1))
+      AND created_at >= coalesce($9::timestamptz, '-infinity') AND created_at < coalesce($10::timestamptz, 'infinity')),
+named AS (
+    SELECT id FROM export_jobs WHERE tenant_id = $1 AND delivery_key = $11
     UNION ALL
-    SELECT first.id
-    FROM unnest($2) AS wanted (status)
+    SELECT job_id FROM final_name_uses WHERE folded_name = $12
+    UNION ALL
+    SELECT id FROM export_jobs WHERE id BETWEEN $13 AND $14
+    UNION ALL
+    SELECT id FROM (SELECT id, delivery_key, expected_file_name FROM export_jobs WHERE tenant_id = $1
+                    ORDER BY created_at DESC, id DESC LIMIT 5000) AS newest
+    WHERE strpos(lower(concat(delivery_key, E'\n', expected_file_name)), lower($11)) > 0),
+page AS (
+    SELECT id FROM matching WHERE delivery_key = $4 AND $11 IS NULL
+    UNION ALL
+    SELECT id FROM matching WHERE $11 IS NOT NULL AND id = ANY (ARRAY(TABLE named)) AND coalesce(delivery_key = $4, true)
+    UNION ALL
+    SELECT first.id FROM unnest($2) AS wanted (status)
     CROSS JOIN LATERAL (
         SELECT id FROM matching WHERE status = wanted.status AND status <> 'Completed'
         ORDER BY created_at DESC, id DESC LIMIT $8) AS first
-    WHERE $4 IS NULL AND 'Completed' <> ALL($2)
+    WHERE coalesce($4, $11) IS NULL AND 'Completed' <> ALL($2)
     UNION ALL
-    (SELECT id FROM matching WHERE $4 IS NULL AND (cardinality($2) = 0 OR 'Completed' = ANY($2))
+    SELECT first.id FROM unnest($3) AS wanted (destination)
+    CROSS JOIN LATERAL (
+        -- As a range, so that only the destination's index has the order.
+        SELECT id FROM matching WHERE destination_id BETWEEN wanted.destination AND wanted.destination
+        ORDER BY destination_id, created_at DESC, id DESC LIMIT $8) AS first
+    WHERE coalesce($4, $11) IS NULL AND (cardinality($2) = 0 OR 'Completed' = ANY($2))
+    UNION ALL
+    (SELECT id FROM matching
+     WHERE coalesce($4, $11) IS NULL AND cardinality($3) = 0 AND (cardinality($2) = 0 OR 'Completed' = ANY($2))
      ORDER BY created_at DESC, id DESC LIMIT $8))
-SELECT id, tenant_id, status, version, destination_id, scope, not_before, attempt_id, attempt_count, lease_expires_at,
-       stop_request_id, expected_file_name, expected_file_bytes, expected_file_sha256, delivery_authorized_at,
-       publish_intended_at, failure_reason, rejection, delivery_key, replaces_job_id, created_by, created_at,
-       replacement_reason, overwrite_agreement_ref, sweep_count
+SELECT id, tenant_id, status, version, destination_id, scope, not_before, attempt_id, attempt_count,
+       lease_expires_at, stop_request_id, expected_file_name, expected_file_bytes, expected_file_sha256,
+       delivery_authorized_at, publish_intended_at, failure_reason, rejection, delivery_key, replaces_job_id,
+       created_by, created_at, replacement_reason, overwrite_agreement_ref, sweep_count
 FROM export_jobs
 WHERE id = ANY (ARRAY(TABLE page))
 ORDER BY created_at DESC, id DESC

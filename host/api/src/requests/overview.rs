@@ -1,0 +1,54 @@
+//! What needs a person, and how deliveries are going.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use waybill_rules::access::AccessRole;
+use waybill_store::{self as store};
+
+use crate::operation::{Context, Operation, Result};
+use crate::route::{Route, Scope};
+
+/// List what needs a person, in all tenants that you may see: at most 50 of each kind.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ListConcerns {}
+
+impl Operation for ListConcerns {
+    type Answer = Vec<store::health::Concern>;
+    const ROUTE: Route = Route { scope: Scope::Granted, ..Route::get("installation.concerns", "/concerns") };
+
+    async fn run(self, context: &Context) -> Result<Self::Answer> {
+        Ok(store::health::concerns(&context.pool, context.caller.grants.tenants(AccessRole::Reader).as_deref()).await?)
+    }
+}
+
+/// Count a tenant's jobs by state and over time.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ShowStatistics {
+    #[serde(default)]
+    pub period: Period,
+}
+
+#[derive(Debug, Clone, Copy, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum Period {
+    Hour,
+    #[default]
+    Day,
+    Month,
+}
+
+impl Operation for ShowStatistics {
+    type Answer = store::statistics::Statistics;
+    const ROUTE: Route = Route::get("job.statistics", "/statistics");
+
+    async fn run(self, context: &Context) -> Result<Self::Answer> {
+        let (intervals, minutes) = match self.period {
+            Period::Hour => (30, 2),
+            Period::Day => (24, 60),
+            Period::Month => (30, 24 * 60),
+        };
+        Ok(store::statistics::read(&context.pool, context.tenant, intervals, minutes).await?)
+    }
+}

@@ -1,0 +1,4 @@
+/** As much of the vendored library as the console uses. */
+declare const Idiomorph: {
+  morph(old: Element, next: Element, options: { callbacks: { beforeAttributeUpdated(name: string): boolean } }): void;
+};

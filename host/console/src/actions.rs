@@ -1,0 +1,104 @@
+//! Turns a submitted form into a call of the gateway, and its answer into words.
+
+use maud::{Markup, html};
+use serde_json::{Map, Value};
+use waybill_api::requests::{access, job_changes, partners};
+use waybill_api::{ENDPOINTS, Operation, Route};
+use waybill_operations::partners::Sample;
+use waybill_operations::{OperationError, words};
+use waybill_uploads::Content;
+
+use crate::visit::{Result, Visit};
+use crate::widgets::text::{prose, refusal};
+use crate::widgets::{copyable, findings};
+
+/// What came of it, to be shown in the form. A refusal is an answer like any other.
+pub async fn perform(visit: &Visit<'_>, name: &str, key: String, file: Option<Content>) -> String {
+    let performed = async {
+        let route = ENDPOINTS.iter().map(|endpoint| &endpoint.route).find(|route| route.name == name && route.writes());
+        let route = route.ok_or_else(|| OperationError::invalid("there is no such action"))?;
+        let call = waybill_api::Call { idempotency_key: Some(key), ..visit.call(route.name, input(visit, route)?) };
+        answer(visit, route, &visit.gateway.perform_with(call, file).await?)
+    };
+    performed
+        .await
+        .map_or_else(|error| refusal(visit, error), |answer| html! { div data-done { (answer) } })
+        .into_string()
+}
+
+/// `known` has the fields that the page filled in, as JSON. The others are what the person typed.
+fn input(visit: &Visit<'_>, route: &Route) -> Result<Map<String, Value>> {
+    let known = visit.parameter("known").and_then(|known| serde_json::from_str(&known).ok());
+    let mut input: Map<String, Value> =
+        known.ok_or_else(|| OperationError::invalid("the form is damaged; load the page again"))?;
+    let (mut scope, mut roles) = (Vec::new(), Vec::new());
+    for (name, value) in visit.parameters.iter().map(|(name, value)| (name.as_str(), value.trim())) {
+        match (name, name.strip_prefix("scope.")) {
+            ("known" | "tenant", _) => {}
+            _ if value.is_empty() => {}
+            (_, Some(name)) => scope.push((name, value)),
+            ("scope", _) => {
+                let lines = value.lines().filter(|line| !line.trim().is_empty());
+                let pairs: Option<Vec<_>> =
+                    lines.map(|line| line.split_once('=').map(|(name, value)| (name.trim(), value.trim()))).collect();
+                scope.extend(
+                    pairs.ok_or_else(|| OperationError::invalid("write each parameter as name=value, one a line"))?,
+                );
+            }
+            ("roles", _) => roles.push(value),
+            ("file_removed", _) => drop(input.insert(name.to_owned(), true.into())),
+            ("expires_in_seconds" | "last", _) => {
+                input.insert(name.to_owned(), value.parse::<u64>().map_or(value.into(), Value::from));
+            }
+            _ => drop(input.insert(name.to_owned(), value.into())),
+        }
+    }
+    if !roles.is_empty() {
+        input.insert("roles".to_owned(), roles.into());
+    }
+    if route.takes_file {
+        input.insert("scope".to_owned(), scope.iter().map(|(name, value)| format!("{name}={value}")).collect());
+    } else if !scope.is_empty() {
+        input.insert("scope".to_owned(), scope.into_iter().collect());
+    }
+    Ok(input)
+}
+
+fn answer(visit: &Visit<'_>, route: &Route, answer: &Value) -> Result<Markup> {
+    let field = |name| answer.get(name).and_then(Value::as_str).unwrap_or_default();
+    Ok(if [job_changes::CreateJob::ROUTE.name, job_changes::SendFile::ROUTE.name].contains(&route.name) {
+        html! { p.note.good { "The job is created. " a data-follow href=(visit.job_link(field("job"))) { "Open it" } } }
+    } else if route.name == access::CreateToken::ROUTE.name {
+        html! { p.note.good { "Copy the token now. It is not shown again." } (copyable(field("token"))) }
+    } else if route.name == partners::TryQuery::ROUTE.name {
+        sample(&serde_json::from_value(answer.clone())?)
+    } else if route.name == partners::CheckServer::ROUTE.name {
+        let check: partners::ServerCheck = serde_json::from_value(answer.clone())?;
+        html! {
+            @if check.outcome == "Agrees" { p.note.good { "The server and the queries agree with the contract." } }
+            @else { p.note.bad { b { "The check did not pass. " } (prose(visit, field("problem"))) } }
+            (findings(visit, &[check.queries, check.findings].concat()))
+        }
+    } else {
+        let is_pending = route.pending.contains(&field("outcome")) || route.status == 202;
+        html! {
+            p.note.warn[is_pending].good[!is_pending] {
+                b { @if is_pending { "Requested, and not done yet. " } @else { "Done. " } }
+                @if !field("sentence").is_empty() { (prose(visit, &words::sentence(field("sentence")))) }
+            }
+            @if !field("replacement").is_empty() { p { a href=(visit.job_link(field("replacement"))) { "Open the replacement" } } }
+        }
+    })
+}
+
+fn sample(sample: &Sample) -> Markup {
+    html! {
+        div.scroll tabindex="0" role="group" aria-label="The first rows" {
+            table {
+                thead { tr { @for name in &sample.columns { th { (name) } } } }
+                @for row in &sample.rows { tr { @for value in row { td { @if let Some(value) = value { (value) } @else { i.faint { "null" } } } } } }
+            }
+        }
+        @if sample.rows.is_empty() { p.empty { "The query works, and returns no rows." } }
+    }
+}

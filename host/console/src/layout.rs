@@ -1,0 +1,118 @@
+//! The frame of every page, and the files that it loads.
+
+use maud::{DOCTYPE, Markup, html};
+use waybill_api::requests::{access, installation, job_changes};
+
+use crate::visit::Visit;
+use crate::widgets::table::Table;
+
+pub(crate) struct Page {
+    pub title: String,
+    pub body: Markup,
+    /// How often its parts marked `data-live` are read again.
+    pub refresh_seconds: Option<u8>,
+    /// What `format=csv` downloads.
+    pub table: Option<Table>,
+}
+
+impl Page {
+    pub fn new(title: impl Into<String>, body: Markup) -> Self {
+        Self { title: title.into(), body, refresh_seconds: None, table: None }
+    }
+
+    pub fn live(self, seconds: u8) -> Self {
+        Self { refresh_seconds: Some(seconds), ..self }
+    }
+
+    pub fn with(self, table: Table) -> Self {
+        Self { table: Some(table), ..self }
+    }
+}
+
+/// Its media type and content.
+pub fn asset(name: &str) -> Option<(&'static str, &'static str)> {
+    Some(match name {
+        "style.css" => ("text/css", concat!(include_str!("../assets/base.css"), include_str!("../assets/widgets.css"))),
+        "console.js" => ("text/javascript", include_str!("../assets/console.js")),
+        "search.js" => ("text/javascript", include_str!("../assets/search.js")),
+        "icon.svg" => ("image/svg+xml", include_str!("../assets/icon.svg")),
+        "idiomorph.js" => ("text/javascript", include_str!("../vendor/idiomorph.min.js")),
+        _ => return None,
+    })
+}
+
+/// A page for somebody who may not be signed in.
+pub fn plain_page(title: &str, body: &Markup) -> String {
+    document(title, None, &html! { header.bar { (brand("/")) } main.narrow { h1 { (title) } (body) } })
+}
+
+pub(crate) fn framed(visit: &Visit<'_>, path: &str, page: &Page) -> String {
+    let sections = [
+        ("/", "Overview", "o", true),
+        ("/jobs", "Jobs", "j", true),
+        ("/partners", "Partners", "p", true),
+        ("/audit", "Audit", "a", visit.may::<access::ReadAudit>()),
+        ("/system", "System", "s", visit.may::<installation::ListHosts>()),
+        ("/new", "New job", "n", visit.may::<job_changes::CreateJob>()),
+    ];
+    let body = html! {
+        a.skip href="#main" { "Skip to the content" }
+        header.bar {
+            (brand(&visit.link("/", &[])))
+            nav aria-label="Sections" {
+                @for (to, name, key, _) in sections.iter().filter(|section| section.3) {
+                    a href=(visit.link(to, &[])) data-key=(key) aria-current=[(path.split('/').nth(1) == to.get(1..)).then_some("page")] { (name) }
+                }
+            }
+            @if let Some(tenant) = visit.tenant.filter(|_| visit.tenants.len() > 1) {
+                details.menu {
+                    summary { "Tenant: " (visit.tenant_name(tenant)) }
+                    div { @for one in &visit.tenants { a href={ "/" (path.split('/').nth(1).unwrap_or_default()) "?tenant=" (one.tenant) } { (visit.tenant_name(one.tenant)) } } }
+                }
+            }
+            @if let Some(seconds) = page.refresh_seconds { button #live.quiet data-seconds=(seconds) { "Pause updates" } }
+            details.menu {
+                summary { (visit.caller.name) }
+                div {
+                    button #theme.quiet { "Dark or light" }
+                    a href="/v1/docs" { "HTTP API" }
+                    form method="post" action="/logout" { button.quiet { "Sign out" } }
+                }
+            }
+        }
+        main #main tabindex="-1" {
+            noscript { p.note.warn { "Without JavaScript you can read everything, but change nothing." } }
+            p #stale.note.warn role="status" {}
+            (page.body)
+        }
+        footer {
+            span #zone data-live { "Times are in " (visit.preferences.zone.name()) "." }
+            span { kbd { "/" } " searches. " kbd { "g" } " and a section's first letter go there." }
+        }
+        dialog aria-label="Action" {}
+    };
+    document(&page.title, visit.preferences.theme.as_deref(), &body)
+}
+
+fn brand(to: &str) -> Markup {
+    html! { a.brand href=(to) { img src="/assets/icon.svg" alt="" width="24" height="24"; "Waybill" } }
+}
+
+fn document(title: &str, theme: Option<&str>, body: &Markup) -> String {
+    let page = html! {
+        (DOCTYPE)
+        html lang="en" data-theme=[theme] {
+            head {
+                meta charset="utf-8";
+                meta name="viewport" content="width=device-width, initial-scale=1";
+                title { (title) " · Waybill" }
+                link rel="icon" href="/assets/icon.svg";
+                link rel="stylesheet" href="/assets/style.css";
+                script defer src="/assets/idiomorph.js" {}
+                script type="module" src="/assets/console.js" {}
+            }
+            body { (body) }
+        }
+    };
+    page.into_string()
+}

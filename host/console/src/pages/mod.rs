@@ -1,0 +1,83 @@
+//! Which page an address stands for.
+
+mod audit;
+mod evidence;
+mod job;
+mod job_actions;
+mod jobs;
+mod new_job;
+mod overview;
+mod partners;
+mod system;
+
+use futures::FutureExt as _;
+use futures::future::BoxFuture;
+use maud::html;
+use waybill_operations::{Message, OperationError, Refusal, RefusalKind};
+
+use crate::layout::{Page, framed};
+use crate::visit::{Result, Visit};
+use crate::widgets::text::refusal;
+
+pub const PATHS: [&str; 9] = [
+    "/",
+    "/jobs",
+    "/jobs/{job}",
+    "/new",
+    "/partners",
+    "/partners/{destination}",
+    "/audit",
+    "/system",
+    "/system/{part}",
+];
+
+pub enum Reply {
+    Html { status: u16, text: String },
+    Csv { name: String, text: String },
+}
+
+pub async fn show(visit: &Visit<'_>, path: &str) -> Reply {
+    let (status, page) = match find(visit, path).await {
+        Ok(Page { title, table: Some(table), .. }) if visit.parameter("format").is_some() => {
+            return Reply::Csv { name: title.to_lowercase().replace(' ', "-"), text: table.csv() };
+        }
+        Ok(page) => (200, page),
+        Err(error) => {
+            let refused = Refusal::from(error);
+            let status = match refused.kind {
+                RefusalKind::NotFound => 404,
+                RefusalKind::Forbidden => 403,
+                RefusalKind::Invalid | RefusalKind::Conflict => 400,
+                RefusalKind::TryAgain | RefusalKind::Unavailable => 503,
+            };
+            (
+                status,
+                Page::new(
+                    "No page",
+                    html! { h1 { "This page cannot be shown" } (refusal(visit, OperationError::Refused(refused))) },
+                ),
+            )
+        }
+    };
+    Reply::Html { status, text: framed(visit, path, &page) }
+}
+
+fn find<'a>(visit: &'a Visit<'a>, path: &'a str) -> BoxFuture<'a, Result<Page>> {
+    match path.split('/').skip(1).collect::<Vec<_>>()[..] {
+        ["audit"] => audit::page(visit).boxed(),
+        ["system"] => system::hosts(visit).boxed(),
+        ["system", "dead-letters"] => system::dead_letters(visit).boxed(),
+        ["system", "tokens"] => system::tokens(visit).boxed(),
+        ["system", "database"] => system::database(visit).boxed(),
+        ["partners"] => partners::list(visit).boxed(),
+        _ if visit.tenant.is_none() => partners::list(visit).boxed(),
+        [""] => overview::page(visit).boxed(),
+        ["jobs"] => jobs::list(visit).boxed(),
+        ["jobs", "cancel"] => jobs::cancel(visit).boxed(),
+        ["jobs", job] => job::page(visit, job).boxed(),
+        ["new"] => new_job::page(visit).boxed(),
+        ["partners", destination] => partners::one(visit, destination).boxed(),
+        _ => async { Err(OperationError::not_found("NotFound", Message::new("There is no page at this address."))) }
+            .boxed(),
+    }
+}

@@ -1,0 +1,47 @@
+//! A new job, from a destination's query or from a file.
+
+use maud::html;
+use serde_json::json;
+use waybill_api::requests::destinations::{ListDestinations, ShowDestination};
+use waybill_api::requests::job_changes::{CreateJob, SendFile};
+
+use crate::layout::Page;
+use crate::visit::{Result, Visit};
+use crate::widgets::form::{Form, optional, scope};
+use crate::widgets::{badge, card};
+
+pub(super) async fn page(visit: &Visit<'_>) -> Result<Page> {
+    let Some(destination) = visit.parameter("destination") else {
+        let all = visit.ask(ListDestinations {}).await?;
+        let choice = html! { ul.rows { @for one in &all { li {
+            div { a href=(visit.link("/new", &[("destination", &one.destination.to_string())])) { b { (one.name) } } small { (one.partner) } }
+            (badge(&one.status))
+        } } } };
+        return Ok(Page::new("New job", html! { h1 { "New job" } (card("Where does it go?", &choice)) }));
+    };
+    let profile = visit.ask(ShowDestination { destination }).await?;
+    let known = json!({ "destination": profile.summary.destination });
+    let common = html! {
+        (optional("delivery_key", "text", "Delivery key", "What you and the partner call this delivery. Without it, one is made."))
+        details {
+            summary { "Times" }
+            div.fields {
+                (optional("not_before", "datetime-local", "Not before", "Without it, the job starts at once."))
+                (optional("deadline", "datetime-local", "Deadline", "An alert is raised if it is not delivered by then."))
+                (optional("not_after", "datetime-local", "Not after", "After this time it is not sent any more."))
+            }
+        }
+    };
+    let query = Form::new::<CreateJob>("Build and send", known.clone())
+        .with(scope(profile.parameters.as_deref()))
+        .with(common.clone());
+    let file = html! { label { "File" input type="file" required data-most-mib=(profile.output_mib); small { "At most " (profile.output_mib) " MiB." } } };
+    let body = html! {
+        div.heading { h1 { "New job for " (profile.summary.name) " " (badge(&profile.summary.status)) } a href=(visit.link("/new", &[])) { "Another destination" } }
+        div.columns {
+            @if profile.builder != "builtin:file" { (card("From its query", &query.inline(visit))) }
+            @if profile.takes_files { (card("From a finished file", &Form::new::<SendFile>("Upload and send", known).with(file).with(common).inline(visit))) }
+        }
+    };
+    Ok(Page::new("New job", body))
+}

@@ -1,0 +1,180 @@
+//! The installation: hosts, dead letters, tokens, and the database.
+
+use maud::{Markup, html};
+use serde_json::json;
+use waybill_api::requests::access::{CreateToken, ListTokens, RevokeToken};
+use waybill_api::requests::database::{AcceptLoss, ShowDatabase};
+use waybill_api::requests::installation::{Diagnose, ListHosts};
+use waybill_api::requests::outbox::{ListDeadLetters, ReplayDeadLetters};
+use waybill_rules::access::AccessRole;
+use waybill_store::tokens::TokenKind;
+
+use crate::layout::Page;
+use crate::visit::{Result, Visit};
+use crate::widgets::form::Form;
+use crate::widgets::table::{Cell, Table, pager, pages};
+use crate::widgets::text::prose;
+use crate::widgets::{badge, card};
+
+pub(super) async fn hosts(visit: &Visit<'_>) -> Result<Page> {
+    let (hosts, mut checks) = (visit.ask(ListHosts {}).await?, visit.ask(Diagnose {}).await?.checks);
+    checks.retain(|check| !check.findings.is_empty());
+    let rows = hosts.iter().map(|host| {
+        let state = if host.running { "running" } else { host.stopped_at.map_or("silent", |_| "stopped") };
+        [
+            Cell::text(&host.id),
+            Cell::new(state, badge(state)),
+            Cell::text(&host.roles.join(", ")),
+            Cell::text(&host.version),
+            Cell::number(Some(host.serves.len() as u64)),
+            Cell::time(visit, host.seen_at),
+        ]
+    });
+    let table = Table::new(["Host", "State", "Roles", "Version", "Destinations", "Last seen"], rows);
+    let body = html! {
+        (card("Health", &html! {
+            @if checks.is_empty() { p.note.good { "All checks pass." } }
+            ul.rows { @for check in &checks { li {
+                span.badge.(if check.serious { "bad" } else { "idle" }) { (check.check.replace('_', " ")) }
+                div { (check.findings.join("; ")) small { (prose(visit, &check.advice)) } }
+            } } }
+        }))
+        div.card { (table.markup("No host has reported.")) } (pager(visit, None))
+    };
+    Ok(tab(visit, "Hosts", &body).with(table))
+}
+
+pub(super) async fn dead_letters(visit: &Visit<'_>) -> Result<Page> {
+    let read = |limit, cursor: Option<String>| {
+        visit.ask(ListDeadLetters {
+            channel: None,
+            retrying: false,
+            limit,
+            cursor: cursor.and_then(|cursor| cursor.parse().ok()),
+        })
+    };
+    let page = pages(visit, read).await?;
+    let replay = |title, known| {
+        Form::new::<ReplayDeadLetters>(title, known)
+            .means(
+                "Fix the cause first. A webhook's receiver may get an event twice; no file is delivered twice by this.",
+            )
+            .reason()
+            .button(visit)
+    };
+    let rows = page.items.iter().map(|one| {
+        let why = one.last_error_code.as_ref().or(one.dead_reason_code.as_ref()).map_or("", String::as_str);
+        [
+            Cell::text(&one.message.to_string()),
+            Cell::text(&one.channel),
+            Cell::text(why),
+            Cell::time(visit, one.dead_lettered_at),
+            Cell::new("", replay("Replay", json!({ "message": one.message }))),
+        ]
+    });
+    let table = Table::new(["Message", "Channel", "Last error", "Given up", "Action"], rows);
+    let body = html! {
+        div.heading { p.faint { "Wake-ups and webhooks that were given up after repeated failures." } @if page.items.len() > 1 { (replay("Replay up to 500", json!({ "limit": 500 }))) } }
+        div.card { (table.markup("There are no dead letters.")) } (pager(visit, page.next.as_deref()))
+    };
+    Ok(tab(visit, "Dead letters", &body).with(table))
+}
+
+pub(super) async fn tokens(visit: &Visit<'_>) -> Result<Page> {
+    let tokens = visit.ask(ListTokens {}).await?;
+    let rows = tokens.iter().filter(|token| !matches!(token.kind, TokenKind::Link)).map(|token| {
+        let grants: Vec<_> = token
+            .grants
+            .0
+            .0
+            .iter()
+            .map(|grant| {
+                format!(
+                    "{} of {}",
+                    grant.role.as_str(),
+                    grant.tenant.map_or("all tenants".to_owned(), |id| visit.tenant_name(id))
+                )
+            })
+            .collect();
+        let revoke = Form::new::<RevokeToken>("Revoke", json!({ "id": token.id }))
+            .means(&format!("{} can no longer use it, from now on and for good.", token.name))
+            .reason();
+        [
+            Cell::new(
+                &token.name,
+                html! { (token.name) @if matches!(token.kind, TokenKind::Session) { small { "a sign-in" } } },
+            ),
+            Cell::text(&grants.join(", ")),
+            Cell::time(visit, token.last_used_at),
+            Cell::time(visit, token.expires_at),
+            if token.revoked_at.is_some() { Cell::text("revoked") } else { Cell::new("", revoke.button(visit)) },
+        ]
+    });
+    let table = Table::new(["Name", "Roles", "Last used", "Ends", "Action"], rows);
+    let create = Form::new::<CreateToken>("New token", json!({ "roles": [], "tenants": Vec::from_iter(visit.tenant), "all_tenants": visit.tenant.is_none() }))
+        .means(&visit.tenant.map_or("It is for all tenants.".to_owned(), |id| format!("It is for the tenant {}.", visit.tenant_name(id))))
+        .required("name", "Name", "The person or program, as the audit will name them.")
+        .with(html! {
+            fieldset { legend { "Roles" } @for role in AccessRole::ALL { label.check { input type="checkbox" name="roles" value=(role.as_str()); (role.as_str()) small { (may(role)) } } } }
+            label { "Ends after" select name="expires_in_seconds" { @for days in [7, 90, 365] { option value=(days * 86_400) selected[days == 90] { (days) " days" } } } }
+        });
+    let body = html! {
+        div.heading { p.faint { "Who can use the API and this console." } (create.button(visit)) }
+        div.card { (table.markup("No tokens yet.")) } (pager(visit, None))
+    };
+    Ok(tab(visit, "Tokens", &body).with(table))
+}
+
+const fn may(role: AccessRole) -> &'static str {
+    match role {
+        AccessRole::Reader => "sees jobs and partners",
+        AccessRole::Creator => "creates jobs",
+        AccessRole::Operator => "cancels, pauses, approves",
+        AccessRole::Replacer => "delivers again",
+        AccessRole::Reconciler => "settles and corrects outcomes",
+        AccessRole::Admin => "does all of these",
+    }
+}
+
+pub(super) async fn database(visit: &Visit<'_>) -> Result<Page> {
+    let state = visit.ask(ShowDatabase {}).await?;
+    let rows = state.jobs.iter().map(|one| {
+        [
+            Cell::link(&one.delivery_key, &format!("/jobs/{}?tenant={}", one.job, one.tenant)),
+            Cell::new(&one.status, badge(&one.status)),
+        ]
+    });
+    let table = Table::new(["Delivery key", "Recorded as"], rows);
+    let release = Form::new::<AcceptLoss>("Release all jobs", json!({ "all": true }))
+        .means("Every held job that is queued or running is then sent. A partner who has one already gets it twice: settle those first.")
+        .required("lost", "What was lost", "For example: 02:00 to 09:30; the partners were asked.");
+    let body = html! {
+        (card("State", &html! {
+            @if state.on_hold || state.waiting.queued + state.waiting.owned > 0 {
+                p.note.bad { "The database was restored or failed over, and may have forgotten deliveries. Jobs wait until a person says what was lost." }
+                (release.button(visit))
+            } @else { p.note.good { "No restore or failover holds deliveries back." } }
+            dl {
+                dt { "System" } dd { code { (state.system) } }
+                dt { "Timeline" } dd { (state.timeline) }
+                dt { "Failovers" } dd { @if state.standing { "are accepted in advance" } @else { "hold all jobs back" } }
+            }
+        }))
+        @if !state.jobs.is_empty() { (card("Held jobs", &table.markup(""))) (pager(visit, None)) }
+    };
+    Ok(tab(visit, "Database", &body).with(table))
+}
+
+fn tab(visit: &Visit<'_>, title: &str, body: &Markup) -> Page {
+    let tabs = [("Hosts", ""), ("Dead letters", "/dead-letters"), ("Tokens", "/tokens"), ("Database", "/database")];
+    let body = html! {
+        div.heading {
+            h1 { (title) }
+            nav.tabs aria-label="System" { @for (name, path) in tabs { @if name != "Tokens" || visit.may::<ListTokens>() {
+                a href=(visit.link(&format!("/system{path}"), &[])) aria-current=[(name == title).then_some("page")] { (name) }
+            } } }
+        }
+        div #system.stack data-live { (body) }
+    };
+    Page::new(title, body).live(5)
+}

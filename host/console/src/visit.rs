@@ -1,0 +1,111 @@
+//! One request for a page or an action: who asks, about which tenant, in which time zone.
+
+use serde_json::{Map, Value, json};
+use uuid::Uuid;
+use waybill_api::requests::installation::{ListTenants, Tenant};
+use waybill_api::{Call, Caller, Gateway, Operation, Route};
+use waybill_operations::{Message, OperationError};
+use waybill_rules::zone::Zone;
+
+pub(crate) type Result<T> = std::result::Result<T, OperationError>;
+
+/// What a browser keeps in its cookies.
+#[derive(Default)]
+pub struct Preferences {
+    pub zone: Zone,
+    pub theme: Option<String>,
+}
+
+pub struct Visit<'a> {
+    pub(crate) gateway: &'a Gateway,
+    pub(crate) caller: Caller,
+    pub(crate) preferences: Preferences,
+    pub(crate) parameters: Vec<(String, String)>,
+    pub(crate) tenants: Vec<Tenant>,
+    /// None in an installation without partners.
+    pub(crate) tenant: Option<Uuid>,
+}
+
+impl<'a> Visit<'a> {
+    pub async fn begin(gateway: &'a Gateway, caller: Caller, preferences: Preferences, encoded: &[u8]) -> Result<Self> {
+        let parameters: Vec<(String, String)> = url::form_urlencoded::parse(encoded).into_owned().collect();
+        if parameters.iter().any(|(name, value)| name.contains('\0') || value.contains('\0')) {
+            return Err(OperationError::invalid("a text has the character NUL"));
+        }
+        let mut visit = Self { gateway, caller, preferences, parameters, tenants: Vec::new(), tenant: None };
+        visit.tenants = visit.ask(ListTenants {}).await?;
+        let wanted = visit.parameter("tenant");
+        let found = visit.tenants.iter().find(|one| {
+            wanted.as_ref().is_none_or(|wanted| one.names.contains(wanted) || one.tenant.to_string() == *wanted)
+        });
+        visit.tenant = found.map(|one| one.tenant);
+        if wanted.is_some() && visit.tenant.is_none() {
+            return Err(OperationError::not_found(
+                "NotFound",
+                Message::new("There is no such tenant among those that you may see."),
+            ));
+        }
+        Ok(visit)
+    }
+
+    /// None if it is blank.
+    pub(crate) fn parameter(&self, name: &str) -> Option<String> {
+        self.parameters
+            .iter()
+            .find(|(its, value)| its == name && !value.trim().is_empty())
+            .map(|(_, value)| value.trim().to_owned())
+    }
+
+    pub(crate) async fn ask<O: Operation>(&self, request: O) -> Result<O::Answer> {
+        let call = self.call(O::ROUTE.name, serde_json::from_value(json!(request))?);
+        Ok(serde_json::from_value(self.gateway.perform(call).await?)?)
+    }
+
+    pub(crate) fn call(&self, operation: &'static str, input: Map<String, Value>) -> Call {
+        Call {
+            operation,
+            input,
+            tenant: self.tenant.map(|id| id.to_string()),
+            idempotency_key: None,
+            caller: self.caller.clone(),
+        }
+    }
+
+    /// Why the gateway would refuse it, whatever its fields.
+    pub(crate) fn obstacle(&self, route: &Route) -> Option<OperationError> {
+        self.gateway.permit(route, &self.caller, self.tenant).err()
+    }
+
+    pub(crate) fn may<O: Operation>(&self) -> bool {
+        self.obstacle(&O::ROUTE).is_none()
+    }
+
+    pub(crate) fn tenant_name(&self, id: Uuid) -> String {
+        self.tenants
+            .iter()
+            .find(|one| one.tenant == id)
+            .and_then(|one| one.names.first().cloned())
+            .unwrap_or(id.to_string())
+    }
+
+    /// An address that means the same to everybody who may see the tenant.
+    pub(crate) fn link(&self, path: &str, parameters: &[(&str, &str)]) -> String {
+        let mut query = url::form_urlencoded::Serializer::new(String::new());
+        query
+            .extend_pairs(parameters.iter().filter(|(_, value)| !value.is_empty()))
+            .extend_pairs(self.tenant.map(|id| ("tenant", id.to_string())));
+        format!("{path}?{}", query.finish())
+    }
+
+    pub(crate) fn job_link(&self, job: impl std::fmt::Display) -> String {
+        self.link(&format!("/jobs/{job}"), &[])
+    }
+
+    pub(crate) fn destination_link(&self, destination: Uuid) -> String {
+        self.link(&format!("/partners/{destination}"), &[])
+    }
+
+    pub(crate) fn search_link(&self, search: &str) -> String {
+        self.link("/jobs", &[("q", search)])
+    }
+}

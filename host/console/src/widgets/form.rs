@@ -1,0 +1,99 @@
+//! Actions as forms: what follows from each, what the person must give, and room for the answer.
+
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
+
+use maud::{Markup, html};
+use serde_json::Value;
+use waybill_api::{Operation, Route};
+use waybill_operations::Refusal;
+
+use super::text::prose;
+use crate::visit::Visit;
+
+pub struct Form {
+    route: Route,
+    title: String,
+    known: Value,
+    consequence: String,
+    fields: Vec<Markup>,
+}
+
+impl Form {
+    /// `known`: the fields of the request that nobody is asked for.
+    pub fn new<O: Operation>(title: &str, known: Value) -> Self {
+        Self { route: O::ROUTE, title: title.to_owned(), known, consequence: String::new(), fields: Vec::new() }
+    }
+
+    pub fn means(self, consequence: &str) -> Self {
+        Self { consequence: consequence.to_owned(), ..self }
+    }
+
+    pub fn with(mut self, field: Markup) -> Self {
+        self.fields.push(field);
+        self
+    }
+
+    pub fn required(self, name: &str, label: &str, hint: &str) -> Self {
+        self.with(html! { label { (label) input name=(name) required pattern=r".*\S.*"; small { (hint) } } })
+    }
+
+    pub fn reason(self) -> Self {
+        self.required("reason", "Reason", "It is recorded with your name.")
+    }
+
+    /// A button that opens the form. Its id changes with what it would do, so that an open form notices.
+    pub fn button(&self, visit: &Visit<'_>) -> Markup {
+        let id = BuildHasherDefault::<DefaultHasher>::default().hash_one((
+            self.route.name,
+            self.known.to_string(),
+            &self.consequence,
+        ));
+        html! {
+            @if let Some(why) = self.obstacle(visit) {
+                div.action { button disabled { (self.title) } small { (why) } }
+            } @else {
+                div.action {
+                    button id={ "action-" (id) } data-open aria-haspopup="dialog" { (self.title) "…" }
+                    div hidden { h2 { (self.title) } (self.inline(visit)) }
+                }
+            }
+        }
+    }
+
+    pub fn inline(&self, visit: &Visit<'_>) -> Markup {
+        html! {
+            form method="post" action=(visit.link(&format!("/actions/{}", self.route.name), &[])) data-action autocomplete="off" {
+                input type="hidden" name="known" value=(self.known);
+                div.fields { @if !self.consequence.is_empty() { p { (prose(visit, &self.consequence)) } } @for field in &self.fields { (field) } }
+                div.answer role="status" {}
+                div.buttons {
+                    button.primary disabled[self.obstacle(visit).is_some()] { (self.title) }
+                    button type="button" data-close { "Close" }
+                    @if let Some(why) = self.obstacle(visit) { small { (why) } }
+                }
+            }
+        }
+    }
+
+    fn obstacle(&self, visit: &Visit<'_>) -> Option<String> {
+        Some(match Refusal::from(visit.obstacle(&self.route)?).code.as_str() {
+            "ReadOnly" => "This host is read-only.".to_owned(),
+            "CorrectionsOff" => "Needs a host with [http] corrections.".to_owned(),
+            _ => format!("Needs the role {}.", self.route.role.as_str()),
+        })
+    }
+}
+
+pub fn optional(name: &str, kind: &str, label: &str, hint: &str) -> Markup {
+    html! { label { span { (label) " " span.faint { "(optional)" } } input name=(name) type=(kind); small { (hint) } } }
+}
+
+/// A field for each parameter, or one for all where the destination does not list them.
+pub fn scope(names: Option<&[String]>) -> Markup {
+    html! {
+        @match names {
+            Some(names) => { @for name in names { label { span { "Parameter " code { (name) } } input name={ "scope." (name) }; } } }
+            None => { label { "Parameters" textarea name="scope" rows="2" {} small { "name=value, one a line, if the query has any." } } }
+        }
+    }
+}

@@ -1,0 +1,136 @@
+//! Sentences, times and amounts as a page shows them.
+
+use std::sync::LazyLock;
+
+use maud::{Markup, html};
+use regex::Regex;
+use waybill_operations::{Action, Input, OperationError, Refusal, RefusalKind, Segment};
+use waybill_rules::zone::Zone;
+use waybill_store::Timestamp;
+
+use crate::visit::Visit;
+
+/// In a sentence: a time, a job's id, code, or the command that a button stands for.
+#[expect(clippy::unwrap_used, reason = "a constant, which every page uses")]
+static SPECIAL: LazyLock<Regex> = LazyLock::new(|| {
+    Regex::new("([0-9-]{10} [0-9:]{8}Z)|([Jj]ob |it, |replacement, |replacement of )([0-9a-f-]{36})|`([^`]+)`|waybill destination resume [0-9a-f-]{36} --tenant [0-9a-f-]{36} --as YOU").unwrap()
+});
+
+pub fn prose(visit: &Visit<'_>, text: &str) -> Markup {
+    let mut end = 0;
+    html! {
+        @for found in SPECIAL.captures_iter(text) {
+            @let (whole, part) = (found.get_match(), |index| found.get(index).map(|part| part.as_str()));
+            (text.get(std::mem::replace(&mut end, whole.end())..whole.start()).unwrap_or_default())
+            @match (part(1), part(2).zip(part(3)), part(4)) {
+                (Some(at), ..) => { @if let Ok(at) = Timestamp::try_from(at.replace(' ', "T")) { (time(visit, at)) } @else { (at) } }
+                (_, Some((before, job)), _) => { (before) a href=(visit.job_link(job)) { (job) } }
+                (.., Some(code)) => { code { (code) } }
+                _ => { "resume it." }
+            }
+        }
+        (text.get(end..).unwrap_or_default())
+    }
+}
+
+pub fn time(visit: &Visit<'_>, at: Timestamp) -> Markup {
+    let zone = &visit.preferences.zone;
+    html! { time datetime=(zone.rfc_3339(at.0)) { (zone.at(at.0).strftime("%-d %b %Y, %T %Z")) } }
+}
+
+/// With the partner's time beside it, where that is another.
+pub fn times(visit: &Visit<'_>, at: Timestamp, partner: Option<&Zone>) -> Markup {
+    let theirs =
+        partner.map(|zone| zone.at(at.0)).filter(|theirs| theirs.offset() != visit.preferences.zone.at(at.0).offset());
+    html! { (time(visit, at)) @if let Some(theirs) = theirs { " " span.faint { "(" (theirs.strftime("%a %R %Z")) " at the partner)" } } }
+}
+
+pub fn duration(seconds: f64) -> String {
+    match seconds.max(0.0) {
+        short @ ..10.0 => format!("{short:.1} s"),
+        ..120.0 => format!("{seconds:.0} s"),
+        ..7200.0 => format!("{:.0} min", seconds / 60.0),
+        ..172_800.0 => format!("{:.0} h", seconds / 3600.0),
+        _ => format!("{:.0} days", seconds / 86_400.0),
+    }
+}
+
+/// `1,234,567`.
+pub fn number(number: u64) -> String {
+    if number < 1000 { number.to_string() } else { format!("{},{:03}", self::number(number / 1000), number % 1000) }
+}
+
+/// `not delivered` of `NotDelivered`.
+pub fn spaced(code: &str) -> String {
+    code.chars()
+        .flat_map(|letter| letter.is_uppercase().then_some(' ').into_iter().chain(letter.to_lowercase()))
+        .collect::<String>()
+        .trim()
+        .to_owned()
+}
+
+pub fn refusal(visit: &Visit<'_>, error: OperationError) -> Markup {
+    let Refusal { kind, message, .. } = error.into();
+    html! {
+        p.note.bad {
+            b { @match kind {
+                RefusalKind::TryAgain | RefusalKind::Unavailable => "No result: ",
+                RefusalKind::NotFound => "Not found: ",
+                RefusalKind::Conflict | RefusalKind::Invalid | RefusalKind::Forbidden => "Not possible: ",
+            } }
+            @for segment in &message.0 {
+                @match segment {
+                    Segment::Text(text) => (prose(visit, if text.matches('`').count() % 2 == 1 { text.trim_matches('`') } else { text })),
+                    Segment::Input(input) => { "“" (label(*input)) "”" }
+                    Segment::Action(action) => { @let (to, name) = place_of(visit, action); a href=(to) { (name) } }
+                }
+            }
+        }
+    }
+}
+
+/// The page that has an action, and what to call that page.
+pub fn place_of(visit: &Visit<'_>, action: &Action) -> (String, &'static str) {
+    match action {
+        Action::Show(job)
+        | Action::Explain(job)
+        | Action::Watch(job)
+        | Action::Look(job)
+        | Action::Cancel(job)
+        | Action::Approve(job)
+        | Action::ReleaseTurn(job)
+        | Action::StartNow { job, .. }
+        | Action::Edit { job, .. }
+        | Action::Reconcile { job, .. }
+        | Action::Correct { job, .. }
+        | Action::Replace { job, .. } => (visit.job_link(job.id), "Open the job"),
+        Action::Create { destination, .. } => (
+            visit.link("/new", &[("destination", &destination.map(|id| id.to_string()).unwrap_or_default())]),
+            "New job",
+        ),
+        Action::ListJobs { .. } => (visit.link("/jobs", &[]), "Jobs"),
+        Action::ListDestinations { .. } => (visit.link("/partners", &[]), "Partners"),
+        Action::CheckServer { destination, .. } => (visit.destination_link(*destination), "Check the server"),
+        Action::EnableDestination { destination, .. } | Action::ResumeDestination { destination, .. } => {
+            (visit.destination_link(*destination), "Open the destination")
+        }
+        Action::AcceptLoss => (visit.link("/system/database", &[]), "Database"),
+    }
+}
+
+pub const fn label(input: Input) -> &'static str {
+    match input {
+        Input::Tenant => "Tenant",
+        Input::Destination => "Destination",
+        Input::Scope => "Parameters",
+        Input::DeliveryKey => "Delivery key",
+        Input::IdempotencyKey | Input::RequestId => "this form",
+        Input::Reason => "Reason",
+        Input::Evidence => "Evidence",
+        Input::RecordedOutcome => "State",
+        Input::CannotUpload => "Why no earlier attempt can still upload",
+        Input::OverwriteAgreement => "The partner's agreement to overwrite",
+        Input::FileRemoved => "The partner has removed the file",
+        Input::Actor => "Your name",
+    }
+}

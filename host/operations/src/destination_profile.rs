@@ -1,0 +1,66 @@
+//! A destination as the database knows it, so that a host without its bundle can show it.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use uuid::Uuid;
+use waybill_plugin::NamePatterns;
+use waybill_rules::job::contract::Contract;
+use waybill_rules::policy::DestinationRules;
+use waybill_rules::zone::Zone;
+use waybill_store::{self as store, Pool};
+
+use crate::destinations::{self, DestinationSummary};
+use crate::error::OperationError;
+use crate::server_check::{self, CheckSummary};
+
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct DestinationProfile {
+    #[serde(flatten)]
+    pub summary: DestinationSummary,
+    pub revision: i32,
+    /// In sentences.
+    pub contract: Vec<String>,
+    /// The latest since its server or contract changed.
+    pub check: Option<CheckSummary>,
+    pub server: String,
+    pub final_name: String,
+    pub builder: String,
+    pub time_zone: Option<String>,
+    /// The names that a job's scope may have; null if the rules do not say.
+    pub parameters: Option<Vec<String>>,
+    pub output_mib: u64,
+    pub takes_files: bool,
+    pub numbered: bool,
+}
+
+impl DestinationProfile {
+    pub fn zone(&self) -> Option<Zone> {
+        self.time_zone.clone()?.try_into().ok()
+    }
+}
+
+pub async fn read(pool: &Pool, tenant: Uuid, typed: &str) -> Result<DestinationProfile, OperationError> {
+    let absent = || destinations::not_found(tenant, typed);
+    let id = destinations::resolve(pool, tenant, typed).await?.ok_or_else(absent)?;
+    let terms = store::registered_terms(pool, tenant, id).await?.ok_or_else(absent)?;
+    let state = store::destination_state(pool, id).await?.ok_or_else(absent)?;
+    let manifest = |pointer| terms.manifest.pointer(pointer).unwrap_or(&Value::Null);
+    let (contract, rules) = (Contract::deserialize(&terms.contract)?, DestinationRules::deserialize(&terms.rules)?);
+    let names = NamePatterns::deserialize(manifest("/names"))?;
+    let check = store::latest_check(pool, id, terms.checked.as_deref().unwrap_or_default()).await?;
+    Ok(DestinationProfile {
+        summary: destinations::summarize(pool, state).await?,
+        revision: terms.revision,
+        contract: crate::partners::contract_in_words(&contract),
+        check: check.map(|check| server_check::summarize(&check, &contract, &names)),
+        server: terms.endpoint,
+        final_name: names.final_name.to_string(),
+        builder: manifest("/builder/file").as_str().unwrap_or_default().to_owned(),
+        time_zone: rules.time_zone.map(String::from),
+        parameters: rules.scope.map(Vec::from_iter),
+        output_mib: manifest("/limits/output_mib").as_u64().unwrap_or_default(),
+        takes_files: rules.files != Some(false),
+        numbered: rules.serial.is_some(),
+    })
+}

@@ -1,0 +1,43 @@
+#!/usr/bin/env bash
+# `make bench-console`: how long pages take at a million jobs, beside their limit of 50 ms. Sixty jobs are delivered; the
+# others are copies of one of them, spread over a year, and every tenth has its events too.
+set -euo pipefail
+waybill=${WAYBILL:-$(realpath "$(dirname "$0")/../../target/release/waybill")}
+work=$(mktemp -d)
+chmod 755 "$work"
+cd "$work"
+trap 'kill "${host:-}"; wait; rm -rf "$work"' EXIT
+export WAYBILL_EMBEDDED=1 WAYBILL_AS=bench
+
+mkdir inbox
+"$waybill" partner add acme --to inbox --from embedded --all-rows --no-input --sql 'SELECT 1 AS one' >/dev/null
+"$waybill" serve >host.log 2>&1 &
+host=$!
+timeout 60 sh -c "until grep -qs 'the bundle is served' host.log && grep -q /login/link host.log; do sleep 0.2; done"
+for key in {1..59}; do "$waybill" job create --destination acme --key "real-$key" >/dev/null; done
+"$waybill" job create --destination acme --key model --wait >/dev/null
+database=$(grep -om1 "postgres://[^'\"]*" partners/acme/destinations.toml | sed 's,//[^@]*@,//waybill_admin@,')
+psql -q -v ON_ERROR_STOP=1 "$database" <<'SQL'
+SET session_replication_role = replica;
+SELECT id AS model FROM export_jobs WHERE delivery_key = 'model' \gset
+CREATE TEMPORARY TABLE copies AS SELECT n, lpad(to_hex(n), 32, '0')::uuid AS id FROM generate_series(1, 1000000) AS n;
+INSERT INTO export_jobs
+SELECT copy.* FROM export_jobs AS job, copies, jsonb_populate_record(job, jsonb_build_object(
+    'id', copies.id, 'attempt_id', copies.id, 'delivery_key', 'copy-' || n, 'idempotency_key', n,
+    'created_at', now() - (1000010 - n) * interval '30 s')) AS copy
+WHERE job.id = :'model';
+INSERT INTO export_attempt_events (job_id, attempt_id, kind, version, worker_id, observed_by, detail)
+SELECT copies.id, copies.id, kind, version, worker_id, observed_by, detail
+FROM export_attempt_events, copies WHERE job_id = :'model' AND n % 10 = 0;
+VACUUM ANALYZE;
+SQL
+
+link=$(grep -o 'http[^ ]*/login/link[^ ]*' host.log)
+curl -fsS -c cookies "$link"
+job=$(psql -At "$database" -c "SELECT id FROM export_jobs WHERE delivery_key = 'model'")
+for page in "jobs/$job" jobs 'jobs?q=partner:acme+before:200d' 'jobs?q=state:unknown' 'jobs?q=copy-500000' ''; do
+    for _ in {1..40}; do
+        curl -fsS -b cookies -o /dev/null -w '%{time_total}\n' "${link%login*}$page"
+    done | sort -n | awk -v page="/$page" 'NR == 20 { median = $1 }
+        NR == 38 { printf "%.2f of the limit  p95 %3.0f ms  median %3.0f ms  %s\n", $1 / 0.05, $1 * 1000, median * 1000, page }'
+done

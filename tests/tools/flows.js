@@ -1,0 +1,268 @@
+// What people do in the console. host/tests/installed/console.rs prepares the jobs, and asks the partner's server afterwards.
+import assert from 'node:assert/strict';
+import { readFile } from 'node:fs/promises';
+import axe from 'axe-core';
+
+const HOSTILE = '=1+1 <img src=x onerror=alert(1)>';
+const DECIDED = { Reason: 'Their clerk read the totals back', Evidence: 'Ticket 8841' };
+
+const sees = (within, text) => within.getByText(text).filter({ visible: true }).first().waitFor();
+const follow = (page, name) => page.getByRole('link', { name }).first().click();
+const press = (within, name) => within.getByRole('button', { name }).first().click();
+const becomes = (page, state) => sees(page.locator('h1'), state);
+const search = (page, text) => page.goto(`/jobs?q=${encodeURIComponent(text)}`);
+
+async function open(page, key) {
+  await search(page, `key:${key}`);
+  await page.locator('tbody a').first().click();
+  await sees(page, 'What happened');
+}
+
+async function fill(within, fields) {
+  for (const [name, value] of Object.entries(fields))
+    await within.getByRole('textbox', { name: new RegExp(`^${name}`) }).fill(value);
+}
+
+/** Confirms the open dialog, and returns its answer. */
+async function confirm(page, fields, expected) {
+  const dialog = page.getByRole('dialog');
+  await fill(dialog, fields);
+  await dialog.locator('.primary').click();
+  await dialog.locator('form:not([data-busy])').waitFor();
+  const answer = await dialog.locator('.answer').innerText();
+  assert.match(answer, expected);
+  await accessible(page);
+  await page.keyboard.press('Escape');
+  return answer;
+}
+
+async function act(page, name, fields, expected = /^Done/) {
+  await press(page, new RegExp(`^${name}…`));
+  return confirm(page, fields, expected);
+}
+
+async function accessible(page) {
+  if (await page.evaluate('!window.axe')) await page.evaluate(axe.source);
+  const { violations } = await page.evaluate('axe.run()');
+  assert.deepEqual(
+    violations.map(({ id, nodes }) => `${id}: ${nodes[0].html} ${nodes[0].failureSummary}`),
+    [],
+  );
+}
+
+async function post(page, path, data) {
+  const response = await page.request.post(`/v1${path}`, {
+    data,
+    headers: { 'Idempotency-Key': String(Math.random()) },
+  });
+  assert(response.ok(), await response.text());
+  return response.json();
+}
+
+const queue = (page, key) =>
+  post(page, '/jobs', { destination: 'acme', delivery_key: key, not_before: '2999-01-01T00:00:00Z' });
+
+async function download(page) {
+  const [file] = await Promise.all([page.waitForEvent('download'), follow(page, 'Download as CSV')]);
+  return readFile(await file.path(), 'utf8');
+}
+
+export async function signIn(page, token) {
+  await page.locator('[name=token]').fill(token);
+  await press(page, 'Sign in with the token');
+  await page.getByRole('navigation', { name: 'Sections' }).waitFor();
+}
+
+export async function phoneCall(page) {
+  await page.goto('/');
+  await follow(page, 'PO-4711');
+  await becomes(page, 'Outcome unknown');
+  assert.match(
+    await page.locator('.compare').innerText(),
+    /Expected.*PO-4711.*Baseline.*No file.*Found.*same.*not read/s,
+  );
+  await sees(page, /E[SD]T at the partner/);
+  await sees(page.locator('time'), /CES?T/);
+  await press(page, 'Copy');
+  assert.equal(await page.evaluate('navigator.clipboard.readText()'), await page.locator('blockquote').innerText());
+  await act(page, 'Settle as delivered', DECIDED);
+  await becomes(page, 'Completed');
+  await sees(page.locator('.timeline'), /admin.*Ticket 8841/);
+
+  await open(page, 'PO-4712');
+  const answer = await act(page, 'Request cancellation', { Reason: 'Ordered twice' }, /^Requested, and not done yet/);
+  assert.doesNotMatch(answer, /(is|was) canceled/i);
+  await becomes(page, 'Stopped');
+  await follow(page, 'Audit');
+  await page.getByRole('row', { name: /admin settle the outcome PO-4711 Their clerk.* settled/ }).waitFor();
+  await page.getByRole('row', { name: /admin cancel job PO-4712 Ordered twice stop requested/ }).waitFor();
+}
+
+export async function cancellations(page) {
+  await open(page, 'leaving');
+  await becomes(page, 'Delivering');
+  assert.equal(await page.getByRole('button', { name: /cancel/i }).count(), 0);
+
+  const [, seen, unseen, gone] = await Promise.all(['plain', 'seen', 'unseen', 'gone'].map((key) => queue(page, key)));
+  await open(page, 'plain');
+  await act(page, 'Cancel the job', { Reason: HOSTILE });
+  await becomes(page, 'Canceled');
+  await sees(page.locator('tbody'), HOSTILE);
+
+  // Somebody else is quicker: the page notices, or while it is paused, the answer says so.
+  await open(page, 'seen');
+  await press(page, 'Start now');
+  await post(page, `/jobs/${seen.job}/cancellations`, {});
+  await sees(page, 'no longer possible');
+  await open(page, 'unseen');
+  await press(page, 'Pause updates');
+  await post(page, `/jobs/${unseen.job}/cancellations`, {});
+  await page.waitForTimeout(3000);
+  await act(page, 'Start now', {}, /^Not possible/);
+
+  await search(page, 'partner:acme');
+  await follow(page, 'Cancel these');
+  await sees(page, /too late: 1 job.*would be canceled: 1 job/);
+  await post(page, `/jobs/${gone.job}/cancellations`, {});
+  await Promise.all(['new-1', 'new-2'].map((key) => queue(page, key)));
+  await fill(page, { Reason: 'Wrong month' });
+  await press(page, 'Cancel them');
+  await sees(page, /Canceled: 2 jobs. Too late: 1 job.*not in the preview: 2 jobs.*no longer found.*1 job/);
+  await follow(page, 'Audit');
+  assert((await download(page)).includes(`"'${HOSTILE}"`));
+}
+
+export async function decisions(page) {
+  await open(page, 'unsent');
+  await act(page, 'Deliver again', { Reason: 'The line is back' }, /Open the replacement/);
+  await follow(page, /^Replacement$/);
+  await becomes(page, 'Completed');
+  await open(page, 'sent');
+  await act(page, 'Correct to not delivered', DECIDED);
+  await becomes(page, 'Failed');
+}
+
+export async function searches(page) {
+  for (let number = 1; number <= 52; number++) await queue(page, String(number).padStart(4, '0'));
+  await page.goto('/');
+  await page.keyboard.type('gj');
+  await page.waitForURL(/jobs/);
+  await page.keyboard.type('/since:monday partner:ac');
+  for (const key of ['ArrowDown', 'Enter', 'Enter']) await page.keyboard.press(key);
+  await page.waitForURL(/q=since%3Amonday\+partner%3Aacme/);
+  assert.equal(await page.locator('tbody tr').count(), 50);
+  const lines = (await download(page)).trimEnd().split('\r\n');
+  assert(lines.length === 53 && lines[1].startsWith(`"'0052","Queued","acme"`), lines[1]);
+  await follow(page, 'Next page');
+  await sees(page, '0001');
+  assert.deepEqual(await page.locator('tbody a').allInnerTexts(), ['0002', '0001']);
+  await page.waitForLoadState();
+  await page.getByText('Save this view').click();
+  await fill(page, { Name: 'This week' });
+  await press(page, 'Save in this browser');
+  for (const [text, rows] of [
+    ['004', 11],
+    ['before:yesterday', 0],
+    ['STATE:failed', 0],
+    ['by:rosa key:0007', 1],
+    ['%', 0],
+  ]) {
+    await search(page, text);
+    assert.equal(await page.locator('tbody tr').count(), rows, text);
+  }
+  await search(page, 'since:soon');
+  await sees(page, 'is no time');
+  await follow(page, 'This week');
+  await sees(page, '0052');
+  await queue(page, 'arrives-live');
+  await sees(page, 'arrives-live');
+
+  const background = () => page.evaluate('getComputedStyle(document.body).backgroundColor');
+  const light = await background();
+  await page.locator('summary', { hasText: 'rosa' }).click();
+  await press(page, 'Dark or light');
+  await page.reload();
+  assert.notEqual(await background(), light);
+}
+
+export async function partners(page) {
+  await follow(page, 'Partners');
+  await follow(page, 'acme');
+  await sees(page, 'Final names stay visible for at least');
+  await act(page, 'Try the query', {}, /Jürg/);
+  await act(page, 'Check the server', {}, /agree with the contract/);
+  await act(page, 'Pause', { Reason: 'Maintenance' });
+  await becomes(page, 'paused by a person');
+  await act(page, 'Resume', { Reason: 'It is over' });
+  for (const [key, button] of [
+    ['built', 'Build and send'],
+    ['uploaded', 'Upload and send'],
+  ]) {
+    await page.goto('/new?destination=acme');
+    await page
+      .locator('[type=file]')
+      .setInputFiles({ name: 'a.csv', mimeType: 'text/csv', buffer: Buffer.from('from a browser') });
+    await fill(page.locator('form', { hasText: button }), { 'Delivery key': key });
+    await press(page, button);
+    await becomes(page, 'Completed');
+  }
+  await search(page, 'UPLOADED.csv');
+  await sees(page.locator('tbody'), 'uploaded.csv');
+}
+
+export async function deadLetters(page) {
+  await page.goto('/');
+  await page.locator('a[href*=dead-letters]').click();
+  await act(page, 'Replay', { Reason: 'The receiver is back' }, /^Done|^Requested/);
+}
+
+export async function tokens(page) {
+  await open(page, 'built');
+  const permalink = page.url();
+  await page.goto('/system/tokens');
+  await press(page, 'New token');
+  await page.getByRole('checkbox', { name: 'reader' }).check();
+  const [token] = (await confirm(page, { Name: 'visitor' }, /not shown again/)).match(/\S{30,}/);
+  await page.locator('summary', { hasText: 'rosa' }).click();
+  await press(page, 'Sign out');
+  await sees(page, 'Signed out');
+  await page.goto(permalink);
+  await accessible(page);
+  await signIn(page, token);
+  await sees(page, 'Needs the role reconciler');
+  assert.equal((await page.request.get('/system/tokens')).status(), 403);
+}
+
+/** With the variable SCREENSHOTS, pictures go into that directory. */
+export async function everyPage(page) {
+  await open(page, 'PO-4711');
+  const own = { overview: '/?period=1h', job: page.url(), partner: '/partners/harbor', new: '/new?destination=harbor' };
+  const others = [
+    'jobs',
+    'jobs/cancel',
+    'partners',
+    'audit',
+    'system',
+    'system/dead-letters',
+    'system/tokens',
+    'system/database',
+  ];
+  for (const [name, path] of [...Object.entries(own), ...others.map((path) => [path.replace('/', '-'), `/${path}`])]) {
+    await page.goto(path);
+    for (const [width, colorScheme] of [
+      [390, 'dark'],
+      [1280, 'light'],
+    ]) {
+      await page.setViewportSize({ width, height: 860 });
+      await page.emulateMedia({ colorScheme });
+      if (process.env.SCREENSHOTS)
+        await page.screenshot({
+          path: `${process.env.SCREENSHOTS}/${name}-${colorScheme}.png`,
+          fullPage: true,
+          caret: 'initial',
+        });
+      await accessible(page);
+      assert.equal(await page.evaluate('document.documentElement.scrollWidth'), width);
+    }
+  }
+}
