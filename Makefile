@@ -71,7 +71,7 @@ lint: ## Formatting and lints; nothing is changed.
 	@shellcheck .ci/run tests/*.sh tests/bench/*.sh plugins/*.sh host/console/vendor/*.sh deploy/*.sh deploy/debian/{postinst,prerm,waybill-admin}
 	@promtool check rules deploy/alerts.yml
 	@tests/setup.sh tools
-	@target/tools/python/bin/ruff check --quiet --no-cache tests/tools plugins/python/*.py
+	@target/tools/python/bin/ruff check --quiet --no-cache tests/tools tests/servers plugins/python/*.py
 	@target/tools/node/node_modules/.bin/biome lint --error-on-warnings tests/tools plugins/javascript/*.js
 	@target/tools/node/node_modules/.bin/biome check --error-on-warnings host/console/assets tests/tools/{browser,flows}.js
 	@target/tools/node/node_modules/.bin/tsc --noEmit --allowJs --checkJs --strict --target es2022 --module es2022 host/console/assets/*.{js,ts}

@@ -23,12 +23,14 @@ fi
 # The plugins' own tests, compiled for this machine.
 cargo test --quiet -p waybill-guest -p '*-builder' -p '*-destination' </dev/null
 
-# The store's tests again, on the newest PostgreSQL.
+# What needs conda-forge: SeaweedFS, and the store's tests again, on the newest PostgreSQL.
 if [ $# -gt 0 ]; then exit; fi
 if [ -z "${CI:-}" ] && ! { command -v micromamba && cargo nextest --version; } >/dev/null 2>&1; then
-    echo "test: PostgreSQL 18 was not tried; that needs micromamba and cargo-nextest" >&2
+    echo "test: SeaweedFS and PostgreSQL 18 were not tried; that needs micromamba and cargo-nextest" >&2
     exit
 fi
+tests/setup.sh seaweedfs
+cargo nextest run --release --run-ignored only -E 'test(seaweedfs)'
 newest=$(tests/setup.sh newest)
 tests/setup.sh clean
 trap 'tests/setup.sh clean' EXIT

@@ -43,6 +43,10 @@ packages() {
     # Partners of the tests: OpenSSH is not the only server.
     [ -x /usr/sbin/proftpd ] || missing+=(proftpd-core)
     [ -e /usr/lib/proftpd/mod_sftp.so ] || missing+=(proftpd-mod-crypto)
+    command -v microsocks >/dev/null || missing+=(microsocks)
+    command -v tinyproxy >/dev/null || missing+=(tinyproxy-bin)
+    command -v inotifywait >/dev/null || missing+=(inotify-tools)
+    command -v openssl >/dev/null || missing+=(openssl)
     command -v chromium >/dev/null || missing+=(chromium fonts-dejavu-core)
     command -v shellcheck >/dev/null || missing+=(shellcheck)
     [ -x /usr/sbin/nats-server ] || missing+=(nats-server)
@@ -128,6 +132,12 @@ python_packages() {
     printf '%s\n' "$digest" >"$directory/complete"
 }
 
+seaweedfs() {
+    local programs
+    programs=$(conda_package seaweedfs 4.18)
+    ln -sfn "$programs" target/servers/seaweedfs
+}
+
 tools() {
     python_packages tools
     local directory=target/tools/node
@@ -141,13 +151,13 @@ tools() {
 }
 
 # Outside the repository, which the server's account may be unable to enter.
-newest() {
-    local prefix=${XDG_CACHE_HOME:-$HOME/.cache}/waybill-postgresql-18
-    if [ "$(id -u)" -eq 0 ]; then prefix=/var/cache/waybill-postgresql-18; fi
+conda_package() {
+    local prefix=${XDG_CACHE_HOME:-$HOME/.cache}/waybill-$1-$2
+    if [ "$(id -u)" -eq 0 ]; then prefix=/var/cache/waybill-$1-$2; fi
     if [ ! -e "$prefix/complete" ]; then
-        step "installing PostgreSQL 18 into $prefix"
+        step "installing $1 $2 into $prefix"
         rm -rf "$prefix"
-        micromamba create --quiet --yes --prefix "$prefix" --channel conda-forge postgresql=18 >&2
+        micromamba create --quiet --yes --prefix "$prefix" --channel conda-forge "$1=$2" >&2
         touch "$prefix/complete"
     fi
     echo "$prefix/bin"
@@ -298,11 +308,12 @@ case "${1:-all}" in
     packages) packages ;;
     plugins) plugins ;;
     servers) python_packages servers ;;
+    seaweedfs) seaweedfs ;;
     tools) tools ;;
-    newest) newest ;;
+    newest) conda_package postgresql 18 ;;
     services) start_services ;;
     stop) stop_services ;;
     clean) clean_services ;;
     schema) schema ;;
-    *) fail "unknown: $1 (packages, plugins, servers, tools, newest, services, stop, clean, schema, or nothing for all set-up)" ;;
+    *) fail "unknown: $1 (packages, plugins, servers, tools, newest, seaweedfs, services, stop, clean, schema, or nothing for all set-up)" ;;
 esac

@@ -96,6 +96,8 @@ export async function phoneCall(page) {
   await follow(page, 'Audit');
   await page.getByRole('row', { name: /admin settle the outcome PO-4711 Their clerk.* settled/ }).waitFor();
   await page.getByRole('row', { name: /admin cancel job PO-4712 Ordered twice stop requested/ }).waitFor();
+  await page.goto('/audit?q=PO-4711');
+  await sees(page, DECIDED.Reason);
 }
 
 export async function cancellations(page) {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use waybill_remote::{RemoteError, Sending, Writer, upload_result};
-use waybill_rules::job::evidence::{Answer, Evidence, PublishForm, Receipt};
+use waybill_rules::job::evidence::{Answer, Evidence, Receipt};
 use waybill_rules::job::facts::Found;
 use waybill_rules::job::on_record::KeyHistory;
 use waybill_rules::job::verdict::compare::{self, OnRecord};
@@ -55,7 +55,7 @@ pub(super) async fn conclude(
         looked_since_answer: waited.since_answer,
     });
     let mut conclusion = conclude_own(&facts, receipt.call.is_some());
-    let gone = receipt.temporary.as_ref().filter(|look| look.found == Found::Absent && !contract.listing_hidden);
+    let gone = receipt.temporary.as_ref().filter(|look| look.found == Found::Absent && !contract.is_hidden());
     match (upload_result(writer), gone) {
         // The server took all of it, and we neither published nor removed it.
         (Some(Ok(())), Some(gone)) if sending.publish.is_none() && same_session && owns_job(context, record).await => {
@@ -70,10 +70,16 @@ pub(super) async fn conclude(
         (Some(Err(RemoteError::Refused { .. })), _) => record.pause().await,
         _ => {}
     }
-    if let Some((PublishForm::CreateWhole, Answer::Refused { code, text })) = publish
-        && (RemoteError::Refused { code: *code, text: String::new() }).needs_attention()
+    if let Some((form, Answer::Refused { code, text })) = publish
+// A missing temporary file is a matter of this attempt alone.
+&& gone.is_none() && (RemoteError::Refused { code: *code, text: String::new() }).needs_attention()
     {
-        record.attention(&format!("the store refused to create {:?}: {text}", prepared.expected.name)).await;
+        let (who, hint) = if form.has_temporary() {
+            ("server", "; if it holds new files to scan them, set `wait_before_publish_seconds`")
+        } else {
+            ("store", "")
+        };
+        record.attention(&format!("the {who} refused to create {:?}: {text}{hint}", prepared.expected.name)).await;
     }
     let seen_absent = receipt.temporary.as_ref().is_none_or(|look| look.found == Found::Absent);
     let cleared = contract.may_remove_temporaries

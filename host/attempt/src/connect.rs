@@ -11,7 +11,7 @@ pub(super) async fn connect(context: &AttemptContext) -> Result<Session, End> {
     tokio::select! {
         biased;
         () = context.stop.token().cancelled() => Err(stopped(context, "connecting")),
-        session = context.means.sessions.checkout(context.destination.id, &context.destination.endpoint) => {
+        session = waybill_remote::checkout(&context.means.sessions, context.destination.id, &context.destination.endpoint, &context.destination.access) => {
             session.map_err(|error| End::Released(Release::Partner(error)))
         }
     }

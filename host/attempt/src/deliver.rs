@@ -8,9 +8,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
-use waybill_remote::{
-    self as remote, Fence, Journal, Names, PublishPermit, Reader, Sending, Session, Writer, WriterParts,
-};
+use waybill_remote::{self as remote, Fence, Journal, Names, PublishPermit, Reader, Sending, Session, WriterParts};
 use waybill_rules::job::evidence::Receipt;
 use waybill_rules::job::facts::Found;
 
@@ -48,7 +46,12 @@ pub(super) async fn deliver(
         Err(end) => return (end, None),
     };
     let overwrite = baseline.overwrite;
-    let Some(form) = remote::choose_form(&prepared.proof, &context.bundle.manifest.contract, overwrite) else {
+    let Some(form) = remote::choose_form_in(
+        matches!(session, Session::Directory(_)),
+        &prepared.proof,
+        &context.bundle.manifest.contract,
+        overwrite,
+    ) else {
         // An overwrite that a replacement's own record agrees on is not the contract's, so no check was held against it.
         let why = if overwrite {
             "the server has no way to replace a file in one step, so the agreed overwrite is not possible"
@@ -72,16 +75,17 @@ pub(super) async fn deliver(
     };
     let reader = Reader::new(session.clone(), Arc::clone(&names), CancellationToken::new());
     let journal = Arc::new(AttemptJournal::new(Arc::clone(record), contract));
-    let writer = Writer::new(WriterParts {
+    let parts = WriterParts {
         session: session.clone(),
         names: Arc::clone(&names),
         file: prepared.file.clone(),
         licence: permit,
-        listing_hidden: contract.listing_hidden,
+        listing_hidden: contract.is_hidden(),
         lost: context.stop.lost().clone(),
         fence: Arc::clone(record) as Arc<dyn Fence>,
         journal: Arc::clone(&journal) as Arc<dyn Journal>,
-    });
+    };
+    let writer = remote::waiting_writer(parts, contract.wait_before_publish.unwrap_or_default());
     let began = Instant::now();
     let called = context
         .bundle

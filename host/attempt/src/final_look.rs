@@ -98,7 +98,12 @@ pub(super) async fn at_the_end(
 }
 
 pub(super) async fn reconnect(context: &AttemptContext) -> Result<Session, String> {
-    let connect = context.means.sessions.checkout(context.destination.id, &context.destination.endpoint);
+    let connect = waybill_remote::checkout(
+        &context.means.sessions,
+        context.destination.id,
+        &context.destination.endpoint,
+        &context.destination.access,
+    );
     match tokio::time::timeout(RECONNECT_WITHIN, connect).await {
         Ok(session) => session.map_err(|error| error.to_string()),
         Err(_) => Err(format!("no session to look with within {} s", RECONNECT_WITHIN.as_secs())),

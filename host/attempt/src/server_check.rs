@@ -79,9 +79,9 @@ async fn check(
     let manifest = &context.bundle.manifest;
     let scratch = ScratchNames::mint(&manifest.names.temporary, final_name)
         .map_err(|error| failed(FailureReason::BuildFailed, error.to_string()))?;
-    let answers = manifest.answers_folders();
+    let plan = waybill_plugin::check_plan(manifest, &context.destination);
     tracing::info!(destination = %context.destination.id, attempt = %context.job.attempt, banner = session.server().banner, "checking a server for the first time");
-    let checked = match remote::check(session, &scratch, &answers, context.stop.token()).await {
+    let checked = match remote::check_as_planned(session, &scratch, &plan, context.stop.token()).await {
         Ok(checked) => Ok(checked),
         Err(RemoteError::Stopped) => return Err(stopped(context, "checking the server")),
         Err(error @ RemoteError::Refused { .. }) => Err(error),
@@ -95,7 +95,7 @@ async fn check(
     }
     match checked {
         Ok(remote::Check { proof, seen }) => Ok(KnownServer { proof, seen: Some(seen) }),
-        Err(error) if error.needs_attention() => {
+        Err(error) if error.needs_attention() || matches!(error, RemoteError::Refused { code: None, .. }) => {
             let why = format!("{}. Fix it, then run: {}", not_tried(&error), resume(context));
             Err(End::Released(Release::Attention { why }))
         }

@@ -86,6 +86,7 @@ fn answer(visit: &Visit<'_>, route: &Route, answer: &Value) -> Result<Markup> {
                 b { @if is_pending { "Requested, and not done yet. " } @else { "Done. " } }
                 @if !field("sentence").is_empty() { (prose(visit, &words::sentence(field("sentence")))) }
             }
+            @if is_pending { p.faint { "That was the answer at the moment of asking. Close this: the page shows what comes of it." } }
             @if !field("replacement").is_empty() { p { a href=(visit.job_link(field("replacement"))) { "Open the replacement" } } }
         }
     })

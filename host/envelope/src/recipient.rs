@@ -77,5 +77,9 @@ fn read(text: &str) -> Result<Vec<SignedPublicKey>, KeyError> {
                 .ok_or_else(|| KeyError(format!("block {number} cannot be read ({KINDS}); {FORM}")))?,
         );
     }
-    if all.is_empty() { Err(KeyError(format!("there is no key; {FORM}"))) } else { Ok(all) }
+    if all.is_empty() {
+        Err(KeyError(format!("there is no key; {FORM}, or name its file under [files]")))
+    } else {
+        Ok(all)
+    }
 }

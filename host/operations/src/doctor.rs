@@ -233,6 +233,11 @@ impl Examination {
                 }),
                 "Files are built in the data directory, and their jobs wait while it is full. Make room.",
             ),
+            problem(
+                "bundles",
+                self.hosts.iter().flat_map(|host| host.report.refused_bundles.clone()),
+                "A host that has an earlier version goes on delivering with that one. Correct the bundle.",
+            ),
             problem("expiry", ending.chain(tokens), "These end within 14 days, or have ended. Renew them."),
             note(
                 "expiry_unknown",

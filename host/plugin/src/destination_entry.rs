@@ -39,6 +39,16 @@ pub(super) struct WrittenDestination {
     pub key_env: Option<String>,
     pub password_file: Option<PathBuf>,
     pub password_env: Option<String>,
+    pub passphrase_file: Option<PathBuf>,
+    pub passphrase_env: Option<String>,
+    pub certificate_file: Option<PathBuf>,
+    pub known_hosts_file: Option<PathBuf>,
+    pub old_algorithms: Option<Vec<String>>,
+    pub fsync: Option<bool>,
+    pub jump: Option<WrittenAccount>,
+    pub proxy: Option<String>,
+    pub proxy_password_file: Option<PathBuf>,
+    pub proxy_password_env: Option<String>,
     pub path: Option<PathBuf>,
     pub marker: Option<String>,
     pub bucket: Option<String>,
@@ -49,6 +59,14 @@ pub(super) struct WrittenDestination {
     pub access_key_env: Option<String>,
     pub secret_key_file: Option<PathBuf>,
     pub secret_key_env: Option<String>,
+    pub role: Option<waybill_remote::RoleSource>,
+    pub session_token_file: Option<PathBuf>,
+    pub session_token_env: Option<String>,
+    pub checksum: Option<bool>,
+    pub acl: Option<String>,
+    pub encryption: Option<String>,
+    pub kms_key: Option<String>,
+    pub content_type: Option<String>,
     pub ca_file: Option<PathBuf>,
     #[serde(default)]
     pub settings: BTreeMap<String, String>,
@@ -74,6 +92,8 @@ pub(super) struct WrittenQuery {
 pub(super) struct At<'a> {
     pub document: &'a Document<'a>,
     pub index: String,
+    /// A table within the entry.
+    pub table: Option<&'static str>,
 }
 
 impl At<'_> {
@@ -105,7 +125,8 @@ impl At<'_> {
     }
 
     pub(super) fn fault(&self, path: &[&str], what: impl Into<String>) -> DocumentError {
-        let whole: Vec<&str> = ["destination", self.index.as_str()].into_iter().chain(path.iter().copied()).collect();
+        let whole: Vec<&str> =
+            ["destination", self.index.as_str()].into_iter().chain(self.table).chain(path.iter().copied()).collect();
         self.document.fault(&whole, what)
     }
 }
@@ -117,7 +138,44 @@ pub(crate) struct Signing {
     pub passphrase: Option<SecretRef>,
 }
 
+/// An account on an SSH server: the destination's own, or that of its jump host.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct WrittenAccount {
+    pub host: Option<String>,
+    pub port: Option<u16>,
+    pub user: Option<String>,
+    pub host_keys: Option<Vec<String>>,
+    pub key_file: Option<PathBuf>,
+    pub key_env: Option<String>,
+    pub password_file: Option<PathBuf>,
+    pub password_env: Option<String>,
+    pub passphrase_file: Option<PathBuf>,
+    pub passphrase_env: Option<String>,
+    pub certificate_file: Option<PathBuf>,
+    pub known_hosts_file: Option<PathBuf>,
+    pub old_algorithms: Option<Vec<String>>,
+}
+
 impl WrittenDestination {
+    pub fn account(&self) -> WrittenAccount {
+        WrittenAccount {
+            host: self.host.clone(),
+            port: self.port,
+            user: self.user.clone(),
+            host_keys: self.host_keys.clone(),
+            key_file: self.key_file.clone(),
+            key_env: self.key_env.clone(),
+            password_file: self.password_file.clone(),
+            password_env: self.password_env.clone(),
+            passphrase_file: self.passphrase_file.clone(),
+            passphrase_env: self.passphrase_env.clone(),
+            certificate_file: self.certificate_file.clone(),
+            known_hosts_file: self.known_hosts_file.clone(),
+            old_algorithms: self.old_algorithms.clone(),
+        }
+    }
+
     pub fn signing(&self, at: &At<'_>, bundle: &Path) -> Result<Option<Signing>, DocumentError> {
         let key = at.secret(
             "signing_key",

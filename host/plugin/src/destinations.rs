@@ -40,6 +40,7 @@ pub struct Destination {
     /// What people type in place of the tenant's id.
     pub tenant_name: Option<String>,
     pub endpoint: Endpoint,
+    pub access: waybill_remote::Access,
     /// Other accounts of its server see the same files under the same paths.
     pub(super) shared_names: bool,
     /// What both plugins see: the manifest's options, overridden by the operator's settings.
@@ -180,7 +181,7 @@ pub(super) fn parse(text: &str, shared: &Shared<'_>) -> Result<Vec<Destination>,
     let mut seen: HashMap<Uuid, usize> = HashMap::new();
     let mut destinations = Vec::new();
     for (index, one) in written.destinations.into_iter().enumerate() {
-        let at = At { document: &document, index: index.to_string() };
+        let at = At { document: &document, index: index.to_string(), table: None };
         if let Some(first) = seen.insert(one.id, index + 1) {
             let what = format!(
                 "the id {} is already used by destination number {first} in this file; give each its own",
@@ -216,12 +217,12 @@ fn refuse_inline_secrets(document: &Document<'_>) -> Result<(), DocumentError> {
         return Ok(());
     };
     for (index, entry) in list.1.get_ref().as_array().into_iter().flatten().enumerate() {
-        let at = At { document, index: index.to_string() };
+        let at = At { document, index: index.to_string(), table: None };
         for (key, _) in entry.get_ref().as_table().into_iter().flatten() {
             let key: &str = key.get_ref().as_ref();
             if INLINE_SECRETS.contains(&key) {
                 let what = format!(
-                    "`{key}` would put a secret into this file: put it into a separate file that only the service can read, and set key_file or password_file (for an object store, access_key_file and secret_key_file); or use an environment variable with key_env or password_env (access_key_env and secret_key_env)"
+                    "`{key}` would put a secret into this file: put it into a separate file that only the service can read, and set key_file or password_file (for a key's passphrase, passphrase_file; for an object store, access_key_file and secret_key_file); or use an environment variable with key_env or password_env (access_key_env and secret_key_env)"
                 );
                 return Err(at.fault(&[key], what));
             }
@@ -258,6 +259,7 @@ fn destination(one: WrittenDestination, at: &At<'_>, shared: &Shared<'_>) -> Res
     let (signing, rules) = (one.signing(at, shared.directory)?, one.all_rules(at, shared.manifest.names.key.as_ref())?);
     let time_zone = one.time_zone.clone().map(String::from);
     let endpoint = endpoint::endpoint(&one, at, shared.directory)?;
+    let access = crate::access::access(&one, at, shared.directory)?;
     let unfiltered = one.queries.iter().filter(|(_, query)| query.all_rows).map(|(name, _)| name.clone()).collect();
     let mut queries = BTreeMap::new();
     for (name, query) in one.queries {
@@ -273,6 +275,20 @@ fn destination(one: WrittenDestination, at: &At<'_>, shared: &Shared<'_>) -> Res
     }
     let mut settings = shared.manifest.options.clone();
     settings.extend(one.settings);
+    // Only then is it certain that every job runs this query with its scope.
+    if queries.len() == 1 && builtin_of(&shared.manifest.builder).is_some() && !settings.contains_key("parameters") {
+        for (index, schedule) in rules.schedules.iter().enumerate() {
+            let mut needed = queries.values().flat_map(|query| waybill_source::parameters(&query.sql));
+            if let Some(name) = needed.find(|name| schedule.parameters().all(|given| given != *name)) {
+                return Err(at.fault(
+                    &["schedule", &index.to_string(), "name"],
+                    format!(
+                        "the query needs :{name}, but this schedule gives only period_start, period_end and its `scope`"
+                    ),
+                ));
+            }
+        }
+    }
     let digests = digests(shared, &one.name, one.tenant, &endpoint, &settings, &queries, time_zone.as_deref())
         .map_err(|error| at.fault(&[], format!("its digest could not be computed: {error}")))?;
     Ok(Destination {
@@ -281,6 +297,7 @@ fn destination(one: WrittenDestination, at: &At<'_>, shared: &Shared<'_>) -> Res
         tenant: one.tenant,
         tenant_name: one.tenant_name,
         shared_names: one.shared_names,
+        access,
         endpoint,
         settings: settings.into_iter().collect(),
         rules,
@@ -375,6 +392,28 @@ pub async fn open_query(
     parameters: &[(String, String)],
 ) -> Result<Box<dyn waybill_source::Rows>, waybill_source::SourceError> {
     destination.source.open(name, parameters).await
+}
+
+/// What a check of the destination's server has to try.
+pub fn check_plan(manifest: &Manifest, destination: &Destination) -> waybill_remote::CheckPlan {
+    let fixed_folder = |name: &str| {
+        Some(name.rsplit_once('/').unwrap_or_default().0.to_owned()).filter(|folder| !folder.contains(['{', '*']))
+    };
+    let (final_name, contract) = (manifest.names.final_name.to_string(), &manifest.contract);
+    let may_make = ["yes", "true"].into_iter().any(|word| destination.says("make_directories", word));
+    let folders = waybill_remote::Folders {
+        of_temporaries: fixed_folder(&manifest.names.temporary.to_string().replace("{final}", &final_name)),
+        of_finals: fixed_folder(&final_name)
+            .filter(|_| !contract.exclusive_create && contract.whole_at_close.is_none()),
+        may_make,
+        // Another plugin may make it without any setting.
+        must_exist: !may_make && !contract.is_hidden() && builtin_of(&manifest.destination).is_some(),
+    };
+    waybill_remote::CheckPlan {
+        answers: manifest.answers_folders(),
+        folders,
+        wait_before_publish: contract.wait_before_publish.unwrap_or_default(),
+    }
 }
 
 #[cfg(test)]

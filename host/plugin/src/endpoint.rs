@@ -3,12 +3,12 @@
 use std::path::{Path, PathBuf};
 
 use serde::Serialize;
-use waybill_remote::sftp::host_key_fault;
 use waybill_remote::{DirectoryEndpoint, Endpoint, ObjectsEndpoint, SecretRef, SftpEndpoint, StoreAddress};
 use waybill_rules::job::names::check_name;
 
 use super::destination_entry::{At, WrittenDestination};
 use super::document::DocumentError;
+use crate::ssh_account;
 
 /// The kinds of places, by the key that chooses one.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -36,7 +36,6 @@ impl Kind {
     }
 }
 
-const SSH_PORT: u16 = 22;
 /// What a store that is not Amazon's calls the only region it has, unless it says otherwise.
 const ONLY_REGION: &str = "us-east-1";
 
@@ -64,7 +63,13 @@ pub(super) fn endpoint(written: &WrittenDestination, at: &At<'_>, bundle: &Path)
     };
     refuse_foreign_keys(written, kind, at)?;
     match kind {
-        Kind::Host => sftp(written, at, bundle).map(Endpoint::Sftp),
+        Kind::Host => {
+            let (account, _) = ssh_account::read(&written.account(), at, bundle)?;
+            Ok(Endpoint::Sftp(SftpEndpoint {
+                directory: ssh_account::text(at, "directory", written.directory.as_ref())?,
+                ..account
+            }))
+        }
         Kind::Path => directory(written, at).map(Endpoint::Directory),
         Kind::Bucket => objects(written, at, bundle).map(Endpoint::Objects),
     }
@@ -81,6 +86,13 @@ fn refuse_foreign_keys(written: &WrittenDestination, kind: Kind, at: &At<'_>) ->
         ("key_env", Kind::Host, written.key_env.is_some()),
         ("password_file", Kind::Host, written.password_file.is_some()),
         ("password_env", Kind::Host, written.password_env.is_some()),
+        ("passphrase_file", Kind::Host, written.passphrase_file.is_some()),
+        ("passphrase_env", Kind::Host, written.passphrase_env.is_some()),
+        ("certificate_file", Kind::Host, written.certificate_file.is_some()),
+        ("known_hosts_file", Kind::Host, written.known_hosts_file.is_some()),
+        ("old_algorithms", Kind::Host, written.old_algorithms.is_some()),
+        ("fsync", Kind::Host, written.fsync.is_some()),
+        ("jump", Kind::Host, written.jump.is_some()),
         ("marker", Kind::Path, written.marker.is_some()),
         ("region", Kind::Bucket, written.region.is_some()),
         ("store", Kind::Bucket, written.store.is_some()),
@@ -89,6 +101,14 @@ fn refuse_foreign_keys(written: &WrittenDestination, kind: Kind, at: &At<'_>) ->
         ("access_key_env", Kind::Bucket, written.access_key_env.is_some()),
         ("secret_key_file", Kind::Bucket, written.secret_key_file.is_some()),
         ("secret_key_env", Kind::Bucket, written.secret_key_env.is_some()),
+        ("role", Kind::Bucket, written.role.is_some()),
+        ("session_token_file", Kind::Bucket, written.session_token_file.is_some()),
+        ("session_token_env", Kind::Bucket, written.session_token_env.is_some()),
+        ("checksum", Kind::Bucket, written.checksum.is_some()),
+        ("acl", Kind::Bucket, written.acl.is_some()),
+        ("encryption", Kind::Bucket, written.encryption.is_some()),
+        ("kms_key", Kind::Bucket, written.kms_key.is_some()),
+        ("content_type", Kind::Bucket, written.content_type.is_some()),
         ("ca_file", Kind::Bucket, written.ca_file.is_some()),
     ] {
         if given && of != kind {
@@ -102,61 +122,6 @@ fn refuse_foreign_keys(written: &WrittenDestination, kind: Kind, at: &At<'_>) ->
         }
     }
     Ok(())
-}
-
-fn sftp(written: &WrittenDestination, at: &At<'_>, bundle: &Path) -> Result<SftpEndpoint, DocumentError> {
-    let text = |key: &str, value: &Option<String>| match value {
-        None => Err(at.fault(&[], format!("`{key}` is missing; add it (`.` is the login's home directory)"))),
-        Some(value) if value.trim().is_empty() => {
-            Err(at.fault(&[key], format!("`{key}` is empty; set it (`.` is the login's home directory)")))
-        }
-        Some(value) if value.contains(char::is_control) => Err(at.fault(
-            &[key],
-            format!("`{key}` has a control character; if you meant a backslash, put the value between single quotes"),
-        )),
-        Some(value) => Ok(value.clone()),
-    };
-    let host = text("host", &written.host)?;
-    if let Some(what) = host_fault(&host) {
-        return Err(at.fault(&["host"], format!("`host` has {what}")));
-    }
-    let user = text("user", &written.user)?;
-    let directory = text("directory", &written.directory)?;
-    if written.port == Some(0) {
-        return Err(at.fault(&["port"], "0 is not a valid port; SSH uses 22"));
-    }
-    let secret = secret(written, at, bundle)?;
-    let host_keys = written.host_keys.clone().unwrap_or_default();
-    if host_keys.iter().all(|key| key.trim().is_empty()) {
-        return Err(at.fault(
-            &["host_keys"],
-            "without a host key, the partner's server cannot be verified; ask the partner for its key, or get it with ssh-keyscan and have the partner confirm it",
-        ));
-    }
-    for (index, key) in host_keys.iter().enumerate() {
-        if let Some(why) = host_key_fault(key) {
-            let what = format!(
-                "host key {} {why}; get it with `ssh-keyscan -p PORT HOST | ssh-keygen -lf -` and have the partner confirm it",
-                index + 1
-            );
-            return Err(at.fault(&["host_keys", &index.to_string()], what));
-        }
-    }
-    Ok(SftpEndpoint { host, port: written.port.unwrap_or(SSH_PORT), user, directory, host_keys, secret })
-}
-
-/// What a pasted address has beyond the server's name.
-fn host_fault(host: &str) -> Option<String> {
-    let what = match host {
-        _ if host.contains("://") => "a scheme: keep the server's name alone, and set `port`, `user` and `directory`",
-        _ if host.contains('@') => "an account: move it to `user`",
-        _ if host.contains('/') => "a path: move it to `directory`",
-        _ if host.matches(':').count() == 1 || host.contains("]:") => "a port: move it to `port`",
-        _ if host.contains('[') => "brackets: write the address without them",
-        _ if host.contains(' ') => "a blank: remove it",
-        _ => return host.chars().find_map(waybill_rules::text::look_alike),
-    };
-    Some(what.to_owned())
 }
 
 fn directory(written: &WrittenDestination, at: &At<'_>) -> Result<DirectoryEndpoint, DocumentError> {
@@ -204,6 +169,9 @@ fn objects(written: &WrittenDestination, at: &At<'_>, bundle: &Path) -> Result<O
         return Err(at.fault(&["prefix"], "`prefix` must be a folder within the bucket, without a `/` before it"));
     }
     let key = |name: &str, file: &Option<PathBuf>, variable: &Option<String>| match (file, variable) {
+        // With a role, the keys are never read.
+        (None, None) if written.role.is_some() => Ok(SecretRef::StoreKeyEnv(String::new())),
+        _ if written.role.is_some() => Err(at.fault(&["role"], "keep either `role` or the keys")),
         (Some(path), None) => Ok(SecretRef::StoreKeyFile(bundle.join(path))),
         (None, Some(variable)) => Ok(SecretRef::StoreKeyEnv(variable.clone())),
         (None, None) => {
@@ -220,26 +188,6 @@ fn objects(written: &WrittenDestination, at: &At<'_>, bundle: &Path) -> Result<O
     }
     let ca_file = written.ca_file.as_ref().map(|path| bundle.join(path));
     Ok(ObjectsEndpoint { address, region, bucket, prefix, access_key, secret_key, ca_file })
-}
-
-fn secret(written: &WrittenDestination, at: &At<'_>, bundle: &Path) -> Result<SecretRef, DocumentError> {
-    let given = [
-        written.key_file.as_ref().map(|path| SecretRef::KeyFile(bundle.join(path))),
-        written.key_env.clone().map(SecretRef::KeyEnv),
-        written.password_file.as_ref().map(|path| SecretRef::PasswordFile(bundle.join(path))),
-        written.password_env.clone().map(SecretRef::PasswordEnv),
-    ];
-    let mut given = given.into_iter().flatten();
-    match (given.next(), given.next()) {
-        (Some(secret), None) => Ok(secret),
-        (None, _) => Err(
-            at.fault(&["user"], "there is no way to log in: set one of key_file, key_env, password_file, password_env")
-        ),
-        (Some(_), Some(_)) => Err(at.fault(
-            &["user"],
-            "there is more than one way to log in: keep one of key_file, key_env, password_file, password_env",
-        )),
-    }
 }
 
 /// What the settings digest covers. Secrets are references and stay out: a rotated key is not another destination, nor is a

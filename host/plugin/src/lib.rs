@@ -19,6 +19,7 @@
 //! handed nothing through which a write could be expressed. What a plugin returns is a report; this module bounds it
 //! and proves nothing with it. wasmtime and wit-component stay inside.
 
+mod access;
 mod bindings;
 mod bundle;
 mod cache;
@@ -55,6 +56,7 @@ mod sealing;
 mod served;
 mod settings_check;
 mod source_wait;
+mod ssh_account;
 mod versions;
 mod worlds;
 
@@ -63,7 +65,7 @@ pub use call_error::{CallError, FailureKind, LimitKind};
 pub use component::{ContractVersion, check_component};
 pub use component_file::builtin_of;
 pub use destinations::{
-    Destination, carries_password, declared_tenants, for_job, open_query, revision_digests, sends_unchanged,
+    Destination, carries_password, check_plan, declared_tenants, for_job, open_query, revision_digests, sends_unchanged,
 };
 pub use document::{DocumentError, with_fix};
 pub use error::{BundleError, BundleFault, PluginError};

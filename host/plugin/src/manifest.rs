@@ -287,10 +287,30 @@ impl Manifest {
                 ));
             }
         }
+        if let Some(one) = self
+            .contract
+            .concessions()
+            .iter()
+            .find(|one| ["", "no", "false", "yes", "true"].contains(&one.agreement.trim().to_lowercase().as_str()))
+        {
+            return Err(document.fault(
+                &["contract", one.term],
+                format!(
+                    "`{}` must say where this is agreed: a document, a mail, a ticket; if it is not, leave it out",
+                    one.term
+                ),
+            ));
+        }
+        if self.contract.wait_before_publish.is_some_and(|wait| wait.as_secs() > 300) {
+            return Err(document.fault(
+                &["contract", "wait_before_publish_seconds"],
+                "`wait_before_publish_seconds` can be at most 300",
+            ));
+        }
         if self.contract.exclusive_create && !auxiliary.iter().any(|file| file.trigger) {
             return Err(document.fault(
                 &["contract", "exclusive_create"],
-                "with exclusive_create the partner sees the file while it is being written: add a [[contract.auxiliary]] with trigger = true, which shows that it is complete",
+                "with exclusive_create the partner sees the file while it is being written: add a [[contract.auxiliary]] with trigger = true, which shows that it is complete; if they get it only at its close, use whole_at_close instead",
             ));
         }
         Ok(())

@@ -39,6 +39,7 @@ impl Bundle {
         merged.extend(settings.iter().map(|(name, value)| (name.clone(), value.clone())));
         let rehearsed = || "rehearsed".to_owned();
         Destination {
+            access: waybill_remote::Access::default(),
             id: Uuid::from_u128(0x0e8e_a25e),
             name: self.partner.clone(),
             tenant: Uuid::from_u128(0x7e4a_4700),
@@ -78,7 +79,7 @@ impl Bundle {
             Shared { spellings: Vec::new(), manifest: &self.manifest, builder: none, destination: none, directory };
         let destinations = destinations::parse(&text, &shared);
         let destinations = destinations.map_err(|fault| refused(BundleFault::Document(fault)))?;
-        let address = |Destination { id, name, endpoint, .. }| Address { id, name, endpoint };
+        let address = |Destination { id, name, endpoint, access, .. }| Address { id, name, endpoint, access };
         Ok(destinations.into_iter().map(address).collect())
     }
 }
@@ -89,4 +90,5 @@ pub struct Address {
     pub id: Uuid,
     pub name: String,
     pub endpoint: Endpoint,
+    pub access: waybill_remote::Access,
 }

@@ -54,6 +54,7 @@ impl Opened {
         let directory = directory.canonicalize().map_err(|source| failed(directory, source))?;
         let bundle = Plugins::open(&PluginSettings::new(cache_dir))?.load_alone(&directory).await;
         let mut bundle = bundle.map_err(RehearsalError::Bundle)?;
+        bundle.manifest.contract.wait_before_publish.take_if(|_| waits == Waits::Skipped);
         let settle = &mut bundle.manifest.contract.settle;
         // A longer one is not waited for, and leaves the outcome to a later look, here too.
         if waits == Waits::Skipped && settle.is_some_and(|settle| settle <= attempt::LONGEST_SETTLE) {

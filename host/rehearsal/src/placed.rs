@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use waybill_attempt::{Stop, StopReason};
 use waybill_remote::Names;
-use waybill_rules::job::contract::Contract;
+use waybill_rules::job::contract::{Contract, PublishBy};
 use waybill_simulated::{
     Action, Behaviour, Event, Fault as Step, Gate, HardLink, Listing, RenameOver, RenameSteps, SftpServer, When,
     resolve,
@@ -25,6 +25,7 @@ const LATE: Duration = Duration::from_millis(300);
 /// SFTP's code for a failure, and for a refused permission.
 const FAILURE: u8 = 4;
 const DENIED: u8 = 3;
+const ABSENT: u8 = 2;
 
 /// What a server can do to names: this decides the form of the publish, and is proven before.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -44,6 +45,8 @@ impl Naming {
     /// offers nothing else.
     pub fn of(fault: Fault, contract: &Contract, case: &Case) -> Self {
         match fault {
+            _ if contract.whole_at_close.is_some() && case.last.is_none() => Self::Nothing,
+            Fault::At(..) if contract.sole_writer.is_some() && !contract.exclusive_create => Self::ReplacingRename,
             Fault::Odd(Oddity::LinkLies) => Self::LinkLies,
             // A file is replaced by a rename that replaces.
             Fault::At(Request::Rename, _) if case.last.is_some() => Self::Links,
@@ -53,6 +56,13 @@ impl Naming {
             Fault::Odd(Oddity::RenameReplacesOnly) => Self::ReplacingRename,
             Fault::Odd(Oddity::NeitherLinkNorRename) => Self::Nothing,
             Fault::Odd(_) | Fault::At(..) if contract.exclusive_create => Self::Nothing,
+            Fault::Odd(_) if contract.sole_writer.is_some() => Self::ReplacingRename,
+            Fault::Odd(_) | Fault::At(..)
+                if case.last.is_none()
+                    && (contract.drop_box.is_some() || contract.publish_by == Some(PublishBy::Rename)) =>
+            {
+                Self::RefusingRename
+            }
             Fault::Odd(_) | Fault::At(..) if !case.server.hard_links => Self::RefusingRename,
             Fault::Odd(_) | Fault::At(..) => Self::Links,
         }
@@ -81,6 +91,14 @@ pub(super) fn excluded(fault: Fault, contract: &Contract, case: &Case) -> Option
         }
         Fault::At(Request::Link | Request::SeeFinal, _) if !case.server.hard_links => {
             Some("the server in this case has no hard links")
+        }
+        Fault::Odd(Oddity::NameTaken | Oddity::NameTakenMeanwhile)
+            if contract.sole_writer.is_some() && contract.is_hidden() =>
+        {
+            Some("the contract says that only we write these names (sole_writer)")
+        }
+        Fault::Odd(Oddity::WrongSize) if contract.drop_box.is_some() => {
+            Some("the contract says that nothing is shown (drop_box)")
         }
         Fault::At(Request::SeeFinal, _) if contract.exclusive_create => {
             Some("the file is created in place, and the look that reads its size back is the only one")
@@ -395,4 +413,21 @@ fn put(server: &SftpServer, placed: &Placed, name: &str) {
         Ok(()) => placed.occurred.store(true, Ordering::Relaxed),
         Err(error) => tracing::debug!(%error, "the other file could not be created"),
     }
+}
+
+/// Makes the server one that the contract's concessions are true of.
+pub(super) fn concede(server: &Arc<SftpServer>, contract: &Contract, names: &Names) {
+    let (is_drop_box, at_close) = (contract.drop_box.is_some(), contract.whole_at_close.is_some());
+    let (final_name, temporary, weak) =
+        (resolve(&names.final_name), names.temporary.as_deref().map(resolve), Arc::downgrade(server));
+    server.hook(move |event| {
+        let server = weak.upgrade().filter(|_| event.when == When::Before && event.action == Action::Stat)?;
+        if is_drop_box && (event.path == final_name || Some(event.path) == temporary.as_deref()) {
+            return Some(Step::refuse(DENIED, "nothing is shown here"));
+        }
+        let is_open = at_close
+            && event.path == final_name
+            && server.times_written(&final_name) > server.appearances(&final_name).len();
+        is_open.then(|| Step::refuse(ABSENT, "no such file"))
+    });
 }

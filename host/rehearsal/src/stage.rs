@@ -12,7 +12,7 @@ use uuid::Uuid;
 use waybill_attempt::{self as attempt, AttemptContext, Record, SharedResources, Stop};
 use waybill_plugin::{Bundle, Destination, Measured, Meter};
 use waybill_remote::{
-    self as remote, Endpoint, Names, Proof, ScratchNames, SecretRef, Session, SessionLimits, Sessions, SftpEndpoint,
+    self as remote, Endpoint, Names, Proof, ScratchNames, SecretRef, SessionLimits, Sessions, SftpEndpoint,
 };
 use waybill_rules::job::contract;
 use waybill_rules::job::facts::{FileFacts, Sha256};
@@ -129,6 +129,7 @@ impl Stage {
         self.acknowledge_when_published(&server, &record, &names);
         let scene = Scene { server: &server, record: &record, names: &names, naming, replaces, stop: &stop };
         let placed = placed::place(fault, &scene);
+        placed::concede(&server, contract, &names);
 
         let meter = Meter::default();
         let limits = limits(fault);
@@ -144,6 +145,7 @@ impl Stage {
         sessions.close().await;
 
         server.clear_hooks();
+        placed::concede(&server, contract, &names);
         placed::hide(&server, &self.case);
         if matches!(fault, Fault::At(_, Trouble::CutDuring)) {
             land(&server, &placed).await?;
@@ -164,7 +166,8 @@ impl Stage {
             kept.concluded.clone().unwrap_or(Concluded::Nothing { why: "the attempt did not finish".to_owned() });
         let later = match &kept.expected {
             Some(expected) if wants_a_later_look(fault, &concluded) => {
-                let session = Session::connect(&work.destination.endpoint, &limits).await?;
+                let session =
+                    waybill_remote::connect(&work.destination.endpoint, &work.destination.access, &limits).await?;
                 let later = later::look(&work, &record, expected, &session).await;
                 session.close().await;
                 Some(later)
@@ -207,7 +210,8 @@ impl Stage {
         self.make_directories(&server, names)?;
         placed::hide(&server, &self.case);
         let destination = self.destination(server.port(), server.host_key(), Meter::default());
-        let session = Session::connect(&destination.endpoint, &SessionLimits::default()).await?;
+        let session =
+            waybill_remote::connect(&destination.endpoint, &destination.access, &SessionLimits::default()).await?;
         let scratch = ScratchNames::mint(&self.bundle.manifest.names.temporary, &expected.name)
             .map_err(|error| RehearsalError::Names { why: error.to_string() })?;
         let proof = remote::prove(&session, &scratch).await?;

@@ -14,6 +14,8 @@ use waybill_rules::job::facts::{Entry, Found};
 use super::error::RemoteError;
 use super::prove::{Proof, ScratchNames, Shown, go_on, prove_until};
 use super::session::Session;
+use crate::folders::Folders;
+use crate::prove::clear;
 
 /// More entries than this are not counted.
 const MOST_ENTRIES: usize = 10_000;
@@ -58,7 +60,25 @@ pub async fn check(
     answers: &BTreeSet<String>,
     stop: &CancellationToken,
 ) -> Result<Check, RemoteError> {
-    let checking = look_and_prove(session, scratch, answers, stop);
+    check_as_planned(session, scratch, &CheckPlan { answers: answers.clone(), ..CheckPlan::default() }, stop).await
+}
+
+/// What a bundle adds to a check.
+#[derive(Debug, Default)]
+pub struct CheckPlan {
+    /// The folders of the partner's answers.
+    pub answers: BTreeSet<String>,
+    pub folders: Folders,
+    pub wait_before_publish: Duration,
+}
+
+pub async fn check_as_planned(
+    session: &Session,
+    scratch: &ScratchNames,
+    plan: &CheckPlan,
+    stop: &CancellationToken,
+) -> Result<Check, RemoteError> {
+    let checking = look_and_prove(session, scratch, plan, stop);
     tokio::pin!(checking);
     tokio::select! {
         biased;
@@ -72,27 +92,29 @@ pub async fn check(
 async fn look_and_prove(
     session: &Session,
     scratch: &ScratchNames,
-    answers: &BTreeSet<String>,
+    plan: &CheckPlan,
     stop: &CancellationToken,
 ) -> Result<Check, RemoteError> {
+    plan.folders.check(session).await?;
     let lists = list(session, ".").await?;
-    let lists_answers = list_all(session, answers).await?;
+    let lists_answers = list_all(session, &plan.answers).await?;
     let free_bytes = session.free_bytes().await?;
     go_on(stop)?;
-    let name = scratch.first();
-    session.create(name, CONTENT.to_vec()).await.map_err(|failed| failed.error)?;
-    let seen = look(session, name).await;
-    // The proof begins with this name, and needs it free.
-    let removed = session.remove(name).await;
-    let (shows, entry, reads_back) = seen?;
-    if let Err(error) = removed
-        && !error.says_absent()
-        && !error.is_refusal()
-    {
-        return Err(error);
+    let name = &scratch.look;
+    if let Err(failed) = session.create(name, CONTENT.to_vec()).await {
+        if failed.may_exist {
+            clear(session, name).await;
+        }
+        return Err(while_creating(session, failed.error));
     }
-    go_on(stop)?;
-    let proof = prove_until(session, scratch, stop).await?;
+    let tried = async {
+        let seen = look(session, name).await?;
+        go_on(stop)?;
+        Ok::<_, RemoteError>((seen, prove_until(session, scratch, plan.wait_before_publish, stop).await?))
+    };
+    let (tried, left) = (tried.await, clear(session, name).await);
+    let ((shows, entry, reads_back), mut proof) = tried?;
+    proof.left_behind.extend(left);
     let tells_size = entry.as_ref().is_some_and(|entry| entry.bytes == Some(CONTENT.len() as u64));
     let tells_time = entry.as_ref().is_some_and(|entry| entry.modified.is_some());
     let seen = ServerVisibility { lists, lists_answers, shows, tells_size, tells_time, reads_back, free_bytes };
@@ -145,4 +167,11 @@ fn refused(error: RemoteError) -> Result<Shown, RemoteError> {
         RemoteError::Refused { code, text } => Ok(Shown { shown: false, seen: text, code }),
         error => Err(error),
     }
+}
+
+fn while_creating(session: &Session, error: RemoteError) -> RemoteError {
+    let RemoteError::Refused { code: code @ Some(_), text } = error else { return error };
+    let hint =
+        if session.creates_whole() { "; a bucket's rules may demand `acl`, `encryption` or `checksum`" } else { "" };
+    RemoteError::Refused { code, text: format!("{text} (asked to create a file{hint})") }
 }

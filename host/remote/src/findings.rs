@@ -10,7 +10,8 @@ use waybill_rules::job::contract::Contract;
 use waybill_rules::job::evidence::PublishForm;
 
 use super::check::ServerVisibility;
-use super::prove::{Proof, choose_form};
+use super::prove::Proof;
+use crate::form::{choose_form, choose_form_in, missing_terms};
 
 /// How one point stands.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -81,15 +82,23 @@ fn noted(about: &str, sentence: impl Into<String>) -> Finding {
     Finding { about: about.to_owned(), stands: Standing::Noted, sentence: sentence.into(), next: None }
 }
 
-fn publishing(about: &About<'_>) -> Vec<Finding> {
-    let About { banner, proof, contract, .. } = about;
-    let form = choose_form(proof, contract, false);
-    let mut found = vec![match form {
+fn method(about: &About<'_>, form: Option<PublishForm>) -> Finding {
+    match form {
+        Some(PublishForm::LookThenRename) => agrees(
+            "publish",
+            "the host checks that the name is free, then renames; this server would replace an existing file",
+        ),
+        Some(PublishForm::LookThenCreate) => {
+            agrees("publish", "the host checks that the name is free, then writes the file under it")
+        }
+        Some(_) if !about.proof.size_after_close.shown => {
+            not_shown("publish", "the server confirmed a free name and refused an existing one, but showed neither")
+        }
         Some(PublishForm::Link) => agrees(
             "publish",
             "files get their final name by a hard link, which refused an existing name and left that file unchanged",
         ),
-        Some(PublishForm::Rename) => agrees(
+        Some(PublishForm::Rename | PublishForm::LocalRename) => agrees(
             "publish",
             "files get their final name by RENAME, which refused an existing name and left both files unchanged",
         ),
@@ -104,20 +113,22 @@ fn publishing(about: &About<'_>) -> Vec<Finding> {
         Some(PublishForm::PosixRename | PublishForm::RenameOver) | None => contradicts(
             "publish",
             format!("this server has no way to publish a file without risking an existing one: {}", why_no_form(about)),
-            if proof.creates_whole {
-                "ask the partner for a store that supports `If-None-Match: *`; until then, every delivery ends before anything is sent"
-            } else {
-                "ask the partner for a server that refuses existing names, or agree on exclusive create with a trigger file (`exclusive_create`); until then, every delivery ends before anything is sent"
-            },
+            way_out(about),
         ),
-    }];
+    }
+}
+
+fn publishing(about: &About<'_>) -> Vec<Finding> {
+    let About { banner, proof, contract, .. } = about;
+    let form = choose_form_in(banner.starts_with("a directory"), proof, contract, false);
+    let mut found = vec![method(about, form)];
     if lies_about_links(proof) {
         found.push(noted(
             "publish",
             "the server confirms hard links but does not create them, so they are never used here",
         ));
     }
-    if proof.rename_replaces.shown && form.is_some() {
+    if proof.rename_replaces.shown && form.is_some_and(|form| form != PublishForm::LookThenRename) {
         found.push(noted(
             "publish",
             "RENAME replaces existing files on this server, so it is never used to publish here",
@@ -125,7 +136,7 @@ fn publishing(about: &About<'_>) -> Vec<Finding> {
     }
     if contract.publishes_whole {
         match form {
-            Some(PublishForm::Link | PublishForm::Rename) => {
+            Some(PublishForm::Link | PublishForm::Rename | PublishForm::LocalRename | PublishForm::LookThenRename) => {
                 found.push(agrees("publishes_whole", "final names appear by linking or renaming a complete file"));
             }
             Some(PublishForm::CreateWhole) => {
@@ -136,7 +147,7 @@ fn publishing(about: &About<'_>) -> Vec<Finding> {
                 "the only way to publish here is to create the file under its final name, where it is visible while it is being written",
                 "remove `publishes_whole` from the contract, or ask the partner for hard links",
             )),
-            Some(PublishForm::PosixRename | PublishForm::RenameOver) | None => {}
+            Some(PublishForm::PosixRename | PublishForm::RenameOver | PublishForm::LookThenCreate) | None => {}
         }
     }
     if contract.rename_one_step {
@@ -146,12 +157,13 @@ fn publishing(about: &About<'_>) -> Vec<Finding> {
                 "OpenSSH's RENAME is a hard link followed by a removal: for a moment both names exist, and if the removal fails, the final name is removed again",
                 "remove `rename_one_step` from the contract",
             ),
-            Some(PublishForm::Rename) => not_shown("rename_one_step", "whether a RENAME takes one step cannot be tested; it relies on the partner's assurance"),
+            Some(PublishForm::LocalRename) => agrees("rename_one_step", "a directory renames in one step"),
+            Some(PublishForm::Rename | PublishForm::LookThenRename) => not_shown("rename_one_step", "whether a RENAME takes one step cannot be tested; it relies on the partner's assurance"),
             _ => not_shown("rename_one_step", "it is not needed: RENAME is not used to publish here"),
         });
     }
     if contract.exclusive_create {
-        found.push(if proof.create_refuses.shown {
+        found.push(if proof.create_refuses.shown || form == Some(PublishForm::ExclusiveCreate) {
             agrees("exclusive_create", "creating an existing name was refused, and that file was left unchanged")
         } else {
             contradicts(
@@ -165,13 +177,49 @@ fn publishing(about: &About<'_>) -> Vec<Finding> {
 }
 
 fn lies_about_links(proof: &Proof) -> bool {
-    !proof.link_creates.shown && proof.link_creates.seen.starts_with("answered yes")
+    proof.size_after_close.shown && !proof.link_creates.shown && proof.link_creates.was_confirmed()
+}
+
+/// Only what the check saw work.
+fn way_out(About { proof, contract, .. }: &About<'_>) -> String {
+    let (mut ways, opens) = (Vec::new(), |other: Contract| choose_form(proof, &other, false).is_some());
+    if opens(Contract { publish_by: None, ..(*contract).clone() }) {
+        return "remove `publish_by` from the contract: another method works".to_owned();
+    }
+    if proof.rename_moves.code == Some(crate::error::NO_SUCH_FILE) {
+        return "files vanish as they appear, so the partner may now have scratch files of ours: agree on a staging folder, and set `temporary` under [names]".to_owned();
+    }
+    if proof.size_after_close.shown && proof.rename_moves.code.is_some_and(|code| code != crate::error::OP_UNSUPPORTED)
+    {
+        ways.push("ask whether they hold new files to scan them (`wait_before_publish_seconds`)".to_owned());
+    }
+    let (terms, facts): (Vec<_>, Vec<_>) = missing_terms(proof, contract).into_iter().unzip();
+    if !terms.is_empty() {
+        ways.push(format!(
+            "if the partner confirms that {}, say where in `{}`",
+            facts.join(", and that "),
+            terms.join("` and `")
+        ));
+    }
+    if opens(Contract { exclusive_create: true, ..(*contract).clone() }) {
+        ways.push("agree on exclusive create with a trigger file (`exclusive_create`)".to_owned());
+    }
+    let better = if proof.creates_whole {
+        "a store that supports `If-None-Match: *`"
+    } else {
+        "a server that refuses existing names"
+    };
+    ways.push(format!("ask the partner for {better}; until then, every delivery ends before anything is sent"));
+    ways.join("; or ")
 }
 
 fn why_no_form(about: &About<'_>) -> String {
     let proof = about.proof;
     if !proof.size_after_close.shown {
         return "a file is not shown complete after it was written and closed".to_owned();
+    }
+    if about.contract.publish_by.is_some() {
+        return "the method that `publish_by` names is not safe here".to_owned();
     }
     if proof.creates_whole {
         return format!("existing objects are not protected from being replaced ({})", proof.create_refuses.seen);
@@ -239,7 +287,7 @@ fn temporaries(about: &About<'_>) -> Vec<Finding> {
             "remove `may_remove_temporaries` from the contract, or ask the partner for permission to delete; and have these files removed",
         ));
     } else {
-        let sentence = format!("our scratch files could not be removed and are still there: {}", left.join(", "));
+        let sentence = format!("our scratch files could not be removed and may still be there: {}", left.join(", "));
         let next = Some("have the partner remove them".to_owned());
         found.push(Finding { next, ..noted("temporaries", sentence) });
     }
@@ -249,9 +297,9 @@ fn temporaries(about: &About<'_>) -> Vec<Finding> {
 fn looking(about: &About<'_>, seen: &ServerVisibility) -> Vec<Finding> {
     let contract = about.contract;
     // Scratch files lie where temporary names do, and say nothing of a folder that is hidden.
-    let hidden_elsewhere = contract.listing_hidden && !about.one_folder;
+    let hidden_elsewhere = contract.is_hidden() && !about.one_folder;
     let mut found = Vec::new();
-    found.push(match (seen.shows.shown, contract.listing_hidden) {
+    found.push(match (seen.shows.shown, contract.is_hidden()) {
         (true, false) => agrees("looking", "a file that we wrote is shown under its name"),
         (false, true) => agrees("listing_hidden", "a file that we wrote is not shown"),
         (true, true) if hidden_elsewhere => not_shown(
@@ -264,7 +312,7 @@ fn looking(about: &About<'_>, seen: &ServerVisibility) -> Vec<Finding> {
         (false, false) => contradicts(
             "looking",
             format!("a file that we wrote is not shown under its name ({})", seen.shows.seen),
-            "ask the partner for permission to list files, or agree on `listing_hidden`",
+            "ask the partner for permission to list files, or agree on `drop_box`, which includes `listing_hidden`",
         ),
     });
     if let (Some(acknowledgment), Some(lists)) = (&contract.acknowledgment, &seen.lists_answers) {
@@ -310,8 +358,10 @@ fn looking(about: &About<'_>, seen: &ServerVisibility) -> Vec<Finding> {
             )
         });
     }
-    let other_evidence =
-        contract.acknowledgment.is_some() || contract.publishes_whole || contract.name_and_size_identify;
+    let other_evidence = contract.acknowledgment.is_some()
+        || contract.drop_box.is_some()
+        || contract.publishes_whole
+        || contract.name_and_size_identify;
     found.push(match (seen.reads_back.shown, other_evidence) {
         (true, _) if hidden_elsewhere => not_shown("reading back", "files can be read back in the folder of the temporary names; nothing was tried in the hidden folder of the final names"),
         (true, _) => agrees("reading back", "our files can be read back, so the checksum proves a delivery up to the size of `read_back_mib`"),
@@ -327,6 +377,7 @@ fn looking(about: &About<'_>, seen: &ServerVisibility) -> Vec<Finding> {
 
 fn on_the_partners_word(contract: &Contract) -> Vec<Finding> {
     let mut found = Vec::new();
+    found.extend(contract.concessions().iter().map(|one| not_shown(one.term, one.to_string())));
     if let Some(keeps) = contract.keeps {
         found.push(not_shown(
             "keeps_seconds",

@@ -16,11 +16,15 @@
 //!
 //! Not promised: that a server's yes is true. Whoever needs to know looks again.
 
+mod access;
 mod check;
+mod dial;
 pub mod directory;
 mod endpoint;
 mod error;
 mod findings;
+mod folders;
+mod form;
 pub mod gate;
 mod journal;
 mod limits;
@@ -41,21 +45,25 @@ pub mod sftp;
 mod store_address;
 mod writer;
 
-pub use check::{Check, ServerVisibility, check};
+pub use access::{Access, BucketOptions, Proxy, RoleSource, SshOptions};
+pub use check::{Check, CheckPlan, ServerVisibility, check, check_as_planned};
 pub use endpoint::{DirectoryEndpoint, Endpoint, ObjectsEndpoint, SecretRef, SftpEndpoint};
 pub use error::{ConnectError, CreateError, RemoteError};
 pub use findings::{About, Finding, Standing, contradictions, findings};
+pub use folders::Folders;
+pub use form::{OPENING_TERMS, choose_form, choose_form_in};
 pub use gate::PublishPermit;
 pub use journal::{Fence, FenceRefused, Journal};
 pub use limits::SessionLimits;
 pub use look::look;
 pub use names::{AuxiliaryName, Names};
 pub use objects::StoreAddress;
-pub use prove::{Proof, ScratchNames, Shown, choose_form, prove};
+pub use prove::{Proof, ScratchNames, Shown, prove};
 pub use reader::Reader;
 pub use secret::read_secret;
 pub use server_facts::ServerFacts;
-pub use session::Session;
-pub use sessions::{Sessions, close_kept_session, session_idle_time};
+pub use session::{Session, connect};
+pub use sessions::{Sessions, checkout, close_kept_session, session_idle_time};
+pub use sftp::algorithms::OLD_ALGORITHMS;
 pub use sftp::connect::presented_host_key;
-pub use writer::{Sending, Sent, Writer, WriterParts, upload_result};
+pub use writer::{Sending, Sent, Writer, WriterParts, upload_result, waiting_writer};

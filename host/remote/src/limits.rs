@@ -15,7 +15,7 @@ pub struct SessionLimits {
     pub request: Duration,
     /// An upload or a read-back without any progress.
     pub stall: Duration,
-    /// Reading a whole file back, or listing a directory.
+    /// Reading 4 MiB back, or listing a directory.
     pub look: Duration,
     /// Idle time before a keepalive is sent.
     pub keepalive: Duration,
@@ -28,17 +28,28 @@ pub struct SessionLimits {
 }
 
 impl SessionLimits {
-    /// When a reading back is late: after it should have been given up, and no answer came for that.
-    pub(super) fn reading_back(&self) -> Duration {
-        self.look.saturating_add(self.stall)
+    /// When the reading back of a local file is late.
+    pub(super) fn reading_back(&self, bytes: u64) -> Duration {
+        self.look_for_each(256 << 20, bytes).saturating_add(self.stall)
+    }
+
+    pub(super) async fn next_read<T>(&self, read: impl Future<Output = T>) -> Result<T, RemoteError> {
+        let late = |_| RemoteError::Unknown { why: format!("no answer to READ within {} s", self.stall.as_secs_f32()) };
+        tokio::time::timeout(self.stall, read).await.map_err(late)
+    }
+
+    fn look_for_each(&self, unit: u64, bytes: u64) -> Duration {
+        self.look.saturating_mul(u32::try_from(1 + bytes / unit).unwrap_or(u32::MAX))
     }
 
     /// Gives up a reading back that takes too long. The session goes on: every answer came.
-    pub(super) fn check_reading_back(&self, began: Instant) -> Result<(), RemoteError> {
-        if began.elapsed() < self.look {
+    pub(super) fn check_reading_back(&self, began: Instant, bytes: u64) -> Result<(), RemoteError> {
+        if began.elapsed() < self.look_for_each(4 << 20, bytes) {
             return Ok(());
         }
-        Err(RemoteError::Invalid { why: format!("reading it back takes longer than {} s", self.look.as_secs_f32()) })
+        Err(RemoteError::Invalid {
+            why: format!("reading it back takes longer than {} s for each 4 MiB", self.look.as_secs_f32()),
+        })
     }
 }
 

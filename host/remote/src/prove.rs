@@ -5,17 +5,17 @@
 //! what can be seen afterwards. The proof is kept under [`super::ServerFacts::fingerprint`] and repeated when that
 //! changes. It shows what the server did, not that it is free of races.
 
+use std::time::Duration;
+
 use serde::{Deserialize, Serialize};
 use tokio_util::sync::CancellationToken;
-use tracing::warn;
 use uuid::Uuid;
-use waybill_rules::job::contract::Contract;
-use waybill_rules::job::evidence::PublishForm;
 use waybill_rules::job::facts::{Entry, Found};
 use waybill_rules::job::names::{NameError, NamePattern, Parts};
 
 use super::error::RemoteError;
 use super::session::Session;
+use crate::error::{FAILURE, OP_UNSUPPORTED, PERMISSION_DENIED};
 
 /// What a server was shown to do.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -60,6 +60,11 @@ pub struct Shown {
 }
 
 impl Shown {
+    /// The server said yes, whatever was seen.
+    pub(crate) fn was_confirmed(&self) -> bool {
+        self.seen.starts_with("answered yes")
+    }
+
     fn new(shown: bool, answer: &Result<(), RemoteError>, seen: impl Into<String>) -> Self {
         let (code, words) = match answer {
             Ok(()) => (None, "yes".to_owned()),
@@ -77,7 +82,12 @@ impl Shown {
 /// Names for a proof: minted from the manifest's temporary pattern, so that the partner ignores them, each with an id
 /// of its own, so that nobody else has them.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ScratchNames([String; 5]);
+pub struct ScratchNames {
+    /// The last is a spare, for an account that cannot remove the first.
+    trial: [String; 6],
+    /// For the look before the proof.
+    pub(crate) look: String,
+}
 
 impl ScratchNames {
     /// `final_name` is any name of the right folder, for patterns that are built on it.
@@ -96,72 +106,45 @@ impl ScratchNames {
             temporary.mint(Parts { key: &id, attempt: &id, final_name })
         };
         let [first, second, third, fourth, fifth] = ids;
-        Ok(Self([mint(first)?, mint(second)?, mint(third)?, mint(fourth)?, mint(fifth)?]))
-    }
-
-    /// One of them, for a look before the proof.
-    pub(super) fn first(&self) -> &str {
-        let [first, ..] = &self.0;
-        first
+        let another = |id: Uuid| mint(Uuid::from_u128(!id.as_u128()));
+        Ok(Self {
+            trial: [mint(first)?, mint(second)?, mint(third)?, mint(fourth)?, mint(fifth)?, another(first)?],
+            look: another(second)?,
+        })
     }
 }
 
 /// Tries what a delivery may need. An error means that the session was lost or a basic request refused; scratch files
 /// may then be left, under names that only temporary files have.
 pub async fn prove(session: &Session, scratch: &ScratchNames) -> Result<Proof, RemoteError> {
-    prove_until(session, scratch, &CancellationToken::new()).await
+    prove_until(session, scratch, Duration::ZERO, &CancellationToken::new()).await
 }
 
 /// The same, ended by a stop between two requests; the scratch files are removed then too.
 pub(super) async fn prove_until(
     session: &Session,
     scratch: &ScratchNames,
+    wait: Duration,
     stop: &CancellationToken,
 ) -> Result<Proof, RemoteError> {
-    let tried = Trial { session, scratch, stop }.run().await;
-    let mut left_behind = Vec::new();
-    for name in &scratch.0 {
-        match session.remove(name).await {
-            Ok(()) => {}
-            Err(error) if error.says_absent() => {}
-            Err(error) => {
-                warn!(name, %error, "a scratch file could not be removed");
-                left_behind.push(name.clone());
-            }
-        }
+    let mut trial = Trial { session, scratch, wait, stop, used_spare: false };
+    let (tried, mut left_behind) = (trial.run().await, Vec::new());
+    for name in scratch.trial.iter().take(5 + usize::from(trial.used_spare)) {
+        left_behind.extend(clear(session, name).await);
     }
     tried.map(|proof| Proof { left_behind, ..proof })
+}
+
+/// Removes a scratch file, and answers with its name if it may still be there.
+pub(crate) async fn clear(session: &Session, name: &str) -> Option<String> {
+    let error = session.remove(name).await.err().filter(|error| !error.says_absent())?;
+    tracing::debug!(name, %error, "a scratch file was not removed");
+    (session.stat(name).await != Ok(Found::Absent)).then(|| name.to_owned())
 }
 
 /// Nothing more is asked of the server once the attempt was asked to stop.
 pub(super) fn go_on(stop: &CancellationToken) -> Result<(), RemoteError> {
     if stop.is_cancelled() { Err(RemoteError::Stopped) } else { Ok(()) }
-}
-
-/// The form in which this server publishes, or none if it offers no form that is safe under the contract. Where the contract
-/// hides final names or lets the partner take them at once, a rename comes before a link: its answer counts, and a link's only
-/// once it was seen.
-pub fn choose_form(proof: &Proof, contract: &Contract, overwrite: bool) -> Option<PublishForm> {
-    let whole = proof.size_after_close.shown;
-    let mut forms = if overwrite {
-        [
-            (PublishForm::PosixRename, proof.posix_rename_replaces.shown),
-            (PublishForm::RenameOver, proof.rename_replaces.shown),
-            (PublishForm::CreateWhole, false),
-            (PublishForm::ExclusiveCreate, false),
-        ]
-    } else {
-        [
-            (PublishForm::Link, proof.link_creates.shown && proof.link_refuses.shown),
-            (PublishForm::Rename, proof.rename_moves.shown && proof.rename_refuses.shown),
-            (PublishForm::CreateWhole, proof.creates_whole && proof.create_refuses.shown),
-            (PublishForm::ExclusiveCreate, contract.exclusive_create && proof.create_refuses.shown),
-        ]
-    };
-    if (contract.listing_hidden || contract.collects) && !overwrite {
-        forms.swap(0, 1);
-    }
-    forms.into_iter().find(|(_, shown)| *shown && whole).map(|(form, _)| form)
 }
 
 // Contents of different lengths, so that even a server that lets nothing be read shows which file is where.
@@ -172,12 +155,15 @@ const THIRD: &[u8] = b"the third scratch file\n";
 struct Trial<'a> {
     session: &'a Session,
     scratch: &'a ScratchNames,
+    /// Between writing files and naming them.
+    wait: Duration,
     stop: &'a CancellationToken,
+    used_spare: bool,
 }
 
 impl Trial<'_> {
-    async fn run(&self) -> Result<Proof, RemoteError> {
-        let [first, second, linked, moved, third] = &self.scratch.0;
+    async fn run(&mut self) -> Result<Proof, RemoteError> {
+        let [first, second, linked, moved, third, spare] = &self.scratch.trial;
         self.session.create(first, FIRST.to_vec()).await.map_err(|failed| failed.error)?;
         let held = self.holds(first, FIRST).await?;
         let size_after_close =
@@ -187,13 +173,16 @@ impl Trial<'_> {
         let again = self.session.create(first, SECOND.to_vec()).await.map_err(|failed| failed.error);
         let again = answered(again)?;
         let create_refuses = self.kept(&again, &[(first, FIRST)]).await?;
+        let mut first = first;
         if !self.holds(first, FIRST).await? {
-            // The server replaced it: start the rest from a known file.
-            self.remake(first, FIRST).await?;
+            // The server replaced it, or does not show it: start the rest from a known file.
+            if answered(self.session.remove(first).await)?.is_err() {
+                (first, self.used_spare) = (spare, true);
+            }
+            self.session.create(first, FIRST.to_vec()).await.map_err(|failed| failed.error)?;
         }
         self.session.create(second, SECOND.to_vec()).await.map_err(|failed| failed.error)?;
-
-        go_on(self.stop)?;
+        self.pause().await?;
         let (link_creates, link_refuses) = self.link(first, second, linked).await?;
 
         go_on(self.stop)?;
@@ -203,6 +192,7 @@ impl Trial<'_> {
             Shown::not_tried(why)
         } else {
             self.session.create(third, THIRD.to_vec()).await.map_err(|failed| failed.error)?;
+            self.pause().await?;
             let target = if rename_moves.shown { moved } else { first };
             let over = answered(self.session.posix_rename(third, target).await)?;
             let replaced = over.is_ok() && self.holds(target, THIRD).await? && self.is_absent(third).await?;
@@ -273,25 +263,31 @@ impl Trial<'_> {
     /// True if the name shows this content: by reading it, or by its size where it may not be read.
     async fn holds(&self, name: &str, content: &[u8]) -> Result<bool, RemoteError> {
         let length = content.len() as u64;
-        match self.session.stat(name).await? {
+        match self.stat(name).await? {
             Found::Present(Entry { bytes, .. }) if bytes.is_none_or(|bytes| bytes == length) => {}
             Found::Present(_) | Found::Absent | Found::NotVisible { .. } | Found::Unknown { .. } => return Ok(false),
         }
         match self.session.read(name, 0, 64).await {
             Ok(read) => Ok(read == content),
-            Err(RemoteError::Refused { code: Some(super::error::PERMISSION_DENIED), .. }) => Ok(true),
+            Err(RemoteError::Refused { code: Some(PERMISSION_DENIED | FAILURE | OP_UNSUPPORTED), .. }) => Ok(true),
             Err(RemoteError::Refused { .. }) => Ok(false),
             Err(error) => Err(error),
         }
     }
 
-    async fn is_absent(&self, name: &str) -> Result<bool, RemoteError> {
-        Ok(self.session.stat(name).await? == Found::Absent)
+    async fn pause(&self) -> Result<(), RemoteError> {
+        self.stop.run_until_cancelled(tokio::time::sleep(self.wait)).await;
+        go_on(self.stop)
     }
 
-    async fn remake(&self, name: &str, content: &[u8]) -> Result<(), RemoteError> {
-        self.session.remove(name).await?;
-        self.session.create(name, content.to_vec()).await.map_err(|failed| failed.error)
+    async fn stat(&self, name: &str) -> Result<Found, RemoteError> {
+        self.session.stat(name).await.or_else(|error| {
+            if error.is_refusal() { Ok(Found::NotVisible { why: error.to_string() }) } else { Err(error) }
+        })
+    }
+
+    async fn is_absent(&self, name: &str) -> Result<bool, RemoteError> {
+        Ok(self.stat(name).await? == Found::Absent)
     }
 }
 
@@ -306,7 +302,11 @@ fn answered(result: Result<(), RemoteError>) -> Result<Result<(), RemoteError>, 
 
 #[cfg(test)]
 mod tests {
+    use waybill_rules::job::contract::Contract;
+    use waybill_rules::job::evidence::PublishForm;
+
     use super::*;
+    use crate::form::choose_form;
 
     fn proof(shown: &[&str]) -> Proof {
         let kept = |name: &str| shown.contains(&name);
@@ -359,7 +359,7 @@ mod tests {
 
     #[test]
     fn scratch_names_differ_and_look_like_temporary_files() {
-        let ScratchNames(names) =
+        let ScratchNames { trial: names, .. } =
             ScratchNames::mint(&NamePattern::parse("in/.{attempt}.part").unwrap(), "in/x.csv").unwrap();
         assert!(
             names.iter().all(|name| name.strip_prefix("in/.").and_then(|rest| rest.strip_suffix(".part")).is_some())

@@ -69,7 +69,7 @@ fn read_private(path: &Path) -> Result<String, String> {
     clippy::disallowed_methods,
     reason = "a secret is fetched when it is needed, so that it lies in no configuration value"
 )]
-fn read_variable(variable: &str) -> Result<String, String> {
+pub(crate) fn read_variable(variable: &str) -> Result<String, String> {
     std::env::var(variable).map_err(|error| match error {
         std::env::VarError::NotPresent => "the variable is not set for this process; set it for the service".to_owned(),
         std::env::VarError::NotUnicode(_) => "the variable's value is not valid text".to_owned(),

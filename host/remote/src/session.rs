@@ -18,6 +18,7 @@ use super::error::{ConnectError, CreateError, NO_LINKS, RemoteError};
 use super::limits::SessionLimits;
 use super::server_facts::ServerFacts;
 use super::{directory, objects, recorded, sftp};
+use crate::access::Access;
 
 /// A session. Clones share the connection, which ends with the last of them.
 #[derive(Debug, Clone)]
@@ -34,18 +35,7 @@ const SPOOL_BLOCK: usize = 512 * 1024;
 impl Session {
     /// Opens a session at the endpoint's directory. Nothing is written there.
     pub async fn connect(endpoint: &Endpoint, limits: &SessionLimits) -> Result<Self, ConnectError> {
-        Self::open(endpoint, limits).await
-    }
-
-    /// Boxed, so that the handshakes are compiled once, here, and are no part of each caller's future.
-    fn open<'a>(endpoint: &'a Endpoint, limits: &'a SessionLimits) -> BoxFuture<'a, Result<Self, ConnectError>> {
-        Box::pin(async move {
-            match endpoint {
-                Endpoint::Sftp(endpoint) => sftp::Session::connect(endpoint, limits).await.map(Self::Sftp),
-                Endpoint::Directory(endpoint) => directory::Session::open(endpoint, limits).await.map(Self::Directory),
-                Endpoint::Objects(endpoint) => objects::Session::connect(endpoint, limits).await.map(Self::Objects),
-            }
-        })
+        connect(endpoint, &Access::default(), limits).await
     }
 
     pub fn server(&self) -> &ServerFacts {
@@ -86,6 +76,14 @@ impl Session {
             Self::Objects(session) => session.is_sole(),
             // The same: its other clone is there to be read.
             Self::Recorded(_) => true,
+        }
+    }
+
+    pub(super) fn was_opened_with(&self, access: &Access) -> bool {
+        match self {
+            Self::Sftp(session) => session.inner.own.access == *access,
+            Self::Objects(session) => session.inner.own.access == *access,
+            Self::Directory(_) | Self::Recorded(_) => true,
         }
     }
 
@@ -242,12 +240,23 @@ impl Session {
             return session.create(name, content).await;
         }
         let known = (content.len() as u64, Sha256(Hasher::digest(&content).into()));
-        self.create_from(name, known, stream::iter([Ok(Bytes::from(content))])).await
+        self.create_from(name, known, stream::iter([Ok(Bytes::from(content))]), false).await
     }
 
     /// Creates a file that must not exist yet from a built file, and brings it to the disk where that can be asked for. A yes
     /// proves nothing on a full disk: read the size back. When `lost` fires, no further block is sent.
     pub async fn upload(&self, name: &str, file: &SpoolFile, lost: &CancellationToken) -> Result<(), CreateError> {
+        self.upload_as(name, file, lost, false).await
+    }
+
+    /// `close_publishes`: after a failure the connection is ended, and the file never closed.
+    pub(crate) async fn upload_as(
+        &self,
+        name: &str,
+        file: &SpoolFile,
+        lost: &CancellationToken,
+        close_publishes: bool,
+    ) -> Result<(), CreateError> {
         if let Self::Recorded(session) = self {
             return session.upload(name, file, lost).await;
         }
@@ -268,7 +277,7 @@ impl Session {
                 }
             })
             .buffered(2);
-        self.create_from(name, known, blocks).await
+        self.create_from(name, known, blocks, close_publishes).await
     }
 
     /// `known`: how many bytes come, and their digest. Only an object store asks for it.
@@ -277,9 +286,10 @@ impl Session {
         name: &str,
         known: (u64, Sha256),
         blocks: impl stream::Stream<Item = Result<Bytes, RemoteError>> + Send + 'static,
+        close_publishes: bool,
     ) -> Result<(), CreateError> {
         match self {
-            Self::Sftp(session) => session.create_from(name, blocks).await,
+            Self::Sftp(session) => session.create_from(name, blocks, close_publishes).await,
             Self::Directory(session) => session.create_from(name, blocks).await,
             Self::Objects(session) => {
                 let (bytes, sha256) = known;
@@ -311,6 +321,21 @@ impl Session {
             Self::Recorded(session) => session.read_digest(name, most).await,
         }
     }
+}
+
+/// Opens a session. Boxed, so that the handshakes are compiled once, and are no part of each caller's future.
+pub fn connect<'a>(
+    endpoint: &'a Endpoint,
+    access: &'a Access,
+    limits: &'a SessionLimits,
+) -> BoxFuture<'a, Result<Session, ConnectError>> {
+    Box::pin(async move {
+        match endpoint {
+            Endpoint::Sftp(endpoint) => sftp::Session::open(endpoint, access, limits).await.map(Session::Sftp),
+            Endpoint::Directory(endpoint) => directory::Session::open(endpoint, limits).await.map(Session::Directory),
+            Endpoint::Objects(endpoint) => objects::Session::open(endpoint, access, limits).await.map(Session::Objects),
+        }
+    })
 }
 
 #[cfg(test)]

@@ -15,6 +15,7 @@ use super::endpoint::Endpoint;
 use super::error::ConnectError;
 use super::limits::SessionLimits;
 use super::session::Session;
+use crate::access::Access;
 
 /// How long a kept session may take to show that it lives; a new one costs about as much.
 const PROOF_OF_LIFE: Duration = Duration::from_secs(5);
@@ -46,17 +47,7 @@ impl Sessions {
 
     /// A session that nobody else has: the kept one if it lives and the endpoint has not changed, else a new one.
     pub async fn checkout(&self, destination: Uuid, endpoint: &Endpoint) -> Result<Session, ConnectError> {
-        let kept = self.kept().remove(&destination);
-        if let Some(kept) = kept {
-            let fits =
-                kept.endpoint == *endpoint && kept.since.elapsed() < self.shared.idle && kept.session.is_usable();
-            if fits && tokio::time::timeout(PROOF_OF_LIFE, kept.session.ping()).await.is_ok_and(|answer| answer.is_ok())
-            {
-                return Ok(kept.session);
-            }
-            kept.session.close().await;
-        }
-        Session::connect(endpoint, &self.shared.limits).await
+        checkout(self, destination, endpoint, &Access::default()).await
     }
 
     /// A turn to check a destination's server. Whoever waits for it finds what the one before kept.
@@ -125,4 +116,25 @@ pub async fn close_kept_session(sessions: &Sessions, destination: Uuid) {
 /// How long an unused session is kept.
 pub fn session_idle_time(sessions: &Sessions) -> Duration {
     sessions.shared.idle
+}
+
+/// The kept session if it still answers, or a new one.
+pub async fn checkout(
+    sessions: &Sessions,
+    destination: Uuid,
+    endpoint: &Endpoint,
+    access: &Access,
+) -> Result<Session, ConnectError> {
+    let kept = sessions.kept().remove(&destination);
+    if let Some(kept) = kept {
+        let fits = kept.endpoint == *endpoint
+            && kept.session.was_opened_with(access)
+            && kept.since.elapsed() < sessions.shared.idle
+            && kept.session.is_usable();
+        if fits && tokio::time::timeout(PROOF_OF_LIFE, kept.session.ping()).await.is_ok_and(|answer| answer.is_ok()) {
+            return Ok(kept.session);
+        }
+        kept.session.close().await;
+    }
+    crate::session::connect(endpoint, access, &sessions.shared.limits).await
 }

@@ -69,6 +69,7 @@ pub struct Writer {
 
 struct Inner {
     parts: WriterParts,
+    wait: Duration,
     gate: Mutex<Gate>,
     sending: Mutex<Sending>,
     upload: OnceLock<Result<(), RemoteError>>,
@@ -77,18 +78,7 @@ struct Inner {
 
 impl Writer {
     pub fn new(parts: WriterParts) -> Self {
-        let gate = Mutex::new(Gate::new(Arc::clone(&parts.names), parts.licence));
-        // One of its own, which fires at its end too.
-        let parts = WriterParts { lost: parts.lost.child_token(), ..parts };
-        Self {
-            inner: Arc::new(Inner {
-                parts,
-                gate,
-                sending: Mutex::default(),
-                upload: OnceLock::new(),
-                tasks: TaskTracker::new(),
-            }),
-        }
+        waiting_writer(parts, Duration::ZERO)
     }
 
     /// Creates a directory of a declared name.
@@ -199,6 +189,23 @@ impl Writer {
     }
 }
 
+/// A writer that lets the temporary file rest before it is published, for a partner who scans it.
+pub fn waiting_writer(parts: WriterParts, wait: Duration) -> Writer {
+    let gate = Mutex::new(Gate::new(Arc::clone(&parts.names), parts.licence));
+    // One of its own, which fires at its end too.
+    let parts = WriterParts { lost: parts.lost.child_token(), ..parts };
+    Writer {
+        inner: Arc::new(Inner {
+            parts,
+            wait,
+            gate,
+            sending: Mutex::default(),
+            upload: OnceLock::new(),
+            tasks: TaskTracker::new(),
+        }),
+    }
+}
+
 /// How the upload under the temporary name ended; none if it was not tried, or has not ended.
 pub fn upload_result(writer: &Writer) -> Option<&Result<(), RemoteError>> {
     writer.inner.upload.get()
@@ -237,6 +244,9 @@ impl Inner {
         let uploaded = uploaded.map_err(|failed| failed.error);
         self.upload.get_or_init(|| uploaded.clone());
         uploaded?;
+        if !self.wait.is_zero() {
+            self.parts.lost.run_until_cancelled(tokio::time::sleep(self.wait)).await;
+        }
         self.still_ours()?;
         let read_back = self.read_back(&temporary, bytes).await?;
         Ok(Sent { temporary: Some(temporary), bytes, read_back })
@@ -256,7 +266,11 @@ impl Inner {
         let temporary = names.temporary.as_deref().unwrap_or_default();
         let requested = match form {
             PublishForm::Link => session.hardlink(temporary, &names.final_name).await,
-            PublishForm::Rename | PublishForm::RenameOver => session.rename(temporary, &names.final_name).await,
+            PublishForm::LookThenRename => self.if_free(session.rename(temporary, &names.final_name)).await,
+            PublishForm::LookThenCreate => self.if_free(self.create_final()).await,
+            PublishForm::Rename | PublishForm::LocalRename | PublishForm::RenameOver => {
+                session.rename(temporary, &names.final_name).await
+            }
             PublishForm::PosixRename => session.posix_rename(temporary, &names.final_name).await,
             PublishForm::ExclusiveCreate | PublishForm::CreateWhole => self.create_final().await,
         };
@@ -282,15 +296,28 @@ impl Inner {
         requested
     }
 
+    /// The last look before a request that the server might not refuse.
+    async fn if_free(&self, request: impl Future<Output = Result<(), RemoteError>>) -> Result<(), RemoteError> {
+        let why = match self.parts.session.stat(&self.parts.names.final_name).await {
+            Ok(Found::Absent) => return request.await,
+            Ok(Found::NotVisible { .. }) if self.parts.listing_hidden => return request.await,
+            Ok(Found::Present(_)) => "another file has it now".to_owned(),
+            Ok(Found::NotVisible { why } | Found::Unknown { why }) => why,
+            Err(error) => error.to_string(),
+        };
+        Err(RemoteError::NotSent { why: format!("the final name was not seen to be free: {why}") })
+    }
+
     /// The final name comes into being here: created exclusively, it is whole only at the end.
     async fn create_final(&self) -> Result<(), RemoteError> {
         let name = &self.parts.names.final_name;
+        let is_whole = self.parts.licence.form != PublishForm::ExclusiveCreate;
         // Past the fence nothing ends it early: the name is there.
-        match self.parts.session.upload(name, &self.parts.file, &CancellationToken::new()).await {
+        match self.parts.session.upload_as(name, &self.parts.file, &CancellationToken::new(), is_whole).await {
             Ok(()) => {
                 let seen = match self.read_back(name, self.parts.file.bytes()).await {
                     // A store's yes means the whole object, whatever became of it since; the final look tells that.
-                    Err(_) if self.parts.licence.form == PublishForm::CreateWhole => false,
+                    Err(_) if is_whole => false,
                     seen => seen.map_err(half_done)?,
                 };
                 if let Some(sent) = &mut self.sending().sent {

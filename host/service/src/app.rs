@@ -70,7 +70,8 @@ impl Host {
         let pool = parts.any_pool()?;
         report_database(&pool).await?;
         let (registrar, served) = Box::pin(registrar(&mut parts)).await?.unzip();
-        Box::pin(parts.heartbeat(HostRole::ALL.into_iter().filter(|role| has(*role)).collect())).await?;
+        Box::pin(parts.heartbeat(HostRole::ALL.into_iter().filter(|role| has(*role)).collect(), registrar.clone()))
+            .await?;
         let offers = if has(HostRole::Api) {
             "the console; the API is described at /v1/docs"
         } else {

@@ -215,7 +215,11 @@ impl Assembly<'_> {
         Ok(Some(url))
     }
 
-    pub async fn heartbeat(&mut self, roles: Vec<HostRole>) -> anyhow::Result<()> {
+    pub async fn heartbeat(
+        &mut self,
+        roles: Vec<HostRole>,
+        registrar: Option<Arc<waybill_upkeep::Registrar>>,
+    ) -> anyhow::Result<()> {
         let (config, drains) = (self.config, roles.contains(&HostRole::Upkeep));
         let mut certificates: BTreeSet<_> = config.http.certificate_file.iter().cloned().collect();
         for pool in &self.pools {
@@ -233,6 +237,7 @@ impl Assembly<'_> {
             ..HostReport::default()
         };
         let heartbeat = Heartbeat {
+            registrar,
             pool: self.any_pool()?,
             name: self.name.clone(),
             roles,

@@ -17,6 +17,7 @@ pub(crate) struct Heartbeat {
     pub name: String,
     pub roles: Vec<HostRole>,
     pub registry: Registry,
+    pub registrar: Option<std::sync::Arc<waybill_upkeep::Registrar>>,
     pub nats: Option<Nats>,
     pub data: PathBuf,
     /// What does not change.
@@ -27,6 +28,7 @@ pub(crate) struct Heartbeat {
 
 pub(crate) struct Beat {
     at: Instant,
+    refused: Vec<String>,
     serves: Vec<Uuid>,
     broker_unreachable: bool,
 }
@@ -39,8 +41,17 @@ impl Heartbeat {
             Some(nats) => !nats.is_usable().await,
             None => false,
         };
+        let refused = self
+            .registrar
+            .as_deref()
+            .and_then(waybill_upkeep::refusals)
+            .or_else(|| Some(last.as_ref()?.refused.clone()))
+            .unwrap_or_default();
         if last.as_ref().is_some_and(|last| {
-            last.at.elapsed() < HEARTBEAT && last.serves == serves && last.broker_unreachable == broker_unreachable
+            last.at.elapsed() < HEARTBEAT
+                && last.serves == serves
+                && last.refused == refused
+                && last.broker_unreachable == broker_unreachable
         }) {
             return Ok(());
         }
@@ -50,6 +61,7 @@ impl Heartbeat {
         }
         let theirs = waybill_store::clock(&self.pool).await?;
         let report = HostReport {
+            refused_bundles: refused.clone(),
             clock_ahead_seconds: (waybill_telemetry::wall_clock() - theirs).as_seconds_f64(),
             free_mib: rustix::fs::statvfs(&self.data)
                 .ok()
@@ -59,7 +71,7 @@ impl Heartbeat {
             ..self.report.clone()
         };
         hosts::heartbeat(&self.pool, &self.name, &self.roles, &serves, &report).await?;
-        *last = Some(Beat { at: Instant::now(), serves, broker_unreachable });
+        *last = Some(Beat { at: Instant::now(), refused, serves, broker_unreachable });
         Ok(())
     }
 }

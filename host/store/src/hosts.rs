@@ -74,6 +74,8 @@ pub struct HostReport {
     pub claim_leases_off: bool,
     /// The certificates and keys that it uses.
     pub expiries: Vec<Expiry>,
+    /// A sentence for each.
+    pub refused_bundles: Vec<String>,
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]

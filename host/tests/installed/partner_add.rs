@@ -117,3 +117,12 @@ async fn each_format_gets_a_golden_file_and_a_password_stays_in_a_private_file()
     assert_eq!(site.path("partners/xml/database-url").metadata()?.permissions().mode() & 0o777, 0o600);
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_partner_who_takes_scratch_files_needs_a_staging_folder_and_no_term() -> anyhow::Result<()> {
+    let acme = super::acme::Acme::new(&[]).await?;
+    acme.collects(".part");
+    let said = acme.run("waybill partner check acme").says(4, &["files vanish as they appear"]).said;
+    assert!(!said.contains("sole_writer"), "{said}");
+    Ok(())
+}

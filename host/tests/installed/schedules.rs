@@ -125,3 +125,12 @@ async fn windows_and_names_are_in_the_destinations_zone() -> anyhow::Result<()> 
     assert!([before, there(0)].iter().any(|hour| acme.publishes(&format!("at{hour}")) == 1));
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_schedule_without_the_querys_parameter_is_refused_and_doctor_says_so() -> anyhow::Result<()> {
+    let acme = Acme::new(&[]).await?;
+    let _host = acme.host().await?;
+    acme.set_query("SELECT :period_ende::text AS until");
+    acme.rule("acme", "[[destination.schedule]]\nname = 'daily'\ncron = '0 6 * * *'");
+    acme.until("waybill doctor", "needs :period_ende").await.map(drop)
+}

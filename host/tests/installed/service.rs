@@ -86,7 +86,10 @@ impl Client {
         curl.env_clear().args(["-sg", "-X", method, "-w", "%{stderr}[\"%{http_code}\", %{header_json}]", "-H"]);
         curl.arg(format!("Authorization: Bearer {}", self.token))
             .args(headers.iter().flat_map(|header| ["-H", header]));
-        let output = curl.args(["--data-raw", body, &format!("{}{path}", self.url)]).output().unwrap();
+        let output = curl
+            .args(["-H", "Content-Type: application/json", "--data-raw", body, &format!("{}{path}", self.url)])
+            .output()
+            .unwrap();
         let (status, headers): (String, Value) = serde_json::from_slice(&output.stderr).unwrap();
         let text = String::from_utf8(output.stdout).unwrap();
         Reply { status: status.parse().unwrap(), headers, json: text.parse().unwrap_or_default(), text }

@@ -27,6 +27,7 @@ async fn a_file_posted_by_curl_arrives_unchanged_and_a_cut_or_large_one_makes_no
     post("b", "-T large -w 'sent %{size_upload}'").says(0, &["413", "10 MiB", "sent 0"]);
     post("c", "-T file --limit-rate 3M --max-time 2").says(28, &[]);
     post("d", "-F file=@other").says(0, &["the file itself"]);
+    post("f", "-d @other").says(0, &["drops line breaks"]);
     post("e&sha256=00", "-T other").says(0, &["Incomplete"]);
     let create = format!("{} waybill job create --destination acme --key f --wait --file", service.admin.environment());
     service.run(&format!("{create} large")).says(2, &["10 MiB"]);

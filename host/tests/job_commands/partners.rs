@@ -141,7 +141,7 @@ async fn plg_01_a_directory_is_checked_shown_and_enabled_as_a_server_is() -> any
             "a directory on ",
             "free space",
             "1 entries",
-            "agrees       publish: files get their final name by a hard link",
+            "agrees       publish: files get their final name by RENAME",
             "agrees       may_remove_temporaries",
             "agrees       reading back",
         ],

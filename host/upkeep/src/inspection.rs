@@ -161,8 +161,11 @@ impl Inspector {
             began: Instant::now(),
             idle: self.session_idle,
         };
-        let session = match tokio::time::timeout(CONNECT_WITHIN, Session::connect(&destination.endpoint, &self.limits))
-            .await
+        let session = match tokio::time::timeout(
+            CONNECT_WITHIN,
+            waybill_remote::connect(&destination.endpoint, &destination.access, &self.limits),
+        )
+        .await
         {
             Ok(Ok(session)) => session,
             Ok(Err(error)) => {

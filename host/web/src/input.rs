@@ -134,11 +134,12 @@ fn invalid(why: impl Into<String>) -> Problem {
 
 /// The body as a file. What would be delivered with its wrapping is refused.
 pub(crate) fn content(headers: &HeaderMap, body: Body) -> Result<Content, Problem> {
-    if text(headers, "content-type").is_some_and(|kind| kind.starts_with("multipart/"))
+    if text(headers, "content-type")
+        .is_some_and(|kind| kind.starts_with("multipart/") || kind.contains("form-urlencoded"))
         || headers.contains_key("content-encoding")
     {
         return Err(invalid(
-            "the body must be the file itself, without a form or an encoding around it; with curl: -X POST -T FILE",
+            "the body must be the file itself, without a form or an encoding around it; with curl: -X POST -T FILE, since -d drops line breaks",
         ));
     }
     let announced_bytes = text(headers, "content-length").and_then(|length| length.parse().ok());

@@ -59,6 +59,7 @@ impl Default for Manners {
 /// One request, in the order of their ends.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Asked {
+    pub headers: std::collections::BTreeMap<String, String>,
     pub method: String,
     /// Empty for the bucket itself.
     pub key: String,

@@ -133,6 +133,7 @@ fn answered(request: &Request, state: &mut State) -> Option<Answer> {
         None => Some(done(request, key, state)),
     };
     state.log.push(Asked {
+        headers: request.headers.clone(),
         method: request.method.clone(),
         key: name,
         conditional: request.headers.get("if-none-match").is_some_and(|condition| condition == "*"),

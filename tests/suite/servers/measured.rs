@@ -61,7 +61,7 @@ impl Files<'_> {
     }
 }
 
-/// The rows of a server, or of a store, in the two tables of `docs/servers.md` for its kind.
+/// The rows of a server, or of a store, in the two tables of `measured.md` for its kind.
 pub struct Measured {
     /// What it did, word for word the same wherever it is measured.
     pub behaviour: Vec<String>,
@@ -253,7 +253,8 @@ fn read_back(check: &Check) -> String {
 fn in_words(form: PublishForm) -> &'static str {
     match form {
         PublishForm::Link => "link",
-        PublishForm::Rename => "rename",
+        PublishForm::LookThenRename | PublishForm::LookThenCreate => "after a look",
+        PublishForm::Rename | PublishForm::LocalRename => "rename",
         PublishForm::ExclusiveCreate => "exclusive create",
         PublishForm::PosixRename => "posix-rename",
         PublishForm::RenameOver => "rename over",

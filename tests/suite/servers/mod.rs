@@ -1,4 +1,4 @@
-//! Servers as partners have them: what each product was shown to do and how a delivery to it ends (`docs/servers.md` is made
+//! Servers as partners have them: what each product was shown to do and how a delivery to it ends (`measured.md` is made
 //! here), servers that behave oddly or slowly, and what becomes of the temporary file.
 
 mod full;

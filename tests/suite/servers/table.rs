@@ -1,4 +1,4 @@
-//! `docs/servers.md` against what was measured: the rows that say what a server or a store did are compared, those that name
+//! `measured.md` against what was measured: the rows that say what a server or a store did are compared, those that name
 //! versions are only written. With `WAYBILL_BLESS` set, the measured rows are written into the document.
 
 use std::fs::File;
@@ -25,7 +25,7 @@ pub const REPLACING_STORE: &str = "the same, ignoring the condition";
 const STORES: [&str; 3] = [MOTO, OUR_STORE, REPLACING_STORE];
 
 fn document() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).with_file_name("docs").join("servers.md")
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("suite/servers/measured.md")
 }
 
 /// Fails with the row to paste where the document says otherwise.
@@ -44,7 +44,7 @@ pub fn hold(measured: &Measured) -> anyhow::Result<()> {
     let row = in_markdown(&measured.behaviour);
     anyhow::ensure!(
         text.lines().any(|line| line == row),
-        "docs/servers.md says otherwise; run again with WAYBILL_BLESS=1, or put this row there:\n{row}"
+        "measured.md says otherwise; run again with WAYBILL_BLESS=1, or put this row there:\n{row}"
     );
     Ok(())
 }

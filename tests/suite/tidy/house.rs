@@ -166,7 +166,8 @@ fn nothing_that_was_built_or_packed_is_tracked() -> anyhow::Result<()> {
     for name in names.split('\0').filter(|name| !name.is_empty()) {
         // One that is deleted and not committed yet is not there.
         let Ok(bytes) = std::fs::read(sources::repository().join(name)) else { continue };
-        if is_no_text(&bytes) {
+        // `make screenshots` makes the pictures.
+        if is_no_text(&bytes) && !name.starts_with("docs/pictures/") {
             wrong.push(name);
         }
     }

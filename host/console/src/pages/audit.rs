@@ -34,7 +34,7 @@ pub(super) async fn page(visit: &Visit<'_>) -> Result<Page> {
         div.heading {
             h1 { "Audit" }
             form.search role="search" {
-                input name="q" value=[visit.parameter("q")] aria-label="Only about" placeholder="Only about this job's id, destination or token";
+                input name="q" value=[visit.parameter("q")] aria-label="Only about" placeholder="Only about this delivery key, destination or id";
                 input type="hidden" name="tenant" value=[visit.tenant];
                 button { "Filter" }
             }
@@ -47,6 +47,7 @@ pub(super) async fn page(visit: &Visit<'_>) -> Result<Page> {
 pub(super) fn action(name: &str) -> Cell {
     let words = match name.split_once('.').unwrap_or(("", name)) {
         ("job", "reconcile") => "settle the outcome".to_owned(),
+        ("job", "look") => "look at the partner".to_owned(),
         ("job", "replace") => "deliver again".to_owned(),
         (_, verb) if verb.contains('_') => verb.replace('_', " "),
         (subject, verb) => format!("{verb} {subject}"),
@@ -56,7 +57,10 @@ pub(super) fn action(name: &str) -> Cell {
 
 pub(super) fn outcome(code: Option<&str>) -> Cell {
     let code = code.unwrap_or("NotRecordedYet");
-    Cell::new(code, html! { @if code == "Reconciled" { "settled" } @else { (spaced(code)) } })
+    Cell::new(
+        code,
+        html! { @if code == "Reconciled" { "settled" } @else if code == "Due" { "requested" } @else { (spaced(code)) } },
+    )
 }
 
 fn target(entry: &AuditEntry) -> Cell {

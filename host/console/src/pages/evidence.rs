@@ -35,7 +35,7 @@ pub(super) fn section(visit: &Visit<'_>, history: &JobHistory, zone: Option<&Zon
                 }
                 (witness(authorized))
             }
-            @for (name, meaning, seen) in [("Baseline", "Under that name before we sent it", baseline), ("Found", "Under that name at the latest recorded look", found)] {
+            @for (name, meaning, seen) in [("Baseline", "Under that name before we sent it", baseline), ("Found", "Under that name afterwards. A look that finds the same again adds no record.", found)] {
                 div {
                     h3 { (name) small { (meaning) } }
                     @if let Some((event, look)) = seen { (listing(look, history)) (witness(event)) } @else { p { "No look is recorded." } }
@@ -75,7 +75,7 @@ fn listing(look: &Listing, history: &JobHistory) -> Markup {
             Found::Present(entry) => { dl {
                 dt { "Name" } dd { code { (look.at) } }
                 dt { "Bytes" } dd { @if let Some(bytes) = entry.bytes { (number(bytes)) (mark(entry.bytes == history.job.bytes)) } @else { "not shown" } }
-                dt { "SHA-256" } dd { @if let Some(digest) = look.sha256 { code { (digest) } (mark(Some(digest.to_string()) == history.job.sha256)) } @else { span.badge.idle { "not read" } } }
+                dt { "SHA-256" } dd { @if let Some(digest) = look.sha256 { code { (digest) } (mark(Some(digest.to_string()) == history.job.sha256)) } @else { span.badge.idle { "not read" } small { "It is over the read-back limit, or we may not read it." } } }
             } }
         }
     }

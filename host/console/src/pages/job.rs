@@ -111,6 +111,5 @@ fn requests(visit: &Visit<'_>, history: &JobHistory) -> Markup {
             audit::outcome(one.outcome.as_deref()),
         ]
     });
-    Table::new(["When", "Who", "Request", "Reason", "Answer"], rows)
-        .markup("The audit has no request for this job alone.")
+    Table::new(["When", "Who", "Request", "Reason", "Answer"], rows).markup("None is in the audit.")
 }

@@ -36,15 +36,21 @@ pub(super) async fn list(visit: &Visit<'_>) -> Result<Page> {
             ..ListJobs::default()
         })
     };
+    let mut may_have_open = false;
     let (results, table) = match pages(visit, read).await {
         Ok(page) => {
+            may_have_open = page.next.is_some()
+                || page.items.iter().any(|job| ["Queued", "Running"].contains(&job.status.as_str()));
             let table = table(visit, &page.items, &destinations);
             let none = if search.is_empty() {
                 "No jobs yet."
             } else {
                 "No job of this tenant matches. A part of a key or file name is found only in the newest 5,000 jobs."
             };
-            (html! { div.card { (table.markup(none)) } (pager(visit, page.next.as_deref())) }, Some(table))
+            (
+                html! { div.card { (table.markup(none)) @if page.items.is_empty() { (elsewhere(visit, &search, &destinations)) } } (pager(visit, page.next.as_deref())) },
+                Some(table),
+            )
         }
         Err(error @ OperationError::Refused(_)) => (refusal(visit, error), None),
         Err(error) => return Err(error),
@@ -58,7 +64,7 @@ pub(super) async fn list(visit: &Visit<'_>) -> Result<Page> {
                     summary { "Save this view" }
                     div { form #save-view.fields { label { "Name" input name="view" required maxlength="40"; } button { "Save in this browser" } } }
                 } }
-                @if visit.may::<CancelJobs>() && table.is_some() { a.button href=(visit.link("/jobs/cancel", &[("q", &search)])) { "Cancel these…" } }
+                @if visit.may::<CancelJobs>() && may_have_open { a.button href=(visit.link("/jobs/cancel", &[("q", &search)])) { "Cancel these…" } }
             }
         }
         div #jobs.stack data-live { (results) }
@@ -127,6 +133,21 @@ pub(super) fn search_box(visit: &Visit<'_>, destinations: &[DestinationSummary])
             input type="hidden" name="tenant" value=[visit.tenant];
             button { "Search" }
             ul #completions role="listbox" aria-label="Completions" hidden {}
+        }
+    }
+}
+
+/// Other searches that may have been meant.
+fn elsewhere(visit: &Visit<'_>, search: &str, destinations: &[DestinationSummary]) -> Markup {
+    let encoded: String = url::form_urlencoded::byte_serialize(search.as_bytes()).collect();
+    html! {
+        div.buttons {
+            @if destinations.iter().any(|one| one.partner.eq_ignore_ascii_case(search)) {
+                a.button href=(visit.search_link(&format!("partner:{search}"))) { "Jobs of the partner " (search) }
+            }
+            @for other in visit.tenants.iter().map(|one| one.tenant).filter(|id| Some(*id) != visit.tenant).take(8) {
+                a.button href={ "/jobs?q=" (encoded) "&tenant=" (other) } { "Search in " (visit.tenant_name(other)) }
+            }
         }
     }
 }

@@ -3,7 +3,9 @@
 use maud::html;
 use serde_json::json;
 use waybill_api::requests::destinations::{ListDestinations, ShowDestination};
+use waybill_api::requests::fields::Limit;
 use waybill_api::requests::job_changes::{CreateJob, SendFile};
+use waybill_api::requests::job_reads::ListJobs;
 
 use crate::layout::Page;
 use crate::visit::{Result, Visit};
@@ -20,6 +22,14 @@ pub(super) async fn page(visit: &Visit<'_>) -> Result<Page> {
         return Ok(Page::new("New job", html! { h1 { "New job" } (card("Where does it go?", &choice)) }));
     };
     let profile = visit.ask(ShowDestination { destination }).await?;
+    let delivered = ListJobs {
+        destination: Some(profile.summary.destination.to_string()),
+        status: vec!["Completed".to_owned()],
+        limit: Limit(1),
+        ..ListJobs::default()
+    };
+    let last: Vec<_> = visit.ask(delivered).await?.items.iter().flat_map(super::job_actions::scope_lines).collect();
+    let example = html! { @if !last.is_empty() { small { "The last delivery had " code { (last.join(", ")) } "." } } };
     let known = json!({ "destination": profile.summary.destination });
     let common = html! {
         (optional("delivery_key", "text", "Delivery key", "What you and the partner call this delivery. Without it, one is made."))
@@ -34,6 +44,7 @@ pub(super) async fn page(visit: &Visit<'_>) -> Result<Page> {
     };
     let query = Form::new::<CreateJob>("Build and send", known.clone())
         .with(scope(profile.parameters.as_deref()))
+        .with(example)
         .with(common.clone());
     let file = html! { label { "File" input type="file" required data-most-mib=(profile.output_mib); small { "At most " (profile.output_mib) " MiB." } } };
     let body = html! {

@@ -77,7 +77,7 @@ pub(super) async fn page(visit: &Visit<'_>) -> Result<Page> {
 
 fn needs(visit: &Visit<'_>, concerns: &[Concern], checks: &[Diagnosis]) -> Markup {
     html! {
-        @if concerns.is_empty() && checks.is_empty() { p.note.good { "Nothing waits for a person." } }
+        @if concerns.is_empty() && checks.is_empty() { p.note.good { "Nothing waits for a person. " a href=(visit.search_link("state:failed")) { "Failed jobs" } " have ended, and are not shown here." } }
         ul.rows {
             @for (kind, name, meaning) in CONCERNS {
                 @let all: Vec<_> = concerns.iter().filter(|one| one.kind == kind).map(|one| concern(visit, one, name, meaning)).collect();

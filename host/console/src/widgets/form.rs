@@ -34,7 +34,7 @@ impl Form {
     }
 
     pub fn required(self, name: &str, label: &str, hint: &str) -> Self {
-        self.with(html! { label { (label) input name=(name) required pattern=r".*\S.*"; small { (hint) } } })
+        self.with(html! { label { (label) input name=(name) required title="More than blanks" pattern=r".*\S.*"; small { (hint) } } })
     }
 
     pub fn reason(self) -> Self {

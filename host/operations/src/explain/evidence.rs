@@ -31,7 +31,7 @@ pub(super) fn of_document(document: Option<&serde_json::Value>, observer: &str) 
 
 fn of_evidence(evidence: &Evidence, observer: &str) -> String {
     match evidence {
-        Evidence::Baseline { look, temporary, acknowledgments, reported: _, contract: _ } => {
+        Evidence::Baseline { look, temporary, acknowledgments, reported: _, contract } => {
             let temporary =
                 temporary.as_deref().map(|name| format!(" Its temporary name is {name}.")).unwrap_or_default();
             let old = acknowledgments.as_deref().unwrap_or_default();
@@ -40,7 +40,10 @@ fn of_evidence(evidence: &Evidence, observer: &str) -> String {
             } else {
                 format!(" Answers that were already there prove nothing: {}.", bounded(&old.join(", "), WORDS))
             };
-            format!("Before sending, {}.{temporary}{old}", seen(look))
+            let conceded = contract.iter().flat_map(|contract| contract.concessions());
+            conceded.fold(format!("Before sending, {}.{temporary}{old}", seen(look)), |text, one| {
+                format!("{text} It is sent under `{}`, {one}.", one.term)
+            })
         }
         Evidence::Publish { form, answer } => format!("The publish ({}) was {}.", form_name(*form), answered(answer)),
         Evidence::Receipt(Receipt { held_back: Some(why), .. }) => {
@@ -140,6 +143,9 @@ const fn form_name(form: PublishForm) -> &'static str {
     match form {
         PublishForm::Link => "a hard link to the final name",
         PublishForm::Rename => "a rename that refuses an existing name",
+        PublishForm::LocalRename => "a rename that refuses an existing name, in one step",
+        PublishForm::LookThenRename => "a look at the final name, then a rename that would replace a file",
+        PublishForm::LookThenCreate => "a look at the final name, then an upload under it",
         PublishForm::ExclusiveCreate => "an exclusive create of the final name",
         PublishForm::CreateWhole => "a create of the complete object that refuses an existing name",
         PublishForm::PosixRename | PublishForm::RenameOver => "an agreed overwrite",

@@ -234,7 +234,7 @@ fn failed(job: &Job, family: &Family, partner: &PartnerSide, corrected: bool) ->
     let mut steps: Vec<Step> = contradiction.map(contradicted).into_iter().collect();
     steps.extend(match job.failure_reason {
         Some(FailureReason::BuildFailed | FailureReason::AttemptsExhausted) | None => {
-            vec![Step::elsewhere("Fix the cause shown above. Until then, any new job fails the same way.")]
+            vec![Step::elsewhere("Fix the cause shown above. Until then, a new job like this one fails the same way.")]
         }
         Some(FailureReason::NotDelivered) => {
             vec![Step::elsewhere("Fix the cause shown above, with the partner if it is on their side.")]

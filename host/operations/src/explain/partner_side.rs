@@ -212,13 +212,13 @@ impl SeenFile {
 }
 
 impl Awaited {
-    /// Until when an answer was agreed, counted as the host counts it: from the record of how the delivery ended.
+    /// Until when an answer was agreed, from the first record of how the delivery ended.
     pub fn of(job: &Job, events: &[AttemptEvent], within: Option<Duration>, now: OffsetDateTime) -> Option<Self> {
         let awaits = job.publish_intended_at.is_some()
             && matches!(job.status, Status::Completed | Status::OutcomeUnknown)
             && PartnerAnswer::of(job, events).is_none();
         let within = within.filter(|_| awaits)?;
-        let ended = events.iter().rev().find(|event| {
+        let ended = events.iter().find(|event| {
             Some(event.attempt) == job.attempt
                 && matches!(event.kind, EventKind::Finished | EventKind::ResolvedByRecovery | EventKind::Reconciled)
         })?;

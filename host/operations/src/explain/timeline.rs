@@ -155,7 +155,10 @@ fn of_event(event: &AttemptEvent) -> String {
         }
         EventKind::ReleasedByWorker => {
             let seconds = detail.and_then(|detail| detail.get("backoff_seconds")).and_then(serde_json::Value::as_u64);
-            let later = seconds.map(|seconds| format!(" It is tried again after {seconds} s.")).unwrap_or_default();
+            let later = seconds
+                .filter(|seconds| *seconds > 0)
+                .map(|seconds| format!(" It is tried again after {seconds} s."))
+                .unwrap_or_default();
             format!("The worker returned the job to the queue, with nothing sent: {}{later}", stopped(&text("/why")))
         }
         EventKind::RequeuedByRecovery => {

@@ -53,7 +53,7 @@ pub async fn look_for_held(bundles: &Bundles, job: &Job) -> Result<Vec<String>, 
             Message::new(format!("The partner's server could not be checked: {why}")),
         )
     };
-    let session = Session::connect(&destination.endpoint, &SessionLimits::default())
+    let session = waybill_remote::connect(&destination.endpoint, &destination.access, &SessionLimits::default())
         .await
         .map_err(|error| failed(error.to_string()))?;
     let found = list(&session, manifest, &job.delivery_key).await;

@@ -123,7 +123,7 @@ pub(crate) fn contract_in_words(contract: &Contract) -> Vec<String> {
     say(contract.name_and_size_identify, "name and size are enough to identify a delivery");
     say(contract.time_proves_overwrite, "a newer modification time proves an overwrite");
     say(
-        contract.listing_hidden,
+        contract.is_hidden(),
         "the server does not show its files, so the host publishes without seeing whether a name is free",
     );
     say(contract.any_names, "names may have characters that Windows does not take");
@@ -152,6 +152,13 @@ pub(crate) fn contract_in_words(contract: &Contract) -> Vec<String> {
         let names = acknowledgment.names().map(word).collect::<Vec<_>>().join(" or ");
         said.push(format!("the partner answers with the file {names}, within {} s", acknowledgment.period.as_secs()));
     }
+    said.extend(contract.concessions().iter().map(|one| format!("`{}`, {one}", one.term)));
+    said.extend(contract.publish_by.map(|method| format!("files are published only by {method:?}").to_lowercase()));
+    said.extend(
+        contract
+            .wait_before_publish
+            .map(|wait| format!("an uploaded file rests for {} s before it is published", wait.as_secs())),
+    );
     let fate = |rule| match rule {
         Some(SmallExportRule::Deliver) => "is sent",
         Some(SmallExportRule::Skip) => "is skipped",

@@ -7,7 +7,7 @@ use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 use waybill_plugin::{Destination, Manifest};
 use waybill_remote::{
-    self as remote, About, Finding, ScratchNames, ServerFacts, ServerVisibility, Session, SessionLimits, Standing,
+    self as remote, About, Finding, ScratchNames, ServerFacts, ServerVisibility, SessionLimits, Standing,
     contradictions, findings,
 };
 use waybill_rules::job::names::{NamePattern, Parts};
@@ -109,18 +109,23 @@ async fn reach(destination: &Destination, manifest: &Manifest) -> Reached {
         Ok(scratch) => scratch,
         Err(error) => return Reached::Nothing { problem: error.to_string(), again: false },
     };
-    let session = match Session::connect(&destination.endpoint, &SessionLimits::default()).await {
-        Ok(session) => session,
-        Err(error) => {
-            return Reached::Nothing { problem: error.to_string(), again: !error.needs_attention() };
-        }
-    };
+    let session =
+        match waybill_remote::connect(&destination.endpoint, &destination.access, &SessionLimits::default()).await {
+            Ok(session) => session,
+            Err(error) => {
+                return Reached::Nothing { problem: error.to_string(), again: !error.needs_attention() };
+            }
+        };
     let facts = session.server().clone();
-    let answers = manifest.answers_folders();
-    let checked = remote::check(&session, &scratch, &answers, &CancellationToken::new()).await;
+    let plan = waybill_plugin::check_plan(manifest, destination);
+    let checked = remote::check_as_planned(&session, &scratch, &plan, &CancellationToken::new()).await;
     session.close().await;
     match checked {
         Ok(check) => Reached::Proven { facts, check: Box::new(check) },
+        Err(error) if !error.is_refusal() => {
+            Reached::Nothing { problem: format!("the check was interrupted: {error}"), again: true }
+        }
+        Err(remote::RemoteError::Refused { code: None, text }) => Reached::Server { problem: text, facts },
         Err(error) => Reached::Server {
             problem: format!(
                 "the server could not be checked with a scratch file under a temporary name ({}): {error}{}",

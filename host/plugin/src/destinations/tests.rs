@@ -122,7 +122,7 @@ fn each_fault_is_told_with_its_line_and_fix_and_without_the_value() {
         (format!("{ONE}password = 'hunter2'\n"), 10, "password_file"),
         (format!("{ONE}key = 'hunter2'\n"), 10, "key_file"),
         (ONE.replace("key_file = 'id'\n", ""), 6, "one of key_file"),
-        (format!("{ONE}password_env = 'hunter2'\n"), 6, "keep one"),
+        (format!("{ONE}key_env = 'hunter2'\n"), 10, "keep either"),
         (keys("[]"), 8, "ssh-keyscan"),
         (ONE.replace("'Acme production'", "\"hunter2\\nready\""), 3, "a single line"),
         (ONE.replace("'Acme production'", "\"hunter2\\u0000\""), 3, "U+0000"),

@@ -103,7 +103,7 @@ pub async fn record(
     let mut measured = meter.calls();
     let (mut sessions, mut final_name) = (Vec::new(), None);
     if let Some(expected) = checked.expected.filter(|_| checked.checks.iter().all(|check| check.passed)) {
-        let server = remote::Session::connect(&address.endpoint, &SessionLimits::default())
+        let server = remote::connect(&address.endpoint, &address.access, &SessionLimits::default())
             .await
             .map_err(RehearsalError::NotReached)?;
         let held = hold(&stage, &server, &address, &expected, options, against).await;

@@ -57,7 +57,7 @@ impl Session {
 
     pub async fn read_digest(&self, name: &str, most: u64) -> Result<(Sha256, u64), RemoteError> {
         let name = name.to_owned();
-        self.ask_within("reading back", self.inner.limits.reading_back(), move |inner| {
+        self.ask_within("reading back", self.inner.limits.reading_back(most), move |inner| {
             let began = Instant::now();
             let file = inner.open_to_read(&name)?;
             let (mut hash, mut bytes, mut block) = (Hasher::new(), 0, vec![0; READ_BYTES]);
@@ -71,7 +71,7 @@ impl Session {
                 if read < READ_BYTES {
                     return Ok((Sha256(hash.finalize().into()), bytes));
                 }
-                inner.limits.check_reading_back(began)?;
+                inner.limits.check_reading_back(began, bytes)?;
                 // Nobody waits any more for a reading that was late.
                 if !inner.line.is_up() {
                     return Err(RemoteError::Unknown { why: inner.line.cause().to_owned() });

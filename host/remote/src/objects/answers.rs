@@ -87,7 +87,15 @@ fn answer(answered: &Answered) -> RemoteError {
         // Some stores answer a condition that is not met as if they were asked to read.
         (412 | 304, _) => FILE_ALREADY_EXISTS,
         // Not the store's word for "there is no such condition here", but HTTP's: it was not even tried.
-        (405 | 501, _) => OP_UNSUPPORTED,
+        (405 | 501, _)
+        | (
+            400,
+            "InvalidRequest"
+            | "InvalidArgument"
+            | "AccessControlListNotSupported"
+            | "KMS.NotFoundException"
+            | "KMS.DisabledException",
+        ) => OP_UNSUPPORTED,
         // 409: another write of the same name was under way, and this one was not done. A missing bucket is no missing object.
         (301 | 307 | 308 | 400 | 404 | 409 | 411 | 413 | 416, _) => FAILURE,
         _ => return RemoteError::Unknown { why: format!("the store answered {answered}") },

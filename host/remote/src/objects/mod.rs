@@ -7,7 +7,7 @@
 //! What is promised:
 //! - A file is created by one PUT with `If-None-Match: *`: it appears whole or not at all, and never in place of another, where
 //!   the store keeps that condition. Some take it and replace all the same: `waybill partner check` and every proof find those
-//!   out on scratch names, and nothing is delivered to them.
+//!   out on scratch names, and nothing is delivered to them without `sole_writer`.
 //! - One request is one request. The library's own retries are off, and a connection serves one request only, so that nothing
 //!   is repeated on a line that went stale: a repeated PUT whose first try took effect would be answered "exists already",
 //!   which looks like a refusal and is a delivery.
@@ -30,6 +30,8 @@
 //! - Removal for good where the bucket keeps versions: the scratch files of a check stay there as old versions.
 
 mod answers;
+mod connection;
+mod credentials;
 mod session;
 mod trust;
 mod wire;

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::{Stream, StreamExt as _};
-use object_store::aws::{AmazonS3, AmazonS3Builder, AwsCredential};
+use object_store::aws::{AmazonS3, AmazonS3Builder};
 use object_store::list::{PaginatedListOptions, PaginatedListStore as _};
 use object_store::path::Path;
 use object_store::{
@@ -21,13 +21,14 @@ use tokio::time::Instant;
 use waybill_rules::job::facts::{Entry, Found, Sha256};
 
 use super::answers::{Answered, Failure, failure, sorted};
+use super::credentials::Credentials;
 use super::wire::{Content, Wire};
-use crate::endpoint::{ObjectsEndpoint, SecretRef};
+use crate::access::Access;
+use crate::endpoint::ObjectsEndpoint;
 use crate::error::{ConnectError, CreateError, NO_LINKS, OP_UNSUPPORTED, PERMISSION_DENIED, RemoteError};
 use crate::limits::SessionLimits;
 use crate::line::Line;
 use crate::opened::{self, Opened};
-use crate::secret::Secret;
 use crate::server_facts::ServerFacts;
 
 /// Entries of one page of a listing; no store gives more.
@@ -39,6 +40,7 @@ pub type Session = Opened<Objects>;
 type Inner = opened::Inner<Objects>;
 
 pub struct Objects {
+    pub(crate) access: Access,
     store: AmazonS3,
     /// Empty, or with a `/` at its end.
     prefix: String,
@@ -47,11 +49,17 @@ pub struct Objects {
 impl Session {
     /// Asks the store for a listing. Nothing is written there.
     pub async fn connect(endpoint: &ObjectsEndpoint, limits: &SessionLimits) -> Result<Self, ConnectError> {
+        Self::open(endpoint, &Access::default(), limits).await
+    }
+
+    pub(crate) async fn open(
+        endpoint: &ObjectsEndpoint,
+        access: &Access,
+        limits: &SessionLimits,
+    ) -> Result<Self, ConnectError> {
         let server = endpoint.server();
         let mend = |why: String| ConnectError::Protocol { server: server.clone(), why };
-        let credential =
-            AwsCredential { key_id: word(&endpoint.access_key)?, secret_key: word(&endpoint.secret_key)?, token: None };
-        let wire = Wire::new(endpoint, credential, *limits).map_err(mend)?;
+        let wire = Wire::new(endpoint, access, Credentials::of(endpoint, access)?, *limits).map_err(mend)?;
         let store = AmazonS3Builder::new()
             .with_endpoint(endpoint.address.to_string())
             .with_bucket_name(&endpoint.bucket)
@@ -69,7 +77,7 @@ impl Session {
         let asked = tokio::time::timeout(limits.request, probe(&store, &prefix)).await;
         match asked {
             Ok(Ok(())) => {}
-            Ok(Err(error)) => opened(&error, endpoint, &server)?,
+            Ok(Err(error)) => opened(&error, endpoint, &server, access.bucket.role.is_some())?,
             Err(_) => {
                 let why = format!("no answer to a listing within {} s", limits.request.as_secs_f32());
                 return Err(ConnectError::Unreachable { server, why });
@@ -77,7 +85,7 @@ impl Session {
         }
         let banner = wire.software().map_or_else(|| "an S3 store".to_owned(), |name| format!("an S3 store ({name})"));
         let facts = ServerFacts { banner, extensions: BTreeMap::new(), directory: format!("/{prefix}") };
-        Ok(Self::new(Objects { store, prefix }, Arc::new(Line::default()), facts, *limits))
+        Ok(Self::new(Objects { access: access.clone(), store, prefix }, Arc::new(Line::default()), facts, *limits))
     }
 
     pub(crate) async fn ping(&self) -> Result<(), RemoteError> {
@@ -204,7 +212,7 @@ impl Session {
 
     pub async fn read_digest(&self, name: &str, most: u64) -> Result<(Sha256, u64), RemoteError> {
         let path = self.path(name)?;
-        self.run("reading back", self.inner.limits.reading_back(), move |inner| async move {
+        self.run("reading back", Duration::MAX, move |inner| async move {
             let whole = inner.own.store.get(&path).await.map_err(|error| sorted(&error))?;
             digest(whole, most, &inner.limits).await
         })
@@ -282,7 +290,12 @@ fn answered(error: &object_store::Error) -> Option<&Answered> {
 }
 
 /// What the first answer means. A credential that may not list may still deliver.
-fn opened(error: &object_store::Error, endpoint: &ObjectsEndpoint, server: &str) -> Result<(), ConnectError> {
+fn opened(
+    error: &object_store::Error,
+    endpoint: &ObjectsEndpoint,
+    server: &str,
+    has_role: bool,
+) -> Result<(), ConnectError> {
     let server = server.to_owned();
     let ObjectsEndpoint { bucket, region, access_key, secret_key, .. } = endpoint;
     let answered = match failure(error) {
@@ -299,6 +312,8 @@ fn opened(error: &object_store::Error, endpoint: &ObjectsEndpoint, server: &str)
     let why = match (answered.status, answered.code.as_str()) {
         (403, "AccessDenied" | "") => return Ok(()),
         (403, "RequestTimeTooSkewed") => format!("{answered}; correct this machine's clock"),
+        (_, "ExpiredToken" | "InvalidToken") => format!("{answered}; renew the session token"),
+        (401 | 403, _) if has_role => format!("it rejects the role's credentials: {answered}"),
         (401 | 403, _) => format!(
             "it rejects the access key ({access_key}) with the secret key ({secret_key}): {answered}; have the partner check them, or correct them"
         ),
@@ -308,23 +323,10 @@ fn opened(error: &object_store::Error, endpoint: &ObjectsEndpoint, server: &str)
         (301 | 307 | 308 | 400, _) => {
             format!("{answered}; if the bucket is not in the region {region:?}, correct `region` in destinations.toml")
         }
-        (400..500, _) => answered.to_string(),
+        (status @ 400..500, _) if status != 408 && status != 429 => answered.to_string(),
         _ => return Err(ConnectError::Unreachable { server, why: format!("it answered {answered}") }),
     };
     Err(ConnectError::Protocol { server, why })
-}
-
-/// A key is one word; a line break at its end is the editor's.
-fn word(secret: &SecretRef) -> Result<String, ConnectError> {
-    let (Secret::Password(text) | Secret::Key(text)) = secret.fetch()?;
-    let text = text.trim().to_owned();
-    if text.chars().all(|c| c.is_ascii_graphic()) {
-        return Ok(text);
-    }
-    Err(ConnectError::SecretMissing {
-        secret: secret.clone(),
-        why: "a key has no spaces or line breaks, but this has; put only the key there".to_owned(),
-    })
 }
 
 fn entry(name: String, seen: &ObjectMeta) -> Entry {
@@ -344,14 +346,14 @@ async fn digest(whole: GetResult, most: u64, limits: &SessionLimits) -> Result<(
         return Err(too_long());
     }
     let (mut hash, mut bytes, mut blocks) = (Hasher::new(), 0_u64, whole.into_stream());
-    while let Some(block) = blocks.next().await {
+    while let Some(block) = limits.next_read(blocks.next()).await? {
         let block = block.map_err(|error| sorted(&error))?;
         bytes += block.len() as u64;
         if bytes > most {
             return Err(too_long());
         }
         hash.update(&block);
-        limits.check_reading_back(began)?;
+        limits.check_reading_back(began, bytes)?;
     }
     Ok((Sha256(hash.finalize().into()), bytes))
 }

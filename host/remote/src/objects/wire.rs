@@ -16,22 +16,19 @@ use futures::stream::BoxStream;
 use http_body_util::combinators::UnsyncBoxBody;
 use http_body_util::{BodyExt as _, Empty, Limited, StreamBody};
 use hyper::body::{Frame, Incoming};
-use hyper::client::conn::http1;
 use hyper::header::{CONTENT_LENGTH, HOST, HeaderValue, SERVER};
 use hyper::{Request, Response, Uri};
-use hyper_util::rt::TokioIo;
 use object_store::ClientOptions;
-use object_store::aws::{AwsAuthorizer, AwsCredential};
+use object_store::aws::AwsAuthorizer;
 use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpResponseBody, HttpService,
 };
-use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::TcpStream;
-use tokio_rustls::rustls::pki_types::ServerName;
 use waybill_rules::job::facts::Sha256;
 
 use super::answers::{Answered, Failure, plain};
+use super::credentials::Credentials;
 use super::trust::Trust;
+use crate::access::Access;
 use crate::endpoint::ObjectsEndpoint;
 use crate::error::RemoteError;
 use crate::limits::SessionLimits;
@@ -70,7 +67,8 @@ pub(super) struct Wire(Arc<Inner>);
 struct Inner {
     address: StoreAddress,
     region: String,
-    credential: AwsCredential,
+    access: Access,
+    credentials: Credentials,
     /// `None`: without TLS, which is for this machine only.
     tls: Option<Trust>,
     limits: SessionLimits,
@@ -88,13 +86,22 @@ impl fmt::Debug for Wire {
 impl Wire {
     pub(super) fn new(
         endpoint: &ObjectsEndpoint,
-        credential: AwsCredential,
+        access: &Access,
+        credentials: Credentials,
         limits: SessionLimits,
     ) -> Result<Self, String> {
         let ObjectsEndpoint { address, region, ca_file, .. } = endpoint;
         let tls = if address.secure { Some(Trust::load(ca_file.as_deref())?) } else { None };
         let (address, region) = (address.clone(), region.clone());
-        Ok(Self(Arc::new(Inner { address, region, credential, tls, limits, software: OnceLock::new() })))
+        Ok(Self(Arc::new(Inner {
+            address,
+            region,
+            access: access.clone(),
+            credentials,
+            tls,
+            limits,
+            software: OnceLock::new(),
+        })))
     }
 
     /// The `Server` of the first answer.
@@ -129,22 +136,30 @@ impl Inner {
         if let Some(uri) = with_plain_spaces(request.uri()) {
             *request.uri_mut() = uri;
         }
-        AwsAuthorizer::new(&self.credential, "s3", &self.region)
+        if let Some(digest) = &digest {
+            let checksum =
+                self.access.bucket.checksum.then(|| ("x-amz-checksum-sha256", data_encoding::BASE64.encode(digest)));
+            for (name, value) in self.access.bucket.headers.iter().chain(&checksum) {
+                request.headers_mut().insert(
+                    *name,
+                    HeaderValue::try_from(value).map_err(|error| Failure::Unfit(format!("{name}: {error}")))?,
+                );
+            }
+        }
+        AwsAuthorizer::new(&*self.credentials.current().await?, "s3", &self.region)
             .try_authorize(&mut request, digest.as_ref().map(<[u8; 32]>::as_slice))
             .map_err(|error| Failure::NotSent(format!("the request could not be signed: {error}")))?;
         // The content of one object is taken as it comes, and bounded by whoever takes it.
         let whole = request.uri().query().is_some();
         let moved = Arc::new(AtomicU64::new(0));
         let request = self.as_sent(request, content.as_ref(), &moved)?;
-        let (mut sender, connection) = http1::handshake(TokioIo::new(self.connect().await?))
-            .await
-            .map_err(|error| Failure::NotSent(error.to_string()))?;
-        // Carries the request and the answer, and ends with them.
-        tokio::spawn(async move {
-            if let Err(error) = connection.await {
-                tracing::debug!(%error, "a connection to an object store ended");
-            }
-        });
+        let mut sender = super::connection::open(
+            (self.address.bare_host(), self.address.port),
+            self.tls.as_ref(),
+            self.access.proxy.as_ref(),
+            self.limits.connect,
+        )
+        .await?;
         let response = while_it_moves(sender.send_request(request), &moved, self.limits.stall).await?;
         self.answered(response, whole).await
     }
@@ -178,30 +193,6 @@ impl Inner {
             }
         };
         Ok(Request::from_parts(parts, body))
-    }
-
-    async fn connect(&self) -> Result<Box<dyn Line>, Failure> {
-        let within = self.limits.connect;
-        let late = |what: &str| Failure::NotSent(format!("{what} did not end within {} s", within.as_secs_f32()));
-        let host = self.address.bare_host();
-        let stream = match tokio::time::timeout(within, TcpStream::connect((host, self.address.port))).await {
-            Ok(Ok(stream)) => stream,
-            Ok(Err(error)) => return Err(Failure::NotSent(error.to_string())),
-            Err(_) => return Err(late("connecting")),
-        };
-        // Without it the last piece of a request waits for an acknowledgment; with an error it only waits.
-        if let Err(error) = stream.set_nodelay(true) {
-            tracing::debug!(%error, "a connection keeps waiting to fill packets");
-        }
-        let Some(trust) = &self.tls else { return Ok(Box::new(stream)) };
-        let name = ServerName::try_from(host.to_owned()).map_err(|error| Failure::NotSent(error.to_string()))?;
-        match tokio::time::timeout(within, trust.connector().connect(name, stream)).await {
-            Ok(Ok(stream)) => Ok(Box::new(stream)),
-            Ok(Err(error)) => Err(trust
-                .needs(&error, host)
-                .map_or_else(|| Failure::NotSent(format!("TLS could not be set up: {error}")), Failure::Unfit)),
-            Err(_) => Err(late("setting up TLS")),
-        }
     }
 
     async fn answered(&self, response: Response<Incoming>, whole: bool) -> Result<HttpResponse, Failure> {
@@ -241,14 +232,16 @@ async fn while_it_moves(
     stall: Duration,
 ) -> Result<Response<Incoming>, Failure> {
     let mut answer = std::pin::pin!(answer);
-    let mut before = 0;
+    let (mut before, mut idle) = (0, 0_u32);
     loop {
         if let Ok(answer) = tokio::time::timeout(stall, &mut answer).await {
             return answer.map_err(|error| Failure::Cut(in_words(&error)));
         }
         let now = moved.load(Ordering::Relaxed);
-        if now == before {
-            return Err(Failure::Cut(format!("no data and no answer for {} s", stall.as_secs_f32())));
+        idle = if now == before { idle + 1 } else { 0 };
+        // What was handed over may still be leaving the sockets' buffers: each MiB that they can hold gets the time once more.
+        if u64::from(idle) > (now >> 20).min(8) {
+            return Err(Failure::Cut(format!("no data and no answer for {} s", (stall * idle).as_secs_f32())));
         }
         before = now;
     }
@@ -274,10 +267,6 @@ fn in_words(error: &hyper::Error) -> String {
     let cause = std::error::Error::source(error).map_or_else(String::new, |cause| format!(": {cause}"));
     format!("{error}{cause}")
 }
-
-/// A connection's bytes.
-trait Line: AsyncRead + AsyncWrite + Send + Unpin {}
-impl<T: AsyncRead + AsyncWrite + Send + Unpin> Line for T {}
 
 #[cfg(test)]
 mod tests {

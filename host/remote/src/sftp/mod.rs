@@ -7,9 +7,15 @@
 //! Whatever is not a clear answer ends the session: after the first lost, late or unreadable answer it is never used
 //! again. Nothing here knows jobs, plugins or what may be written when; that is [`super::gate`]'s.
 
+pub(crate) mod algorithms;
 mod cancel;
 pub(crate) mod connect;
+mod credentials;
+mod handshake;
+mod listener;
+mod login;
 pub mod normalise;
+mod opening;
 mod pins;
 mod session;
 mod transfer;

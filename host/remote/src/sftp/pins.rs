@@ -1,6 +1,12 @@
 //! The host keys that a destination's server may present.
 
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
 use russh::keys::{Algorithm, HashAlg, PublicKey};
+
+use crate::endpoint::SftpEndpoint;
 
 /// One pinned key: in full, or by its fingerprint.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -12,7 +18,39 @@ enum Pin {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Pins(Vec<Pin>);
 
+/// The types of the keys that fingerprints turned out to name, so that later connections ask for them first.
+static TYPES: Mutex<BTreeMap<String, Algorithm>> = Mutex::new(BTreeMap::new());
+
+fn types() -> MutexGuard<'static, BTreeMap<String, Algorithm>> {
+    TYPES.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
 impl Pins {
+    /// Those of `host_keys`, and those that the file has for this server and does not revoke.
+    pub(super) fn of(endpoint: &SftpEndpoint, known_hosts: Option<&Path>) -> Result<Self, String> {
+        let (SftpEndpoint { host, port, .. }, mut lines) = (endpoint, endpoint.host_keys.clone());
+        let Some(path) = known_hosts else { return Self::parse(&lines) };
+        let unreadable = |why: String| format!("`known_hosts_file` {} cannot be read: {why}", path.display());
+        let text = std::fs::read_to_string(path).map_err(|error| unreadable(error.to_string()))?;
+        let is_revoked = |key: &str| {
+            text.lines().any(|line| line.contains("@revoked") && key.split(' ').all(|word| line.contains(word)))
+        };
+        let known = russh::keys::known_hosts::known_host_keys_path(&host.to_lowercase(), *port, path)
+            .map_err(|error| unreadable(error.to_string()))?;
+        lines.extend(known.iter().filter_map(|(_, key)| key.to_openssh().ok()).filter(|key| !is_revoked(key)));
+        if lines.is_empty() {
+            return Err(format!(
+                "{} has no valid key for it; add the line of `ssh-keyscan -p {port} {host}` that the partner confirms. Lines with wildcards, @cert-authority, tabs or a byte order mark are not read",
+                path.display()
+            ));
+        }
+        Self::parse(&lines)
+    }
+
+    pub(super) fn has_fingerprints(&self) -> bool {
+        self.0.iter().any(|pin| matches!(pin, Pin::Fingerprint(_)))
+    }
+
     /// Reads `host_keys`; the error is a sentence about the first line that cannot be read.
     pub(super) fn parse(lines: &[String]) -> Result<Self, String> {
         if lines.is_empty() {
@@ -25,7 +63,11 @@ impl Pins {
     pub(super) fn hold(&self, presented: &PublicKey) -> bool {
         self.0.iter().any(|pin| match pin {
             Pin::Key(key) => key.key_data() == presented.key_data(),
-            Pin::Fingerprint(text) => *text == fingerprint(presented),
+            Pin::Fingerprint(text) if *text == fingerprint(presented) => {
+                types().insert(text.clone(), family(&presented.algorithm()));
+                true
+            }
+            Pin::Fingerprint(_) => false,
         })
     }
 
@@ -35,7 +77,7 @@ impl Pins {
         let pinned = |algorithm: &Algorithm| {
             self.0.iter().any(|pin| match pin {
                 Pin::Key(key) => family(&key.algorithm()) == family(algorithm),
-                Pin::Fingerprint(_) => false,
+                Pin::Fingerprint(text) => types().get(text) == Some(&family(algorithm)),
             })
         };
         let (mut first, rest): (Vec<_>, Vec<_>) = all.iter().cloned().partition(pinned);
@@ -92,7 +134,7 @@ fn parse(line: &str) -> Result<Pin, &'static str> {
 }
 
 /// An RSA key is one key, whatever hash its signatures use.
-fn family(algorithm: &Algorithm) -> Algorithm {
+pub(super) fn family(algorithm: &Algorithm) -> Algorithm {
     if algorithm.clone().is_rsa() { Algorithm::Rsa { hash: None } } else { algorithm.clone() }
 }
 

@@ -21,6 +21,7 @@ pub type Session = Opened<Sftp>;
 pub(super) type Inner = opened::Inner<Sftp>;
 
 pub struct Sftp {
+    pub(crate) access: crate::access::Access,
     pub(super) raw: RawSftpSession,
     /// The most data that the server takes in one write, where it tells.
     pub(super) write_length: Option<u64>,
@@ -38,6 +39,27 @@ impl Session {
 
     /// Looks at a name, and changes nothing. Absent only if the server said so.
     pub async fn stat(&self, name: &str) -> Result<Found, RemoteError> {
+        let is_vague = |answer: &Result<Found, RemoteError>| {
+            matches!(answer, Err(RemoteError::Refused { code: Some(crate::error::FAILURE), .. }))
+        };
+        let answer = self.stat_once(name).await;
+        if is_vague(&answer) {
+            // Some servers have no other word for a missing file. It counts if the listing lacks the name and they repeat it.
+            let ((folder, _), wanted) = (name.rsplit_once('/').unwrap_or_default(), name.to_lowercase());
+            let listed = self.list(folder, "", 1, move |one| one.to_lowercase() == wanted).await;
+            if listed.is_ok_and(|entries| entries.is_empty()) && is_vague(&self.stat_once(name).await) {
+                return Ok(Found::Absent);
+            }
+        }
+        answer
+    }
+
+    pub(crate) async fn file_system(&self, name: &str) -> Result<u64, RemoteError> {
+        let path = self.path(name);
+        self.request("STATVFS", |inner| async move { Ok(inner.ask(inner.own.raw.statvfs(path)).await?.fs_id) }).await
+    }
+
+    async fn stat_once(&self, name: &str) -> Result<Found, RemoteError> {
         let (path, name) = (self.path(name), name.to_owned());
         let answer = self.request("STAT", |inner| async move { inner.ask(inner.own.raw.stat(path)).await }).await;
         match answer {
@@ -218,8 +240,9 @@ impl Inner {
         if !self.line.is_up() {
             return;
         }
-        if let Err(error) = self.ask(self.own.raw.close(handle)).await {
-            tracing::debug!(%error, "a handle that was only read from was not closed");
+        let answer = tokio::time::timeout(self.limits.goodbye, self.ask(self.own.raw.close(handle))).await;
+        if !matches!(answer, Ok(Ok(_))) {
+            tracing::debug!(?answer, "a handle that was only read from was not closed");
         }
     }
 }

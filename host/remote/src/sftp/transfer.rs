@@ -32,11 +32,14 @@ impl Session {
         &self,
         name: &str,
         blocks: impl stream::Stream<Item = Result<Bytes, RemoteError>> + Send + 'static,
+        close_publishes: bool,
     ) -> Result<(), CreateError> {
         let path = self.path(name);
         // An upload may take as long as it makes progress; each answer has its own bound inside.
         let ran = self
-            .run("an upload", Duration::MAX, |inner| async move { Ok(inner.create_and_write(path, blocks).await) })
+            .run("an upload", Duration::MAX, |inner| async move {
+                Ok(inner.create_and_write(path, blocks, close_publishes).await)
+            })
             .await;
         match ran {
             Ok(result) => result,
@@ -59,8 +62,15 @@ impl Session {
     /// The digest and the length of a file's content, by reading it back; gives up past `most` bytes.
     pub async fn read_digest(&self, name: &str, most: u64) -> Result<(Sha256, u64), RemoteError> {
         let path = self.path(name);
-        self.run("READ", self.inner.limits.reading_back(), move |inner| async move {
-            let handle = inner.ask(inner.own.raw.open(path, OpenFlags::READ, FileAttributes::empty())).await?.handle;
+        self.run("READ", Duration::MAX, move |inner| async move {
+            let handle = inner
+                .answer_within(
+                    "OPEN",
+                    inner.limits.stall,
+                    inner.own.raw.open(path, OpenFlags::READ, FileAttributes::empty()),
+                )
+                .await?
+                .handle;
             let digest = inner.digest(&handle, most).await;
             inner.close_quietly(handle).await;
             digest
@@ -74,6 +84,7 @@ impl Inner {
         self: Arc<Self>,
         path: String,
         blocks: impl stream::Stream<Item = Result<Bytes, RemoteError>> + Send,
+        close_publishes: bool,
     ) -> Result<(), CreateError> {
         let flags = OpenFlags::WRITE | OpenFlags::CREATE | OpenFlags::EXCLUDE;
         let open = self.own.raw.open(path, flags, FileAttributes::empty());
@@ -90,6 +101,9 @@ impl Inner {
             Ok(()) => self.flush(&handle).await,
             Err(error) => Err(error),
         };
+        if flushed.is_err() && close_publishes {
+            self.line.fail("the connection was ended, so that the partner does not take an unfinished file");
+        }
         // On a line that is down nothing can be closed, and an answer would be waited for in vain.
         if flushed.is_err() && !self.line.is_up() {
             return flushed.map_err(exists);
@@ -174,6 +188,14 @@ impl Inner {
         }
         match self.answer_within("fsync", self.limits.stall, self.own.raw.fsync(handle)).await {
             Err(RemoteError::Refused { code: Some(OP_UNSUPPORTED), .. }) | Ok(_) => Ok(()),
+            Err(RemoteError::Refused { code: Some(code @ (FAILURE | crate::error::PERMISSION_DENIED)), text }) => {
+                Err(RemoteError::Refused {
+                    code: None,
+                    text: format!(
+                        "it answered fsync with status {code}: {text}; its disk may be full, but if it always says so, set `fsync = false` in destinations.toml"
+                    ),
+                })
+            }
             Err(error) => Err(error),
         }
     }
@@ -203,14 +225,14 @@ impl Inner {
         let mut pieces = stream::iter((0..=most).step_by(READ_BYTES as usize))
             .map(|offset| self.read_whole(handle, offset, READ_BYTES))
             .buffered(READS_IN_FLIGHT);
-        while let Some(piece) = pieces.next().await {
+        while let Some(piece) = self.limits.next_read(pieces.next()).await? {
             let piece = piece?;
             hash.update(&piece);
             bytes += piece.len() as u64;
             if piece.len() < READ_BYTES as usize {
                 break;
             }
-            self.limits.check_reading_back(began)?;
+            self.limits.check_reading_back(began, bytes)?;
         }
         if bytes > most {
             return Err(RemoteError::Invalid { why: format!("the file is longer than {most} bytes") });

@@ -44,6 +44,21 @@ pub struct Contract {
     /// The server takes names that Windows does not, such as one with a colon.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub any_names: bool,
+    /// Where it is agreed that only we write the final names, so that a look can stand in for the server's refusal.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub sole_writer: Option<String>,
+    /// Where it is agreed that the partner gets a file only once it is closed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub whole_at_close: Option<String>,
+    /// Where it is agreed that the folder shows nothing, and that the server's answers count.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub drop_box: Option<String>,
+    /// The only method to use.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub publish_by: Option<PublishBy>,
+    /// How long the partner may hold a file after its upload.
+    #[serde(with = "seconds", rename = "wait_before_publish_seconds", skip_serializing_if = "Option::is_none")]
+    pub wait_before_publish: Option<Duration>,
     /// What an export without rows means.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub empty: Option<SmallExportRule>,
@@ -94,6 +109,66 @@ pub enum SmallExportRule {
     Skip,
     /// For a person's approval.
     Wait,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum PublishBy {
+    Link,
+    Rename,
+}
+
+/// A term under which the partner's word stands in for something that the server cannot do.
+pub struct Concession<'a> {
+    pub term: &'static str,
+    pub agreement: &'a str,
+    pub weaker: &'static str,
+    pub completed_by: &'static str,
+}
+
+impl std::fmt::Display for Concession<'_> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(
+            f,
+            "agreed in {:?}; weaker: {}; a job is completed by {}",
+            self.agreement, self.weaker, self.completed_by
+        )
+    }
+}
+
+impl Contract {
+    pub const fn is_hidden(&self) -> bool {
+        self.listing_hidden || self.drop_box.is_some()
+    }
+
+    pub fn concessions(&self) -> Vec<Concession<'_>> {
+        const USUAL: &str = "its checksum, or the other evidence in the contract";
+        [
+            (
+                "sole_writer",
+                &self.sole_writer,
+                "a file that our last look does not show, because it came later or the server caches, may be replaced",
+                USUAL,
+            ),
+            (
+                "whole_at_close",
+                &self.whole_at_close,
+                "an interrupted upload leaves the outcome unknown, and only their server keeps half a file from them",
+                USUAL,
+            ),
+            (
+                "drop_box",
+                &self.drop_box,
+                "no name, size or content is seen, and a lost answer leaves the outcome unknown",
+                "the server's yes to every write, the close and the publish",
+            ),
+        ]
+        .into_iter()
+        .filter_map(|(term, agreement, weaker, completed_by)| {
+            Some(Concession { term, agreement: agreement.as_ref()?, weaker, completed_by })
+        })
+        .collect()
+    }
 }
 
 impl Acknowledgment {

@@ -24,6 +24,12 @@ pub enum PublishForm {
     PosixRename,
     /// RENAME on a server that was shown to replace: overwrites, by agreement only.
     RenameOver,
+    /// The kernel's rename that refuses an existing name, in a directory: one step.
+    LocalRename,
+    /// A look at the final name, then a RENAME that would replace; under `sole_writer`.
+    LookThenRename,
+    /// A look at the final name, then an upload under it that appears whole; under `whole_at_close` or `sole_writer`.
+    LookThenCreate,
 }
 
 impl PublishForm {
@@ -31,15 +37,26 @@ impl PublishForm {
     pub const fn overwrites(self) -> bool {
         match self {
             Self::PosixRename | Self::RenameOver => true,
-            Self::Link | Self::Rename | Self::ExclusiveCreate | Self::CreateWhole => false,
+            Self::Link
+            | Self::Rename
+            | Self::LocalRename
+            | Self::LookThenRename
+            | Self::ExclusiveCreate
+            | Self::CreateWhole
+            | Self::LookThenCreate => false,
         }
     }
 
     /// False for the forms that create the final name itself.
     pub const fn has_temporary(self) -> bool {
         match self {
-            Self::ExclusiveCreate | Self::CreateWhole => false,
-            Self::Link | Self::Rename | Self::PosixRename | Self::RenameOver => true,
+            Self::ExclusiveCreate | Self::CreateWhole | Self::LookThenCreate => false,
+            Self::Link
+            | Self::Rename
+            | Self::LocalRename
+            | Self::LookThenRename
+            | Self::PosixRename
+            | Self::RenameOver => true,
         }
     }
 }

@@ -96,7 +96,11 @@ pub async fn list(
         FROM audit
         WHERE origin IS NOT NULL AND id < $3
           AND ($1::uuid[] IS NULL OR tenant_id = ANY ($1))
-          AND ($2::text IS NULL OR target = $2)
+          AND ($2::text IS NULL OR target = ANY ($2 || ARRAY(
+                 SELECT id::text FROM destinations WHERE name = $2 AND coalesce(tenant_id = ANY ($1), true)
+                 UNION ALL
+                 SELECT id::text FROM export_jobs
+                 WHERE delivery_key = $2 AND tenant_id = ANY (coalesce($1, ARRAY(SELECT tenant_id FROM destinations))))))
         ORDER BY id DESC
         LIMIT $4"#,
         tenants,

@@ -31,8 +31,8 @@ page AS (
     UNION ALL
     SELECT first.id FROM unnest($3) AS wanted (destination)
     CROSS JOIN LATERAL (
-        -- As a range, so that only the destination's index has the order.
-        SELECT id FROM matching WHERE destination_id BETWEEN wanted.destination AND wanted.destination
+        -- As a list, so that only the destination's index has the order.
+        SELECT id FROM matching WHERE destination_id = ANY (ARRAY[wanted.destination])
         ORDER BY destination_id, created_at DESC, id DESC LIMIT $8) AS first
     WHERE coalesce($4, $11) IS NULL AND (cardinality($2) = 0 OR 'Completed' = ANY($2))
     UNION ALL

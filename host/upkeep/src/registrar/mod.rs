@@ -76,6 +76,7 @@ impl State {
 
 /// A bundle's directory, as it was taken in last.
 struct Known {
+    refusal: Option<String>,
     contents: Sha256,
     /// The version that is served: the newest that was not refused.
     served: Option<Arc<Bundle>>,
@@ -347,7 +348,7 @@ impl Registrar {
             let (name, revision) = (name(&directory), bundle.manifest.revision);
             warn_of_weaknesses(&bundle);
             let newer = newer_in_database(&bundle, &answers);
-            let known = Known { contents, served: Some(Arc::clone(&bundle)), waits: None };
+            let known = Known { refusal: None, contents, served: Some(Arc::clone(&bundle)), waits: None };
             let old = state.known.insert(directory, known).and_then(|known| known.served);
             changed.extend(old.is_some().then_some(bundle));
             run.tell(match (newer, old) {
@@ -467,7 +468,7 @@ fn refuse(
     let told = waits.as_ref().zip(told_before).is_some_and(|(now, before)| now.why == before.why);
     let served = old.and_then(|old| old.served);
     let serving = served.is_some();
-    state.known.insert(directory, Known { contents, served, waits });
+    state.known.insert(directory, Known { refusal: Some(refused.to_string()), contents, served, waits });
     if !told {
         run.tell(Registered::Refused { bundle, why: refused.to_string(), serving });
     }
@@ -491,4 +492,9 @@ async fn with_scanner<T: Send + 'static>(
 
 fn name(directory: &Path) -> String {
     directory.file_name().unwrap_or(directory.as_os_str()).to_string_lossy().into_owned()
+}
+
+/// Why bundles are refused at present; none while a run is under way.
+pub fn refusals(registrar: &Registrar) -> Option<Vec<String>> {
+    Some(registrar.state.try_lock().ok()?.known.values().filter_map(|known| known.refusal.clone()).collect())
 }

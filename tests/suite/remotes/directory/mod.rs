@@ -46,7 +46,7 @@ impl Place for Directory {
 }
 
 impl Fresh for Directory {
-    const FORM: PublishForm = PublishForm::Link;
+    const FORM: PublishForm = PublishForm::LocalRename;
 
     async fn fresh() -> anyhow::Result<Self> {
         let around = tempfile::tempdir()?;

@@ -125,9 +125,11 @@ fn answered(form: Form, answer: &Answer) -> Publish {
 pub fn form(form: PublishForm, contract: &Contract) -> Form {
     match form {
         PublishForm::Link => Form::Link,
-        PublishForm::Rename => Form::Rename { one_step: contract.rename_one_step },
+        _ if contract.drop_box.is_some() && !form.overwrites() => Form::Dropped,
+        PublishForm::LocalRename => Form::Rename { one_step: true },
+        PublishForm::Rename | PublishForm::LookThenRename => Form::Rename { one_step: contract.rename_one_step },
         PublishForm::ExclusiveCreate => Form::ExclusiveCreate,
-        PublishForm::CreateWhole => Form::CreateWhole,
+        PublishForm::CreateWhole | PublishForm::LookThenCreate => Form::CreateWhole,
         PublishForm::PosixRename | PublishForm::RenameOver => Form::Over { one_step: contract.rename_one_step },
     }
 }
@@ -155,7 +157,7 @@ pub fn before(
         like_last: last.map_or(Likeness::NOTHING, |file| likeness(file, look)),
         overwrites_last: contract.names_reused && contract.overwrites_last.is_some(),
         name_and_size_identify: contract.name_and_size_identify,
-        listing_hidden: contract.listing_hidden,
+        listing_hidden: contract.is_hidden(),
     }
 }
 

@@ -103,7 +103,7 @@ const fn refused(form: Form, facts: &Facts) -> Conclusion {
     }
     let one_step = match form {
         // There is no temporary that could show that nothing was written.
-        Form::ExclusiveCreate => return Unknown(WhyUnknown::TemporaryNotWhole),
+        Form::ExclusiveCreate | Form::Dropped => return Unknown(WhyUnknown::TemporaryNotWhole),
         // A store keeps no part of an object that it refused.
         Form::CreateWhole => return NotDelivered(NotDeliveredProof::RefusedAndUnchanged),
         Form::Link => false,
@@ -148,6 +148,7 @@ const fn sent(form: Form, acknowledged: bool, facts: &Facts) -> Conclusion {
     }
     match facts.final_name {
         FinalName::Unknown => Unknown(WhyUnknown::LookFailed),
+        FinalName::Absent | FinalName::NotVisible if acknowledged && dropped(form, facts) => Completed(Proof::DropBox),
         FinalName::Absent | FinalName::NotVisible if collected(form, acknowledged, facts) => {
             Completed(Proof::Collected)
         }
@@ -207,7 +208,7 @@ const fn by_listing(form: Form, acknowledged: bool, size: Compared, facts: &Fact
     if matches!(size, Compared::Same) {
         let became_it = match form {
             // Not published by link or rename, so `publishes_whole` does not speak of it.
-            Form::ExclusiveCreate => false,
+            Form::ExclusiveCreate | Form::Dropped => false,
             // The answer is all that ties the file to this attempt: there is no temporary that is gone.
             Form::CreateWhole => acknowledged,
             // The temporary of a link stays until it is removed; the answer says that the link was made.
@@ -222,7 +223,7 @@ const fn by_listing(form: Form, acknowledged: bool, size: Compared, facts: &Fact
             return Completed(Proof::Listing);
         }
         // Cut while the name was created exclusively, the file may not be whole yet.
-        let may_identify = acknowledged || !matches!(form, Form::ExclusiveCreate);
+        let may_identify = acknowledged || !matches!(form, Form::ExclusiveCreate | Form::Dropped);
         if facts.promises.name_and_size_identify && may_identify {
             return Completed(Proof::NameAndSize);
         }
@@ -250,7 +251,15 @@ const fn collected(form: Form, acknowledged: bool, facts: &Facts) -> bool {
         Form::Rename { .. } => matches!(facts.temporary, Temporary::Gone { read_back: true }),
         Form::Link => matches!(facts.final_name, FinalName::Present { size: Compared::Same, .. }),
         Form::CreateWhole => true,
-        Form::ExclusiveCreate | Form::Over { .. } => false,
+        Form::ExclusiveCreate | Form::Dropped | Form::Over { .. } => false,
     };
     facts.promises.collects && acknowledged && matches!(facts.baseline, Baseline::Absent) && whole
+}
+
+/// Nothing that the drop box did show speaks against its yes.
+const fn dropped(form: Form, facts: &Facts) -> bool {
+    matches!(
+        (form, facts.baseline, facts.temporary),
+        (Form::Dropped, Baseline::Absent | Baseline::NotVisible, Temporary::Gone { .. } | Temporary::NotShown)
+    )
 }

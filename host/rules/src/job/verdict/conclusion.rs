@@ -51,6 +51,8 @@ reasons! {
             "The replaced file has the expected size and a newer modification time, which by contract proves the overwrite.",
         Collected = "collected":
             "The server acknowledged the publish of the complete file, and by contract the partner collects files immediately.",
+        DropBox = "drop_box":
+            "The server acknowledged the upload and the publish. It shows no files, and by contract its answer counts as delivery.",
     }
 }
 

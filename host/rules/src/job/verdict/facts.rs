@@ -20,6 +20,8 @@ pub enum Form {
     ExclusiveCreate,
     /// There is no temporary, and the name is there with the whole file or not at all.
     CreateWhole,
+    /// Any form into a folder that shows nothing, where the contract has the server's yes count.
+    Dropped,
     /// A rename that replaces, by agreement; `one_step` as above.
     Over { one_step: bool },
 }
@@ -162,7 +164,7 @@ impl Form {
     pub const fn overwrites(self) -> bool {
         match self {
             Self::Over { .. } => true,
-            Self::Link | Self::Rename { .. } | Self::ExclusiveCreate | Self::CreateWhole => false,
+            Self::Link | Self::Rename { .. } | Self::ExclusiveCreate | Self::CreateWhole | Self::Dropped => false,
         }
     }
 }

@@ -42,6 +42,11 @@ pub fn stricter(then: &Contract, now: &Contract) -> Contract {
         names_reused: then.names_reused || now.names_reused,
         overwrites_last: now.overwrites_last.clone().filter(|_| agreed_equally),
         exclusive_create: both(|contract| contract.exclusive_create),
+        sole_writer: now.sole_writer.as_ref().and(then.sole_writer.clone()),
+        whole_at_close: now.whole_at_close.as_ref().and(then.whole_at_close.clone()),
+        drop_box: now.drop_box.as_ref().and(then.drop_box.clone()),
+        publish_by: None,
+        wait_before_publish: None,
         any_names: both(|contract| contract.any_names),
         acknowledgment: now.acknowledgment.clone().filter(|_| then.acknowledgment == now.acknowledgment),
         auxiliary: demanded(&then.auxiliary, &now.auxiliary),
@@ -74,6 +79,11 @@ mod tests {
 
     fn generous() -> Contract {
         Contract {
+            sole_writer: Some("mail".to_owned()),
+            whole_at_close: Some("mail".to_owned()),
+            drop_box: Some("mail".to_owned()),
+            publish_by: None,
+            wait_before_publish: None,
             empty: None,
             small: None,
             min_rows: None,

@@ -17,6 +17,7 @@ fn publishes() -> Vec<Publish> {
         Form::Rename { one_step: true },
         Form::Rename { one_step: false },
         Form::ExclusiveCreate,
+        Form::Dropped,
         Form::CreateWhole,
         Form::Over { one_step: true },
         Form::Over { one_step: false },
@@ -134,7 +135,7 @@ const fn size_is(facts: &Facts, expected: Compared) -> bool {
 #[test]
 fn vrd_01_every_combination_of_facts_has_the_conclusion_of_the_golden_table() {
     let dimensions = dimensions();
-    assert_eq!(size(&dimensions), 22 * 7 * 12 * 3 * 7 * 3 * 32 * 5);
+    assert_eq!(size(&dimensions), 25 * 7 * 12 * 3 * 7 * 3 * 32 * 5);
     golden("job/verdict/golden/conclude.txt", &tree(&dimensions, NOTHING, conclude));
 }
 
@@ -168,6 +169,10 @@ fn vrd_01_completed_never_stands_without_evidence_of_a_kind_named() {
                 facts.baseline == Baseline::Present(Since::Newer)
                     && size_is(facts, Same)
                     && facts.promises.time_proves_overwrite
+            }
+            Proof::DropBox => {
+                facts.publish == Publish::Acknowledged(Form::Dropped)
+                    && !matches!(facts.temporary, Temporary::Whole | Temporary::There)
             }
             Proof::Collected => {
                 let whole = match facts.publish {
@@ -343,7 +348,7 @@ fn vrd_02_not_visible_is_not_absent() {
         {
             let allowed = match by {
                 Proof::AcknowledgedAttempt | Proof::AcknowledgedKey => true,
-                Proof::Checksum => facts.baseline == Baseline::NotVisible,
+                Proof::Checksum | Proof::DropBox => facts.baseline == Baseline::NotVisible,
                 Proof::Listing | Proof::NameAndSize | Proof::NewerTime | Proof::Collected => false,
             };
             assert!(allowed, "{conclusion} of {facts:?}");

@@ -8,8 +8,8 @@ use anyhow::Context as _;
 use toml::{Table, Value};
 use uuid::Uuid;
 
+use super::access::Entries;
 use super::contract::Answers;
-use super::endpoint::Entries;
 use super::query::{ADDRESS_FILE, Query};
 use super::tenant::ChosenTenant;
 use crate::cli::arguments::pair;

@@ -29,9 +29,59 @@ pub(super) struct Answers {
     pub done_file: Option<String>,
     #[arg(long, help = AGREEMENT, value_name = "WORDS")]
     agreement: Option<String>,
+    /// For a server that cannot refuse an existing name: where it is agreed that only we write these names.
+    #[arg(long, value_name = "WHERE")]
+    sole_writer: Option<String>,
+    /// For a server that cannot rename: where it is agreed that they get a file only once it is closed.
+    #[arg(long, value_name = "WHERE")]
+    whole_at_close: Option<String>,
+    /// For a folder that shows nothing: where it is agreed that the server's yes counts as delivery.
+    #[arg(long, value_name = "WHERE")]
+    drop_box: Option<String>,
+    /// The only way to give a file its name, for a partner who watches for one.
+    #[arg(long, value_name = "METHOD", value_parser = ["link", "rename"])]
+    publish_by: Option<String>,
+    /// How long their scanner may hold an uploaded file, such as 10s.
+    #[arg(long, value_name = "TIME", value_parser = seconds)]
+    wait_before_publish: Option<u32>,
 }
 
 impl Answers {
+    /// Asks about the terms that the check's advice names, and answers with the options for those that stay open.
+    pub fn propose(&mut self, advice: &str, prompt: Prompt) -> anyhow::Result<Vec<String>> {
+        let mut open = Vec::new();
+        for ((term, fact), answer) in waybill_remote::OPENING_TERMS.into_iter().zip([
+            &mut self.sole_writer,
+            &mut self.whole_at_close,
+            &mut self.drop_box,
+        ]) {
+            if advice.contains(term) {
+                prompt.fill(
+                    answer,
+                    &format!(
+                        "This server needs the partner's word that {fact}. Where is that agreed? (Enter if nowhere)"
+                    ),
+                    |text| Ok(text.to_owned()),
+                )?;
+                open.extend(answer.is_none().then(|| format!("--{} WHERE", term.replace('_', "-"))));
+            }
+        }
+        Ok(open)
+    }
+
+    /// Those that most partners do not need, as far as they are given.
+    fn rare_terms(&self) -> impl Iterator<Item = (&'static str, Value)> {
+        [
+            ("sole_writer", &self.sole_writer),
+            ("whole_at_close", &self.whole_at_close),
+            ("drop_box", &self.drop_box),
+            ("publish_by", &self.publish_by),
+        ]
+        .into_iter()
+        .filter_map(|(key, answer)| Some((key, answer.clone()?.into())))
+        .chain(self.wait_before_publish.map(|seconds| ("wait_before_publish_seconds", seconds.into())))
+    }
+
     /// Asks what the options left open.
     pub fn complete(mut self, prompt: Prompt) -> anyhow::Result<Self> {
         prompt.say(
@@ -86,6 +136,7 @@ impl Answers {
                 None => format!("# {question}\n# {key}: not answered\n"),
             };
         }
+        text.extend(self.rare_terms().map(|(key, answer)| format!("{key} = {answer}\n")));
         if let Some(name) = &self.done_file {
             text += &format!("\n[[contract.auxiliary]]\nname = {}\ntrigger = true\n", Value::from(name.as_str()));
         }
@@ -96,7 +147,7 @@ impl Answers {
     pub fn summary(&self) -> String {
         let promised =
             self.terms().into_iter().filter(|(.., answer)| !matches!(answer, None | Some(Value::Boolean(false))));
-        let keys: Vec<&str> = promised.map(|(key, ..)| key).collect();
+        let keys: Vec<&str> = promised.map(|(key, ..)| key).chain(self.rare_terms().map(|(key, _)| key)).collect();
         if keys.is_empty() { "nothing; partner.toml lists the open questions".to_owned() } else { keys.join(", ") }
     }
 }

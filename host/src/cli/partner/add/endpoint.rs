@@ -1,19 +1,16 @@
 //! Where a new partner's files go: the address, the credential, and the host key that a person confirmed.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
-use anyhow::{Context as _, bail};
-use toml::Value;
+use anyhow::bail;
 use waybill_operations::{Message, OperationError};
 use waybill_remote::SessionLimits;
 use waybill_remote::sftp::host_key_fault;
 
+use super::access::{AccessOptions, Entries, absolute};
 use super::address::Address;
 use super::prompt::{Prompt, yes_or_no};
 use crate::cli::arguments::UsageError;
-
-/// Keys of a TOML table, in the order in which they are written.
-pub(super) type Entries = Vec<(&'static str, Value)>;
 
 #[derive(Debug, clap::Args)]
 pub(super) struct EndpointOptions {
@@ -31,10 +28,10 @@ pub(super) struct EndpointOptions {
     #[arg(long, value_name = "NAME", group = "login")]
     key_env: Option<String>,
     /// SFTP: the file with our password.
-    #[arg(long, value_name = "FILE", group = "login")]
+    #[arg(long, value_name = "FILE", group = "password")]
     password_file: Option<PathBuf>,
     /// SFTP: the environment variable with our password.
-    #[arg(long, value_name = "NAME", group = "login")]
+    #[arg(long, value_name = "NAME", group = "password")]
     password_env: Option<String>,
     /// Bucket: its region.
     #[arg(long)]
@@ -51,6 +48,8 @@ pub(super) struct EndpointOptions {
     /// Bucket: the certificate of the authority that signed the store's.
     #[arg(long, value_name = "FILE")]
     ca_file: Option<PathBuf>,
+    #[command(flatten, next_help_heading = "If the server needs more")]
+    access: AccessOptions,
 }
 
 impl EndpointOptions {
@@ -63,6 +62,10 @@ impl EndpointOptions {
                 match self.host_key.as_deref().map(host_key_fault) {
                     Some(None) => {}
                     Some(Some(why)) => bail!(UsageError(format!("--host-key {why}"))),
+                    None if self.access.known_hosts_file.is_some() => {}
+                    None if !self.access.is_plain() => bail!(UsageError(
+                        "with --proxy, --jump or --old-algorithms, give --host-key or --known-hosts-file".to_owned()
+                    )),
                     None if may_connect => self.host_key = Some(confirmed_host_key(&host, port, prompt).await?),
                     None => bail!(UsageError("--no-check needs --host-key".to_owned())),
                 }
@@ -80,7 +83,7 @@ impl EndpointOptions {
                     );
                 }
                 let mut entries = vec![("bucket", bucket.into()), ("prefix", prefix.into())];
-                if self.access_key_file.is_none() {
+                if self.access_key_file.is_none() && self.access.role.is_none() {
                     entries.push(("access_key_env", "AWS_ACCESS_KEY_ID".into()));
                     entries.push(("secret_key_env", "AWS_SECRET_ACCESS_KEY".into()));
                 }
@@ -107,6 +110,7 @@ impl EndpointOptions {
                 entries.push((key, absolute(&file)?));
             }
         }
+        entries.extend(self.access.entries()?);
         Ok(entries)
     }
 
@@ -135,12 +139,6 @@ fn existing_file(text: &str) -> Result<PathBuf, String> {
     if path.is_file() { Ok(path) } else { Err("there is no such file".to_owned()) }
 }
 
-/// A path that means the same wherever the host is started.
-pub(super) fn absolute(path: &Path) -> anyhow::Result<Value> {
-    let path = std::path::absolute(path)?;
-    Ok(path.to_str().with_context(|| format!("the path {} is not UTF-8", path.display()))?.into())
-}
-
 /// The key that the server presents, once a person has confirmed it. No credential is sent before that.
 async fn confirmed_host_key(host: &str, port: u16, prompt: Prompt) -> anyhow::Result<String> {
     let (fingerprint, line) =
@@ -162,6 +160,12 @@ async fn confirmed_host_key(host: &str, port: u16, prompt: Prompt) -> anyhow::Re
 /// A host's advice names keys of files that do not exist yet. This says which options make them.
 pub(super) fn in_terms_of_options(problem: &str) -> String {
     let option = [
+        ("`old_algorithms`", "--old-algorithms"),
+        ("`passphrase_file`", "--passphrase-file, or --jump-passphrase-file for the jump host"),
+        ("a staging folder", "--temporary-name 'FOLDER/{attempt}.part'"),
+        ("`fsync", "--no-fsync"),
+        ("jump host", "--jump and its options"),
+        ("the proxy", "--proxy"),
         ("`host_keys`", "--host-key"),
         ("`directory`", "--to; a directory below the login's own is written sftp://USER@HOST/~/DIRECTORY"),
         ("[names]", "--file-name or --temporary-name"),

@@ -3,6 +3,7 @@
 //! The bundle is put together under a hidden name, which hosts ignore, and gets its own only after the host's reader,
 //! the server, the query's database and a rehearsal have accepted it. It needs no database of Waybill's.
 
+mod access;
 mod address;
 mod bundle;
 mod contract;
@@ -72,7 +73,7 @@ impl Add {
         std::fs::create_dir_all(partners).with_context(cannot_write)?;
 
         refuse_existing(&self.name, config)?;
-        let draft = Draft {
+        let mut draft = Draft {
             id: Uuid::new_v4(),
             tenant: tenant::choose(partners, self.tenant.as_deref())?,
             endpoint: self.endpoint.complete(prompt, !self.no_check).await?,
@@ -84,11 +85,20 @@ impl Add {
         let hidden = tempfile::Builder::new().prefix(".new-").tempdir_in(partners).with_context(cannot_write)?;
         let staged = hidden.path().join(&draft.name);
         draft.write(&staged)?;
-        let (manifest, destination) = read_back(&staged)?;
+        let (mut manifest, destination) = read_back(&staged)?;
         let (mut findings, mut columns) = (Vec::new(), None);
         if !self.no_check {
             output.say(&format!("Checking {} with scratch files.", destination.endpoint))?;
-            findings = check_server(&destination, &manifest).await?;
+            let mut report = server_check::check_unrecorded(&destination, &manifest).await;
+            let advice = report.findings.iter().find(|one| one.about == "publish").and_then(|one| one.next.clone());
+            let (before, open) = (draft.contract.toml(), draft.contract.propose(&advice.unwrap_or_default(), prompt)?);
+            if draft.contract.toml() != before {
+                std::fs::remove_dir_all(&staged).with_context(cannot_write)?;
+                draft.write(&staged)?;
+                manifest = read_back(&staged)?.0;
+                report = server_check::check_unrecorded(&destination, &manifest).await;
+            }
+            findings = agreeing(report, &open)?;
             output.say(&findings_text(&findings))?;
             if let Some(query) = &draft.query {
                 columns = query.columns(&destination).await?;
@@ -141,14 +151,21 @@ fn read_back(bundle: &Path) -> anyhow::Result<(Manifest, Destination)> {
     examined.manifest.zip(examined.destinations.pop()).context("the new bundle has no destination")
 }
 
-async fn check_server(destination: &Destination, manifest: &Manifest) -> anyhow::Result<Vec<Finding>> {
-    let report = server_check::check_unrecorded(destination, manifest).await;
+fn agreeing(report: server_check::CheckReport, proposed: &[String]) -> anyhow::Result<Vec<Finding>> {
     let Some(kind) = report.refusal else { return Ok(report.findings) };
     let why = match &report.problem {
         Some(problem) => endpoint::in_terms_of_options(problem),
-        None => format!("the server does not do what this bundle needs:\n{}", findings_text(&report.findings)),
+        None => endpoint::in_terms_of_options(&format!(
+            "the server does not do what this bundle needs:\n{}",
+            findings_text(&report.findings)
+        )),
     };
-    let message = Message::new(format!("{why}\nNo bundle was written. --no-check writes it without this check."));
+    let next = if proposed.is_empty() {
+        "--no-check writes it without this check".to_owned()
+    } else {
+        format!("Once the partner agrees, repeat with {}", proposed.join(" "))
+    };
+    let message = Message::new(format!("{why}\nNo bundle was written. {next}."));
     let refuse = if kind == RefusalKind::TryAgain { OperationError::try_again } else { OperationError::conflict };
     Err(refuse(report.outcome, message).with("findings", json!(report.findings)).into())
 }

@@ -14,7 +14,7 @@ use waybill_service::app;
 use waybill_service::config::Config;
 use waybill_source::{Column, SourceError, check_query};
 
-use super::endpoint::absolute;
+use super::access::absolute;
 use super::prompt::{Prompt, yes_or_no};
 use crate::cli::arguments::UsageError;
 

@@ -67,6 +67,7 @@ fn fen_06_a_removal_proves_only_what_could_no_longer_have_been_published() {
                 Form::Rename { one_step: false }
                 | Form::Over { one_step: false }
                 | Form::ExclusiveCreate
+                | Form::Dropped
                 | Form::CreateWhole,
             )
             | Publish::NeverSent

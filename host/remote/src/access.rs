@@ -1,0 +1,55 @@
+//! How an endpoint is reached, beyond its address and its first secret. Secrets are references here too.
+
+use std::path::PathBuf;
+
+use serde::Deserialize;
+
+use crate::endpoint::{SecretRef, SftpEndpoint};
+
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Access {
+    /// To the jump host, if there is one.
+    pub proxy: Option<Proxy>,
+    pub jump: Option<(SftpEndpoint, SshOptions)>,
+    pub ssh: SshOptions,
+    pub without_fsync: bool,
+    pub bucket: BucketOptions,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct SshOptions {
+    /// Beside the key.
+    pub password: Option<SecretRef>,
+    pub passphrase: Option<SecretRef>,
+    pub certificate: Option<PathBuf>,
+    pub known_hosts: Option<PathBuf>,
+    pub old_algorithms: Vec<String>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Proxy {
+    /// Otherwise HTTP CONNECT.
+    pub is_socks: bool,
+    pub host: String,
+    pub port: u16,
+    pub login: Option<(String, SecretRef)>,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct BucketOptions {
+    /// In place of the endpoint's keys.
+    pub role: Option<RoleSource>,
+    pub session_token: Option<SecretRef>,
+    pub checksum: bool,
+    /// Sent with each new object.
+    pub headers: Vec<(&'static str, String)>,
+}
+
+/// Who hands out a role's credentials.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum RoleSource {
+    Instance,
+    Container,
+    WebIdentity,
+}

@@ -1,0 +1,73 @@
+//! The check's look at the folders. No scratch file goes into that of the final names: the partner may act on any.
+
+use std::os::unix::fs::MetadataExt as _;
+
+use waybill_rules::job::facts::Found;
+
+use crate::error::RemoteError;
+use crate::session::Session;
+
+/// Each is none if it depends on the delivery, and empty if it is the destination's directory.
+#[derive(Debug, Default)]
+pub struct Folders {
+    pub of_temporaries: Option<String>,
+    pub of_finals: Option<String>,
+    /// The setting `make_directories`.
+    pub may_make: bool,
+    /// Nothing makes the folder of the final names, and the server would show it.
+    pub must_exist: bool,
+}
+
+impl Folders {
+    pub(crate) async fn check(&self, session: &Session) -> Result<(), RemoteError> {
+        if session.creates_whole() {
+            return Ok(());
+        }
+        if let Some(folder) = self.of_temporaries.as_ref().filter(|folder| self.may_make && !folder.is_empty()) {
+            for end in folder.match_indices('/').map(|(at, _)| at).chain([folder.len()]) {
+                if is_absent(session, folder.split_at(end).0).await? {
+                    session.make_directory(folder.split_at(end).0).await?;
+                }
+            }
+        }
+        let Some(folder) = self.of_finals.as_ref().filter(|_| self.of_finals != self.of_temporaries) else {
+            return Ok(());
+        };
+        let wanting = |what: &str| {
+            Err(RemoteError::Refused {
+                code: None,
+                text: format!("the folder {folder:?} of the final names {what}, or correct [names] in partner.toml"),
+            })
+        };
+        if self.must_exist && !folder.is_empty() && is_absent(session, folder).await? {
+            return wanting("does not exist: have the partner create it");
+        }
+        if let Some(other) = &self.of_temporaries
+            && let (Some(one), Some(other)) = (file_system(session, folder).await, file_system(session, other).await)
+            && one != other
+        {
+            return wanting("is on another file system than the temporary ones: have the partner move it");
+        }
+        Ok(())
+    }
+}
+
+async fn is_absent(session: &Session, name: &str) -> Result<bool, RemoteError> {
+    session
+        .stat(name)
+        .await
+        .map(|found| found == Found::Absent)
+        .or_else(|error| if error.is_refusal() { Ok(false) } else { Err(error) })
+}
+
+/// Only where it is told, and no file can be moved between two. Other servers may copy it.
+async fn file_system(session: &Session, folder: &str) -> Option<u64> {
+    match session {
+        Session::Sftp(sftp) if session.server().banner.contains("OpenSSH") => sftp.file_system(folder).await.ok(),
+        Session::Directory(_) => {
+            let asked = tokio::fs::metadata(std::path::Path::new(&session.server().directory).join(folder));
+            Some(tokio::time::timeout(crate::limits::SessionLimits::default().request, asked).await.ok()?.ok()?.dev())
+        }
+        Session::Sftp(_) | Session::Objects(_) | Session::Recorded(_) => None,
+    }
+}

@@ -1,0 +1,47 @@
+//! A connection for one HTTP request. Until it stands, nothing was sent.
+
+use std::time::Duration;
+
+use hyper::client::conn::http1;
+use hyper_util::rt::TokioIo;
+use tokio::time::timeout;
+use tokio_rustls::rustls::pki_types::ServerName;
+
+use super::answers::Failure;
+use super::trust::Trust;
+use crate::access::Proxy;
+use crate::dial::dial;
+
+pub(super) async fn open<B>(
+    (host, port): (&str, u16),
+    trust: Option<&Trust>,
+    proxy: Option<&Proxy>,
+    within: Duration,
+) -> Result<http1::SendRequest<B>, Failure>
+where
+    B: hyper::body::Body<Data: Send, Error: std::error::Error + Send + Sync> + Send + 'static,
+{
+    let late = |what: &str| Failure::NotSent(format!("{what} did not end within {} s", within.as_secs_f32()));
+    let dialed = timeout(within, dial(host, port, proxy)).await.map_err(|_| late("connecting"))?;
+    let mut stream =
+        dialed.map_err(|error| if error.lasts { Failure::Unfit(error.why) } else { Failure::NotSent(error.why) })?;
+    if let Some(trust) = trust {
+        let name = ServerName::try_from(host.to_owned()).map_err(|error| Failure::NotSent(error.to_string()))?;
+        let secured =
+            timeout(within, trust.connector().connect(name, stream)).await.map_err(|_| late("setting up TLS"))?;
+        stream = Box::new(secured.map_err(|error| {
+            trust
+                .needs(&error, host)
+                .map_or_else(|| Failure::NotSent(format!("TLS could not be set up: {error}")), Failure::Unfit)
+        })?);
+    }
+    let (sender, connection) =
+        http1::handshake(TokioIo::new(stream)).await.map_err(|error| Failure::NotSent(error.to_string()))?;
+    // Carries the request and the answer, and ends with them.
+    tokio::spawn(async move {
+        if let Err(error) = connection.await {
+            tracing::debug!(%error, "a connection to an object store ended");
+        }
+    });
+    Ok(sender)
+}

@@ -1,0 +1,170 @@
+//! What signs a request: keys, read anew each time so that they can be rotated, or a role's from the library's providers.
+
+use std::sync::Arc;
+
+use futures::future::BoxFuture;
+use http_body_util::{BodyExt as _, Limited};
+use hyper::header::{CONTENT_LENGTH, HOST};
+use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey as Key, AwsCredential, AwsCredentialProvider};
+use object_store::client::{
+    HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService,
+};
+use object_store::{ClientOptions, RetryConfig};
+
+use super::answers::Failure;
+use super::connection;
+use super::trust::Trust;
+use crate::access::{Access, Proxy, RoleSource};
+use crate::endpoint::{ObjectsEndpoint, SecretRef};
+use crate::error::ConnectError;
+use crate::limits::SessionLimits;
+use crate::secret::{Secret, read_variable};
+
+pub(super) enum Credentials {
+    Keys { id: SecretRef, secret: SecretRef, token: Option<SecretRef> },
+    Role(AwsCredentialProvider),
+}
+
+impl Credentials {
+    pub fn of(endpoint: &ObjectsEndpoint, access: &Access) -> Result<Self, ConnectError> {
+        if let Some(source) = access.bucket.role {
+            return provider(source, endpoint, access)
+                .map(Self::Role)
+                .map_err(|why| ConnectError::Protocol { server: endpoint.server(), why });
+        }
+        let (id, secret, token) =
+            (endpoint.access_key.clone(), endpoint.secret_key.clone(), access.bucket.session_token.clone());
+        keys(&id, &secret, token.as_ref())?;
+        Ok(Self::Keys { id, secret, token })
+    }
+
+    pub async fn current(&self) -> Result<Arc<AwsCredential>, Failure> {
+        match self {
+            Self::Keys { id, secret, token } => {
+                keys(id, secret, token.as_ref()).map(Arc::new).map_err(|error| Failure::Unfit(error.to_string()))
+            }
+            // The library's errors can repeat an address that has the identity's token in it.
+            Self::Role(provider) => {
+                provider.get_credential().await.map_err(|error| match super::answers::failure(&error) {
+                    Some(Failure::NotSent(why)) => {
+                        Failure::NotSent(format!("the role's credentials did not come: {why}"))
+                    }
+                    Some(why) => Failure::Unfit(format!("the role's credentials were refused: {why}")),
+                    None => Failure::Unfit("the role's token file or its provider's answer cannot be read".to_owned()),
+                })
+            }
+        }
+    }
+}
+
+fn keys(id: &SecretRef, secret: &SecretRef, token: Option<&SecretRef>) -> Result<AwsCredential, ConnectError> {
+    Ok(AwsCredential { key_id: word(id)?, secret_key: word(secret)?, token: token.map(word).transpose()? })
+}
+
+/// A key is one word; a line break at its end is the editor's.
+fn word(secret: &SecretRef) -> Result<String, ConnectError> {
+    let (Secret::Password(text) | Secret::Key(text)) = secret.fetch()?;
+    let text = text.trim().to_owned();
+    if text.chars().all(|c| c.is_ascii_graphic()) {
+        return Ok(text);
+    }
+    Err(ConnectError::SecretMissing {
+        secret: secret.clone(),
+        why: "a key has no spaces or line breaks, but this has; put only the key there".to_owned(),
+    })
+}
+
+/// Only the source that was named: a missing variable is an error, where the library would ask the instance.
+fn provider(source: RoleSource, endpoint: &ObjectsEndpoint, access: &Access) -> Result<AwsCredentialProvider, String> {
+    const RELATIVE: &str = "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI";
+    let needed: &[(Key, &str)] = match source {
+        RoleSource::Instance => &[],
+        RoleSource::Container if read_variable(RELATIVE).is_ok() => &[(Key::ContainerCredentialsRelativeUri, RELATIVE)],
+        RoleSource::Container => &[
+            (Key::ContainerCredentialsFullUri, "AWS_CONTAINER_CREDENTIALS_FULL_URI"),
+            (Key::ContainerAuthorizationTokenFile, "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE"),
+        ],
+        RoleSource::WebIdentity => {
+            &[(Key::RoleArn, "AWS_ROLE_ARN"), (Key::WebIdentityTokenFile, "AWS_WEB_IDENTITY_TOKEN_FILE")]
+        }
+    };
+    let mut builder = AmazonS3Builder::new()
+        .with_bucket_name(&endpoint.bucket)
+        .with_region(&endpoint.region)
+        .with_retry(RetryConfig { max_retries: 0, ..RetryConfig::default() })
+        .with_http_connector(ProviderClient(access.proxy.clone().filter(|_| source == RoleSource::WebIdentity)));
+    for (key, name) in needed {
+        builder =
+            builder.with_config(*key, read_variable(name).map_err(|why| format!("its `role` needs {name}: {why}"))?);
+    }
+    for (key, name) in
+        [(Key::MetadataEndpoint, "AWS_EC2_METADATA_SERVICE_ENDPOINT"), (Key::StsEndpoint, "AWS_ENDPOINT_URL_STS")]
+    {
+        if let Ok(url) = read_variable(name) {
+            builder = builder.with_config(key, url.trim_end_matches('/'));
+        }
+    }
+    Ok(Arc::clone(builder.build().map_err(|error| error.to_string())?.credentials()))
+}
+
+/// Sends the providers' requests, none of which has a body.
+#[derive(Debug, Clone)]
+struct ProviderClient(Option<Proxy>);
+
+impl ProviderClient {
+    async fn exchange(&self, request: HttpRequest) -> Result<HttpResponse, Failure> {
+        let lost = |error: &dyn std::fmt::Display| Failure::NotSent(error.to_string());
+        let (mut parts, body) = request.into_parts();
+        let uri = std::mem::take(&mut parts.uri);
+        let (authority, path) = uri
+            .authority()
+            .zip(uri.path_and_query())
+            .ok_or_else(|| Failure::Unfit("its provider's address is no URL".to_owned()))?;
+        let trust =
+            (uri.scheme_str() == Some("https")).then(|| Trust::load(None)).transpose().map_err(Failure::Unfit)?;
+        let address = (
+            authority.host().trim_matches(['[', ']']),
+            uri.port_u16().unwrap_or(if trust.is_some() { 443 } else { 80 }),
+        );
+        parts.uri = path.clone().into();
+        parts
+            .headers
+            .extend([(HOST, authority.as_str().try_into().map_err(|error| lost(&error))?), (CONTENT_LENGTH, 0.into())]);
+        let mut sender =
+            connection::open(address, trust.as_ref(), self.0.as_ref(), SessionLimits::default().connect).await?;
+        let (parts, body) =
+            sender.send_request(HttpRequest::from_parts(parts, body)).await.map_err(|error| lost(&error))?.into_parts();
+        let body = Limited::new(body, 1 << 20).collect().await.map_err(|error| lost(&error))?.to_bytes();
+        let refusal =
+            || format!("{authority} answered {}", super::answers::Answered::read(parts.status.as_u16(), &body));
+        match parts.status.as_u16() {
+            200..300 => Ok(HttpResponse::from_parts(parts, body.into())),
+            408 | 429 | 500.. => Err(Failure::NotSent(refusal())),
+            _ => Err(Failure::Unfit(refusal())),
+        }
+    }
+}
+
+impl HttpConnector for ProviderClient {
+    fn connect(&self, _: &ClientOptions) -> object_store::Result<HttpClient> {
+        Ok(HttpClient::new(self.clone()))
+    }
+}
+
+impl HttpService for ProviderClient {
+    fn call<'client, 'called>(
+        &'client self,
+        request: HttpRequest,
+    ) -> BoxFuture<'called, Result<HttpResponse, HttpError>>
+    where
+        'client: 'called,
+        Self: 'called,
+    {
+        Box::pin(async {
+            let answer = tokio::time::timeout(SessionLimits::default().connect, self.exchange(request)).await;
+            answer
+                .unwrap_or_else(|_| Err(Failure::NotSent("its provider does not answer".to_owned())))
+                .map_err(|failure| HttpError::new(HttpErrorKind::Unknown, failure))
+        })
+    }
+}

@@ -1,0 +1,134 @@
+//! Listens to the SSH layer: the host key, what the server says, and the true cause of every end.
+
+use std::sync::{Arc, OnceLock};
+
+use russh::keys::{PublicKey, PublicKeyOrCertificate};
+use russh::{ChannelId, Disconnect, client};
+
+use super::pins::Pins;
+use crate::line::Line;
+
+#[derive(Default)]
+pub(super) struct Observed {
+    pub host_key: OnceLock<PublicKey>,
+    pub banner: OnceLock<String>,
+    /// The server ended the connection because of the login.
+    pub login_refused: OnceLock<()>,
+    /// The channel's first bytes, if they were no packet.
+    pub printed: OnceLock<Option<String>>,
+    pub complaint: OnceLock<String>,
+    pub exit_status: OnceLock<u32>,
+    notice: OnceLock<String>,
+}
+
+impl Observed {
+    /// What the server shows people before their login, as the end of a sentence.
+    pub fn notice(&self) -> String {
+        self.notice.get().map(|text| format!("; it says {text:?}")).unwrap_or_default()
+    }
+}
+
+pub(super) fn excerpt(bytes: &[u8]) -> String {
+    String::from_utf8_lossy(bytes).chars().take_while(|c| *c != '\0').take(300).collect::<String>().trim().to_owned()
+}
+
+pub(super) struct Listener {
+    pub line: Arc<Line>,
+    pub pins: Pins,
+    pub seen: Arc<Observed>,
+}
+
+impl client::Handler for Listener {
+    type Error = russh::Error;
+
+    async fn check_server_key(&mut self, presented: &PublicKeyOrCertificate) -> Result<bool, Self::Error> {
+        let key = presented.public_key();
+        let held = self.pins.hold(&key);
+        self.seen.host_key.get_or_init(|| key);
+        Ok(held)
+    }
+
+    async fn kex_done(
+        &mut self,
+        _shared_secret: Option<&[u8]>,
+        _names: &russh::Names,
+        session: &mut client::Session,
+    ) -> Result<(), Self::Error> {
+        self.seen.banner.get_or_init(|| String::from_utf8_lossy(session.remote_sshid()).trim_end().to_owned());
+        Ok(())
+    }
+
+    async fn auth_banner(&mut self, text: &str, _: &mut client::Session) -> Result<(), Self::Error> {
+        let text = self.seen.notice.get_or_init(|| excerpt(text.as_bytes()));
+        tracing::debug!(?text, "the server's login banner");
+        Ok(())
+    }
+
+    async fn data(&mut self, _: ChannelId, data: &[u8], _: &mut client::Session) -> Result<(), Self::Error> {
+        self.seen.printed.get_or_init(|| (!data.starts_with(&[0])).then(|| excerpt(data)));
+        Ok(())
+    }
+
+    async fn extended_data(
+        &mut self,
+        _: ChannelId,
+        _: u32,
+        data: &[u8],
+        _: &mut client::Session,
+    ) -> Result<(), Self::Error> {
+        self.seen.complaint.get_or_init(|| excerpt(data));
+        Ok(())
+    }
+
+    async fn channel_close(&mut self, _channel: ChannelId, _session: &mut client::Session) -> Result<(), Self::Error> {
+        self.line.fail("the server closed the SFTP channel");
+        Ok(())
+    }
+
+    async fn exit_status(
+        &mut self,
+        _channel: ChannelId,
+        status: u32,
+        _session: &mut client::Session,
+    ) -> Result<(), Self::Error> {
+        self.seen.exit_status.get_or_init(|| status);
+        self.line.fail(format!("the server's SFTP process ended with status {status}"));
+        Ok(())
+    }
+
+    async fn exit_signal(
+        &mut self,
+        _channel: ChannelId,
+        signal: russh::Sig,
+        _core_dumped: bool,
+        _message: &str,
+        _language: &str,
+        _session: &mut client::Session,
+    ) -> Result<(), Self::Error> {
+        self.line.fail(format!("the server's SFTP process was killed by the signal {signal:?}"));
+        Ok(())
+    }
+
+    async fn disconnected(&mut self, reason: client::DisconnectReason<Self::Error>) -> Result<(), Self::Error> {
+        match reason {
+            client::DisconnectReason::ReceivedDisconnect(goodbye) => {
+                let words: String = goodbye.message.chars().take(200).collect();
+                // OpenSSH has no code of its own for too many failures.
+                if matches!(goodbye.reason_code, Disconnect::NoMoreAuthMethodsAvailable | Disconnect::IllegalUserName)
+                    || words.to_lowercase().contains("authentication fail")
+                {
+                    self.seen.login_refused.get_or_init(|| ());
+                }
+                self.line.fail(format!("the server ended the connection ({:?}: {words:?})", goodbye.reason_code));
+                Ok(())
+            }
+            client::DisconnectReason::Error(error) => {
+                if matches!(error, russh::Error::NoAuthMethod) {
+                    self.seen.login_refused.get_or_init(|| ());
+                }
+                self.line.fail(format!("the connection was lost: {error}"));
+                Err(error)
+            }
+        }
+    }
+}

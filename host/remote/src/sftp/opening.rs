@@ -1,0 +1,49 @@
+//! What the steps of opening a connection share: their bound, and the words of their failures.
+
+use std::fmt::Display;
+use std::future::Future;
+
+use crate::access::SshOptions;
+use crate::endpoint::SftpEndpoint;
+use crate::error::ConnectError;
+use crate::limits::SessionLimits;
+
+pub(super) struct Opening<'a> {
+    pub endpoint: &'a SftpEndpoint,
+    pub options: &'a SshOptions,
+    pub limits: &'a SessionLimits,
+    pub is_jump: bool,
+}
+
+impl Opening<'_> {
+    pub async fn bounded<T>(&self, what: &str, step: impl Future<Output = T>) -> Result<T, ConnectError> {
+        tokio::time::timeout(self.limits.connect, step).await.map_err(|_| self.unreachable(self.late(what)))
+    }
+
+    /// Bounds a step whose failure means that the server cannot be reached.
+    pub async fn within<T, E: Display>(
+        &self,
+        what: &str,
+        step: impl Future<Output = Result<T, E>>,
+    ) -> Result<T, ConnectError> {
+        self.bounded(what, step)
+            .await?
+            .map_err(|error| self.unreachable(format!("waiting for {what} failed ({error})")))
+    }
+
+    pub fn server(&self) -> String {
+        format!("{}{}", if self.is_jump { "the jump host " } else { "" }, self.endpoint.server())
+    }
+
+    pub fn late(&self, what: &str) -> String {
+        format!("no response within {} s (waiting for {what})", self.limits.connect.as_secs())
+    }
+
+    pub fn unreachable(&self, why: String) -> ConnectError {
+        ConnectError::Unreachable { server: self.server(), why }
+    }
+
+    pub fn protocol(&self, why: impl Into<String>) -> ConnectError {
+        ConnectError::Protocol { server: self.server(), why: why.into() }
+    }
+}
