@@ -67,20 +67,22 @@ impl Lab {
         self.add(name, options).says(0, &[]);
         self.processes[0].logs(&format!("the bundle is served bundle=\"{name}\"")).await?;
         self.ok(&format!("waybill partner check {name}"));
-        let (job, waited) = self.send(name, name);
+        let (job, completed) = self.send(name, name).await?;
         let story = self.ok(&format!("waybill job explain {job}"));
-        anyhow::ensure!(waited, "{}", story.said);
+        anyhow::ensure!(completed, "{}", story.said);
         Ok(story)
     }
 
     /// The job's id, and whether it was completed.
-    pub fn send(&self, destination: &str, key: &str) -> (String, bool) {
+    pub async fn send(&self, destination: &str, key: &str) -> anyhow::Result<(String, bool)> {
         let create = format!("waybill job create --destination {destination} --key {key} --file content --json");
         let job = self.ok(&create).json()["job"].as_str().unwrap().to_owned();
-        let shown = self
-            .ok(&format!("/usr/bin/timeout 90 waybill job watch {job} >&2 || true; waybill job show {job} --json"))
-            .json();
-        (job, shown["state"] == "Completed")
+        let ended = wait::until("the job's end", async || {
+            tokio::time::sleep(std::time::Duration::from_millis(200)).await;
+            let state = self.ok(&format!("waybill job show {job} --json")).json()["state"].take();
+            Ok(["Queued", "Running", "Delivering"].iter().all(|open| state != *open).then_some(state == "Completed"))
+        });
+        ended.await.map(|completed| (job, completed))
     }
 
     /// The same, judged by the server's own folder.

@@ -56,7 +56,7 @@ async fn a_login_that_fails_has_its_true_cause_and_class() -> anyhow::Result<()>
     lab.add("no", &account("expired")).says(4, &["the password has expired", "Call the help desk"]);
     for (command, cause) in [
         ("echo Welcome; exec /usr/lib/openssh/sftp-server", "prints text before SFTP begins: \"Welcome\""),
-        ("echo Locked >&2; exit 1", "saying \"Locked\""),
+        ("exit 1", "ended with status 1"),
     ] {
         let account = lab.sshd(&format!("-o 'ForceCommand {command}'"), "").await?;
         lab.add("no", &at(&account, "--key-file key")).says(4, &[cause]);

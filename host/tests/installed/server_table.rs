@@ -1,7 +1,9 @@
 //! The table of `docs/servers.md`: `sftp` puts a file, and then Waybill delivers one there.
 
 use waybill_tests::partner_server::{PartnerServer, Product};
+use waybill_tests::sftp_server::{Action, Fault, When};
 
+use super::acme::Acme;
 use super::lab::{Lab, at};
 use super::service::is_current;
 use super::site::{Site, repository};
@@ -24,7 +26,7 @@ async fn row(lab: &Lab, server: &str, (account, login, sftp): (&str, &str, &str)
     }
     let story = lab.arrives(&name, &at(account, &format!("{login} {terms}"))).await?.said;
     assert_eq!(story.contains("weaker:"), terms.contains("mail"), "{story}");
-    assert!(!lab.send(&name, &format!("{name}-taken")).1);
+    assert!(!lab.send(&name, &format!("{name}-taken")).await?.1);
     lab.ok(&format!("/usr/bin/cmp ask files/{name}-taken.dat"));
     let recorded = |key: &str| {
         let sql = format!(
@@ -147,5 +149,27 @@ async fn a_watcher_hears_of_the_file_and_the_final_folder_is_checked() -> anyhow
     assert!(!lab.arrives("far", &at(&account, options)).await?.said.contains("hard link"));
     lab.ok("/usr/bin/sed -i 's,{key}.dat,inbox/&,; /make_directories/d; s/^revision = 1/revision = 2/' partners/far/partner.toml");
     lab.run("waybill partner check far").says(4, &["\"inbox\" of the final names does not exist"]);
+    lab.run("/usr/bin/ln -s /dev files/inbox; waybill partner check far").says(4, &["on another file system"]);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn half_a_file_is_never_closed_where_the_close_publishes() -> anyhow::Result<()> {
+    let acme = Acme::new(&["whole_at_close = 'mail'"]).await?;
+    let _host = acme.host().await?;
+    acme.server.once(When::Before, Action::Write, Fault::refuse(4, "full"));
+    acme.becomes(&acme.create("a"), "OutcomeUnknown").await?;
+    assert_eq!((acme.publishes("a"), acme.server.appearances("/a.csv").len()), (1, 0));
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn the_checksum_is_kept_when_the_close_of_the_read_back_is_not_answered() -> anyhow::Result<()> {
+    let acme = Acme::new(&[]).await?;
+    let _host = acme.host().await?;
+    acme.server.hook(|event| {
+        (event.when == When::After && event.action == Action::Close && event.path == "/a.csv").then_some(Fault::Hang)
+    });
+    acme.explain(&acme.delivered("a").await?).says(0, &["checksum"]);
     Ok(())
 }
