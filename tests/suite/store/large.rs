@@ -22,7 +22,9 @@ async fn nor_do_they_at_ten_million_jobs() -> anyhow::Result<()> {
 async fn measure(world: &World, jobs: u32) -> anyhow::Result<()> {
     let mut connection = world.database.admin().await?.acquire().await?.detach();
     let mut run = async |sql: String| connection.fetch_all(AssertSqlSafe(sql)).await;
-    run(include_str!("large.sql").replace(":jobs", &jobs.to_string()) + "SET jit = off").await?;
+    run(include_str!("large.sql").replace(":jobs", &jobs.to_string())
+        + "SET jit = off; SET max_parallel_workers_per_gather = 0")
+    .await?;
     let (tenant, served) = (world.tenant, format!("'{{{}}}'", world.destination));
     let list = |filter: &str| format!("'{tenant}', {filter}, NULL, NULL, NULL, 50, NULL, NULL, NULL, NULL, NULL, NULL");
     let mut too_many = Vec::new();

@@ -124,9 +124,10 @@ async fn prepare_session(
     // Set for the session even where it is right already, so that a reload of the server's settings cannot weaken it.
     const DURABLE: &str = "SELECT set_config('synchronous_commit', \
         CASE current_setting('synchronous_commit') WHEN 'remote_apply' THEN 'remote_apply' ELSE 'on' END, false)";
-    // No statement here runs long enough to gain by being compiled.
+    // No statement here runs long enough to gain by being compiled, or by parallel workers.
     let settings = format!(
         "SET default_transaction_isolation = 'read committed'; SET statement_timeout = {}; SET jit = off; \
+         SET max_parallel_workers_per_gather = 0; \
          SET idle_in_transaction_session_timeout = '30s'; SET timezone = 'UTC'; {DURABLE}",
         statement_timeout.as_millis()
     );

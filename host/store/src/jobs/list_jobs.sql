@@ -6,8 +6,10 @@ WITH matching AS NOT MATERIALIZED (
       AND (cardinality($2::text[]) = 0 OR status = ANY($2))
       AND (cardinality($3::uuid[]) = 0 OR destination_id = ANY($3))
       AND ($5::text IS NULL OR created_by = $5)
-      AND (created_at, id) < (coalesce($6::timestamptz, 'infinity'), coalesce($7::uuid, $1))
-      AND created_at >= coalesce($9::timestamptz, '-infinity') AND created_at < coalesce($10::timestamptz, 'infinity')),
+      -- The cursor and `before` as one bound, at which the scan begins.
+      AND (created_at, id) < (least($6::timestamptz, $10::timestamptz, 'infinity'),
+                              CASE WHEN $6 < coalesce($10, 'infinity') THEN $7::uuid ELSE '00000000-0000-0000-0000-000000000000' END)
+      AND created_at >= coalesce($9::timestamptz, '-infinity')),
 named AS (
     SELECT id FROM export_jobs WHERE tenant_id = $1 AND delivery_key = $11
     UNION ALL
