@@ -36,8 +36,8 @@ link=$(grep -o 'http[^ ]*/login/link[^ ]*' host.log)
 curl -fsS -c cookies "$link"
 job=$(psql -At "$database" -c "SELECT id FROM export_jobs WHERE delivery_key = 'model'")
 for page in "jobs/$job" jobs 'jobs?q=partner:acme+before:200d' 'jobs?q=state:unknown' 'jobs?q=copy-500000' ''; do
-    for _ in {1..40}; do
+    for _ in {1..200}; do
         curl -fsS -b cookies -o /dev/null -w '%{time_total}\n' "${link%login*}$page"
-    done | sort -n | awk -v page="/$page" 'NR == 20 { median = $1 }
-        NR == 38 { printf "%.2f of the limit  p95 %3.0f ms  median %3.0f ms  %s\n", $1 / 0.05, $1 * 1000, median * 1000, page }'
+    done | sort -n | awk -v page="/$page" 'NR == 100 { median = $1 }
+        NR == 190 { printf "%.2f of the limit  p95 %3.0f ms  median %3.0f ms  %s\n", $1 / 0.05, $1 * 1000, median * 1000, page }'
 done
