@@ -51,7 +51,7 @@ mod tests {
     fn a_wrong_template_is_refused_with_what_is_known() {
         assert!(final_name(&job(&[])).unwrap_err().reason().contains("\"name\" is missing"));
         let failure = final_name(&job(&[("name", "{attempt}.csv")])).unwrap_err();
-        assert!(failure.reason().ends_with("known are {key}, {date}, {tenant}"), "{failure:?}");
+        assert!(failure.reason().ends_with("known are {key}, {tenant}, {date}, {time}, {serial}"), "{failure:?}");
     }
 
     #[test]
