@@ -2,7 +2,7 @@
 SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := help
-.PHONY: help demo test check mutants-sql services plugins prepare lint clean-services package package-check hosts-check scale-check bench-api bench-build bench-console screenshots
+.PHONY: help demo test check mutants-sql services plugins prepare lint clean-services package package-check crash-matrix chaos fuzz scale-check bench bench-quick bench-api bench-console screenshots
 
 help: ## This list.
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## (.*)/  make \1|\2/' | column -t -s '|'
@@ -24,13 +24,24 @@ package: ## A Debian package, in target/package.
 package-check: package ## Installs it in a new Debian root, and delivers a file there. Needs root.
 	@deploy/package-check.sh
 
-hosts-check: ## Three hosts deliver 2,000 jobs under faults, once with each broker.
-	@tests/setup.sh packages
-	@cargo nextest run --release --profile long --run-ignored only --no-capture hosts_check::
+crash-matrix: ## Every point of a delivery with kill, freeze and cut. About 10 minutes.
+	@tests/long.sh --run-ignored only del_11_every_cell
+
+chaos: ## Three hosts under random clients and faults, with SEED=1 for MINUTES=20. Needs root.
+	@CHAOS_SEED=$(or $(SEED),1) CHAOS_MINUTES=$(or $(MINUTES),20) tests/long.sh proof::chaos::
+
+fuzz: ## Our five parsers on random input, each for MINUTES=1, from a new SEED.
+	@FUZZ_SEED=$(or $(SEED),$$SRANDOM) FUZZ_SECONDS=$$((60 * $(or $(MINUTES),1))) tests/long.sh fuzz::
 
 scale-check: ## The pages that the frequent statements read at ten million jobs.
-	@tests/setup.sh packages
-	@cargo nextest run --release --profile long --run-ignored only --no-capture store::large::
+	@tests/long.sh --run-ignored only store::large::
+
+bench: ## All of docs/benchmarks.md, or some groups: ARGUMENTS="files rows". About 25 minutes.
+	@tests/setup.sh
+	@tests/bench/run.sh $(ARGUMENTS)
+
+bench-quick: ## The same at small sizes, in five minutes.
+	@tests/bench/run.sh --quick $(ARGUMENTS)
 
 bench-api: ## Creations a second over HTTP, beside pgbench.
 	@cargo build --release --bin waybill
@@ -43,10 +54,6 @@ bench-console: ## Pages at a million jobs, beside their limit.
 screenshots: ## Pictures of every page in target/screenshots, and those of docs/console.md.
 	@SCREENSHOTS=$$PWD/target/screenshots tests/installed.sh
 	@cp target/screenshots/{overview,job}-light.png docs/pictures/
-
-bench-build: ## A million rows to CSV, beside psql's COPY.
-	@cargo build --release --bin waybill
-	@tests/bench/build.sh
 
 mutants-sql: ## Takes each predicate of each SQL statement out and expects a test to fail. Long; goes on where it stopped.
 	@tests/setup.sh
@@ -67,12 +74,15 @@ prepare: ## Checks every SQL statement against the schema of migrations/ and wri
 lint: ## Formatting and lints; nothing is changed.
 	@cargo fmt --all --check
 	@cargo clippy --release --all-targets -- -D warnings
+	@cargo clippy --release -p waybill -p waybill-tests -p bench-probe --example bench-probe -- -D warnings
 	@plugins/lint.sh
 	@shellcheck .ci/run tests/*.sh tests/bench/*.sh plugins/*.sh host/console/vendor/*.sh deploy/*.sh deploy/debian/{postinst,prerm,waybill-admin}
 	@promtool check rules deploy/alerts.yml
 	@tests/setup.sh tools
-	@target/tools/python/bin/ruff check --quiet --no-cache tests/tools tests/servers plugins/python/*.py
-	@target/tools/node/node_modules/.bin/biome lint --error-on-warnings tests/tools plugins/javascript/*.js
+	@target/tools/python/bin/ruff check --quiet --no-cache tests/bench tests/tools tests/servers plugins/python/*.py
+	@tests/setup.sh bench
+	@target/bench/python/bin/mypy --cache-dir target/bench/mypy --disallow-untyped-defs tests/bench
+	@target/tools/node/node_modules/.bin/biome lint --error-on-warnings tests/bench tests/tools plugins/javascript/*.js
 	@target/tools/node/node_modules/.bin/biome check --error-on-warnings host/console/assets tests/tools/{browser,flows}.js
 	@target/tools/node/node_modules/.bin/tsc --noEmit --allowJs --checkJs --strict --target es2022 --module es2022 host/console/assets/*.{js,ts}
 

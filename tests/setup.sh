@@ -6,6 +6,7 @@
 #   tests/setup.sh plugins    only the plugins, into target/plugins
 #   tests/setup.sh servers    only the servers that are Python packages, into target/servers
 #   tests/setup.sh tools      only the linters, the fuzzer and the provider of sign-ins, into target/tools
+#   tests/setup.sh bench      only the benchmarks' peers, into target/bench
 #   tests/setup.sh newest     prints where the newest PostgreSQL is, for TEST_POSTGRES; it needs micromamba
 #   tests/setup.sh services   starts the tests' PostgreSQL, if it does not run
 #   tests/setup.sh stop       stops it
@@ -139,15 +140,15 @@ seaweedfs() {
 }
 
 tools() {
-    python_packages tools
-    local directory=target/tools/node
+    python_packages "$1"
+    local directory=target/$1/node
     mkdir -p "$directory"
-    cp tests/tools/{*.js,package*.json} "$directory"
+    cp "tests/$1"/{*.js,package*.json} "$directory"
     ln -sf "$(PATH=$PWD/target/node:$PATH node --print process.execPath)" "$directory/node"
-    if cmp -s tests/tools/package-lock.json "$directory/complete"; then return; fi
-    step "installing tests/tools/package.json into $directory"
+    if cmp -s "tests/$1/package-lock.json" "$directory/complete"; then return; fi
+    step "installing tests/$1/package.json into $directory"
     npm ci --silent --ignore-scripts --no-audit --no-fund --prefix "$directory" >&2
-    cp tests/tools/package-lock.json "$directory/complete"
+    cp "tests/$1/package-lock.json" "$directory/complete"
 }
 
 # Outside the repository, which the server's account may be unable to enter.
@@ -304,16 +305,16 @@ schema() {
 }
 
 case "${1:-all}" in
-    all) packages; python_packages servers; plugins; tools ;;
+    all) packages; python_packages servers; plugins; tools tools ;;
     packages) packages ;;
     plugins) plugins ;;
     servers) python_packages servers ;;
     seaweedfs) seaweedfs ;;
-    tools) tools ;;
+    tools | bench) tools "$1" ;;
     newest) conda_package postgresql 18 ;;
     services) start_services ;;
     stop) stop_services ;;
     clean) clean_services ;;
     schema) schema ;;
-    *) fail "unknown: $1 (packages, plugins, servers, tools, newest, seaweedfs, services, stop, clean, schema, or nothing for all set-up)" ;;
+    *) fail "unknown: $1 (packages, plugins, servers, tools, bench, newest, seaweedfs, services, stop, clean, schema, or nothing for all set-up)" ;;
 esac

@@ -115,6 +115,16 @@ impl Server {
         Ok(i64::from_str_radix(name.get(..8).unwrap_or_default(), 16)?)
     }
 
+    /// Kills one of its processes. It then ends all others, and recovers from its log.
+    pub async fn crash(&self) -> anyhow::Result<()> {
+        let mut connection = self.maintenance().await?;
+        let pid = sqlx::query_scalar("SELECT pg_backend_pid()").fetch_one(&mut connection).await?;
+        Ok(rustix::process::kill_process(
+            rustix::process::Pid::from_raw(pid).context("a process id")?,
+            rustix::process::Signal::KILL,
+        )?)
+    }
+
     fn address(&self) -> &Address {
         self.postgres.address()
     }

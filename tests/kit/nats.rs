@@ -44,6 +44,13 @@ impl NatsServer {
         self.restart_with("-js=false").await
     }
 
+    /// As on a new machine.
+    pub async fn restart_empty(&mut self) -> anyhow::Result<()> {
+        self.kill().await?;
+        self.directory = TestDirectory::new("nats")?;
+        self.restart().await
+    }
+
     async fn restart_with(&mut self, jetstream: &str) -> anyhow::Result<()> {
         self.kill().await?;
         let mut command = bound_to_the_test("/usr/sbin/nats-server");

@@ -15,6 +15,7 @@ mod bad_input;
 mod broker;
 mod conventions;
 mod delivery;
+mod fuzz;
 mod kit;
 mod languages;
 mod lost;

@@ -40,7 +40,10 @@ pub(super) async fn take(
     let acknowledgments = final_look::acknowledgments_there(context, session, &prepared.names).await;
     // The plugin is asked without a way to stop it: from here on a stop request is too late.
     let asked = CancellationToken::new();
-    let reader = Reader::new(session.clone(), Arc::clone(&prepared.names), asked.clone());
+    let reader = waybill_remote::reader_after(
+        &seen.look.found,
+        Reader::new(session.clone(), Arc::clone(&prepared.names), asked.clone()),
+    );
     let (name, handed) = (&prepared.expected.name, &prepared.handed);
     let reported = context.bundle.baseline(&context.destination, &context.job, name, reader, handed, &asked).await.ok();
     for difference in reported.iter().flat_map(|reported| differences::of_listing(&seen.look, reported)) {

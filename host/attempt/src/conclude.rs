@@ -38,23 +38,29 @@ pub(super) async fn conclude(
 ) -> (End, Option<Leftover>) {
     let same_session = looks.same_session;
     final_look::add_to(&mut receipt, looks);
-    let history = record.history(&prepared.place).await.unwrap_or_else(|_| KeyHistory::unreadable());
     let contract = &context.bundle.manifest.contract;
     let publish = sending.publish.as_ref().map(|(form, answer)| (*form, answer));
     let evidence = [baseline.evidence.as_slice(), &[Evidence::Receipt(receipt.clone())]].concat();
-    let facts = compare::facts(&OnRecord {
-        expected: &prepared.expected,
-        key: &context.job.delivery_key,
-        attempt: &context.job.attempt.to_string(),
-        contract,
-        publish: compare::publish_of_the_attempt(publish, contract),
-        evidence: &evidence,
-        others: &history.others,
-        attempts_past_the_fence: history.past_fence,
-        looked_after: waited.since_began,
-        looked_since_answer: waited.since_answer,
-    });
-    let mut conclusion = conclude_own(&facts, receipt.call.is_some());
+    let verdict = |history: KeyHistory| {
+        let facts = compare::facts(&OnRecord {
+            expected: &prepared.expected,
+            key: &context.job.delivery_key,
+            attempt: &context.job.attempt.to_string(),
+            contract,
+            publish: compare::publish_of_the_attempt(publish, contract),
+            evidence: &evidence,
+            others: &history.others,
+            attempts_past_the_fence: history.past_fence,
+            looked_after: waited.since_began,
+            looked_since_answer: waited.since_answer,
+        });
+        conclude_own(&facts, receipt.call.is_some())
+    };
+    // What is Completed beside the worst of other attempts is so beside any, and then their record is not read.
+    let mut conclusion = verdict(KeyHistory::unreadable());
+    if !(matches!(conclusion, Conclusion::Completed(_)) && receipt.acknowledgments.is_empty()) {
+        conclusion = verdict(record.history(&prepared.place).await.unwrap_or_else(|_| KeyHistory::unreadable()));
+    }
     let gone = receipt.temporary.as_ref().filter(|look| look.found == Found::Absent && !contract.is_hidden());
     match (upload_result(writer), gone) {
         // The server took all of it, and we neither published nor removed it.
@@ -97,10 +103,12 @@ pub(super) async fn conclude(
     for difference in &receipt.differences {
         tracing::warn!(job = %context.job.id, attempt = %context.job.attempt, difference, "the plugin's receipt differs from what the host saw");
     }
-    if let Err(error) = record.append(&Evidence::Receipt(receipt)).await {
+    let (receipt, completed) = (Evidence::Receipt(receipt), matches!(conclusion, Conclusion::Completed(_)));
+    let recorded = if completed { record.append_before_end(&receipt) } else { record.append(&receipt) };
+    if let Err(error) = recorded.await {
         // The conclusion stands on evidence. Where that cannot be kept, recovery looks for itself.
         tracing::error!(job = %context.job.id, attempt = %context.job.attempt, %error, "the receipt could not be recorded");
-        if matches!(conclusion, Conclusion::Completed(_)) {
+        if completed {
             return (End::Nothing { why: error.to_string() }, None);
         }
     }

@@ -35,6 +35,11 @@ pub trait Record: Fence + Journal {
     fn renew_now(&self) -> BoxFuture<'_, bool>;
     /// Appends evidence of this attempt, whoever owns the job now.
     fn append<'a>(&'a self, evidence: &'a Evidence) -> BoxFuture<'a, Result<(), NotRecorded>>;
+
+    /// The receipt of a delivery that is about to end as Completed. It may share the commit of that end.
+    fn append_before_end<'a>(&'a self, receipt: &'a Evidence) -> BoxFuture<'a, Result<(), NotRecorded>> {
+        self.append(receipt)
+    }
     /// What is recorded about the other attempts of this delivery key, or of the reused name in this place.
     fn history<'a>(&'a self, place: &'a FinalNameLocation) -> BoxFuture<'a, Result<KeyHistory, NotRecorded>>;
     /// What is recorded of a replacement's original, if it was ever authorized; `None` on an original.

@@ -20,7 +20,7 @@ use waybill_plugin::JobInputs;
 use waybill_remote::{Check, Journal, ServerFacts};
 use waybill_rules::export_size::Size;
 use waybill_rules::job::contract::Contract;
-use waybill_rules::job::evidence::{Answer, Evidence, PublishForm};
+use waybill_rules::job::evidence::{Answer, Evidence, PublishForm, Receipt};
 use waybill_rules::job::facts::FileFacts;
 use waybill_rules::job::on_record::{AttemptOnRecord, KeyHistory, NameHolder};
 use waybill_spool::Spool;
@@ -83,6 +83,8 @@ pub struct JobRecord {
     pub original_delivered: AtomicBool,
     /// The publish's answer, while it is not known to be on record.
     pub unrecorded: Mutex<Option<Evidence>>,
+    /// Recorded together with the end.
+    pub receipt: std::sync::OnceLock<Evidence>,
 }
 
 impl Journal for JobRecord {
@@ -154,6 +156,16 @@ impl Record for JobRecord {
                 *unrecorded = None;
             }
             self.keep(evidence).await
+        })
+    }
+
+    fn append_before_end<'a>(&'a self, receipt: &'a Evidence) -> BoxFuture<'a, Result<(), NotRecorded>> {
+        Box::pin(async move {
+            if self.unrecorded.lock().await.is_some() || receipt.look().is_some_and(Receipt::may_show_a_leftover) {
+                return self.append(receipt).await;
+            }
+            self.receipt.get_or_init(|| receipt.clone());
+            Ok(())
         })
     }
 

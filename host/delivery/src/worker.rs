@@ -283,7 +283,7 @@ impl Shared {
                 let is_probe = policy::is_probe(&facts);
                 let Some(served) = served else { return Next::HandBack(LOOK_AGAIN) };
                 // Nothing is claimed that could not be built here: the job keeps its attempts, and another host may take it.
-                if let Err(error) = self.means.spool.create(0) {
+                if let Err(error) = waybill_spool::check(&self.means.spool) {
                     tracing::error!(error = chain(&error), "this host takes no jobs until its spool can be used");
                     return Next::HandBack(PROBE_AGAIN);
                 }
@@ -407,6 +407,7 @@ impl Shared {
             fence_asked: false.into(),
             leftover: false.into(),
             original_delivered: false.into(),
+            receipt: std::sync::OnceLock::new(),
             unrecorded: tokio::sync::Mutex::default(),
         });
         let work = AttemptContext { job, bundle, destination, means: self.means.clone(), stop: stop.clone() };

@@ -307,9 +307,12 @@ fn destination(one: WrittenDestination, at: &At<'_>, shared: &Shared<'_>) -> Res
         queries: queries.keys().cloned().collect(),
         digests,
         source: Arc::new(
-            waybill_source::in_time_zone(Queries::new(one.tenant, queries), time_zone)
-                .without_tenant(unfiltered)
-                .within(shared.manifest.limits.build()),
+            waybill_source::in_time_zone(
+                waybill_source::one_for_each_build(Queries::new(one.tenant, queries), opens_one_query(shared.manifest)),
+                time_zone,
+            )
+            .without_tenant(unfiltered)
+            .within(shared.manifest.limits.build()),
         ),
         meter: None,
         ready: None,
@@ -414,6 +417,11 @@ pub fn check_plan(manifest: &Manifest, destination: &Destination) -> waybill_rem
         folders,
         wait_before_publish: contract.wait_before_publish.unwrap_or_default(),
     }
+}
+
+fn opens_one_query(manifest: &Manifest) -> bool {
+    crate::builtin_of(&manifest.builder)
+        .is_some_and(|builtin| ["csv", "xml", "json-lines", "fixed-width", "openpgp"].contains(&builtin.name))
 }
 
 #[cfg(test)]

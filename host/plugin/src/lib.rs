@@ -40,6 +40,7 @@ mod exception;
 mod files;
 mod job_inputs;
 mod limits;
+mod linked;
 mod manifest;
 mod manifest_files;
 mod measure;

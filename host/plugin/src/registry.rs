@@ -29,6 +29,7 @@ use super::part::Part;
 use super::worlds::{State, link, wasi};
 use super::{engine, versions};
 use crate::declarations::Declarations;
+use crate::linked::Linked;
 use crate::settings_check::{self, Sources};
 
 /// How far compiling stands back behind everything else that the host does.
@@ -58,6 +59,8 @@ pub struct Plugins {
 struct SharedParts {
     engine: Engine,
     cache: Cache,
+    builders: Linked<dyn versions::BuilderWorld>,
+    destinations: Linked<dyn versions::DestinationWorld>,
     compilers: rayon::ThreadPool,
     most: Option<Limits>,
 }
@@ -78,7 +81,16 @@ impl Plugins {
         let engine = engine::start()?;
         let cache = Cache::open(&settings.cache_dir)?;
         let compilers = compilers().map_err(PluginError::Compilers)?;
-        Ok(Self { shared: Arc::new(SharedParts { engine, cache, compilers, most: settings.most }) })
+        Ok(Self {
+            shared: Arc::new(SharedParts {
+                engine,
+                cache,
+                builders: Linked::new(),
+                destinations: Linked::new(),
+                compilers,
+                most: settings.most,
+            }),
+        })
     }
 
     /// Reads one bundle. For JavaScript and Python compiling takes some seconds to two minutes, by the machine.
@@ -207,26 +219,28 @@ fn load_bundle(
         None => Vec::new(),
     };
 
-    let builder = match builder {
-        None => None,
-        Some(read) => {
-            let (compiled, version) = read.compile(shared, Part::Builder, name, compiling)?;
-            let prepared = shared
-                .linker(&compiled, Part::Builder, version)
-                .and_then(|linker| versions::builder(version, linker.instantiate_pre(&compiled)?));
-            Some(prepared.map_err(|error| types_differ(&manifest.builder, Part::Builder, &error))?)
-        }
-    };
-    let destination = match destination {
-        None => None,
-        Some(read) => {
-            let (compiled, version) = read.compile(shared, Part::Destination, name, compiling)?;
-            let prepared = shared
-                .linker(&compiled, Part::Destination, version)
-                .and_then(|linker| versions::destination(version, linker.instantiate_pre(&compiled)?));
-            Some(prepared.map_err(|error| types_differ(&manifest.destination, Part::Destination, &error))?)
-        }
-    };
+    let builder = builder
+        .map(|read| {
+            shared.builders.get_or_link(read.sha256, || {
+                let (compiled, version) = read.compile(shared, Part::Builder, name, compiling)?;
+                let prepared = shared
+                    .linker(&compiled, Part::Builder, version)
+                    .and_then(|linker| versions::builder(version, linker.instantiate_pre(&compiled)?));
+                prepared.map_err(|error| types_differ(&manifest.builder, Part::Builder, &error))
+            })
+        })
+        .transpose()?;
+    let destination = destination
+        .map(|read| {
+            shared.destinations.get_or_link(read.sha256, || {
+                let (compiled, version) = read.compile(shared, Part::Destination, name, compiling)?;
+                let prepared = shared
+                    .linker(&compiled, Part::Destination, version)
+                    .and_then(|linker| versions::destination(version, linker.instantiate_pre(&compiled)?));
+                prepared.map_err(|error| types_differ(&manifest.destination, Part::Destination, &error))
+            })
+        })
+        .transpose()?;
     let bundle = Bundle {
         directory: name.to_owned(),
         partner: manifest.partner.clone(),

@@ -70,9 +70,12 @@ impl Bundle {
     /// it is used: no settings, no queries, no rules.
     pub fn addresses_in(&self, file: &Path) -> Result<Vec<Address>, BundleError> {
         let refused = |fault| BundleError { bundle: self.directory.clone(), fault };
-        let text = std::fs::read(file).and_then(waybill_rules::text::from_file).map_err(|error| {
-            refused(BundleFault::Unreadable { file: file.display().to_string(), why: error.to_string() })
-        })?;
+        let text = std::fs::File::open(file)
+            .and_then(waybill_rules::text::bounded)
+            .and_then(waybill_rules::text::from_file)
+            .map_err(|error| {
+                refused(BundleFault::Unreadable { file: file.display().to_string(), why: error.to_string() })
+            })?;
         let none = Sha256([0; 32]);
         let directory = file.parent().unwrap_or(Path::new("."));
         let shared =

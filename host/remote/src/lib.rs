@@ -59,7 +59,7 @@ pub use look::look;
 pub use names::{AuxiliaryName, Names};
 pub use objects::StoreAddress;
 pub use prove::{Proof, ScratchNames, Shown, prove};
-pub use reader::Reader;
+pub use reader::{Reader, reader_after};
 pub use secret::read_secret;
 pub use server_facts::ServerFacts;
 pub use session::{Session, connect};

@@ -24,12 +24,14 @@ pub struct Reader {
     names: Arc<Names>,
     stop: CancellationToken,
     let_down: Arc<AtomicBool>,
+    /// The host has just seen that the final name is free.
+    seen_free: Arc<AtomicBool>,
 }
 
 impl Reader {
     /// `stop` ends waiting with [`RemoteError::Stopped`]; the request itself still runs to its end.
     pub fn new(session: Session, names: Arc<Names>, stop: CancellationToken) -> Self {
-        Self { session, names, stop, let_down: Arc::default() }
+        Self { session, names, stop, let_down: Arc::default(), seen_free: Arc::default() }
     }
 
     /// Host only: the last look was refused or failed, or is still waited for. What a plugin makes of that is no fault of its own.
@@ -45,6 +47,9 @@ impl Reader {
     /// What stands under a declared name. A look that failed is an error, never absence; a refusal is what the server says.
     pub async fn stat(&self, name: &str) -> Result<Found, RemoteError> {
         self.may_look_at(name)?;
+        if self.seen_free.swap(false, Ordering::Relaxed) && name == self.names.final_name {
+            return Ok(Found::Absent);
+        }
         match self.unless_stopped(self.session.stat(name)).await {
             Err(refusal) if refusal.is_refusal() => Ok(Found::Unknown { why: refusal.to_string() }),
             answer => answer,
@@ -116,4 +121,11 @@ impl Reader {
         self.let_down.store(let_down, Ordering::Relaxed);
         answer
     }
+}
+
+/// A reader whose first look at a free final name is answered by the one that the host has just taken.
+pub fn reader_after(found: &Found, reader: Reader) -> Reader {
+    // A recorded session expects the requests that it has recorded.
+    let is_recorded = matches!(reader.session, Session::Recorded(_));
+    Reader { seen_free: Arc::new((*found == Found::Absent && !is_recorded).into()), ..reader }
 }

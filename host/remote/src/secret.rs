@@ -59,6 +59,9 @@ fn read_private(path: &Path) -> Result<String, String> {
     if mode & 0o037 != 0 {
         return Err(format!("other users can access the file (mode {mode:04o}); run `chmod 600` on it"));
     }
+    if metadata.len() > LONGEST_SECRET_BYTES {
+        return Err("the file has more than 64 KiB, which no key or password has".to_owned());
+    }
     let mut bytes = Vec::new();
     let read = file.take(LONGEST_SECRET_BYTES).read_to_end(&mut bytes);
     read.and_then(|_| waybill_rules::text::from_file(bytes))

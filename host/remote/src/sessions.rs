@@ -1,14 +1,15 @@
-//! Keeps one session a destination open for its next job.
+//! Keeps a destination's sessions open for its next jobs, so that logins follow concurrency and not jobs.
 //!
 //! A kept session belongs to nobody: taking it out removes it, so that two attempts never share one. It is kept only
 //! if it is usable and no clone or request of it is alive, and is used again only after it answered a request.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
 use tokio::sync::OwnedMutexGuard;
 use tokio::time::Instant;
+use tokio_util::task::AbortOnDropHandle;
 use uuid::Uuid;
 
 use super::endpoint::Endpoint;
@@ -19,6 +20,8 @@ use crate::access::Access;
 
 /// How long a kept session may take to show that it lives; a new one costs about as much.
 const PROOF_OF_LIFE: Duration = Duration::from_secs(5);
+/// For all but a destination's latest session. Servers allow an account only so many, which other hosts need too.
+const SPARE_FOR: Duration = Duration::from_secs(3);
 
 #[derive(Clone)]
 pub struct Sessions {
@@ -28,7 +31,7 @@ pub struct Sessions {
 struct Shared {
     limits: SessionLimits,
     idle: Duration,
-    kept: Mutex<HashMap<Uuid, Kept>>,
+    kept: Mutex<HashMap<Uuid, Vec<Kept>>>,
     /// Whose server is being checked.
     checking: Mutex<HashMap<Uuid, Arc<tokio::sync::Mutex<()>>>>,
 }
@@ -37,6 +40,7 @@ struct Kept {
     session: Session,
     endpoint: Endpoint,
     since: Instant,
+    _timer: AbortOnDropHandle<()>,
 }
 
 impl Sessions {
@@ -65,42 +69,30 @@ impl Sessions {
             session.close().await;
             return;
         }
-        let since = Instant::now();
-        let replaced = self.kept().insert(destination, Kept { session, endpoint: endpoint.clone(), since });
-        if let Some(replaced) = replaced {
-            replaced.session.close().await;
-        }
-        let (shared, idle) = (Arc::downgrade(&self.shared), self.shared.idle);
-        tokio::spawn(async move {
-            tokio::time::sleep(idle).await;
-            let Some(shared) = shared.upgrade() else { return };
-            let expired = {
-                let mut kept = shared.kept();
-                match kept.get(&destination) {
-                    Some(entry) if entry.since == since => kept.remove(&destination),
-                    _ => None,
-                }
-            };
-            if let Some(expired) = expired {
-                expired.session.close().await;
-            }
+        let (since, mut kept) = (Instant::now(), self.kept());
+        let timer = tokio::spawn(expire(Arc::downgrade(&self.shared), destination, since, self.shared.idle));
+        kept.entry(destination).or_default().push(Kept {
+            session,
+            endpoint: endpoint.clone(),
+            since,
+            _timer: AbortOnDropHandle::new(timer),
         });
     }
 
     /// Closes every kept session, for the end of the process.
     pub async fn close(&self) {
-        let kept: Vec<Kept> = self.kept().drain().map(|(_, kept)| kept).collect();
+        let kept: Vec<Kept> = self.kept().drain().flat_map(|(_, kept)| kept).collect();
         futures::future::join_all(kept.iter().map(|kept| kept.session.close())).await;
     }
 
-    fn kept(&self) -> MutexGuard<'_, HashMap<Uuid, Kept>> {
+    fn kept(&self) -> MutexGuard<'_, HashMap<Uuid, Vec<Kept>>> {
         self.shared.kept()
     }
 }
 
 impl Shared {
     /// The map is whole after every single change, so a panic elsewhere leaves it usable.
-    fn kept(&self) -> MutexGuard<'_, HashMap<Uuid, Kept>> {
+    fn kept(&self) -> MutexGuard<'_, HashMap<Uuid, Vec<Kept>>> {
         self.kept.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -108,7 +100,7 @@ impl Shared {
 /// Closes the session that is kept for a destination, if there is one.
 pub async fn close_kept_session(sessions: &Sessions, destination: Uuid) {
     let kept = sessions.kept().remove(&destination);
-    if let Some(kept) = kept {
+    for kept in kept.unwrap_or_default() {
         kept.session.close().await;
     }
 }
@@ -125,7 +117,7 @@ pub async fn checkout(
     endpoint: &Endpoint,
     access: &Access,
 ) -> Result<Session, ConnectError> {
-    let kept = sessions.kept().remove(&destination);
+    let kept = sessions.kept().get_mut(&destination).and_then(Vec::pop);
     if let Some(kept) = kept {
         let fits = kept.endpoint == *endpoint
             && kept.session.was_opened_with(access)
@@ -135,6 +127,23 @@ pub async fn checkout(
             return Ok(kept.session);
         }
         kept.session.close().await;
+        // The others are older.
+        close_kept_session(sessions, destination).await;
     }
     crate::session::connect(endpoint, access, &sessions.shared.limits).await
+}
+
+/// Closes the session that was given back at `since`, once it is spare or has been idle for too long.
+async fn expire(shared: Weak<Shared>, destination: Uuid, since: Instant, idle: Duration) {
+    loop {
+        tokio::time::sleep(SPARE_FOR.min(idle.saturating_sub(since.elapsed()))).await;
+        let Some(shared) = shared.upgrade() else { return };
+        let expired = shared.kept().get_mut(&destination).and_then(|kept| {
+            let at = kept.iter().position(|one| one.since == since)?;
+            (at + 1 < kept.len() || since.elapsed() >= idle).then(|| kept.remove(at))
+        });
+        if let Some(expired) = expired {
+            return expired.session.close().await;
+        }
+    }
 }

@@ -39,6 +39,18 @@ pub fn from_file(bytes: Vec<u8>) -> io::Result<String> {
     Ok(text.trim_start_matches('\u{feff}').to_owned())
 }
 
+/// The bytes of a file of settings, for `File::open(path).and_then(…)`. The wrong file may be huge, or have no end.
+pub fn bounded(file: impl io::Read) -> io::Result<Vec<u8>> {
+    const MOST_BYTES: u64 = 1 << 20;
+    let (mut file, mut bytes) = (file.take(MOST_BYTES + 1), Vec::new());
+    io::Read::read_to_end(&mut file, &mut bytes)?;
+    if file.limit() == 0 {
+        Err(io::Error::new(io::ErrorKind::FileTooLarge, "it has more than 1 MiB"))
+    } else {
+        Ok(bytes)
+    }
+}
+
 fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, NotText> {
     const BROKEN: &str = "it begins as UTF-16 and does not go on so; save the file as UTF-8";
     let ((pairs, rest), mut text) = (bytes.as_chunks(), String::new());

@@ -56,8 +56,9 @@ impl Config {
         let mut config = match path {
             None => Self::default(),
             Some(path) => {
-                let bytes =
-                    std::fs::read(path).map_err(|source| ConfigError::Unreadable { path: path.to_owned(), source })?;
+                let bytes = std::fs::File::open(path)
+                    .and_then(waybill_rules::text::bounded)
+                    .map_err(|source| ConfigError::Unreadable { path: path.to_owned(), source })?;
                 let text = waybill_rules::text::decode(bytes)
                     .map_err(|fault| ConfigError::Wrong { path: path.to_owned(), what: fault.to_string() })?;
                 Self::parse(path, &text)?

@@ -186,6 +186,12 @@ pub fn in_time_zone(mut queries: Queries, zone: Option<String>) -> Queries {
     queries
 }
 
+/// Says whether the builder is known to open only one query.
+pub fn one_for_each_build(mut queries: Queries, known: bool) -> Queries {
+    queries.sessions.one_query = known;
+    queries
+}
+
 impl Queries {
     pub fn new(tenant: Uuid, queries: BTreeMap<String, Query>) -> Self {
         Self {

@@ -67,7 +67,8 @@ pub(super) fn bind(
                     bound.values.push(value);
                     numbered.len() - 1
                 };
-                bound.sql.push('$');
+                // PostgreSQL would read `LIMIT$1` as one word.
+                bound.sql.push_str(if bound.sql.ends_with(is_in_word) { " $" } else { "$" });
                 bound.sql.push_str(&(at + 1).to_string());
             }
         }
@@ -125,23 +126,23 @@ fn skip_opaque(sql: &str, at: usize) -> Option<usize> {
     let before = sql.get(..at)?.chars().next_back();
     if rest.starts_with('\'') {
         let mut prefix = sql.get(..at)?.chars().rev();
-        let escapes = matches!(prefix.next(), Some('e' | 'E')) && !prefix.next().is_some_and(is_name);
+        let escapes = matches!(prefix.next(), Some('e' | 'E')) && !prefix.next().is_some_and(is_in_word);
         return Some(quoted(rest, '\'', escapes));
     }
     if rest.starts_with('"') {
         return Some(quoted(rest, '"', false));
     }
     if rest.starts_with("--") {
-        return Some(rest.find('\n').map_or(rest.len(), |end| end + 1));
+        return Some(rest.find(['\n', '\r']).map_or(rest.len(), |end| end + 1));
     }
     if rest.starts_with("/*") {
         return Some(block_comment(rest));
     }
-    if rest.starts_with('$') && !before.is_some_and(is_name) {
+    if rest.starts_with('$') && !before.is_some_and(is_in_word) {
         let tag_end = rest.get(1..)?.find('$')? + 2;
         let tag = rest.get(..tag_end)?;
         let inside = tag.trim_matches('$');
-        let is_tag = inside.chars().all(is_name) && !inside.starts_with(|c: char| c.is_ascii_digit());
+        let is_tag = inside.chars().all(is_in_word) && !inside.starts_with(|c: char| c.is_ascii_digit());
         return is_tag.then(|| {
             let body = rest.get(tag_end..).unwrap_or_default();
             body.find(tag).map_or(rest.len(), |end| tag_end + end + tag.len())
@@ -158,6 +159,8 @@ fn quoted(rest: &str, quote: char, escapes: bool) -> usize {
         } else if character == quote {
             if characters.peek().is_some_and(|(_, next)| *next == quote) {
                 characters.next();
+            } else if escapes && let Some(gap) = rest.get(at + 1..).and_then(continuation) {
+                characters.nth(gap.chars().count());
             } else {
                 return at + quote.len_utf8();
             }
@@ -212,6 +215,20 @@ fn only_space(text: &str) -> bool {
         }
     }
     true
+}
+
+/// As PostgreSQL has it for names without quotes.
+fn is_in_word(character: char) -> bool {
+    is_name(character) || character == '$' || !character.is_ascii()
+}
+
+/// What lies between a string and its continuation on a later line, which has the same escapes.
+fn continuation(text: &str) -> Option<&str> {
+    let mut rest = text.trim_ascii_start();
+    while rest.starts_with("--") {
+        rest = rest.get(rest.find(['\n', '\r'])?..)?.trim_ascii_start();
+    }
+    text.strip_suffix(rest).filter(|gap| rest.starts_with('\'') && gap.contains(['\n', '\r']))
 }
 
 #[cfg(test)]

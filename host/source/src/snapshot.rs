@@ -26,6 +26,8 @@ pub(super) struct Sessions {
     pub pool: Pool,
     pub time_zone: Option<String>,
     pub within: Option<Duration>,
+    /// No second connection will need the snapshot, so the database need not write it to a file.
+    pub one_query: bool,
 }
 
 /// By address, the transaction whose snapshot counts.
@@ -104,6 +106,7 @@ impl Sessions {
                 time.as_millis()
             )
         };
+        let export = if self.one_query { "''" } else { "pg_export_snapshot()" };
         let statements = [
             Some("BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY".to_owned()),
             snapshot.map(|id| format!("SET TRANSACTION SNAPSHOT {}", literal(id))),
@@ -113,7 +116,7 @@ impl Sessions {
             Some(at_most("client_connection_check_interval", Duration::from_secs(2)) + " AND version() LIKE '%linux%'"),
             // Such a database would fail the query at the first text that is not UTF-8; this way, we can name the row.
             Some("SELECT set_config('client_encoding', 'SQL_ASCII', true) WHERE current_setting('server_encoding') = 'SQL_ASCII'".to_owned()),
-            Some("SELECT pg_export_snapshot(), current_setting('timezone'), current_setting('datestyle')".to_owned()),
+            Some(format!("SELECT {export}, current_setting('timezone'), current_setting('datestyle')")),
         ];
         statements.into_iter().flatten().collect::<Vec<_>>().join("; ")
     }
@@ -150,7 +153,8 @@ impl Drop for Transaction {
 fn url(query: &str, database: &Database) -> Result<String, SourceError> {
     let url = match database {
         Database::Url(url) => Ok(url.clone()),
-        Database::UrlFile(path) => std::fs::read(path)
+        Database::UrlFile(path) => std::fs::File::open(path)
+            .and_then(waybill_rules::text::bounded)
             .and_then(waybill_rules::text::from_file)
             .map_err(|error| format!("the file {} cannot be read: {error}", path.display())),
         #[expect(clippy::disallowed_methods, reason = "the operator names the variable, so config cannot know it")]

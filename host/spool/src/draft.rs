@@ -56,6 +56,10 @@ impl Draft {
         if after > self.limit_bytes {
             return Err(SpoolError::TooLarge { limit_bytes: self.limit_bytes });
         }
+        // What fits into the buffer does not touch the disk.
+        if self.inner.as_ref().is_some_and(|inner| inner.file.buffer().len() + bytes.len() < BUFFER_BYTES) {
+            return self.write_here(bytes);
+        }
         let owned = bytes.to_vec();
         self.with_file("writing", move |inner| {
             inner.hash.update(&owned);

@@ -77,6 +77,14 @@ impl Spool {
     }
 }
 
+/// Whether a file could be made now. Where the file system plainly has room, none is tried.
+pub fn check(spool: &Spool) -> Result<(), SpoolError> {
+    let may_write =
+        rustix::fs::access(&spool.directory, rustix::fs::Access::WRITE_OK | rustix::fs::Access::EXEC_OK).is_ok();
+    let has_room = rustix::fs::statvfs(&spool.directory).is_ok_and(|disk| disk.f_favail > 0 && disk.f_bavail > 0);
+    if may_write && has_room { Ok(()) } else { spool.unnamed().map(drop) }
+}
+
 #[cfg(test)]
 mod tests {
     use sha2::Digest;

@@ -19,7 +19,10 @@ pub(super) struct Profile {
 
 pub(super) fn read() -> anyhow::Result<BTreeMap<String, Profile>> {
     let Some(path) = directory().map(|directory| directory.join(FILE)) else { return Ok(BTreeMap::new()) };
-    let text = match std::fs::read(&path).and_then(waybill_rules::text::from_file) {
+    let text = match std::fs::File::open(&path)
+        .and_then(waybill_rules::text::bounded)
+        .and_then(waybill_rules::text::from_file)
+    {
         Err(error) if error.kind() == ErrorKind::NotFound => String::new(),
         read => read.with_context(|| format!("{} cannot be read", path.display()))?,
     };

@@ -40,7 +40,7 @@ pub use access::{audit, idempotency, tokens, worker_requests};
 pub use attempts::append_evidence::append_evidence;
 pub use attempts::authorize_delivery::{Authorization, Delivery, authorize_delivery, authorize_with_rows};
 pub use attempts::claim::{Claim, claim, claim_and_settle};
-pub use attempts::finish_delivery::{DeliveryOutcome, Finish, finish_delivery};
+pub use attempts::finish_delivery::{DeliveryOutcome, Finish, finish_delivery, finish_with_receipt};
 pub use attempts::finish_failed::finish_failed;
 pub use attempts::finish_stopped::finish_stopped;
 pub use attempts::intend_publish::{intend_publish, witness_fence};

@@ -1,5 +1,6 @@
 //! What a host shows of itself: metrics, traces, and its own clock. Nothing is decided by any of it.
 
+pub mod log;
 pub mod metric;
 pub mod trace;
 

@@ -25,6 +25,7 @@ metrics! {
     describe_counter DUTY_FAILURES = "waybill_duty_failures_total", "Runs of the periodic duties that failed.";
     describe_histogram REQUEST_SECONDS = "waybill_http_request_duration_seconds", "HTTP requests, until their answer begins.";
     describe_gauge DATABASE_UP = "waybill_database_up", "1 if the database answered this scrape; otherwise the other gauges are stale.";
+    describe_gauge TASKS = "waybill_tasks", "Tasks that are alive in this host.";
     describe_gauge JOBS = "waybill_jobs", "Jobs of the installation that are not settled, by state.";
     describe_gauge OLDEST_QUEUED = "waybill_oldest_queued_seconds", "How long the oldest queued job has been due.";
     describe_gauge SWEPT_OFTEN = "waybill_jobs_swept_often", "Queued jobs that the sweeper had to wake three times or more.";

@@ -158,6 +158,7 @@ async fn tokens_end_are_never_stored_and_what_they_ask_is_in_the_audit() -> anyh
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_read_only_host_changes_nothing_and_limits_are_refused() -> anyhow::Result<()> {
     let service = Service::of(Acme::new(&[KEEPS]).await?, "read_only = true\nrequests_per_second = 5").await?;
+    waybill_tests::cap_resources()?;
     let api @ Client { url, token } = &service.admin;
     let padded = |bytes: usize| api.send("POST", "/v1/jobs", &format!("{{}}{}", " ".repeat(bytes - 2)), &[&new_key()]);
     padded(65_536).is(403, &["ReadOnly"]);

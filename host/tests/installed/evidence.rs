@@ -111,6 +111,7 @@ async fn only_a_look_that_read_the_answers_ends_the_wait_for_them() -> anyhow::R
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn an_answer_that_is_too_large_or_not_understood_is_reported_as_that() -> anyhow::Result<()> {
     let acme = Acme::new(&[KEEPS, ANSWERS]).await?;
+    waybill_tests::cap_resources()?;
     let _host = acme.host().await?;
     let filling = "line\n".repeat(20_000);
     for (key, answer, told) in [

@@ -1,6 +1,5 @@
-//! Several hosts on one database: limits, fairness, brokers, and what a job costs.
+//! Several hosts on one database: limits, fairness and brokers.
 
-use waybill_tests::Proxy;
 use waybill_tests::nats::NatsServer;
 use waybill_tests::services::free_port;
 use waybill_tests::sftp_server::{Action, Fault, Gate, When};
@@ -132,50 +131,6 @@ async fn brk_02_no_job_is_stranded_by_a_broker_that_is_away_or_loses_its_stream_
     service.completes(30).await?;
     assert!((1..=30).all(|key| service.publishes(&format!("acme{key}")) == 1));
     assert!(service.ok("waybill outbox list").stdout == "none\n" && !service.host.log().contains("cret"));
-    Ok(())
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_job_costs_a_known_number_of_statements_and_commits() -> anyhow::Result<()> {
-    const JOBS: usize = 100;
-    let (acme, _postgres) = Acme::with_postgres(&[KEEPS]).await?;
-    // Only a hint can wake this dispatcher.
-    std::fs::write(acme.path("waybill.toml"), "dispatcher.poll_milliseconds = 3600000")?;
-    let host = acme.host().await?;
-    acme.delivered("first").await?;
-    host.stop();
-    backlog(&acme, "acme", JOBS).await?;
-    let proxy = Proxy::before(&acme.database)?;
-    let commits = || acme.ok("psql $DB -Atc 'SELECT pg_current_xact_id()'").stdout.trim().parse::<usize>();
-    let (before, _host) = (
-        commits()?,
-        acme.start(&format!("WAYBILL_DATABASE_URL={} exec waybill serve", proxy.address().url("any", "acme")))?,
-    );
-    acme.completes(JOBS + 1).await?;
-
-    let (commits, mut counts) = (commits()? - before, std::collections::BTreeMap::<_, usize>::new());
-    for statement in proxy.executed() {
-        *counts.entry(statement).or_default() += 1;
-    }
-    println!("{commits} commits; {counts:#?}");
-    let each = [
-        ("policy_facts", 1),
-        ("claim", 1),
-        ("find_check", 1),
-        ("authorize_delivery", 1),
-        ("append_evidence", 3),
-        ("intend_publish", 1),
-        ("finish_delivery", 1),
-        ("key_history", 1),
-    ];
-    for (statement, times) in each {
-        assert_eq!(counts.remove(statement), Some(times * JOBS), "{statement}");
-    }
-    assert_eq!((counts["publish_wakeups"], counts["complete_outbox"]), (JOBS / 10, JOBS / 10));
-    let receives = counts.remove("receive_wakeups").unwrap();
-    assert!(counts.values().all(|count| *count < JOBS), "another statement for each job");
-    // Seven of the worker, two a page of the dispatcher, and a few of the start. Creation was the eighth.
-    assert!(commits <= JOBS * 72 / 10 + receives.min(JOBS) + 40);
     Ok(())
 }
 

@@ -134,8 +134,12 @@ impl Running {
         wait::until(text, async || Ok(self.log().contains(text).then_some(()))).await.with_context(|| self.log())
     }
 
+    pub fn pid(&self) -> Pid {
+        Pid::from_child(&self.child)
+    }
+
     pub fn signal(&self, signal: Signal) {
-        kill_process(Pid::from_child(&self.child), signal).unwrap();
+        kill_process(self.pid(), signal).unwrap();
     }
 
     pub fn end_with(&mut self, signal: Signal) {

@@ -11,6 +11,7 @@ const NINE_MB: &str = "/usr/bin/head -c 9000000 /dev/urandom >file";
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_file_posted_by_curl_arrives_unchanged_and_a_cut_or_large_one_makes_no_job() -> anyhow::Result<()> {
     let acme = Acme::new(&[KEEPS]).await?;
+    waybill_tests::cap_resources()?;
     acme.edit("partners/acme/partner.toml", "[options]", "[limits]\noutput_mib = 10\n[options]");
     let service = Service::of(acme, "[uploads]\nkeep = '0s'").await?;
     let post = |key: &str, options: &str| {

@@ -35,6 +35,8 @@ pub(crate) async fn metrics(
     if !is_local && !authenticate::caller(&site, &visit, &headers, None).await?.grants.allow(AccessRole::Reader, None) {
         return Err(Problem::new(403, "Forbidden", "the metrics need the role reader for all tenants"));
     }
+    gauge!(metric::TASKS)
+        .set(u32::try_from(tokio::runtime::Handle::current().metrics().num_alive_tasks()).unwrap_or(u32::MAX));
     let examination = Examination::read(&site.gateway.pool).await;
     gauge!(metric::DATABASE_UP).set(u8::from(examination.is_ok()));
     match examination {

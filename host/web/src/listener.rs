@@ -126,7 +126,11 @@ async fn serve(
         router.call(request)
     });
     let mut builder = http1::Builder::new();
-    builder.timer(TokioTimer::new()).header_read_timeout(HEADERS_WITHIN).max_buf_size(MOST_HEADER_BYTES);
+    builder
+        .timer(TokioTimer::new())
+        .header_read_timeout(HEADERS_WITHIN)
+        .max_buf_size(MOST_HEADER_BYTES)
+        .max_header_size(MOST_HEADER_BYTES);
     let mut connection = Box::pin(builder.serve_connection(TokioIo::new(stream), service));
     if let Some(ended) = stop.run_until_cancelled(connection.as_mut()).await {
         return Ok(ended?);

@@ -131,7 +131,8 @@ const fn number<const N: u16>() -> u16 {
 /// Reads the secret of a table.
 pub(crate) fn secret(table: &str, file: Option<&Path>, variable: Option<&str>) -> Result<String, SettingError> {
     let text = match (file, variable) {
-        (Some(file), None) => std::fs::read(file)
+        (Some(file), None) => std::fs::File::open(file)
+            .and_then(waybill_rules::text::bounded)
             .and_then(waybill_rules::text::from_file)
             .map_err(|error| format!("secret_file {} cannot be read: {error}", file.display())),
         #[expect(clippy::disallowed_methods, reason = "the operator names the variable")]

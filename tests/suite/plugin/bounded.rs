@@ -28,6 +28,7 @@ fn is_limit(error: &CallError, kind: LimitKind) -> bool {
 
 #[tokio::test(flavor = "current_thread")]
 async fn plg_03_each_misbehaving_build_is_bounded_classified_and_costs_nothing_else() -> anyhow::Result<()> {
+    waybill_tests::cap_resources()?;
     let cases: &[(&[(&str, &str)], Check)] = &[
         (&[("behaviour", "loop")], |error| matches!(error, CallError::TimedOut { seconds: 1, limit: "build_seconds" })),
         (&[("behaviour", "allocate")], |error| is_limit(error, LimitKind::Memory)),
@@ -186,6 +187,7 @@ async fn plg_03_messages_past_the_last_that_is_written_cost_next_to_nothing() ->
 
 #[tokio::test(flavor = "current_thread")]
 async fn plg_03_a_file_at_its_limit_is_whole_and_one_byte_more_is_none() -> anyhow::Result<()> {
+    waybill_tests::cap_resources()?;
     let partners = Partners::new()?;
     partners.bundle("good", "misbehaving-builder", "misbehaving-destination", "[limits]\noutput_mib = 1\n")?;
     let bundle = partners.load_only().await?;

@@ -435,6 +435,7 @@ async fn lse_03_a_job_that_is_lost_past_the_fence_ends_nothing() -> anyhow::Resu
 
 #[tokio::test]
 async fn plg_04_what_the_contract_bounds_the_host_bounds() -> anyhow::Result<()> {
+    waybill_tests::cap_resources()?;
     const MOST_BYTES: usize = 65_536;
     const MOST_ENTRIES: usize = 1000;
     let partner = Partner::start(behaviour(PublishForm::Link)).await?;

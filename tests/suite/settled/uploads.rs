@@ -39,7 +39,7 @@ async fn del_09_an_upload_that_outlasts_the_plugins_call_is_ended_and_its_tempor
         slow.then(|| {
             let written = gate.clone();
             tokio::spawn(async move {
-                tokio::time::sleep(Duration::from_millis(50)).await;
+                tokio::time::sleep(Duration::from_millis(200)).await;
                 written.open();
             });
             Fault::Wait(gate)

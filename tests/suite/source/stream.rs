@@ -53,6 +53,7 @@ async fn source_a_batch_of_large_rows_is_closed_early() -> anyhow::Result<()> {
 #[tokio::test]
 async fn source_a_row_has_at_most_16_mib_and_a_larger_one_is_told_by_its_number() -> anyhow::Result<()> {
     let database = Database::fresh().await?;
+    waybill_tests::cap_resources()?;
     let at_the_limit = "select repeat('x', 16777216) as note where :tenant is not null";
     let row = open(&database, at_the_limit).await?.next(10).await?;
     assert!(matches!(&row[0][0], Value::Text(text) if text.len() == 16 << 20));

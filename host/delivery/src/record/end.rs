@@ -142,8 +142,16 @@ impl JobRecord {
         };
         let was_cut =
             |write: &Write<()>| matches!(write, Write::Refused(found) if found.is(Status::Delivering, self.attempt));
-        let written =
-            until_answered(self.lease_length, was_cut, || store::finish_delivery(&self.pool, finish.clone())).await;
+        let written = until_answered(self.lease_length, was_cut, || {
+            store::finish_with_receipt(&self.pool, finish.clone(), self.receipt.get())
+        })
+        .await;
+        // An attempt that has lost its job still tells what it saw.
+        if let (Some(receipt), Ok(Write::Refused(_))) = (self.receipt.get(), &written)
+            && let Err(error) = self.keep(receipt).await
+        {
+            tracing::error!(job = %self.job, attempt = %self.attempt, %error, "the receipt could not be recorded");
+        }
         if self.was_paused.load(Ordering::SeqCst) && matches!(written, Ok(Write::Written(()))) {
             self.pauses.reached(self.destination).await;
         }

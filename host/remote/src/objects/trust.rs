@@ -87,10 +87,11 @@ impl Trust {
 
 /// Whoever may write to the file decides whom the host believes.
 fn of_file(path: &Path) -> Result<RootCertStore, String> {
-    let text = std::fs::read(path).map_err(|error| match error.kind() {
-        std::io::ErrorKind::NotFound => "the file does not exist; put the authority's certificate there".to_owned(),
-        _ => format!("it cannot be read ({error}); give the service's user access"),
-    })?;
+    let text =
+        std::fs::File::open(path).and_then(waybill_rules::text::bounded).map_err(|error| match error.kind() {
+            std::io::ErrorKind::NotFound => "the file does not exist; put the authority's certificate there".to_owned(),
+            _ => format!("it cannot be read ({error}); give the service's user access"),
+        })?;
     let metadata = std::fs::metadata(path).map_err(|error| format!("it cannot be checked ({error})"))?;
     if metadata.permissions().mode() & 0o002 != 0 {
         return Err("all users can write to it; run `chmod o-w` on it".to_owned());

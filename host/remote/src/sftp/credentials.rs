@@ -61,7 +61,10 @@ fn decode(text: &str, passphrase: Option<&str>) -> Result<PrivateKey, &'static s
 }
 
 fn certificate(path: &std::path::Path, key: &PrivateKey) -> Result<Certificate, String> {
-    let text = std::fs::read(path).and_then(waybill_rules::text::from_file).map_err(|error| error.to_string())?;
+    let text = std::fs::File::open(path)
+        .and_then(waybill_rules::text::bounded)
+        .and_then(waybill_rules::text::from_file)
+        .map_err(|error| error.to_string())?;
     let certificate = Certificate::from_openssh(text.trim())
         .map_err(|error| format!("it is not an OpenSSH certificate, whose name ends in -cert.pub ({error})"))?;
     if certificate.public_key() == key.public_key().key_data() {

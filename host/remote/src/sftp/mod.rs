@@ -19,6 +19,7 @@ mod opening;
 mod pins;
 mod session;
 mod transfer;
+mod window;
 
 pub use pins::host_key_fault;
 pub use session::Session;

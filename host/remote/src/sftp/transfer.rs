@@ -15,14 +15,14 @@ use waybill_rules::job::facts::Sha256;
 
 use super::normalise::handle_length;
 use super::session::{END, Inner, Session};
+use super::window::Window;
 use crate::error::{CreateError, FAILURE, NO_SPACE, OP_UNSUPPORTED, QUOTA_EXCEEDED, RemoteError};
 
-/// Writes in flight: about 1 MiB, half of OpenSSH's window, so that the library's writer never waits for window.
-const WRITES_IN_FLIGHT: usize = 32;
 /// Bytes of a WRITE packet beside its handle and data; with them it is 32 KiB, one SSH packet of OpenSSH's.
 const WRITE_OVERHEAD: usize = 25;
 const SSH_PACKET: usize = 32 * 1024;
-const READS_IN_FLIGHT: usize = 16;
+/// For a server that states its limits, if they allow it.
+const LARGE_PACKET: usize = 4 * SSH_PACKET;
 /// Every server returns at least this much in one answer, or says that the file ends.
 const READ_BYTES: u32 = 32 * 1024;
 
@@ -80,6 +80,13 @@ impl Session {
 }
 
 impl Inner {
+    fn read_bytes(&self) -> u32 {
+        self.own
+            .read_length
+            .and_then(|most| u32::try_from(most).ok())
+            .map_or(READ_BYTES, |most| most.clamp(1, 4 * READ_BYTES))
+    }
+
     async fn create_and_write(
         self: Arc<Self>,
         path: String,
@@ -120,7 +127,9 @@ impl Inner {
         handle: &str,
         blocks: impl stream::Stream<Item = Result<Bytes, RemoteError>> + Send,
     ) -> Result<(), RemoteError> {
-        let piece = SSH_PACKET.saturating_sub(WRITE_OVERHEAD + handle_length(handle));
+        let window = Window::open();
+        let packet = if self.own.write_length.is_some() { LARGE_PACKET } else { SSH_PACKET };
+        let piece = packet.saturating_sub(WRITE_OVERHEAD + handle_length(handle));
         let piece = self
             .own
             .write_length
@@ -151,7 +160,7 @@ impl Inner {
             if failed.is_some() {
                 waiting.clear();
             }
-            while in_flight.len() < WRITES_IN_FLIGHT {
+            while in_flight.len() < window.requests(piece, offset) {
                 let Some(data) = waiting.pop_front() else { break };
                 let at = offset;
                 offset += data.len() as u64;
@@ -165,7 +174,7 @@ impl Inner {
             if in_flight.is_empty() {
                 break;
             }
-            if in_flight.len() < WRITES_IN_FLIGHT && failed.is_none() && !waiting.is_empty() {
+            if in_flight.len() < window.requests(piece, offset) && failed.is_none() && !waiting.is_empty() {
                 continue;
             }
             let next =
@@ -204,11 +213,12 @@ impl Inner {
         let mut content = Vec::new();
         while content.len() < most as usize {
             let left = u32::try_from(most as usize - content.len()).unwrap_or(u32::MAX);
-            let told = self.own.read_length.and_then(|most| u32::try_from(most).ok()).unwrap_or(READ_BYTES);
-            let at_once = left.min(READ_BYTES).min(told.max(1));
+
+            let at_once = left.min(self.read_bytes());
             let read = self.own.raw.read(handle, offset + content.len() as u64, at_once);
             match self.ask(read).await {
                 Ok(data) if data.data.is_empty() => break,
+                Ok(data) if content.is_empty() => content = data.data,
                 Ok(data) => content.extend_from_slice(&data.data),
                 Err(RemoteError::Refused { code: Some(END), .. }) => break,
                 Err(error) => return Err(error),
@@ -222,14 +232,18 @@ impl Inner {
         let began = Instant::now();
         let mut hash = Hasher::new();
         let mut bytes: u64 = 0;
-        let mut pieces = stream::iter((0..=most).step_by(READ_BYTES as usize))
-            .map(|offset| self.read_whole(handle, offset, READ_BYTES))
-            .buffered(READS_IN_FLIGHT);
+        let (window, length) = (Window::open(), self.read_bytes().max(READ_BYTES));
+        // The byte after the last is asked for with the others, to see that the file ends there.
+        let wanted = move |offset| u32::try_from(most - offset).unwrap_or(length).clamp(1, length);
+        let mut pieces = stream::iter((0..most).step_by(length as usize).chain([most]))
+            .map(|offset| self.read_whole(handle, offset, wanted(offset)))
+            .buffered(window.requests(length as usize, 0));
         while let Some(piece) = self.limits.next_read(pieces.next()).await? {
             let piece = piece?;
+            let is_short = piece.len() < wanted(bytes) as usize;
             hash.update(&piece);
             bytes += piece.len() as u64;
-            if piece.len() < READ_BYTES as usize {
+            if is_short {
                 break;
             }
             self.limits.check_reading_back(began, bytes)?;

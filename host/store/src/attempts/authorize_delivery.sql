@@ -16,7 +16,7 @@ authorized AS (
         delivery_authorized_at = clock_timestamp()
     WHERE job.id = $1
       AND job.attempt_id = $2
-      AND job.status = 'Running'
+      AND job.status = (SELECT 'Running')
       AND job.stop_request_id IS NULL
       AND job.lease_expires_at > clock_timestamp()
       AND (job.replaces_job_id IS NULL OR EXISTS (SELECT FROM original_open))

@@ -1,4 +1,6 @@
 -- store::claim
+-- Here and in other statements on one job, the status stands in a subquery. Otherwise the planner may scan an index of all
+-- jobs in that status, because it was empty when it was last counted.
 WITH claimed AS (
     UPDATE export_jobs AS job
     SET status = 'Running',
@@ -10,13 +12,13 @@ WITH claimed AS (
         known_timeline = here.timeline
     FROM database_history() AS here
     WHERE job.id = $1
-      AND job.status = 'Queued'
+      AND job.status = (SELECT 'Queued')
       AND job.version = $3
       AND coalesce(job.not_before <= clock_timestamp(), true)
       AND history_is_known(job.id, job.known_system, job.known_timeline, false)
       AND EXISTS (SELECT FROM destinations AS destination WHERE destination.id = job.destination_id AND destination.enabled
                     AND (NOT destination.rules ? 'in_order' OR admit_in_order(job)))
-      AND (SELECT admit_claim(destination_id, $2, $5) FROM export_jobs WHERE id = $1 AND status = 'Queued')
+      AND (SELECT admit_claim(destination_id, $2, $5) FROM export_jobs WHERE id = $1 AND status = (SELECT 'Queued'))
     RETURNING job.id, job.tenant_id, job.attempt_id, job.attempt_count, job.version, job.destination_id, job.delivery_key,
               job.scope, job.created_at, job.occurrence, job.claimed_by, job.replaces_job_id, job.overwrite_agreement_ref),
 settled AS (

@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use uuid::Uuid;
+use waybill_rules::job::evidence::Evidence;
 use waybill_rules::job::status::{FailureReason, Status};
 
 use crate::database::boundary::{AskTheRow, Boundary, landed_if};
@@ -58,6 +59,20 @@ pub struct Finish {
 
 /// Records a delivery's outcome. Refused: a takeover came first, and evidence is all that this attempt may still write.
 pub async fn finish_delivery(pool: &Pool, finish: Finish) -> Result<Write<()>, StoreError> {
+    finish_with_receipt(pool, finish, None).await
+}
+
+/// The same, with the attempt's last evidence in the same commit. A refused write records neither.
+pub async fn finish_with_receipt(
+    pool: &Pool,
+    finish: Finish,
+    receipt: Option<&Evidence>,
+) -> Result<Write<()>, StoreError> {
+    let receipt = receipt
+        .map(serde_json::to_value)
+        .transpose()
+        .map_err(|error| StoreError::unreadable("finish_delivery", error))?
+        .map(storable::document);
     let Finish { job, attempt, outcome, proof, look_after, acknowledgment_within } = finish;
     let (status, reason) = (outcome.status(), outcome.failure_reason());
     let detail = storable::document(serde_json::json!({ "outcome": status, "reason": reason, "proof": proof }));
@@ -78,7 +93,8 @@ pub async fn finish_delivery(pool: &Pool, finish: Finish) -> Result<Write<()>, S
                 reason.map(FailureReason::as_str),
                 detail,
                 look_after.as_secs_f64(),
-                acknowledgment_within.map(|within| within.as_secs_f64())
+                acknowledgment_within.map(|within| within.as_secs_f64()),
+                receipt
             )
             .fetch_optional(&mut *connection)
             .await?;

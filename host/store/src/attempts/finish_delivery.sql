@@ -2,12 +2,14 @@
 WITH finished AS (
     UPDATE export_jobs
     SET status = $3, failure_reason = $4, lease_expires_at = NULL
-    WHERE id = $1 AND attempt_id = $2 AND status = 'Delivering'
+    WHERE id = $1 AND attempt_id = $2 AND status = (SELECT 'Delivering')
       AND ($3 <> 'Completed' OR publish_intended_at IS NOT NULL)
     RETURNING id, attempt_id, claimed_by),
 event AS (
-    INSERT INTO export_attempt_events (job_id, attempt_id, kind, worker_id, detail, recorded_at)
-    SELECT id, attempt_id, 'Finished', claimed_by, $5, clock_timestamp() FROM finished),
+    INSERT INTO export_attempt_events (job_id, attempt_id, kind, worker_id, observed_by, detail, recorded_at)
+    SELECT id, attempt_id, 'DeliveryEvidence', NULL, claimed_by, $8::jsonb, clock_timestamp() FROM finished WHERE $8 IS NOT NULL
+    UNION ALL
+    SELECT id, attempt_id, 'Finished', claimed_by, NULL, $5::jsonb, clock_timestamp() FROM finished),
 look AS (
     INSERT INTO looks (job_id, attempt_id, purpose, next_at, until)
     SELECT id, attempt_id, CASE $3 WHEN 'OutcomeUnknown' THEN 'outcome' ELSE 'acknowledgment' END,

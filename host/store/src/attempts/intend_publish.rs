@@ -52,7 +52,7 @@ pub async fn intend_publish(pool: &Pool, job: Uuid, attempt: Uuid, form: Publish
                  intended AS (
                      UPDATE export_jobs
                      SET publish_intended_at = clock_timestamp()
-                     WHERE id = $1 AND attempt_id = $2 AND status = 'Delivering' AND publish_intended_at IS NULL
+                     WHERE id = $1 AND attempt_id = $2 AND status = (SELECT 'Delivering') AND publish_intended_at IS NULL
                        AND history_is_known(id, known_system, known_timeline, false)
                        AND NOT EXISTS (SELECT FROM earlier WHERE earlier.status = 'Completed')
                        AND NOT EXISTS (SELECT FROM deliveries AS key

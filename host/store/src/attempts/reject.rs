@@ -27,7 +27,7 @@ pub async fn reject(
             let written = sqlx::query!(
                 "-- store::reject
                  UPDATE export_jobs SET status = 'Rejected', rejection = $3
-                 WHERE id = $1 AND version = $2 AND status = 'Queued'",
+                 WHERE id = $1 AND version = $2 AND status = (SELECT 'Queued')",
                 job,
                 version,
                 rejection

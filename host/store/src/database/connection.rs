@@ -6,6 +6,7 @@
 
 use std::future::Future;
 use std::io;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
@@ -13,23 +14,41 @@ use futures::stream::{self, BoxStream, TryStreamExt as _};
 use sqlx::pool::PoolConnection;
 use sqlx::postgres::{PgConnection, PgQueryResult, PgRow, PgStatement, PgTypeInfo, Postgres};
 use sqlx::{Connection as _, Describe, Either, Execute, Executor, SqlStr};
+use tokio::sync::OwnedSemaphorePermit;
 
-/// An answer that takes the database no work.
-const AT_ONCE: Duration = Duration::from_secs(2);
+use super::lender::{AT_ONCE, Lender, return_to_pool};
+
 /// What it may take beyond its own limit of a statement to say that this was over.
 const BEYOND: Duration = Duration::from_secs(3);
 
 /// A connection of a pool, to which it returns.
 #[derive(Debug)]
 pub(crate) struct Connection {
-    pooled: PoolConnection<Postgres>,
+    /// There until it is dropped.
+    pooled: Option<PoolConnection<Postgres>>,
+    lender: Arc<Lender>,
+    _turn: OwnedSemaphorePermit,
+    /// Its last statement succeeded, and was read to its end.
+    succeeded: bool,
     answers_within: Duration,
     in_transaction: bool,
 }
 
 impl Connection {
-    pub fn new(pooled: PoolConnection<Postgres>, statement_timeout: Duration) -> Self {
-        Self { pooled, answers_within: statement_timeout.saturating_add(BEYOND), in_transaction: false }
+    pub(super) async fn borrow(lender: Arc<Lender>, statement_timeout: Duration) -> Result<Self, sqlx::Error> {
+        let (pooled, turn) = lender.lend().await?;
+        let answers_within = statement_timeout.saturating_add(BEYOND);
+        Ok(Self { pooled: Some(pooled), lender, _turn: turn, succeeded: false, answers_within, in_transaction: false })
+    }
+
+    async fn ask<'c, T>(
+        &'c mut self,
+        question: impl FnOnce(&'c mut PgConnection) -> BoxFuture<'c, Result<T, sqlx::Error>>,
+    ) -> Result<T, sqlx::Error> {
+        self.succeeded = false;
+        let answer = within(self.answers_within, question(self.pooled.as_mut().ok_or(sqlx::Error::PoolClosed)?)).await;
+        self.succeeded = answer.is_ok();
+        answer
     }
 
     /// Begins a transaction. What is not committed is rolled back, at the latest with the connection's end.
@@ -55,11 +74,15 @@ impl Connection {
 
 impl Drop for Connection {
     fn drop(&mut self) {
-        if self.in_transaction {
-            self.pooled.close_on_drop();
-        } else {
-            // Before it keeps a connection, sqlx asks whether the server is still there.
-            tokio::spawn(tokio::time::timeout(AT_ONCE, self.pooled.return_to_pool()));
+        match self.pooled.take() {
+            Some(mut pooled) if self.in_transaction => pooled.close_on_drop(),
+            Some(pooled) if self.succeeded => self.lender.keep(pooled),
+            Some(pooled) => {
+                // What ended this one may have ended the others.
+                self.lender.return_all();
+                return_to_pool(pooled);
+            }
+            None => {}
         }
     }
 }
@@ -83,10 +106,16 @@ impl<'c> Executor<'c> for &'c mut Connection {
         E: 'q + Execute<'q, Postgres>,
     {
         let time = self.answers_within;
-        let steps = self.pooled.fetch_many(query);
-        Box::pin(stream::try_unfold(steps, move |mut steps| async move {
-            Ok(within(time, steps.try_next()).await?.map(|step| (step, steps)))
-        }))
+        self.succeeded = false;
+        let Some(pooled) = &mut self.pooled else { return Box::pin(stream::iter([Err(sqlx::Error::PoolClosed)])) };
+        Box::pin(stream::try_unfold(
+            (pooled.fetch_many(query), &mut self.succeeded),
+            move |(mut steps, succeeded)| async move {
+                let step = within(time, steps.try_next()).await?;
+                *succeeded = step.is_none();
+                Ok(step.map(|step| (step, (steps, succeeded))))
+            },
+        ))
     }
 
     fn fetch_optional<'e, 'q: 'e, E>(self, query: E) -> BoxFuture<'e, Result<Option<PgRow>, sqlx::Error>>
@@ -94,7 +123,7 @@ impl<'c> Executor<'c> for &'c mut Connection {
         'c: 'e,
         E: 'q + Execute<'q, Postgres>,
     {
-        Box::pin(within(self.answers_within, self.pooled.fetch_optional(query)))
+        Box::pin(self.ask(|pooled| pooled.fetch_optional(query)))
     }
 
     fn prepare_with<'e>(
@@ -105,13 +134,13 @@ impl<'c> Executor<'c> for &'c mut Connection {
     where
         'c: 'e,
     {
-        Box::pin(within(self.answers_within, self.pooled.prepare_with(sql, parameters)))
+        Box::pin(self.ask(|pooled| pooled.prepare_with(sql, parameters)))
     }
 
     fn describe<'e>(self, sql: SqlStr) -> BoxFuture<'e, Result<Describe<Postgres>, sqlx::Error>>
     where
         'c: 'e,
     {
-        Box::pin(within(self.answers_within, self.pooled.describe(sql)))
+        Box::pin(self.ask(|pooled| pooled.describe(sql)))
     }
 }

@@ -6,6 +6,7 @@ pub mod connection;
 pub mod error;
 pub mod found;
 pub mod installation;
+mod lender;
 pub mod migrate;
 pub mod passwords;
 pub mod pooler;

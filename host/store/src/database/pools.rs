@@ -11,6 +11,7 @@ use sqlx::{Connection as _, Executor as _, PgConnection};
 use tokio_util::task::TaskTracker;
 use waybill_rules::job::status::Role;
 
+use super::lender::Lender;
 use crate::database::connection::{self, Connection};
 use crate::database::error::StoreError;
 use crate::restores::witness::Witness;
@@ -61,6 +62,7 @@ impl ConnectOptions {
 pub struct Pool {
     role: Role,
     inner: PgPool,
+    lender: Arc<Lender>,
     statement_timeout: Duration,
     writes: TaskTracker,
     witness: Arc<OnceLock<Witness>>,
@@ -94,7 +96,7 @@ async fn open(role: Role, options: &ConnectOptions) -> Result<Pool, StoreError> 
     let shared = Arc::clone(&witness);
     let inner = PgPoolOptions::new()
         .after_connect(move |connection, _| {
-            Box::pin(prepare_session(connection, statement_timeout, shared.get().cloned()))
+            Box::pin(prepare_session(connection, role, statement_timeout, shared.get().cloned()))
         })
         .max_connections(options.connections)
         .acquire_timeout(within)
@@ -112,23 +114,30 @@ async fn open(role: Role, options: &ConnectOptions) -> Result<Pool, StoreError> 
         }
         Err(error) => return Err(StoreError::never_sent(ACT, error)),
     };
-    Ok(Pool { role, inner, statement_timeout, writes: TaskTracker::new(), witness })
+    Ok(Pool { role, lender: Lender::of(&inner), inner, statement_timeout, writes: TaskTracker::new(), witness })
 }
 
 /// What each connection does before its first statement.
 async fn prepare_session(
     connection: &mut PgConnection,
+    role: Role,
     statement_timeout: Duration,
     witness: Option<Witness>,
 ) -> Result<(), sqlx::Error> {
     // Set for the session even where it is right already, so that a reload of the server's settings cannot weaken it.
     const DURABLE: &str = "SELECT set_config('synchronous_commit', \
         CASE current_setting('synchronous_commit') WHEN 'remote_apply' THEN 'remote_apply' ELSE 'on' END, false)";
+    // These logins touch a few rows by index. A plan that was made while the queue was empty must also do for a backlog.
+    let plans = if matches!(role, Role::Worker | Role::Dispatcher) {
+        "SET enable_seqscan = off; SET enable_hashjoin = off; SET enable_mergejoin = off;"
+    } else {
+        ""
+    };
     // No statement here runs long enough to gain by being compiled, or by parallel workers.
     let settings = format!(
         "SET default_transaction_isolation = 'read committed'; SET statement_timeout = {}; SET jit = off; \
          SET max_parallel_workers_per_gather = 0; \
-         SET idle_in_transaction_session_timeout = '30s'; SET timezone = 'UTC'; {DURABLE}",
+         SET idle_in_transaction_session_timeout = '30s'; SET timezone = 'UTC'; {plans} {DURABLE}",
         statement_timeout.as_millis()
     );
     connection.execute(sqlx::AssertSqlSafe(settings)).await?;
@@ -178,7 +187,7 @@ impl Pool {
     pub async fn close(&self) {
         self.writes.close();
         self.writes.wait().await;
-        self.inner.close().await;
+        self.lender.close().await;
     }
 
     /// True while writes run whose callers may be gone.
@@ -197,17 +206,17 @@ impl Pool {
     /// A connection for one statement. That it was not to be had means that nothing was sent. In a box, as which a statement
     /// takes it like one of sqlx's own.
     pub(crate) async fn acquire(&self, act: &'static str) -> Result<Box<Connection>, StoreError> {
-        self.lend(&self.inner).await.map_err(|error| StoreError::never_sent(act, error))
+        self.lend(Arc::clone(&self.lender)).await.map_err(|error| StoreError::never_sent(act, error))
     }
 
     /// A connection outside the pool: after a lost answer, those inside may be lost too.
     pub(crate) async fn fresh(&self) -> Result<Box<Connection>, sqlx::Error> {
-        self.lend(&self.apart()).await
+        self.lend(Lender::of(&self.apart())).await
     }
 
     /// Boxed, or every statement's future would have room for a whole login, TLS included.
-    fn lend<'a>(&'a self, from: &'a PgPool) -> BoxFuture<'a, Result<Box<Connection>, sqlx::Error>> {
-        Box::pin(async move { Ok(Box::new(Connection::new(from.acquire().await?, self.statement_timeout))) })
+    fn lend(&self, from: Arc<Lender>) -> BoxFuture<'_, Result<Box<Connection>, sqlx::Error>> {
+        Box::pin(async move { Ok(Box::new(Connection::borrow(from, self.statement_timeout).await?)) })
     }
 
     /// A connection that only listens. It is none of the pool's, so that it keeps no statement waiting.

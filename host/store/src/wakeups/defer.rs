@@ -11,7 +11,7 @@ use crate::database::statement::run;
 pub async fn defer(pool: &Pool, job: Uuid, delay: Duration) -> Result<(), StoreError> {
     let query = sqlx::query!(
         "-- store::defer
-        UPDATE export_jobs SET woken_at = clock_timestamp() + make_interval(secs => $2) WHERE id = $1 AND status = 'Queued'",
+        UPDATE export_jobs SET woken_at = clock_timestamp() + make_interval(secs => $2) WHERE id = $1 AND status = (SELECT 'Queued')",
         job, delay.as_secs_f64()
     );
     run!(pool, "defer", query.execute).map(drop)

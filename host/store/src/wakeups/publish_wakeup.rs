@@ -48,7 +48,7 @@ pub async fn publish_wakeups(pool: &Pool, page: &[(Uuid, Uuid)]) -> Result<Vec<P
 pub async fn queued_destinations(pool: &Pool, jobs: &[Uuid]) -> Result<HashMap<Uuid, Uuid>, StoreError> {
     let query = sqlx::query!(
         "-- store::queued_destinations
-        SELECT id, destination_id FROM export_jobs WHERE id = ANY ($1) AND status = 'Queued'",
+        SELECT id, destination_id FROM export_jobs WHERE id = ANY ($1) AND status = (SELECT 'Queued')",
         jobs
     );
     Ok(run!(pool, "queued_destinations", query.fetch_all)?

@@ -2,7 +2,7 @@
 WITH queued AS (
     SELECT asked.message_id, job.id, job.destination_id, job.priority, asked.place
     FROM unnest($1::uuid[], $2::uuid[]) WITH ORDINALITY AS asked (message_id, job_id, place)
-    JOIN export_jobs AS job ON job.id = asked.job_id AND job.status = 'Queued'),
+    JOIN export_jobs AS job ON job.id = asked.job_id AND job.status = (SELECT 'Queued')),
 published AS (
     INSERT INTO wakeups (message_id, job_id, destination_id, priority, ready_at)
     SELECT message_id, id, destination_id, priority, clock_timestamp()

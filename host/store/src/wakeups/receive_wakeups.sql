@@ -2,9 +2,10 @@
 -- Each destination offers its first few by the index, so that a long backlog costs no more than a short one; more than
 -- are asked for, so that those which other workers lock at this moment can be passed over. Of one priority every destination's
 -- first comes before any other's second.
+-- The arguments stand in subqueries, so that one plan serves all calls: planning would cost more than running.
 WITH offered AS MATERIALIZED (
     SELECT first.message_id, first.priority, first.turn, served.place
-    FROM unnest($3::uuid[]) WITH ORDINALITY AS served (id, place)
+    FROM unnest((SELECT $3::uuid[])) WITH ORDINALITY AS served (id, place)
     CROSS JOIN LATERAL (
         -- Priority by priority, so that wake-ups which were put off cost nothing.
         WITH RECURSIVE level (priority) AS (
@@ -24,18 +25,19 @@ WITH offered AS MATERIALIZED (
               AND ready_at <= (SELECT clock_timestamp())
               AND (taken_until IS NULL OR taken_until <= clock_timestamp())
             ORDER BY ready_at
-            LIMIT 2 * $4::bigint) AS due
-        LIMIT 2 * $4::bigint) AS first
+            LIMIT (SELECT 2 * $4::bigint)) AS due
+        LIMIT (SELECT 2 * $4::bigint)) AS first
     ORDER BY first.priority DESC, first.turn, served.place
-    LIMIT 2 * $4::bigint),
+    LIMIT (SELECT 2 * $4::bigint)),
 ready AS (
     SELECT wakeup.message_id, offered.priority, offered.turn, offered.place
     FROM wakeups AS wakeup
     JOIN offered ON offered.message_id = wakeup.message_id
     -- Asked again under the lock. One that was handed back with a delay since may come too early once, which costs a look.
-    WHERE (wakeup.taken_until IS NULL OR wakeup.taken_until <= clock_timestamp())
+    WHERE wakeup.message_id = ANY (ARRAY(SELECT message_id FROM offered))
+      AND (wakeup.taken_until IS NULL OR wakeup.taken_until <= clock_timestamp())
     ORDER BY offered.priority DESC, offered.turn, offered.place
-    LIMIT $4::bigint
+    LIMIT (SELECT $4::bigint)
     FOR UPDATE OF wakeup SKIP LOCKED),
 taken AS (
     UPDATE wakeups AS wakeup

@@ -12,7 +12,7 @@ seen AS (
     UPDATE export_jobs AS job
     SET woken_at = clock_timestamp(), sweep_count = job.sweep_count + due.lost::integer
     FROM due
-    WHERE job.id = due.id
+    WHERE job.id = due.id AND job.id = ANY (ARRAY(SELECT id FROM due))
     RETURNING job.id, job.priority, job.woken_at, job.sweep_count, due.lost),
 message AS (
     SELECT gen_random_uuid() AS message_id, id, priority, woken_at FROM seen WHERE lost),

@@ -18,6 +18,7 @@
 mod changes;
 mod joining;
 pub(crate) mod rivals;
+mod state;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -25,18 +26,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::Mutex;
-use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
-use waybill_plugin::{
-    Bundle, BundleError, BundleFault, Contents, PluginError, Plugins, Registry, Scanner, check_conflicts,
-};
+use waybill_plugin::{Bundle, BundleError, BundleFault, Contents, PluginError, Plugins, Registry, Scanner};
 use waybill_rules::job::facts::Sha256;
 use waybill_store::{self as store, Joining, Pool, StoreError};
 
 pub use self::changes::Registered;
 pub use self::joining::registration_problem;
 use self::joining::{joined, may_be_a_mixture, newer_in_database, refusal, warn_of_weaknesses};
+use self::state::{Candidate, Compiling, Known, State, Waiting, conflict};
+
+/// Many new bundles are taken in in so many transactions, and few one by one.
+const BATCHES: usize = 32;
 
 /// A registrar over the worker's login.
 pub struct Registrar {
@@ -47,60 +49,6 @@ pub struct Registrar {
     look_every: Duration,
     stop: CancellationToken,
     state: Mutex<State>,
-}
-
-#[derive(Default)]
-struct State {
-    scanner: Scanner,
-    /// What the look before found; `None` before the first.
-    before: Option<Contents>,
-    known: BTreeMap<PathBuf, Known>,
-    /// What must be compiled before it can be taken in.
-    uncompiled: BTreeMap<PathBuf, Sha256>,
-    /// Bundles that give way to a namesake, and its name.
-    outranked: BTreeMap<String, String>,
-    compiling: Option<Compiling>,
-    /// A compile that nobody waits for any more. It cannot be ended, and the next begins after it.
-    abandoned: Option<JoinHandle<Result<Bundle, BundleError>>>,
-}
-
-impl State {
-    fn is_to_be_compiled(&self, directory: &Path, contents: Sha256) -> bool {
-        self.uncompiled.get(directory) == Some(&contents)
-            || self
-                .compiling
-                .as_ref()
-                .is_some_and(|compiling| compiling.directory == directory && compiling.contents == contents)
-    }
-}
-
-/// A bundle's directory, as it was taken in last.
-struct Known {
-    refusal: Option<String>,
-    contents: Sha256,
-    /// The version that is served: the newest that was not refused.
-    served: Option<Arc<Bundle>>,
-    /// Refused for what another one holds, and ready for when that is given up.
-    waits: Option<Waiting>,
-}
-
-struct Waiting {
-    bundle: Arc<Bundle>,
-    /// What was told of it last.
-    why: String,
-}
-
-struct Compiling {
-    directory: PathBuf,
-    contents: Sha256,
-    task: JoinHandle<Result<Bundle, BundleError>>,
-}
-
-/// A bundle that is whole, and is to be served.
-struct Candidate {
-    directory: PathBuf,
-    contents: Sha256,
-    bundle: Arc<Bundle>,
 }
 
 /// What came of joining bundles: of each destination, or the first bundle that is refused.
@@ -178,7 +126,10 @@ impl Registrar {
                     let loaded = loaded.map_err(|error| RegistrarError::Interrupted { why: error.to_string() });
                     if let Some(Compiling { directory, contents, .. }) = state.compiling.take() {
                         match loaded {
-                            Ok(loaded) => self.take_in(&mut state, &mut run, directory, contents, loaded).await,
+                            Ok(loaded) => {
+                                let candidate = self.candidate(&mut state, &mut run, directory, contents, loaded).await;
+                                self.admit(&mut state, &mut run, Vec::from_iter(candidate)).await;
+                            }
                             Err(error) => run.fails(error),
                         }
                         self.admit_waiting(&mut state, &mut run).await;
@@ -226,13 +177,20 @@ impl Registrar {
             self.publish(state);
             run.tell(Registered::Removed { bundle: name(&directory) });
         }
-        for (directory, contents) in new {
-            match self.plugins.load_compiled(&directory).await {
-                Err(BundleError { fault: BundleFault::NotCompiled { .. }, .. }) => {
-                    state.uncompiled.insert(directory, contents);
+        for batch in new.chunks(new.len() / BATCHES + 1) {
+            let loaded =
+                futures::future::join_all(batch.iter().map(|(directory, _)| self.plugins.load_compiled(directory)))
+                    .await;
+            let mut candidates = Vec::new();
+            for ((directory, contents), loaded) in batch.iter().cloned().zip(loaded) {
+                match loaded {
+                    Err(BundleError { fault: BundleFault::NotCompiled { .. }, .. }) => {
+                        state.uncompiled.insert(directory, contents);
+                    }
+                    loaded => candidates.extend(self.candidate(state, run, directory, contents, loaded).await),
                 }
-                loaded => self.take_in(state, run, directory, contents, loaded).await,
             }
+            self.admit(state, run, candidates).await;
         }
         self.admit_waiting(state, run).await;
     }
@@ -259,27 +217,22 @@ impl Registrar {
         state.compiling.as_mut()
     }
 
-    /// Serves what was loaded, or says what is wrong with it. If it changed meanwhile, a later look comes back to it.
-    async fn take_in(
+    /// A bundle that was loaded, unless it is refused or has changed meanwhile.
+    async fn candidate(
         &self,
         state: &mut State,
         run: &mut Run,
         directory: PathBuf,
         contents: Sha256,
         loaded: Result<Bundle, BundleError>,
-    ) {
-        match self.contents_of(state, &directory).await {
-            Ok(now) if now == contents => {}
-            Ok(_) => return,
-            Err(error) => return run.fails(error),
+    ) -> Option<Candidate> {
+        match (self.contents_of(state, &directory).await, loaded) {
+            (Err(error), _) => run.fails(error),
+            (Ok(now), _) if now != contents => {}
+            (Ok(_), Ok(bundle)) => return Some(Candidate { directory, contents, bundle: Arc::new(bundle) }),
+            (Ok(_), Err(refused)) => refuse(state, run, directory, contents, None, &refused),
         }
-        match loaded {
-            Ok(bundle) => {
-                let candidate = Candidate { directory, contents, bundle: Arc::new(bundle) };
-                self.admit(state, run, vec![candidate]).await;
-            }
-            Err(refused) => refuse(state, run, directory, contents, None, &refused),
-        }
+        None
     }
 
     /// Bundles that waited for what another held, for as long as one of them is served by it. They are looked at together,
@@ -430,27 +383,6 @@ impl Run {
             Some(error) => Err(error),
         }
     }
-}
-
-/// The first bundle that has what another one has: one that is served and not replaced by these, or an earlier one of them.
-fn conflict(state: &State, candidates: &[Candidate]) -> Option<(usize, BundleFault)> {
-    let replaced = |directory: &Path| candidates.iter().any(|candidate| candidate.directory == directory);
-    let served = state.known.iter().filter(|(directory, _)| !replaced(directory));
-    let served: Vec<&Arc<Bundle>> = served.filter_map(|(_, known)| known.served.as_ref()).collect();
-    candidates.iter().enumerate().find_map(|(index, candidate)| {
-        // One that is served keeps its place when it is updated, whatever copy lies beside it.
-        let is_new = state.known.get(&candidate.directory).is_none_or(|known| known.served.is_none());
-        if let Some(holder) = state.outranked.get(&candidate.bundle.directory).filter(|_| is_new) {
-            return Some((
-                index,
-                BundleFault::PartnerTaken { partner: candidate.bundle.partner.clone(), holder: holder.clone() },
-            ));
-        }
-        let earlier = candidates.iter().take(index).map(|candidate| &candidate.bundle);
-        let others = served.iter().copied().chain(earlier).map(|other| other.holder());
-        let own = candidate.bundle.holder();
-        check_conflicts(own.partner, own.destinations, others).err().map(|fault| (index, fault))
-    })
 }
 
 /// Remembers a refusal, under which the version before goes on. One that waits is told of once for each reason.

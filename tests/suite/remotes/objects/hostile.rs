@@ -54,6 +54,7 @@ async fn answer(mut stream: TcpStream, begins: &str, sent: Arc<AtomicUsize>) -> 
 
 #[tokio::test]
 async fn bad_input_an_answer_without_end_is_cut_off() -> anyhow::Result<()> {
+    waybill_tests::cap_resources()?;
     let keys = ObjectStore::start().await?;
     let (url, sent) = endless("HTTP/1.1 200 OK\r\nContent-Type: application/xml\r\n\r\n").await?;
     let session = Session::connect(&endpoint(&url, keys.key_files(), "", None), &SessionLimits::default()).await?;

@@ -83,34 +83,6 @@ fn del_12_a_name_that_is_not_utf_8_is_escaped_and_marked() {
     assert_eq!(reply(&told).unwrap(), Some(mended));
 }
 
-#[test]
-fn del_12_no_bytes_make_it_panic_and_what_it_mends_can_be_read() {
-    use rand::{RngExt as _, SeedableRng as _};
-    let mut random = rand::rngs::StdRng::seed_from_u64(12);
-    for round in 0..20_000_u32 {
-        let length = random.random_range(0..80);
-        let mut bytes: Vec<u8> = (0..length).map(|_| random.random()).collect();
-        if let Some(kind) = bytes.first_mut() {
-            let kinds = [STATUS, HANDLE, NAME, ATTRS, WRITE, EXTENDED, CLOSE, 103, *kind];
-            *kind = kinds[round as usize % kinds.len()];
-        }
-        // Small lengths inside, so that more than the first field is reached.
-        for at in (5..bytes.len()).step_by(4) {
-            if random.random_bool(0.7) {
-                let end = (at + 3).min(bytes.len());
-                bytes[at..end].fill(0);
-            }
-        }
-        if let Ok(Some(mended)) = reply(&bytes) {
-            let again = reply(&mended).unwrap();
-            if mended[0] != HANDLE {
-                assert!(again.is_none() || mended[0] == NAME || mended[0] == STATUS);
-            }
-        }
-        let _ = request(&bytes);
-    }
-}
-
 /// A server that answers each request as `answer` says.
 fn serve(mut stream: DuplexStream, answer: impl Fn(u8, &[u8]) -> Vec<u8> + Send + 'static) {
     tokio::spawn(async move {

@@ -10,7 +10,7 @@ use std::cmp::Reverse;
 
 use regex::bytes::Regex;
 
-use super::answer::{captured, reason, without_mark};
+use super::answer::{captured, is_garbled, reason, without_mark};
 use crate::job::contract::{Acknowledgment, Contract};
 use crate::job::evidence::Acknowledged;
 use crate::job::expression::compile;
@@ -198,7 +198,7 @@ impl Described {
         let mut about_another = false;
         for (says, expression) in expressions {
             let mut best: Option<Acknowledged> = None;
-            for found in expression.captures_iter(&text) {
+            for found in expression.captures_iter(&text).filter(|found| *says != "accepted" || !is_garbled(found)) {
                 match self.about(pattern, says, file.name, |group| captured(&found, group), parts) {
                     None => about_another = true,
                     Some(named) => {
@@ -298,9 +298,10 @@ mod tests {
         let contract = contract("ack/*.txt", r"(?m)^OK (?<key>\S+) (?<sha256>\S+)$");
         let padded = format!("OK k-1 {}\0\0", "ab".repeat(32));
         let named = read(&contract, &padded).unwrap();
-        assert_eq!((named.key.as_deref(), named.sha256), (Some("k-1"), None));
-        let of_a_key = self::contract("ack/*.txt", r"(?m)^OK (?<key>\S+)$");
-        assert_eq!(read(&of_a_key, "OK k-1\0"), Err(Disregarded::AboutAnother));
+        assert_eq!((named.key.as_deref(), named.sha256), (Some("k-1"), Some("ab".repeat(32))));
+        let of_a_key = self::contract("ack/{key}.txt", r"(?m)^OK (?<key>\S+)$");
+        assert_eq!(read(&of_a_key, "OK k-2\0"), Err(Disregarded::AboutAnother));
+        assert_eq!(read(&of_a_key, "OK k\0-2"), Err(Disregarded::SaysNothing));
     }
 
     #[test]

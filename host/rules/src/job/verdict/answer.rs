@@ -15,10 +15,15 @@ pub fn without_mark(bytes: &[u8]) -> Cow<'_, [u8]> {
     Cow::Owned(text.into_owned().into_bytes())
 }
 
-/// A control character is in no key, no attempt and no digest: what has one names nothing.
+/// Control characters at its ends are padding. One within is in no key, no attempt and no digest, so it names nothing.
 pub fn captured(found: &Captures<'_>, group: &str) -> Option<String> {
-    let text = String::from_utf8_lossy(found.name(group)?.as_bytes()).into_owned();
-    (!text.chars().any(char::is_control)).then_some(text)
+    let text = String::from_utf8_lossy(found.name(group)?.as_bytes());
+    Some(text.trim_matches(char::is_control).to_owned()).filter(|text| !text.contains(char::is_control))
+}
+
+/// True if it names a delivery in a way that cannot be read. The file's name must not stand in for that.
+pub fn is_garbled(found: &Captures<'_>) -> bool {
+    ["key", "attempt", "sha256"].iter().any(|group| found.name(group).is_some() && captured(found, group).is_none())
 }
 
 /// The partner's reason on one line, whatever their files' lines end with.

@@ -1,0 +1,84 @@
+//! Passes a connection straight from one statement to the next.
+//!
+//! sqlx asks the server for a sign of life whenever a connection returns to its pool, which doubles the round trips of a
+//! busy host. One whose statement has just succeeded needs none, so it waits here for a moment.
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use sqlx::pool::PoolConnection;
+use sqlx::{PgPool, Postgres};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+/// After this at the latest, an unused connection returns to the pool.
+const KEPT_FOR: Duration = Duration::from_millis(200);
+/// For a sign of life.
+pub(super) const AT_ONCE: Duration = Duration::from_secs(2);
+
+#[derive(Debug)]
+pub(super) struct Lender {
+    pool: PgPool,
+    /// As many as the pool has connections. Callers queue here, because the pool does not see what is kept.
+    turns: Arc<Semaphore>,
+    /// `Some` while a task is due to return them.
+    kept: Mutex<Option<Vec<PoolConnection<Postgres>>>>,
+}
+
+impl Lender {
+    pub fn of(pool: &PgPool) -> Arc<Self> {
+        let turns = Arc::new(Semaphore::new(pool.options().get_max_connections() as usize));
+        Arc::new(Self { pool: pool.clone(), turns, kept: Mutex::default() })
+    }
+
+    pub async fn lend(&self) -> Result<(PoolConnection<Postgres>, OwnedSemaphorePermit), sqlx::Error> {
+        let lent = async {
+            let turn = Arc::clone(&self.turns).acquire_owned().await.map_err(|_| sqlx::Error::PoolClosed)?;
+            let kept = self.kept().as_mut().and_then(Vec::pop);
+            Ok((if let Some(kept) = kept { kept } else { Box::pin(self.pool.acquire()).await? }, turn))
+        };
+        tokio::time::timeout(self.pool.options().get_acquire_timeout(), lent)
+            .await
+            .unwrap_or(Err(sqlx::Error::PoolTimedOut))
+    }
+
+    pub fn keep(self: &Arc<Self>, connection: PoolConnection<Postgres>) {
+        if self.turns.is_closed() {
+            return return_to_pool(connection);
+        }
+        let start_timer = || {
+            let lender = Arc::downgrade(self);
+            tokio::spawn(async move {
+                tokio::time::sleep(KEPT_FOR).await;
+                lender.upgrade().inspect(|lender| lender.return_all());
+            });
+            Vec::new()
+        };
+        self.kept().get_or_insert_with(start_timer).push(connection);
+    }
+
+    pub fn return_all(&self) {
+        self.kept().take().into_iter().flatten().for_each(return_to_pool);
+    }
+
+    pub async fn close(&self) {
+        self.turns.close();
+        self.return_all();
+        self.pool.close().await;
+    }
+
+    fn kept(&self) -> MutexGuard<'_, Option<Vec<PoolConnection<Postgres>>>> {
+        self.kept.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Drop for Lender {
+    fn drop(&mut self) {
+        // Returning one needs a runtime, which may be gone.
+        self.kept().take().into_iter().flatten().for_each(|connection| drop(connection.detach()));
+    }
+}
+
+/// One that gives no sign of life is closed.
+pub(super) fn return_to_pool(mut connection: PoolConnection<Postgres>) {
+    tokio::spawn(tokio::time::timeout(AT_ONCE, connection.return_to_pool()));
+}

@@ -1,0 +1,71 @@
+//! What a delivery costs, counted and not timed. docs/scale.md has the same numbers.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex};
+
+use waybill_tests::Proxy;
+use waybill_tests::sftp_server::{Action, When};
+
+use crate::acme::{Acme, KEEPS};
+use crate::service::backlog;
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_job_costs_a_known_number_of_logins_connections_requests_statements_and_commits() -> anyhow::Result<()> {
+    const JOBS: usize = 100;
+    let (acme, _postgres) = Acme::with_postgres(&[KEEPS]).await?;
+    acme.set_query("SELECT pg_backend_pid() AS connection");
+    // Only a hint can wake this dispatcher.
+    std::fs::write(acme.path("waybill.toml"), "dispatcher.poll_milliseconds = 3600000")?;
+    let host = acme.host().await?;
+    acme.delivered("first").await?;
+    host.stop();
+    backlog(&acme, "acme", JOBS).await?;
+    let requests = Arc::new(Mutex::new(Vec::new()));
+    let seen = Arc::clone(&requests);
+    acme.server.hook(move |event| {
+        seen.lock().unwrap().extend((event.when == When::Before).then_some((event.connection, event.action)));
+        None
+    });
+    let proxy = Proxy::before(&acme.database)?;
+    let commits = || acme.ok("psql $DB -Atc 'SELECT pg_current_xact_id()'").stdout.trim().parse::<usize>();
+    let (before, _host) = (
+        commits()?,
+        acme.start(&format!("WAYBILL_DATABASE_URL={} exec waybill serve", proxy.address().url("any", "acme")))?,
+    );
+    acme.completes(JOBS + 1).await?;
+
+    let (commits, mut counts) = (commits()? - before, BTreeMap::<_, usize>::new());
+    for statement in proxy.executed() {
+        *counts.entry(statement).or_default() += 1;
+    }
+    println!("{commits} commits; {counts:#?}");
+    let each = [
+        ("policy_facts", 1),
+        ("claim", 1),
+        ("find_check", 1),
+        ("authorize_delivery", 1),
+        ("append_evidence", 2),
+        ("intend_publish", 1),
+        ("finish_delivery", 1),
+    ];
+    for (statement, times) in each {
+        assert_eq!(counts.remove(statement), Some(times * JOBS), "{statement}");
+    }
+    assert_eq!((counts["publish_wakeups"], counts["complete_outbox"]), (JOBS / 10, JOBS / 10));
+    let receives = counts.remove("receive_wakeups").unwrap();
+    assert!(counts.values().all(|count| *count < JOBS), "another statement for each job");
+    // Six of the worker, two a page of the dispatcher, and a few of the start. Creation was the seventh.
+    assert!(commits <= JOBS * 62 / 10 + receives.min(JOBS) + 40);
+    assert!(counts["SET"] <= 8 + 31, "connections to our database");
+    // Each is kept for ten seconds, so a slow machine has more than eight.
+    let sources: BTreeSet<_> = (1..=JOBS).map(|key| acme.server.read(&format!("/acme{key}.csv")).unwrap()).collect();
+    assert!(sources.len() < JOBS / 2, "{} connections to the tenant's database", sources.len());
+
+    let requests = requests.lock().unwrap();
+    let logins = requests.iter().map(|(connection, _)| connection).collect::<BTreeSet<_>>().len();
+    assert!(logins <= 2 * 8, "{logins} logins");
+    let stats = requests.iter().filter(|(_, action)| *action == Action::Stat).count();
+    // A login looks at the directory.
+    assert_eq!((requests.len() - logins, stats - logins), (19 * JOBS, 8 * JOBS));
+    Ok(())
+}

@@ -1,0 +1,127 @@
+//! The limits of docs/limits.md, each just past its bound, with little memory and time.
+
+use std::io::{Read as _, Write as _};
+use std::net::TcpStream;
+use std::time::Duration;
+
+use serde_json::json;
+use waybill_tests::cap_resources;
+
+use crate::acme::{ANSWERS, Acme, KEEPS};
+use crate::service::{Client, Service, new_key};
+use crate::site::{ROWS, Site};
+
+/// `x 3 a` prints `aaa`; `fill FILE SIZE` pads a file with a comment.
+const HELPERS: &str = r#"PATH=$PATH:/usr/bin; x() { head -c $1 /dev/zero | tr '\0' "${2:-x}"; }; fill() { x $(($2 - $(wc -c <$1))) '#' >>$1; };"#;
+
+/// Each script fails, and says these words.
+#[track_caller]
+fn refused(site: &Site, cases: &[(&str, &str)]) {
+    let ran = cases.iter().map(|(script, words)| (script, words, site.run(&format!("{HELPERS} {script}"))));
+    let wrong = ran.filter(|(_, words, ran)| !(matches!(ran.code, Some(1..=4)) && ran.said.contains(**words)));
+    let wrong: Vec<_> = wrong.map(|(script, _, ran)| format!("{script}: {:?} {:.900}", ran.code, ran.said)).collect();
+    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+}
+
+#[test]
+fn files_that_people_write() -> anyhow::Result<()> {
+    cap_resources()?;
+    let site = Site::new()?;
+    site.ok(&format!("mkdir out; waybill partner add a --to out {ROWS} --no-check"));
+    let changed =
+        |change: &str| format!("rm -rf b; cp -r partners/a b; cd b; {change}; cd ..; waybill plugin inspect b");
+    site.ok(&format!("{HELPERS} {}", changed("fill partner.toml 1048576")));
+    let add = |options: &str| format!("waybill partner add {options} --to out --no-check");
+    refused(
+        &site,
+        &[
+            (&changed("fill partner.toml 1048577"), "limit is 1048576"),
+            (&changed("fill destinations.toml 1048577"), "limit is 1048576"),
+            (&changed("x 1048577 >t.j2; printf '[files]\ntemplate = \"t.j2\"' >>partner.toml"), "limit is 1048576"),
+            (
+                &changed("sed -i '/^builtin.*csv/d' partner.toml; truncate -s 67108865 builder.wasm"),
+                "limit is 67108864",
+            ),
+            (&changed("echo \"a = $(x 81 [)$(x 81 ])\" >>partner.toml"), "recurs"),
+            (&changed("sed -i \"s/^tenant_name = .*/tenant_name = '$(x 65)'/\" destinations.toml"), "64"),
+            (&add(&format!("$(x 65) {ROWS}")), "64"),
+            (&add(&format!("c {ROWS} --file-name \"$(x 256){{key}}\"")), "255"),
+            (&add("c --from-env DB --sql-file <(x 524289)"), "512 KiB"),
+            ("waybill serve --config <(x 1048577 '#')", "1 MiB"),
+            ("waybill serve --config /dev/zero", "1 MiB"),
+        ],
+    );
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn requests() -> anyhow::Result<()> {
+    let acme = Acme::new(&[KEEPS]).await?;
+    cap_resources()?;
+    let service = Service::of(acme, "").await?;
+    let (api @ Client { url, token }, x) = (&service.admin, |bytes| "x".repeat(bytes));
+    api.post("/v1/jobs", &json!({ "destination": "acme", "delivery_key": x(201) })).is(400, &["200"]);
+    api.send("POST", "/v1/jobs", "{}", &[&format!("Idempotency-Key: {}", x(256))]).is(400, &["255"]);
+    api.send("POST", "/v1/jobs", &("{\"a\":".repeat(128) + "1" + &"}".repeat(128)), &[&new_key()])
+        .is(400, &["recursion limit"]);
+    api.send("GET", "/v1/jobs", "", &[&format!("X: {}", x(32 << 10))]).is(431, &[]);
+    api.get(&format!("/v1/jobs?search={}", x(1000))).is(200, &[]);
+    api.get(&format!("/v1/jobs?search={}", x(1001))).is(400, &["1000 bytes"]);
+    api.post("/v1/destinations/acme/samples", &json!({ "rows": 101 })).is(400, &["100"]);
+    refused(
+        &service,
+        &[
+            ("waybill token create $(x 201) --role reader", "200"),
+            ("waybill destination standing-order acme --times 11 --reason more", "10"),
+            ("waybill outbox replay --channel broker --limit 501 --reason more", "500"),
+        ],
+    );
+
+    let open = |request: &str, headers: &str| {
+        let mut line = TcpStream::connect(url.trim_start_matches("http://")).unwrap();
+        write!(
+            line,
+            "{request} HTTP/1.1\r\nHost: localhost\r\nAuthorization: Bearer {token}\r\n{headers}{}\r\n\r\n",
+            new_key()
+        )
+        .unwrap();
+        line
+    };
+    let status = |mut line: &TcpStream, seconds| {
+        let mut start = [0; 12];
+        line.set_read_timeout(Some(Duration::from_secs(seconds))).and_then(|()| line.read_exact(&mut start)).ok()?;
+        String::from_utf8_lossy(&start[9..]).parse::<u16>().ok()
+    };
+    for (most, request, headers, admitted, beyond) in [
+        (512, "GET /livez", "", 200, None),
+        (32, "POST /v1/files?destination=acme", "Content-Length: 9\r\nExpect: 100-continue\r\n", 100, Some(429)),
+        (128, "GET /v1/events", "Accept: text/event-stream\r\n", 200, Some(429)),
+    ] {
+        let _held: Vec<_> = (0..most)
+            .map(|_| open(request, headers))
+            .inspect(|line| assert_eq!(status(line, 30), Some(admitted), "{request}"))
+            .collect();
+        assert_eq!(status(&open(request, headers), beyond.map_or(1, |_| 30)), beyond, "{request}");
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn rows_answers_and_secrets() -> anyhow::Result<()> {
+    let acme = Acme::new(&[KEEPS, &ANSWERS.replace("{final}", "*")]).await?;
+    cap_resources()?;
+    acme.edit("partners/acme/partner.toml", "[options]", "[options]\nupload = 'input'");
+    let host = acme.host().await?;
+    (0..1001).try_for_each(|number| acme.server.put(&format!("/{number}.ack"), ""))?;
+    acme.create("a");
+    host.logs("more than 1000 files match").await?;
+    refused(
+        &acme,
+        &[
+            ("seq -s, 1665 >f; waybill job create --destination acme --file f --wait", "1664 columns"),
+            ("(echo a; x 16850000) >f; waybill job create --destination acme --file f --wait", "16 MiB"),
+            ("x 65537 >password; waybill partner check acme", "64 KiB"),
+        ],
+    );
+    Ok(())
+}

@@ -1,0 +1,112 @@
+//! A client that expects hosts to be away.
+
+use std::time::Duration;
+
+use anyhow::Context as _;
+use serde_json::{Value, json};
+use waybill_tests::wait;
+
+use crate::service::Client;
+
+pub struct Api {
+    http: reqwest::Client,
+    hosts: Vec<Client>,
+}
+
+pub enum Answer {
+    Done(Value),
+    Refused(Value),
+    /// It may have taken effect.
+    Lost(String),
+}
+
+pub fn text(value: &Value) -> &str {
+    value.as_str().unwrap_or_default()
+}
+
+pub fn decision(field: &str, delivered: bool) -> Value {
+    json!({ field: if delivered { "completed" } else { "not_delivered" }, "reason": "asked", "evidence": "their log" })
+}
+
+impl Api {
+    pub fn new(hosts: Vec<Client>) -> anyhow::Result<Self> {
+        waybill_web::client::choose_tls_provider();
+        let http = reqwest::Client::builder().no_proxy().pool_max_idle_per_host(0).timeout(Duration::from_secs(3));
+        Ok(Self { http: http.build()?, hosts })
+    }
+
+    /// One try at one host. `request` is a method and a path.
+    pub async fn send(&self, host: usize, request: &str, body: &Value, key: &str, etag: Option<&str>) -> Answer {
+        let ((method, path), host) = (request.split_once(' ').unwrap(), &self.hosts[host % self.hosts.len()]);
+        let mut request =
+            self.http.request(method.parse().unwrap(), format!("{}/v1/{path}", host.url)).bearer_auth(&host.token);
+        if method != "GET" {
+            request = request.header("Idempotency-Key", key).json(body);
+        }
+        if let Some(etag) = etag {
+            request = request.header("If-Match", etag);
+        }
+        let reply = async {
+            let reply = request.send().await?;
+            reqwest::Result::Ok((reply.status(), reply.json::<Value>().await?))
+        };
+        match reply.await {
+            Ok((status, json)) if status.is_success() => Answer::Done(json),
+            Ok((status, json)) if status.is_client_error() && json["retry"] != true && json["code"] != "NotKnown" => {
+                Answer::Refused(json)
+            }
+            lost => Answer::Lost(format!("{lost:?}")),
+        }
+    }
+
+    pub async fn once(&self, host: usize, request: &str, body: &Value, etag: Option<&str>) -> Answer {
+        self.send(host, request, body, &uuid::Uuid::new_v4().to_string(), etag).await
+    }
+
+    /// Repeats the request under one key, host by host, until it is done.
+    pub async fn insist(&self, request: &str, body: &Value) -> anyhow::Result<Value> {
+        let (key, mut host, mut why) = (uuid::Uuid::new_v4().to_string(), 0, String::new());
+        let done = wait::until(request, async || {
+            match self.send(host, request, body, &key, None).await {
+                Answer::Done(json) => return Ok(Some(json)),
+                Answer::Refused(json) => anyhow::bail!("{request} {body}: {json}"),
+                Answer::Lost(cause) => (host, why) = (host + 1, cause),
+            }
+            tokio::time::sleep(Duration::from_millis(100)).await;
+            Ok(None)
+        });
+        done.await.context(why)
+    }
+
+    pub async fn get(&self, path: &str) -> anyhow::Result<Value> {
+        self.insist(&format!("GET {path}"), &Value::Null).await
+    }
+
+    /// Newest first.
+    pub async fn jobs(&self, filter: &str) -> anyhow::Result<Vec<Value>> {
+        let (mut all, mut cursor) = (Vec::new(), String::new());
+        loop {
+            let mut page = self.get(&format!("jobs?limit=100&{filter}{cursor}")).await?;
+            all.append(page["items"].as_array_mut().unwrap());
+            let Some(next) = page["next"].as_str() else { return Ok(all) };
+            cursor = format!("&cursor={next}");
+        }
+    }
+
+    pub async fn explain(&self, job: &Value) -> anyhow::Result<Value> {
+        self.get(&format!("jobs/{}/explanation", text(&job["job"]))).await
+    }
+
+    pub async fn create(&self, destination: &str, key: &str) -> anyhow::Result<Value> {
+        self.insist("POST jobs", &json!({ "destination": destination, "delivery_key": key, "scope": { "tag": key } }))
+            .await
+    }
+
+    pub async fn resume(&self, destination: &str) -> Answer {
+        self.once(0, &format!("POST destinations/{destination}/resume"), &json!({}), None).await
+    }
+
+    pub fn first_host(&self) -> &Client {
+        &self.hosts[0]
+    }
+}

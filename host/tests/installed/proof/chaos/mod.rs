@@ -1,0 +1,100 @@
+//! Three hosts deliver to OpenSSH while clients act at random and one fault follows another.
+//!
+//! The seed fixes the faults' order and the clients' dice, but not the machine's timing.
+
+mod clients;
+mod faults;
+mod operator;
+mod partner;
+mod resources;
+mod world;
+
+use std::time::{Duration, Instant};
+
+use rand::SeedableRng as _;
+use rand::rngs::StdRng;
+use rand::seq::SliceRandom as _;
+use waybill_tests::switch;
+
+use self::faults::{Fault, Machines};
+use self::resources::Resources;
+use self::world::World;
+use super::checker::check;
+use super::history::History;
+use crate::site::repository;
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn ops_02_nothing_is_lost_or_delivered_twice() -> anyhow::Result<()> {
+    let (seed, minutes) = (switch("CHAOS_SEED", 1)?, switch("CHAOS_MINUTES", 1)?);
+    anyhow::ensure!((1..=45).contains(&minutes), "chaos runs for 1 to 45 minutes");
+    let (world, mut machines) = World::start(seed % 2 == 1).await?;
+    let result = Box::pin(run(&world, &mut machines, seed, minutes)).await;
+    if result.is_err() {
+        let kept = repository().join(format!("target/chaos/{seed}")).display().to_string();
+        let said = world
+            .acme
+            .run(&format!(
+                "rm -rf {kept}; mkdir -p {kept}; cp -r *.log sessions {kept}; pg_dump $DB >{kept}/database.sql"
+            ))
+            .said;
+        println!("The logs and the database are in target/chaos/{seed}. {said}");
+    }
+    result
+}
+
+async fn run(world: &World, machines: &mut Machines, seed: u64, minutes: u64) -> anyhow::Result<()> {
+    let mut dice = StdRng::seed_from_u64(seed);
+    world.burst(60).await?;
+    operator::settle(world).await?;
+    let before = Resources::at_rest(world, machines, None).await?;
+
+    let (began, mut count) = (Instant::now(), 0);
+    let faults = async {
+        // Whole rounds, so that the shortest run has every fault.
+        while began.elapsed() < Duration::from_mins(minutes) {
+            let mut round = Fault::ALL;
+            round.shuffle(&mut dice);
+            for fault in round {
+                if count < round.len() || began.elapsed() < Duration::from_mins(minutes) {
+                    println!("{:4} s, {} keys: {fault:?}", began.elapsed().as_secs(), world.keys.borrow().len());
+                    machines.suffer(world, fault, &mut dice).await?;
+                    count += 1;
+                }
+            }
+        }
+        world.is_over.set(true);
+        anyhow::Ok(())
+    };
+    let clients = futures::future::try_join_all(
+        (0..3).map(|host| clients::run(world, host, StdRng::seed_from_u64(seed << 8 | host as u64))),
+    );
+    tokio::try_join!(Box::pin(faults), clients)?;
+
+    let settled = operator::settle(world).await;
+    let notes = world.notes.borrow().clone();
+    let history = History::gather(&world.acme, &world.api, world.partner.log()?, notes).await?;
+    let events = |kind: &str| world.acme.count(&format!("export_attempt_events WHERE kind LIKE '{kind}'"));
+    let History { notes, jobs, partner, .. } = &history;
+    println!(
+        "seed {seed}, {minutes} min: {count} faults, {} jobs, {} files, {} takeovers, {} canceled, {} edited, {} replaced and {} decided \
+         by a person ({} keys misjudged), {} explanations",
+        jobs.len(),
+        partner.arrivals().count(),
+        events("%ByRecovery"),
+        notes.canceled.len(),
+        world.acme.count("export_jobs WHERE version > 1"),
+        notes.replaced.len(),
+        notes.decided.len(),
+        notes.misjudged.len(),
+        notes.told.len()
+    );
+    let broken = check(&history);
+    anyhow::ensure!(broken.is_empty(), "{broken:#?}");
+    anyhow::ensure!(
+        partner.arrivals().count() > 80 && !partner.numbered.is_empty(),
+        "too little was delivered to judge"
+    );
+    settled?;
+    println!("before: {before:?}\nafter:  {:?}\nclean", Resources::at_rest(world, machines, Some(&before)).await?);
+    Ok(())
+}

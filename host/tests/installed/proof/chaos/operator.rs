@@ -1,0 +1,95 @@
+//! A careful person, who asks the partner and follows the guides.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use anyhow::Context as _;
+use serde_json::{Value, json};
+use waybill_tests::wait;
+
+use super::world::{DESTINATIONS, World};
+use crate::proof::api::{Answer, text};
+
+const OPEN: &str = "status=Queued&status=Running&status=Delivering";
+
+/// Ends pauses, settles what so many looks have not, and replaces what holds up the order.
+pub async fn attend(world: &World, looks: u64) -> anyhow::Result<()> {
+    for destination in world.api.get("destinations").await?.as_array().unwrap() {
+        if destination["stands"] != "ready" {
+            world.api.resume(text(&destination["name"])).await;
+        }
+    }
+    for job in world.api.jobs("status=OutcomeUnknown").await? {
+        if world.api.explain(&job).await?["looks"]["so_far"].as_u64().is_some_and(|so_far| so_far >= looks) {
+            let has_it = world.partner.has(text(&job["delivery_key"]))?;
+            // Another job of its key may have brought the file.
+            if let Answer::Refused(_) = world.decide(0, &job, has_it, None).await? {
+                world.decide(0, &job, false, None).await?;
+            }
+        }
+    }
+    for job in world.api.get("jobs?destination=ordered&status=Failed&limit=3").await?["items"].as_array().unwrap() {
+        if !world.partner.has(text(&job["delivery_key"]))? {
+            world.replace(0, job).await;
+        }
+    }
+    Ok(())
+}
+
+pub async fn settle(world: &World) -> anyhow::Result<()> {
+    let (mut open, mut quiet) = (Vec::new(), 0);
+    let settled = wait::until_within(2 * wait::BOUND, "the last jobs", async || {
+        attend(world, 3).await?;
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        open = world.api.jobs(&format!("{OPEN}&status=OutcomeUnknown")).await?;
+        // A standing order may still add one.
+        quiet = if open.is_empty() { quiet + 1 } else { 0 };
+        Ok((quiet == 3).then_some(()))
+    });
+    settled.await.with_context(|| open.last().map(|job| world.acme.explain(text(&job["job"])).said).unwrap_or_default())
+}
+
+/// The steps of docs/restore.md from the third on.
+pub async fn accept_loss(world: &World) -> anyhow::Result<()> {
+    anyhow::ensure!(world.api.get("database").await?["on_hold"] == true, "the loss went unnoticed");
+    world.orphans.borrow_mut().extend(world.partner.temporary_files()?);
+    let allowed_for = world.acme.ok(
+        "psql $DB -Atc \"SELECT delivery_key FROM export_jobs WHERE status NOT IN ('Failed', 'Canceled', 'Stopped')\"",
+    );
+    let (allowed_for, arrived): (BTreeSet<_>, _) =
+        (allowed_for.stdout.lines().collect(), world.acme.read("arrived.log")?);
+    let forgotten: BTreeSet<_> =
+        arrived.lines().map(crate::proof::history::stem).filter(|key| !allowed_for.contains(key)).collect();
+    for key in forgotten {
+        match world.api.jobs(&format!("delivery_key={key}")).await?.last() {
+            None => drop(world.api.create(key.split('-').next().unwrap(), key).await?),
+            Some(_) if world.notes.borrow().misjudged.contains(key) => {}
+            Some(original) => done(world.replace(0, original).await)?,
+        }
+    }
+    for job in world.api.jobs(OPEN).await? {
+        if world.partner.has(text(&job["delivery_key"]))? {
+            world.decide(0, &job, true, None).await?;
+        }
+    }
+    for job in world.api.jobs(OPEN).await? {
+        anyhow::ensure!(!world.partner.has(text(&job["delivery_key"]))?, "it could not be closed: {job}");
+    }
+    world.api.insist("POST database/acceptances", &json!({ "all": true, "lost": "some seconds" })).await?;
+    let ours = world.api.get(&format!("destinations/{}/serial", DESTINATIONS[2])).await?["last"].as_u64();
+    let last = world.partner.numbered()?.into_iter().map(|(_, serial)| serial).chain(ours).max().unwrap();
+    world.notes.borrow_mut().spent.insert(last);
+    world
+        .api
+        .insist("PUT destinations/ordered/serial", &json!({ "last": last, "reason": "their log" }))
+        .await
+        .map(drop::<Value>)
+}
+
+fn done(answer: Answer) -> anyhow::Result<()> {
+    match answer {
+        Answer::Done(_) => Ok(()),
+        Answer::Refused(problem) => anyhow::bail!("{problem}"),
+        Answer::Lost(why) => anyhow::bail!(why),
+    }
+}

@@ -1,0 +1,105 @@
+//! What clients, faults and the operator share.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
+
+use serde_json::{Value, json};
+use tokio::sync::{Mutex, RwLock};
+use waybill_tests::nats::NatsServer;
+
+use super::faults::Machines;
+use super::partner::Partner;
+use crate::acme::Acme;
+use crate::proof::api::{Answer, Api, decision, text};
+use crate::proof::history::{self, COLLECTS, KEEPS, Notes};
+use crate::service::listen;
+
+pub const DESTINATIONS: [&str; 3] = ["keeps", "collects", "ordered"];
+
+pub struct World {
+    pub api: Api,
+    pub partner: Partner,
+    pub notes: RefCell<Notes>,
+    /// Each begins with its destination.
+    pub keys: RefCell<Vec<String>>,
+    /// The keys of all cancellations that were asked for.
+    pub cancellations: RefCell<Vec<String>>,
+    /// Temporary files of attempts that a restore may have forgotten.
+    pub orphans: RefCell<BTreeSet<String>>,
+    /// Clients read it while they act; the operator writes it to stop them.
+    pub clients: RwLock<()>,
+    creating: Mutex<()>,
+    pub is_over: Cell<bool>,
+    pub acme: Acme,
+}
+
+impl World {
+    pub async fn start(with_nats: bool) -> anyhow::Result<(Self, Machines)> {
+        let (acme, postgres) = Acme::with_postgres(&[]).await?;
+        history::prepare(&acme);
+        let partner = Partner::start(&acme).await?;
+        for (name, contract) in DESTINATIONS.into_iter().zip([KEEPS, COLLECTS, KEEPS]) {
+            history::add_partner(&acme, name, &format!("{} {contract}", partner.login));
+        }
+        acme.edit("partners/ordered/destinations.toml", "scope = [", "serial = { first = 1 }\nscope = [");
+        acme.edit("partners/ordered/partner.toml", "final = \"{key}", "final = \"{key}.*");
+        acme.edit("partners/ordered/partner.toml", "name = \"{key}", "name = \"{key}.{serial}");
+        acme.edit("waybill.toml", "lease_seconds = 60", "concurrency = 4, session_idle_seconds = 3, lease_seconds = 4");
+        acme.edit("waybill.toml", "dispatcher = {", "dispatcher = { lease_seconds = 6,");
+        acme.edit("waybill.toml", "reconciler = {", "reconciler = { lease_seconds = 10,");
+        acme.edit("waybill.toml", "longest_wait_seconds = 1", "longest_wait_seconds = 4");
+        let nats = if with_nats { Some(NatsServer::start().await?) } else { None };
+        nats.as_ref().inspect(|nats| acme.use_nats(nats));
+        let hosts = (0..3).map(|host| listen(&acme, &format!("host{host}.toml"), "corrections = true"));
+        let api = Api::new(hosts.collect::<anyhow::Result<_>>()?)?;
+        let machines = Machines::start(&acme, postgres, nats).await?;
+        for name in DESTINATIONS {
+            acme.ok(&format!("waybill destination standing-order {name} --times 3 --reason 'hosts die'"));
+        }
+        let (notes, keys, cancellations, orphans, clients, creating, is_over) = Default::default();
+        Ok((Self { api, partner, notes, keys, cancellations, orphans, clients, creating, is_over, acme }, machines))
+    }
+
+    /// One at a time, so that keys sort in the order of their creation.
+    pub async fn burst(&self, jobs: usize) -> anyhow::Result<()> {
+        let _turn = self.creating.lock().await;
+        for _ in 0..jobs {
+            let number = self.keys.borrow().len();
+            let destination = DESTINATIONS[if number.is_multiple_of(7) { 2 } else { number % 2 }];
+            let key = format!("{destination}-{number:06}");
+            let created = self.api.create(destination, &key).await?;
+            self.notes.borrow_mut().accepted.push(text(&created["job"]).to_owned());
+            self.keys.borrow_mut().push(key);
+        }
+        Ok(())
+    }
+
+    pub async fn replace(&self, host: usize, job: &Value) -> Answer {
+        let terms = json!({ "reason": "owed", "cannot_upload": "it ended", "file_removed": true });
+        let answer = self.api.once(host, &format!("POST jobs/{}/replacements", text(&job["job"])), &terms, None).await;
+        if !matches!(answer, Answer::Refused(_)) {
+            self.notes.borrow_mut().replaced.push(text(&job["delivery_key"]).to_owned());
+        }
+        answer
+    }
+
+    /// A correction if there is a tag, and otherwise a reconciliation.
+    pub async fn decide(
+        &self,
+        host: usize,
+        job: &Value,
+        delivered: bool,
+        etag: Option<&str>,
+    ) -> anyhow::Result<Answer> {
+        let (id, key) = (text(&job["job"]), text(&job["delivery_key"]));
+        let (route, field) = if etag.is_some() { ("corrections", "to") } else { ("reconciliations", "outcome") };
+        let is_wrong = delivered != self.partner.has(key)?;
+        let answer = self.api.once(host, &format!("POST jobs/{id}/{route}"), &decision(field, delivered), etag).await;
+        if !matches!(answer, Answer::Refused(_)) {
+            let mut notes = self.notes.borrow_mut();
+            notes.decided.insert(id.to_owned());
+            notes.misjudged.extend(is_wrong.then(|| key.to_owned()));
+        }
+        Ok(answer)
+    }
+}

@@ -1,0 +1,278 @@
+//! An installation in which one delivery at a time meets a fault at an exact point. One host serves the API and does the
+//! upkeep; the worker is a process of its own, whose lines to database and server pass through the test.
+
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use anyhow::Context as _;
+use rustix::process::Signal;
+use serde_json::{Value, json};
+use waybill_tests::proxy::{self, Moment, Rewrite};
+use waybill_tests::sftp_server::{Action, Event, Fault, Gate, When};
+use waybill_tests::{Operation, Proxy, Reach, wait};
+
+use super::api::{Api, decision, text};
+use super::history::{self, History, Notes, PartnerLog, Publish, stem};
+use crate::acme::{Acme, login};
+use crate::service::listen;
+use crate::site::Running;
+
+pub const PAST_THE_LEASE: Duration = Duration::from_secs(6);
+/// Statements that a worker makes whether or not it has a job.
+const ROUTINE: [&str; 6] = ["receive_wakeups", "renew", "watch_stop", "take_worker_request", "clock", "heartbeat"];
+
+#[derive(Debug, Clone, PartialEq)]
+pub enum Call {
+    Database(String),
+    Server(Action),
+}
+
+#[derive(Debug, Clone)]
+pub struct Point {
+    pub call: Call,
+    pub nth: usize,
+    /// The call has taken effect, and its answer is on the way.
+    pub after: bool,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub enum Blow {
+    Kill,
+    /// The request or answer is held up just as long, so it arrives after the takeover.
+    Freeze,
+    Cut,
+}
+
+#[derive(Debug, Clone, PartialEq)]
+pub enum Outcome {
+    Delivered,
+    ProvenUndelivered,
+    Unknown(String),
+}
+
+pub struct Lane {
+    pub worker: Running,
+    pub upkeep: Running,
+    pub api: Api,
+    notes: Notes,
+    proxy: Arc<Proxy>,
+    pub acme: Acme,
+}
+
+impl Lane {
+    pub async fn start(contract: &str, rewrite: Option<Rewrite>) -> anyhow::Result<Self> {
+        let acme = Acme::new(&[]).await?;
+        acme.short_leases();
+        history::prepare(&acme);
+        history::add_partner(
+            &acme,
+            "acme",
+            &format!("{} {contract}", login(&Reach::in_process(&acme.server, &acme.path(""))?)),
+        );
+        if contract == history::COLLECTS {
+            acme.collects(".csv");
+        }
+        let api = Api::new(vec![listen(&acme, "upkeep.toml", "corrections = true")?])?;
+        let proxy = Arc::new(Proxy::start(acme.database.address(), rewrite)?);
+        let (worker, upkeep) = tokio::try_join!(worker(&acme, &proxy), upkeep(&acme))?;
+        acme.ok("waybill partner check acme; waybill destination standing-order acme --times 3 --reason 'hosts die'");
+        Ok(Self { worker, upkeep, api, notes: Notes::default(), proxy, acme })
+    }
+
+    /// Both sides of every call that an undisturbed delivery makes, from its claim to its last write. A request
+    /// that finds nothing has only one.
+    pub async fn points(&mut self) -> anyhow::Result<Vec<Point>> {
+        let calls = Arc::new(Mutex::new(Vec::new()));
+        let (seen, proxy) = (Arc::clone(&calls), Arc::clone(&self.proxy));
+        self.acme.server.hook(move |event| {
+            if event.when != When::Between && is_about_a_file(event) {
+                seen.lock().unwrap().push((
+                    proxy.executed().len(),
+                    Call::Server(event.action),
+                    event.when == When::After,
+                ));
+            }
+            None
+        });
+        let key = self.create().await?;
+        assert_eq!(self.rest(&key).await?, Outcome::Delivered);
+        self.acme.server.clear_hooks();
+        let mut calls = calls.lock().unwrap().clone();
+        let statements = self.proxy.executed().into_iter().enumerate().skip_while(|(_, name)| name != "claim");
+        // Those in capitals, and the witness, open a connection.
+        let own = statements.filter(|(_, name)| {
+            !ROUTINE.contains(&name.as_str()) && name.starts_with(char::is_lowercase) && name != "present_witness"
+        });
+        calls.extend(
+            own.flat_map(|(place, name)| [false, true].map(|after| (place, Call::Database(name.clone()), after))),
+        );
+        calls.sort_by_key(|(place, ..)| *place);
+        let sides = calls.iter().enumerate().map(|(at, (_, call, after))| {
+            let nth = calls[..=at].iter().filter(|(_, other, after)| other == call && !after).count();
+            Point { call: call.clone(), nth, after: *after }
+        });
+        Ok(sides.collect())
+    }
+
+    /// Gives the new job's key.
+    pub async fn create(&mut self) -> anyhow::Result<String> {
+        let key = format!("k{}", self.notes.accepted.len());
+        self.notes.accepted.push(text(&self.api.create("acme", &key).await?["job"]).to_owned());
+        Ok(key)
+    }
+
+    /// Creates a job, and returns once the blow has met it. The gate holds what a frozen worker has under way.
+    pub async fn strike(&mut self, point: &Point, blow: Blow) -> anyhow::Result<(String, Gate)> {
+        let (gate, pid) = (Gate::default(), self.worker.pid());
+        let signal = move || match blow {
+            Blow::Kill => rustix::process::kill_process(pid, Signal::KILL).unwrap(),
+            Blow::Freeze => rustix::process::kill_process(pid, Signal::STOP).unwrap(),
+            Blow::Cut => {}
+        };
+        let (struck, was_struck) = tokio::sync::oneshot::channel();
+        let held = gate.clone();
+        match point.call.clone() {
+            Call::Database(name) => {
+                let moment = if point.after { Moment::After } else { Moment::Before };
+                let fault = if blow == Blow::Freeze {
+                    proxy::Fault::hold(moment, gate.clone())
+                } else {
+                    proxy::Fault::cut(moment).held_by(&gate)
+                };
+                self.proxy.at_nth(&name, point.nth, fault);
+                tokio::spawn(async move {
+                    held.reached().await.unwrap();
+                    signal();
+                    struck.send(()).unwrap();
+                });
+            }
+            Call::Server(action) => {
+                let (when, nth, mut count, mut struck) =
+                    (if point.after { When::After } else { When::Before }, point.nth, 0, Some(struck));
+                self.acme.server.hook(move |event| {
+                    let is_it = event.action == action && is_about_a_file(event);
+                    count += usize::from(is_it && event.when == When::Before);
+                    let struck = struck.take_if(|_| is_it && event.when == when && count == nth)?;
+                    signal();
+                    struck.send(()).unwrap();
+                    Some(if blow == Blow::Freeze { Fault::Wait(held.clone()) } else { Fault::Cut })
+                });
+            }
+        }
+        let key = self.create().await?;
+        tokio::time::timeout(wait::BOUND, was_struck).await.context("the point was not reached")??;
+        Ok((key, gate))
+    }
+
+    /// What becomes of a delivery that meets this fault, while no person acts.
+    pub async fn suffer(&mut self, point: &Point, blow: Blow) -> anyhow::Result<(String, Outcome)> {
+        let (key, gate) = self.strike(point, blow).await?;
+        if blow == Blow::Freeze {
+            let other = worker(&self.acme, &self.proxy).await?;
+            tokio::join!(self.rest(&key), tokio::time::sleep(PAST_THE_LEASE)).0?;
+            self.thaw(&gate).await;
+            // A graceful stop waits for whatever it still does.
+            std::mem::replace(&mut self.worker, other).stop();
+        }
+        gate.open();
+        if blow == Blow::Kill {
+            self.restart_worker().await?;
+        }
+        self.rest(&key).await.map(|outcome| (key, outcome))
+    }
+
+    pub async fn thaw(&self, gate: &Gate) {
+        gate.open();
+        tokio::time::sleep(Duration::from_millis(500)).await;
+        self.worker.signal(Signal::CONT);
+        tokio::time::sleep(Duration::from_secs(1)).await;
+    }
+
+    pub async fn restart_worker(&mut self) -> anyhow::Result<()> {
+        worker(&self.acme, &self.proxy).await.map(|worker| self.worker = worker)
+    }
+
+    async fn latest(&self, key: &str) -> anyhow::Result<Value> {
+        Ok(self.api.jobs(&format!("delivery_key={key}")).await?.remove(0))
+    }
+
+    /// Waits until the hosts can do no more about a key. An outcome stays unknown if four looks do not settle it.
+    pub async fn rest(&self, key: &str) -> anyhow::Result<Outcome> {
+        let (mut story, mut first_look) = (Value::Null, None);
+        let rested = wait::until_within(2 * wait::BOUND, key, async || {
+            tokio::time::sleep(Duration::from_millis(500)).await;
+            story = self.api.explain(&self.latest(key).await?).await?;
+            let looks = story["looks"]["so_far"].as_u64().unwrap_or(0);
+            let fenced = format!("export_jobs WHERE delivery_key = '{key}' AND publish_intended_at IS NOT NULL");
+            Ok(match text(&story["state"]) {
+                "Completed" => Some(Outcome::Delivered),
+                "Failed/NotDelivered" if self.acme.count(&fenced) > 0 => Some(Outcome::ProvenUndelivered),
+                "OutcomeUnknown" if looks >= *first_look.get_or_insert(looks) + 4 => {
+                    Some(Outcome::Unknown(text(&story["stands"]).to_owned()))
+                }
+                _ => None,
+            })
+        });
+        rested.await.with_context(|| story.to_string())
+    }
+
+    /// Does what is left to a person, until the file is there and the lane is free.
+    pub async fn finish(&mut self, key: &str, outcome: &Outcome) -> anyhow::Result<()> {
+        let (job, has_it) = (text(&self.latest(key).await?["job"]).to_owned(), self.acme.publishes(key) > 0);
+        if let Outcome::Unknown(_) = outcome {
+            self.api.insist(&format!("POST jobs/{job}/reconciliations"), &decision("outcome", has_it)).await?;
+        }
+        if !has_it {
+            self.api
+                .insist(
+                    &format!("POST jobs/{job}/replacements"),
+                    &json!({ "reason": "owed", "cannot_upload": "it ended" }),
+                )
+                .await?;
+        }
+        assert_eq!((self.rest(key).await?, self.acme.publishes(key)), (Outcome::Delivered, 1));
+        self.api.resume("acme").await;
+        self.acme.until("psql $DB -Atc 'SELECT count(*) = count(ended_at) FROM looks'", "t").await?;
+        let left: Vec<_> = self.acme.server.names_in("/").into_iter().filter(|name| name.contains(".part")).collect();
+        anyhow::ensure!(left.is_empty(), "{left:?} stays at the partner: {}", self.acme.explain(&job).said);
+        Ok(())
+    }
+
+    pub async fn history(&self) -> anyhow::Result<History> {
+        let mut partner = PartnerLog::default();
+        for logged in self.acme.server.log() {
+            match logged.operation {
+                Operation::Open { path, mode } if mode.create => drop(partner.uploads.insert(stem(&path).to_owned())),
+                Operation::Link { from, to } | Operation::Rename { from, to } | Operation::PosixRename { from, to }
+                    if to.contains(".csv") =>
+                {
+                    for file in self.acme.server.appearances(&to) {
+                        partner.contents.entry(stem(&to).to_owned()).or_default().push(file.sha256.to_string());
+                    }
+                    partner.publishes.push(Publish {
+                        attempt: stem(&from).to_owned(),
+                        name: to,
+                        took_effect: logged.took_effect,
+                    });
+                }
+                _ => {}
+            }
+        }
+        History::gather(&self.acme, &self.api, partner, self.notes.clone()).await
+    }
+}
+
+fn is_about_a_file(event: &Event<'_>) -> bool {
+    event.path.contains(".csv") || event.path.contains(".part")
+}
+
+async fn worker(acme: &Acme, proxy: &Proxy) -> anyhow::Result<Running> {
+    let url = proxy.address().url("any", acme.database.name());
+    let worker = acme.start(&format!("WAYBILL_DATABASE_URL={url} exec waybill serve --roles worker"))?;
+    worker.logs("the bundle is served").await.map(|()| worker)
+}
+
+pub async fn upkeep(acme: &Acme) -> anyhow::Result<Running> {
+    let host = acme.start("exec waybill serve --roles api,upkeep --config upkeep.toml")?;
+    host.logs("the bundle is served").await.map(|()| host)
+}

@@ -1,0 +1,120 @@
+//! The crash matrix: every point of a delivery, with every blow, for a partner that keeps files and one that collects them.
+
+use std::collections::BTreeMap;
+use std::sync::Mutex;
+
+use anyhow::Context as _;
+
+use super::checker::check;
+use super::history::{COLLECTS, KEEPS};
+use super::lane::{Blow, Call, Lane, Outcome, Point};
+use crate::service::is_current;
+
+const BLOWS: [Blow; 3] = [Blow::Kill, Blow::Freeze, Blow::Cut];
+/// Cells mostly wait for leases, so several run at once.
+const LANES: usize = 10;
+
+#[test]
+#[ignore = "make crash-matrix"]
+fn del_11_every_cell() -> anyhow::Result<()> {
+    let mut page =
+        "# Crash matrix\n\nWhat became of a delivery with no person acting, as `make crash-matrix` finds it. \
+        [The guarantees](guarantees.md#how-this-is-tested) have the method.\n"
+            .to_owned();
+    for (partner, contract) in [("keeps", KEEPS), ("collects", COLLECTS)] {
+        let points = block_on(async { Lane::start(contract, None).await?.points().await })?;
+        let cells: Vec<_> = points.iter().flat_map(|point| BLOWS.map(|blow| (point.clone(), blow))).collect();
+        let outcomes = run(contract, &cells, LANES)?;
+        page += &format!("\n## A partner that {partner} files\n\n{}", report(&points, &outcomes));
+        assert!(contract != KEEPS || 50 * unknown(&outcomes) < outcomes.len(), "2 % or more stay unknown:\n{page}");
+    }
+    println!("{page}");
+    is_current("docs/crash-matrix.md", &page);
+    Ok(())
+}
+
+#[test]
+fn del_11_the_cells_around_the_fence() -> anyhow::Result<()> {
+    let at = |name: &str, after| Point { call: Call::Database(name.to_owned()), nth: 1, after };
+    let cells = [(at("intend_publish", true), Blow::Kill), (at("finish_delivery", false), Blow::Freeze)];
+    assert_eq!(run(KEEPS, &cells, 1)?, [Outcome::ProvenUndelivered, Outcome::Delivered]);
+    Ok(())
+}
+
+fn run(contract: &str, cells: &[(Point, Blow)], lanes: usize) -> anyhow::Result<Vec<Outcome>> {
+    let (open, results) = (Mutex::new(cells.iter().enumerate()), Mutex::new(BTreeMap::new()));
+    let work = async || {
+        let mut lane = Lane::start(contract, None).await?;
+        for (place, (point, blow)) in std::iter::from_fn(|| open.lock().unwrap().next()) {
+            let result = cell(&mut lane, point, *blow).await.with_context(|| format!("{blow:?} {}", name(point)));
+            println!("{}/{} {blow:?} {}: {result:?}", place + 1, cells.len(), name(point));
+            if result.is_err() {
+                lane = Lane::start(contract, None).await?;
+            }
+            results.lock().unwrap().insert(place, result);
+        }
+        Ok(())
+    };
+    std::thread::scope(|scope| {
+        let lanes: Vec<_> = (0..lanes).map(|_| scope.spawn(|| block_on(work()))).collect();
+        lanes.into_iter().try_for_each(|lane| lane.join().unwrap())
+    })?;
+    results.into_inner().unwrap().into_values().collect()
+}
+
+async fn cell(lane: &mut Lane, point: &Point, blow: Blow) -> anyhow::Result<Outcome> {
+    let (key, outcome) = lane.suffer(point, blow).await?;
+    let broken = check(&lane.history().await?);
+    anyhow::ensure!(broken.is_empty(), "{broken:#?}");
+    lane.finish(&key, &outcome).await.map(|()| outcome)
+}
+
+fn report(points: &[Point], outcomes: &[Outcome]) -> String {
+    let (mut rows, mut reasons) = (String::new(), Vec::new());
+    for (point, row) in points.iter().zip(outcomes.chunks(BLOWS.len())) {
+        let cells = row.iter().map(|outcome| match outcome {
+            Outcome::Delivered => "delivered".to_owned(),
+            Outcome::ProvenUndelivered => "**proven undelivered**".to_owned(),
+            Outcome::Unknown(why) => {
+                reasons.extend((!reasons.contains(&why)).then_some(why));
+                format!("**unknown** ({})", reasons.iter().position(|known| *known == why).unwrap() + 1)
+            }
+        });
+        rows += &format!("| {} | {} |\n", name(point), cells.collect::<Vec<_>>().join(" | "));
+    }
+    for (number, why) in (1..).zip(reasons) {
+        rows += &format!("\n({number}) {}\n", why.split(" When we checked").next().unwrap());
+    }
+    let share = |cells: usize| {
+        let tenths = (1000 * cells + outcomes.len() / 2) / outcomes.len();
+        format!("{cells} ({}.{} %)", tenths / 10, tenths % 10)
+    };
+    let (unknown, proven) =
+        (unknown(outcomes), outcomes.iter().filter(|one| **one == Outcome::ProvenUndelivered).count());
+    format!(
+        "Of {} cells, **{} need a person**: {} stay unknown, and {} are proven undelivered after the fence.\n\n\
+         | point | kill | freeze | cut |\n| --- | --- | --- | --- |\n{rows}",
+        outcomes.len(),
+        share(unknown + proven),
+        share(unknown),
+        share(proven)
+    )
+}
+
+fn unknown(outcomes: &[Outcome]) -> usize {
+    outcomes.iter().filter(|outcome| matches!(outcome, Outcome::Unknown(_))).count()
+}
+
+fn name(point: &Point) -> String {
+    let call = match &point.call {
+        Call::Database(name) => format!("`{name}`"),
+        Call::Server(action) => format!("{action:?}").to_uppercase(),
+    };
+    let nth = if point.nth > 1 { format!(" {}", point.nth) } else { String::new() };
+    format!("{} {call}{nth}", if point.after { "after" } else { "before" })
+}
+
+/// Commands block, so each lane has a thread, and its server another.
+fn block_on<T>(work: impl Future<Output = anyhow::Result<T>>) -> anyhow::Result<T> {
+    tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?.block_on(work)
+}

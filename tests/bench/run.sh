@@ -1,0 +1,9 @@
+#!/usr/bin/env bash
+# `make bench`: installs the peers, builds, and measures. The arguments are those of main.py.
+set -euo pipefail
+cd "$(dirname "$0")/../.."
+
+tests/setup.sh packages
+tests/setup.sh bench
+cargo build --release -p waybill -p bench-probe --bin waybill --example bench-probe
+exec target/bench/python/bin/python -B tests/bench/main.py "$@"

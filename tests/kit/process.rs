@@ -1,0 +1,22 @@
+//! What a test's own process is told and allowed.
+#![expect(clippy::disallowed_methods, reason = "switches of the tests; the host never reads them")]
+
+use anyhow::Context as _;
+use rustix::process::{Resource, Rlimit, setrlimit};
+
+/// A number that a make target hands over in the environment.
+pub fn switch(name: &str, default: u64) -> anyhow::Result<u64> {
+    std::env::var(name)
+        .map_or(Ok(default), |text| text.parse().with_context(|| format!("{name} is no number: {text:?}")))
+}
+
+/// Gives this process, and each that it starts, 1 GiB and two minutes of processor time. That needs nextest, where a
+/// test has a process to itself. Call it after the first database is made: the shared server must not inherit it.
+pub fn cap_resources() -> anyhow::Result<()> {
+    if std::env::var_os("NEXTEST").is_some() {
+        for (resource, most) in [(Resource::Data, 1 << 30), (Resource::Cpu, 120)] {
+            setrlimit(resource, Rlimit { current: Some(most), maximum: Some(most) })?;
+        }
+    }
+    Ok(())
+}
