@@ -12,7 +12,7 @@ use waybill_rules::job::evidence::{Answer, Evidence, Receipt};
 use waybill_rules::job::facts::{FileFacts, Found};
 use waybill_rules::job::on_record::{AttemptOnRecord, Recorded};
 use waybill_rules::job::verdict::compare::{self, OnRecord};
-use waybill_rules::job::verdict::{Facts, differences};
+use waybill_rules::job::verdict::{Facts, Publish, differences};
 
 use super::final_look::{AnswerQuery, PartnerAnswers, answered};
 use super::old_answer;
@@ -96,7 +96,10 @@ pub fn facts(
     let publish = compare::publish_on_record(attempt.publish_intended, &attempt.evidence, &recorded.contract)
         .filter(|_| attempt.fenced)?;
     let mut evidence = attempt.evidence.clone();
-    evidence.push(Evidence::Observation(observation.clone()));
+    // A publish is sent only after the size was read back, so its answer shows that too, should the worker have left no receipt.
+    let was_read_back = matches!(publish, Publish::Acknowledged(_)) && !recorded.then.is_hidden();
+    let bytes_read_back = was_read_back.then_some(expected.bytes);
+    evidence.push(Evidence::Observation(Receipt { bytes_read_back, ..observation.clone() }));
     Some(compare::facts(&OnRecord {
         expected,
         key: &attempt.job.delivery_key,

@@ -199,7 +199,7 @@ async fn a_scan_nominates_attempts_under_way_and_nothing_else() -> anyhow::Resul
     let delivering = bring(&actors, &actors.new_job(), Stage::Delivering).await?;
     // Were there ever a lease that nobody holds.
     let admin = actors.database.admin().await?;
-    sqlx::query("ALTER TABLE export_jobs DROP CONSTRAINT ck_export_jobs_lease").execute(&admin).await?;
+    sqlx::query("ALTER TABLE export_jobs DROP CONSTRAINT ck_export_jobs").execute(&admin).await?;
     for of in [completed, running, delivering] {
         actors.lapse(of.job).await?;
     }

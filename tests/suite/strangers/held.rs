@@ -98,7 +98,7 @@ async fn rcv_03_a_takeover_that_stops_asks_by_itself_whether_the_job_runs() -> a
     let mut admin = actors.database.admin().await?.acquire().await?.detach();
     admin
         .execute(
-            "ALTER TABLE export_jobs DROP CONSTRAINT ck_export_jobs_stop_queued;
+            "ALTER TABLE export_jobs DROP CONSTRAINT ck_export_jobs;
              SET session_replication_role = replica;
              UPDATE export_jobs SET stop_request_id = gen_random_uuid();",
         )

@@ -6,7 +6,7 @@
 use std::future::Future;
 use std::io;
 use std::pin::Pin;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
@@ -18,12 +18,13 @@ pub(super) struct Cancellable<S> {
     reading: Pin<Box<WaitForCancellationFutureOwned>>,
     writing: Pin<Box<WaitForCancellationFutureOwned>>,
     token: CancellationToken,
+    has_read: bool,
 }
 
 impl<S> Cancellable<S> {
     pub(super) fn new(inner: S, token: &CancellationToken) -> Self {
         let wait = || Box::pin(token.clone().cancelled_owned());
-        Self { inner, reading: wait(), writing: wait(), token: token.clone() }
+        Self { inner, reading: wait(), writing: wait(), token: token.clone(), has_read: false }
     }
 
     fn writing_ended(&mut self, cx: &mut Context<'_>) -> bool {
@@ -36,7 +37,12 @@ impl<S: AsyncRead + Unpin> AsyncRead for Cancellable<S> {
         if self.token.is_cancelled() || self.reading.as_mut().poll(cx).is_ready() {
             return Poll::Ready(Ok(()));
         }
-        Pin::new(&mut self.inner).poll_read(cx, buf)
+        let before = buf.filled().len();
+        ready!(Pin::new(&mut self.inner).poll_read(cx, buf))?;
+        self.has_read |= buf.filled().len() > before;
+        // A process that ends without a word is followed by its exit status, which fires the token. Passing the end on now would
+        // close the channel, and that status would be lost.
+        if self.has_read { Poll::Ready(Ok(())) } else { Poll::Pending }
     }
 }
 
@@ -81,5 +87,16 @@ mod tests {
         token.cancel();
         assert_eq!(writing.await.unwrap().unwrap_err().kind(), io::ErrorKind::BrokenPipe);
         assert_eq!(reading.await.unwrap().unwrap(), 0);
+    }
+
+    #[tokio::test]
+    async fn an_end_before_the_first_byte_waits_for_the_token() {
+        use futures::FutureExt as _;
+        let token = CancellationToken::new();
+        let mut silent = Cancellable::new(tokio::io::empty(), &token);
+        assert!(silent.read(&mut [0; 8]).now_or_never().is_none());
+        assert_eq!(Cancellable::new(&b"a"[..], &token).read_to_end(&mut Vec::new()).await.unwrap(), 1);
+        token.cancel();
+        assert_eq!(silent.read(&mut [0; 8]).await.unwrap(), 0);
     }
 }

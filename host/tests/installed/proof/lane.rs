@@ -47,7 +47,14 @@ pub enum Blow {
 pub enum Outcome {
     Delivered,
     ProvenUndelivered,
-    Unknown(String),
+    Unknown(Doubt),
+}
+
+/// What an unknown outcome leaves at the partner. In both, the final name is free and no answer to the publish is on record.
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub enum Doubt {
+    TemporaryThere,
+    TemporaryGone,
 }
 
 pub struct Lane {
@@ -201,19 +208,31 @@ impl Lane {
         let (mut story, mut first_look) = (Value::Null, None);
         let rested = wait::until_within(2 * wait::BOUND, key, async || {
             tokio::time::sleep(Duration::from_millis(500)).await;
-            story = self.api.explain(&self.latest(key).await?).await?;
+            let job = self.latest(key).await?;
+            story = self.api.explain(&job).await?;
             let looks = story["looks"]["so_far"].as_u64().unwrap_or(0);
-            let fenced = format!("export_jobs WHERE delivery_key = '{key}' AND publish_intended_at IS NOT NULL");
+            let fenced = format!("export_jobs WHERE id = '{}' AND publish_intended_at IS NOT NULL", text(&job["job"]));
             Ok(match text(&story["state"]) {
                 "Completed" => Some(Outcome::Delivered),
                 "Failed/NotDelivered" if self.acme.count(&fenced) > 0 => Some(Outcome::ProvenUndelivered),
                 "OutcomeUnknown" if looks >= *first_look.get_or_insert(looks) + 4 => {
-                    Some(Outcome::Unknown(text(&story["stands"]).to_owned()))
+                    Some(Outcome::Unknown(self.doubt(&job)?))
                 }
                 _ => None,
             })
         });
         rested.await.with_context(|| story.to_string())
+    }
+
+    /// It fails where the record or the partner's folder would have told the outcome.
+    fn doubt(&self, job: &Value) -> anyhow::Result<Doubt> {
+        let (names, id) = (self.acme.server.names_in("/"), text(&job["job"]));
+        let answered = format!(
+            "export_attempt_events WHERE job_id = '{id}' AND detail ->> 'evidence' = 'publish' AND detail::text LIKE '%acknowledged%'"
+        );
+        let is_there = names.iter().any(|name| stem(name) == text(&job["delivery_key"]));
+        anyhow::ensure!(!is_there && self.acme.count(&answered) == 0, "it could have been known");
+        Ok(if names.iter().any(|name| name.contains(".part")) { Doubt::TemporaryThere } else { Doubt::TemporaryGone })
     }
 
     /// Does what is left to a person, until the file is there and the lane is free.

@@ -7,7 +7,7 @@ use anyhow::Context as _;
 
 use super::checker::check;
 use super::history::{COLLECTS, KEEPS};
-use super::lane::{Blow, Call, Lane, Outcome, Point};
+use super::lane::{Blow, Call, Doubt, Lane, Outcome, Point};
 use crate::service::is_current;
 
 const BLOWS: [Blow; 3] = [Blow::Kill, Blow::Freeze, Blow::Cut];
@@ -38,6 +38,14 @@ fn del_11_the_cells_around_the_fence() -> anyhow::Result<()> {
     let at = |name: &str, after| Point { call: Call::Database(name.to_owned()), nth: 1, after };
     let cells = [(at("intend_publish", true), Blow::Kill), (at("finish_delivery", false), Blow::Freeze)];
     assert_eq!(run(KEEPS, &cells, 1)?, [Outcome::ProvenUndelivered, Outcome::Delivered]);
+    Ok(())
+}
+
+#[test]
+fn del_11_a_collected_file_counts_once_the_answer_to_its_rename_is_on_record() -> anyhow::Result<()> {
+    let answer = |after| (Point { call: Call::Database("append_evidence".to_owned()), nth: 2, after }, Blow::Kill);
+    let outcomes = run(COLLECTS, &[answer(false), answer(true)], 1)?;
+    assert_eq!(outcomes, [Outcome::Unknown(Doubt::TemporaryGone), Outcome::Delivered]);
     Ok(())
 }
 
@@ -83,7 +91,7 @@ fn report(points: &[Point], outcomes: &[Outcome]) -> String {
         rows += &format!("| {} | {} |\n", name(point), cells.collect::<Vec<_>>().join(" | "));
     }
     for (number, why) in (1..).zip(reasons) {
-        rows += &format!("\n({number}) {}\n", why.split(" When we checked").next().unwrap());
+        rows += &format!("\n({number}) {}\n", why_nobody_could_know(*why));
     }
     let share = |cells: usize| {
         let tenths = (1000 * cells + outcomes.len() / 2) / outcomes.len();
@@ -99,6 +107,20 @@ fn report(points: &[Point], outcomes: &[Outcome]) -> String {
         share(unknown),
         share(proven)
     )
+}
+
+fn why_nobody_could_know(doubt: Doubt) -> &'static str {
+    match doubt {
+        Doubt::TemporaryThere => {
+            "No answer is on record, the final name is free, and the temporary file is there. A server that renames in two steps looks \
+             the same after the first, if the partner took the file at once. Where the contract says `rename_one_step`, the host \
+             removes the temporary file and so proves that nothing arrived."
+        }
+        Doubt::TemporaryGone => {
+            "No answer is on record, and both names are free. Either the rename happened and the partner took the file, or something \
+             removed the temporary file before it. An acknowledgment settles that."
+        }
+    }
 }
 
 fn unknown(outcomes: &[Outcome]) -> usize {
