@@ -45,7 +45,7 @@ pub(super) async fn authorized(
     let Built { file, handed, .. } = built;
     let expected = FileFacts { name, bytes: file.bytes(), sha256: file.sha256() };
     let names = Arc::new(mint(context, &expected.name)?);
-    let place = place(context, session, &expected.name);
+    let place = place(context, session, &expected.name)?;
     let holder = reused_name::free_after(record, &place).await?;
     let seen = list(context, record, session, &expected.name, &place).await;
     let seen = reused_name::unless_overtaken(record, &place, holder.as_ref(), seen).await?;
@@ -153,11 +153,19 @@ async fn authorize(record: &dyn Record, prepared: &Prepared) -> Result<(), End> 
 }
 
 /// Where the final name lies: its folder, as the server resolves it, and its last part.
-fn place(context: &AttemptContext, session: &Session, name: &str) -> FinalNameLocation {
-    FinalNameLocation {
+fn place(context: &AttemptContext, session: &Session, name: &str) -> Result<FinalNameLocation, End> {
+    let place = FinalNameLocation {
         endpoint: context.destination.name_space(),
         directory: session.server().folder(name),
         last_part: name.rsplit_once('/').map_or(name, |(_, last)| last).to_owned(),
         reused: context.bundle.manifest.contract.names_reused,
+    };
+    // The bounds of `ck_final_names_size`.
+    for (what, text, most) in [("folder", &place.directory, 1024), ("server's address", &place.endpoint, 300)] {
+        if text.len() > most {
+            let cause = format!("the {what} has {} bytes, and the limit is {most}; use a shorter one", text.len());
+            return Err(failed(FailureReason::BuildFailed, cause));
+        }
     }
+    Ok(place)
 }

@@ -252,6 +252,9 @@ impl Manifest {
     fn check_auxiliary(&self, document: &Document<'_>) -> Result<(), DocumentError> {
         let NamePatterns { final_name, temporary, key: _ } = &self.names;
         let auxiliary = &self.contract.auxiliary;
+        if auxiliary.len() > 64 {
+            return Err(document.fault(&["contract", "auxiliary"], "a delivery can have at most 64 auxiliary files"));
+        }
         for (index, file) in auxiliary.iter().enumerate() {
             let at = index.to_string();
             let fault = |what: String| Err(document.fault(&["contract", "auxiliary", &at, "name"], what));

@@ -10,6 +10,9 @@ use crate::document::{Document, DocumentError};
 use crate::files;
 use crate::manifest::{FILE, Manifest};
 
+/// Each destination has a copy of them, and each call of a plugin.
+const TOGETHER_BYTES: usize = 4 << 20;
+
 /// The manifest, and the digests that it would have with either kind of line ends.
 pub(crate) fn parse(directory: &Path, text: &str) -> Result<(Manifest, Vec<String>), DocumentError> {
     let plain = text.replace("\r\n", "\n");
@@ -20,6 +23,10 @@ pub(crate) fn parse(directory: &Path, text: &str) -> Result<(Manifest, Vec<Strin
         } else {
             read(directory, &file)
         };
+        let content = content.and_then(|content| {
+            let fits = contents.len() + content.len() <= TOGETHER_BYTES;
+            fits.then_some(content).ok_or_else(|| "is too much: together, [files] can have at most 4 MiB".to_owned())
+        });
         match content {
             Ok(content) => contents.extend(["\0", manifest.options.entry(option).or_insert(content)]),
             Err(why) => {

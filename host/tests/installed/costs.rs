@@ -28,7 +28,7 @@ async fn a_job_costs_a_known_number_of_logins_connections_requests_statements_an
     });
     let proxy = Proxy::before(&acme.database)?;
     let commits = || acme.ok("psql $DB -Atc 'SELECT pg_current_xact_id()'").stdout.trim().parse::<usize>();
-    let (before, _host) = (
+    let (before, host) = (
         commits()?,
         acme.start(&format!("WAYBILL_DATABASE_URL={} exec waybill serve", proxy.address().url("any", "acme")))?,
     );
@@ -61,11 +61,17 @@ async fn a_job_costs_a_known_number_of_logins_connections_requests_statements_an
     let sources: BTreeSet<_> = (1..=JOBS).map(|key| acme.server.read(&format!("/acme{key}.csv")).unwrap()).collect();
     assert!(sources.len() < JOBS / 2, "{} connections to the tenant's database", sources.len());
 
-    let requests = requests.lock().unwrap();
+    let requests = requests.lock().unwrap().clone();
     let logins = requests.iter().map(|(connection, _)| connection).collect::<BTreeSet<_>>().len();
     assert!(logins <= 2 * 8, "{logins} logins");
     let stats = requests.iter().filter(|(_, action)| *action == Action::Stat).count();
     // A login looks at the directory.
     assert_eq!((requests.len() - logins, stats - logins), (19 * JOBS, 8 * JOBS));
+
+    // A plan that was made for empty tables must not read the whole backlog for each job. A session reports when it ends.
+    host.stop();
+    acme.until("psql $DB -Atc \"SELECT count(*) FROM pg_stat_activity WHERE usename = 'waybill_worker'\"", "0").await?;
+    let fetched = acme.count("pg_stat_user_tables, generate_series(1, idx_tup_fetch) WHERE relname = 'export_jobs'");
+    assert!(fetched < 50 * JOBS, "{fetched} rows of export_jobs were fetched");
     Ok(())
 }

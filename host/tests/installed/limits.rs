@@ -32,6 +32,8 @@ fn files_that_people_write() -> anyhow::Result<()> {
         |change: &str| format!("rm -rf b; cp -r partners/a b; cd b; {change}; cd ..; waybill plugin inspect b");
     site.ok(&format!("{HELPERS} {}", changed("fill partner.toml 1048576")));
     let add = |options: &str| format!("waybill partner add {options} --to out --no-check");
+    let schedule = "[[destination.schedule]]\nname = '$(x 41)'\ncron = '0 6 * * *'";
+    let webhook = "webhook = [{ name = '$(x 101)', url = 'http://127.0.0.1' }]";
     refused(
         &site,
         &[
@@ -44,6 +46,19 @@ fn files_that_people_write() -> anyhow::Result<()> {
             ),
             (&changed("echo \"a = $(x 81 [)$(x 81 ])\" >>partner.toml"), "recurs"),
             (&changed("sed -i \"s/^tenant_name = .*/tenant_name = '$(x 65)'/\" destinations.toml"), "64"),
+            (&changed("sed -i \"s/^final = .*/final = '$(x 1020){key}'/\" partner.toml"), "1024 bytes"),
+            (&changed("sed -i \"s/^temporary = ./&$(printf {final}%.0s {1..9})/\" partner.toml"), "eight placeholders"),
+            (
+                &changed("seq -f '[[contract.auxiliary]]@name = \"{final}.%g\"' 65 | tr @ '\n' >>partner.toml"),
+                "at most 64",
+            ),
+            (&changed("x 1048576 >t.j2; (echo [files]; seq -f 'f%g = \"t.j2\"' 4) >>partner.toml"), "4 MiB"),
+            (&changed("sed -i \"s/^partner = .*/partner = '$(x 65)'/\" partner.toml"), "1 to 64"),
+            (&changed(r#"sed -i '/^final = /a key = "\\\\w{256}"' partner.toml"#), "too large"),
+            (&changed(&format!("echo \"{schedule}\" >>destinations.toml")), "1 to 40"),
+            (&changed("sed -i \"s/^path = .*/bucket = '$(x 64)'/\" destinations.toml"), "the bucket's name"),
+            ("waybill plugin new $(x 41) --language rust", "up to 40"),
+            (&format!("waybill serve --config <(echo \"{webhook}\")"), "100 bytes"),
             (&add(&format!("$(x 65) {ROWS}")), "64"),
             (&add(&format!("c {ROWS} --file-name \"$(x 256){{key}}\"")), "255"),
             (&add("c --from-env DB --sql-file <(x 524289)"), "512 KiB"),
@@ -51,6 +66,12 @@ fn files_that_people_write() -> anyhow::Result<()> {
             ("waybill serve --config /dev/zero", "1 MiB"),
         ],
     );
+    for (key, most) in [("memory_mib", 4096), ("output_mib", 1_048_576), ("read_back_mib", 1_048_576)] {
+        let (beyond, words) = (most + 1, format!(" to {most}"));
+        let in_manifest = changed(&format!("echo '[limits]\n{key} = {beyond}' >>partner.toml"));
+        let in_configuration = format!("waybill serve --config <(echo 'plugins.limits.{key} = {beyond}')");
+        refused(&site, &[(&in_manifest, &words), (&in_configuration, &words)]);
+    }
     Ok(())
 }
 
@@ -58,6 +79,7 @@ fn files_that_people_write() -> anyhow::Result<()> {
 async fn requests() -> anyhow::Result<()> {
     let acme = Acme::new(&[KEEPS]).await?;
     cap_resources()?;
+    acme.set_query("SELECT repeat('x', 201) AS id");
     let service = Service::of(acme, "").await?;
     let (api @ Client { url, token }, x) = (&service.admin, |bytes| "x".repeat(bytes));
     api.post("/v1/jobs", &json!({ "destination": "acme", "delivery_key": x(201) })).is(400, &["200"]);
@@ -67,6 +89,13 @@ async fn requests() -> anyhow::Result<()> {
     api.send("GET", "/v1/jobs", "", &[&format!("X: {}", x(32 << 10))]).is(431, &[]);
     api.get(&format!("/v1/jobs?search={}", x(1000))).is(200, &[]);
     api.get(&format!("/v1/jobs?search={}", x(1001))).is(400, &["1000 bytes"]);
+    api.get("/v1/schedules?runs=255").is(200, &[]);
+    api.get("/v1/schedules?runs=256").is(400, &["256"]);
+    for (bytes, is_kept) in [(64, true), (65, false)] {
+        let reply = api.send("GET", "/v1/jobs", "", &[&format!("X-Request-Id: {}", x(bytes))]);
+        assert_eq!(reply.header("x-request-id") == x(bytes), is_kept);
+    }
+    assert_eq!(api.post("/v1/destinations/acme/samples", &json!({})).at("/rows/0/0"), x(200) + "…");
     api.post("/v1/destinations/acme/samples", &json!({ "rows": 101 })).is(400, &["100"]);
     refused(
         &service,
@@ -123,5 +152,86 @@ async fn rows_answers_and_secrets() -> anyhow::Result<()> {
             ("x 65537 >password; waybill partner check acme", "64 KiB"),
         ],
     );
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn long_lists() -> anyhow::Result<()> {
+    let acme = Acme::new(&[KEEPS]).await?;
+    cap_resources()?;
+    let service = Service::of(acme, "requests_per_second = 10000").await?;
+    let api = &service.admin;
+    service.ok("waybill partner disable acme --reason many");
+    service.ok(&api.creating("acme", 501));
+    let cancel = || api.post("/v1/cancellations", &json!({ "search": "", "reason": "many" }));
+    cancel().is(200, &["Canceled: 500 jobs", "More match"]);
+    cancel().is(200, &["Canceled: 1 job."]);
+
+    let record = |rows: u32| {
+        service.ok(&format!(
+            "psql $DB -c \"INSERT INTO audit (actor, action, target, origin) \
+             SELECT 'rosa', 'job.create', 'many', 'test' FROM generate_series(1, {rows})\""
+        ));
+        api.get("/audit?q=many&format=csv")
+    };
+    assert_eq!(record(20_000).is(200, &[]).text.lines().count(), 20_001);
+    record(1).is(400, &["20,000 rows"]);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn templates() -> anyhow::Result<()> {
+    let acme = Acme::new(&[KEEPS]).await?;
+    cap_resources()?;
+    let manifest = "partners/acme/partner.toml";
+    acme.edit(manifest, "builtin = \"csv\"", "builtin = 'template'");
+    acme.edit(manifest, "[options]", "[files]\ntemplate = 't.j2'\n[options]\nformat = 'text'");
+    let write = |template: &str| std::fs::write(acme.path("partners/acme/t.j2"), template);
+    // The value counts twice, and so does each pair of parentheses.
+    let nested = |pairs| ["{{", &"(".repeat(pairs), "1", &")".repeat(pairs), "}}"].concat();
+    write(&nested(75))?;
+    refused(&acme, &[("waybill plugin inspect partners/acme", "recursion limits")]);
+
+    let cases = [
+        ("{{ ('9' * 39) | decimal }}", "38 digits"),
+        ("{{ range(100001) | count }}", "too many elements"),
+        ("{{ down(83) }}", "recursion limit"),
+        ("{{ 'a' | left(65536) }}", "at most 65535"),
+    ];
+    let mut template = nested(74) + "{% macro down(n) %}{% if n %}{{ down(n - 1) }}{% endif %}{% endmacro %}";
+    template += "{{ down(82) }}{{ range(100000) | count }}{{ 'a' | left(65535) }}";
+    for (key, (part, _)) in cases.iter().enumerate() {
+        template += &format!("{{% if key == '{key}' %}}{part}{{% endif %}}");
+    }
+    write(&template)?;
+    let _host = acme.serve(&["acme"]).await?;
+    acme.delivered("within").await?;
+    for (key, (_, words)) in cases.into_iter().enumerate() {
+        refused(&acme, &[(&format!("waybill job create --destination acme --key {key} --wait"), words)]);
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn folders_and_reading_back() -> anyhow::Result<()> {
+    let acme = Acme::new(&[KEEPS]).await?;
+    cap_resources()?;
+    let mut deep = acme.path("").canonicalize()?;
+    while deep.as_os_str().len() < 800 {
+        deep.push("x".repeat(199));
+    }
+    // With its slash, this part makes 1025 bytes.
+    deep.push("x".repeat(1024 - deep.as_os_str().len()));
+    acme.ok(&format!("mkdir -p out {}", deep.display()));
+    acme.add("deep", &format!("--to {}", deep.display()), &[KEEPS]);
+    acme.add("small", "--to out", &[KEEPS]);
+    acme.edit("partners/small/partner.toml", "[options]", "[limits]\nread_back_mib = 1\n[options]");
+    let _host = acme.serve(&["deep", "small"]).await?;
+    for (bytes, words) in [(1_048_576, "conclusion: checksum"), (1_048_577, "conclusion: listing")] {
+        acme.run(&format!("{HELPERS} x {bytes} >f; waybill job create --destination small --file f --wait"))
+            .says(0, &[words]);
+    }
+    refused(&acme, &[("waybill job create --destination deep --wait", "1025 bytes, and the limit is 1024")]);
+    assert_eq!(std::fs::read_dir(deep)?.count(), 0);
     Ok(())
 }

@@ -75,6 +75,7 @@ async fn swp_02_jobs_that_wait_for_a_rate_or_their_turn_are_not_swept_and_those_
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_slow_destination_leaves_room_for_another_of_its_bundle_and_its_backlog_is_not_swept() -> anyhow::Result<()> {
     let acme = Acme::new(&[KEEPS]).await?;
+    waybill_tests::cap_resources()?;
     acme.ok("mkdir out");
     acme.add("quick", "--to out", &[KEEPS]);
     acme.set_query("SELECT 1 AS id FROM pg_sleep(200)");

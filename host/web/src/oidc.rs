@@ -160,6 +160,13 @@ impl Provider {
     }
 }
 
-async fn fetch<T: DeserializeOwned>(request: reqwest::RequestBuilder) -> reqwest::Result<T> {
-    request.send().await?.error_for_status()?.json().await
+async fn fetch<T: DeserializeOwned>(request: reqwest::RequestBuilder) -> Result<T, BoxError> {
+    let (mut response, mut body) = (request.send().await?.error_for_status()?, Vec::new());
+    while let Some(chunk) = response.chunk().await? {
+        body.extend_from_slice(&chunk);
+        if body.len() > 1 << 20 {
+            return Err("its answer has more than 1 MiB".into());
+        }
+    }
+    Ok(serde_json::from_slice(&body)?)
 }

@@ -55,6 +55,7 @@ pub(super) fn patched(bytes: &[u8], from: &str, to: &str) -> Vec<u8> {
 
 #[tokio::test]
 async fn plg_03_a_manifest_that_asks_for_more_than_the_operator_allows_is_refused() -> anyhow::Result<()> {
+    waybill_tests::cap_resources()?;
     let partners = Partners::new()?;
     let load = async |most: Limits| {
         let settings = PluginSettings { most: Some(most), ..PluginSettings::new(partners.cache()) };

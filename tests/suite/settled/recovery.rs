@@ -24,6 +24,7 @@ async fn rcv_03_a_job_that_ends_every_worker_ends_failed_at_the_cap() -> anyhow:
     let directory = tempfile::tempdir()?;
     let plan = Plan { max_attempts: 2, ..quiet() };
     let house = House::before(&Reach::in_process(&server, directory.path())?, plan).await?;
+    waybill_tests::cap_resources()?;
     let _dispatcher = house.dispatcher().await?;
     server.always(When::Before, Action::RealPath, Fault::Hang);
     let (id, recovery) = (house.create().await?, house.recovery().await?);

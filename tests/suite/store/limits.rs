@@ -26,6 +26,7 @@ async fn claims_at_the_same_moment_do_not_pass_a_limit_together() -> anyhow::Res
         (json!({ "endpoint_sessions": 3 }), 3),
     ] {
         let world = ruled(rules.clone()).await?;
+        waybill_tests::cap_resources()?;
         let (other, mut claims) = (world.destination(world.tenant, json!({})).await?, Vec::new());
         for destination in [[world.destination; 8], [other; 8]].concat() {
             claims.push(store::claim(

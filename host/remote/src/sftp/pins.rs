@@ -31,7 +31,10 @@ impl Pins {
         let (SftpEndpoint { host, port, .. }, mut lines) = (endpoint, endpoint.host_keys.clone());
         let Some(path) = known_hosts else { return Self::parse(&lines) };
         let unreadable = |why: String| format!("`known_hosts_file` {} cannot be read: {why}", path.display());
-        let text = std::fs::read_to_string(path).map_err(|error| unreadable(error.to_string()))?;
+        let text = std::fs::File::open(path)
+            .and_then(waybill_rules::text::bounded)
+            .map(|bytes| String::from_utf8_lossy(&bytes).into_owned())
+            .map_err(|error| unreadable(error.to_string()))?;
         let is_revoked = |key: &str| {
             text.lines().any(|line| line.contains("@revoked") && key.split(' ').all(|word| line.contains(word)))
         };

@@ -60,6 +60,13 @@ pub enum NameError {
 impl TryFrom<String> for NamePattern {
     type Error = NameError;
     fn try_from(text: String) -> Result<Self, NameError> {
+        // Comparing two patterns takes the product of their lengths, with the final name filled in.
+        if text.len() > 1024 || text.matches("{final").count() > 8 {
+            return Err(NameError::Unusable {
+                name: text.chars().take(40).chain(['…']).collect(),
+                why: "a pattern can have at most 1024 bytes, and eight placeholders for the final name",
+            });
+        }
         let mut pieces = Vec::new();
         let mut rest = text.as_str();
         while let Some(at) = rest.find(['{', '*']) {

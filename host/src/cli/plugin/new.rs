@@ -56,7 +56,7 @@ impl New {
             occupied(&directory)?
         } else {
             Some(format!(
-                "{partner:?} is not a valid partner name: use lower-case letters, digits and hyphens, starting with a letter (--partner NAME)"
+                "{partner:?} is not a valid partner name: use up to 40 lower-case letters, digits and hyphens, starting with a letter (--partner NAME)"
             ))
         };
         if let Some(why) = refused {

@@ -20,14 +20,18 @@ authorized AS (
       AND job.stop_request_id IS NULL
       AND job.lease_expires_at > clock_timestamp()
       AND (job.replaces_job_id IS NULL OR EXISTS (SELECT FROM original_open))
-      AND NOT EXISTS (SELECT FROM export_jobs AS earlier
-                      LEFT JOIN final_name_uses AS used ON used.job_id = earlier.id
-                      WHERE earlier.tenant_id = job.tenant_id AND earlier.delivery_key = job.delivery_key
-                        AND (earlier.destination_id <> job.destination_id
-                             OR earlier.expected_file_name <> $3
-                             -- Whether its file lies there, nobody sees from here.
-                             OR (earlier.status = 'OutcomeUnknown'
-                                 AND NOT (name_spaces_overlap(used.endpoint, $6) AND used.directory = $7))))
+      -- An original that has not ended is the only job of its key.
+      AND (job.replaces_job_id IS NULL OR NOT EXISTS (
+          SELECT FROM export_jobs AS earlier
+          LEFT JOIN final_name_uses AS used ON used.job_id = earlier.id
+          WHERE earlier.tenant_id = job.tenant_id AND earlier.delivery_key = job.delivery_key
+            AND (earlier.destination_id <> job.destination_id
+                 OR earlier.expected_file_name <> $3
+                 -- Whether its file lies there, nobody sees from here.
+                 OR (earlier.status = 'OutcomeUnknown'
+                     AND NOT (name_spaces_overlap(used.endpoint, $6) AND used.directory = $7)))
+          -- Otherwise the planner may read all jobs into a hash table.
+          OFFSET 0))
     RETURNING job.id, job.tenant_id, job.attempt_id, job.claimed_by, job.delivery_key, job.destination_id,
               job.delivery_authorized_at),
 named AS (

@@ -48,6 +48,8 @@ pub async fn intend_publish(pool: &Pool, job: Uuid, attempt: Uuid, form: Publish
                      FROM export_jobs AS own
                      JOIN export_jobs AS other USING (tenant_id, delivery_key)
                      WHERE own.id = $1 AND other.id <> own.id
+                       -- An original that has not ended is the only job of its key.
+                       AND (SELECT replaces_job_id FROM export_jobs WHERE id = $1) IS NOT NULL
                      FOR SHARE OF other),
                  intended AS (
                      UPDATE export_jobs

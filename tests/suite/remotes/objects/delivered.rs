@@ -28,6 +28,7 @@ async fn a_file_larger_than_one_request_carries_is_refused_before_the_fence_and_
     assert_eq!(SessionLimits::default().largest_object, 5 << 30, "S3's own bound");
     let limits = SessionLimits { largest_object: 1000, ..SessionLimits::default() };
     let bucket = Bucket::new(Plan { limits, ..Plan::default() }).await?;
+    waybill_tests::cap_resources()?;
     let (_worker, _dispatcher) = (bucket.house.worker().await?, bucket.house.dispatcher().await?);
     let id = bucket.house.create().await?;
     let job = bucket.house.until_ended(id).await?;
