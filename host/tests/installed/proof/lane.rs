@@ -251,7 +251,12 @@ impl Lane {
         }
         assert_eq!((self.rest(key).await?, self.acme.publishes(key)), (Outcome::Delivered, 1));
         self.api.resume("acme").await;
-        self.acme.until("psql $DB -Atc 'SELECT count(*) = count(ended_at) FROM looks'", "t").await?;
+        // The look that clears up comes a minute after a person's decision.
+        wait::until_within(2 * wait::BOUND, "the last look", async || {
+            tokio::time::sleep(Duration::from_millis(200)).await;
+            Ok((self.acme.count("looks WHERE ended_at IS NULL") == 0).then_some(()))
+        })
+        .await?;
         let left: Vec<_> = self.acme.server.names_in("/").into_iter().filter(|name| name.contains(".part")).collect();
         anyhow::ensure!(left.is_empty(), "{left:?} stays at the partner: {}", self.acme.explain(&job).said);
         Ok(())
