@@ -135,4 +135,35 @@ mod tests {
             std::thread::yield_now();
         }
     }
+
+    #[test]
+    fn table_elements_are_bounded_over_all_tables_of_a_store() {
+        let mut consumption = Consumption::new(0, Usage::default());
+        assert!(consumption.table_growing(0, TABLE_ELEMENTS, None).unwrap());
+        let error = consumption.table_growing(0, 1, None).unwrap_err();
+        assert!(error.to_string().contains("100001 elements, and the limit is 100000"), "{error}");
+    }
+
+    #[test]
+    fn a_store_has_at_most_64_instances_and_64_tables() {
+        let engine = Engine::new(&config()).unwrap();
+        // A module with nothing but so many empty tables of functions.
+        let module = |tables: u8| {
+            let mut bytes = b"\0asm\x01\0\0\0".to_vec();
+            bytes.extend([4, 1 + 3 * tables, tables]);
+            bytes.extend([0x70_u8, 0, 0].repeat(usize::from(tables)));
+            wasmtime::Module::from_binary(&engine, &bytes).unwrap()
+        };
+        for (tables, times, words) in [(0, 64, "instance count too high at 65"), (16, 4, "table count too high at 65")]
+        {
+            let mut store = wasmtime::Store::new(&engine, Consumption::new(0, Usage::default()));
+            store.limiter(|consumption| consumption);
+            let within = module(tables);
+            for _ in 0..times {
+                wasmtime::Instance::new(&mut store, &within, &[]).unwrap();
+            }
+            let error = wasmtime::Instance::new(&mut store, &module(1), &[]).unwrap_err();
+            assert!(error.root_cause().to_string().contains(words), "{error}");
+        }
+    }
 }

@@ -214,3 +214,18 @@ impl State {
 impl bindings::types::Host for State {}
 impl bindings::settings::Host for State {}
 impl bindings::evidence::Host for State {}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_call_holds_at_most_64_host_objects() {
+        let mut state = State::of_a_test();
+        for number in 0..OBJECTS {
+            assert!(state.push(number).is_ok());
+        }
+        let error = state.push(OBJECTS).unwrap_err();
+        assert!(error.to_string().contains("more than 64 host objects"), "{error}");
+    }
+}
