@@ -17,6 +17,7 @@
 //! | `log-flood` | reads the rows, then logs without an end, or as many messages as the setting `messages` says |
 //! | `leak-handles` | opens the query without an end, and never lets go |
 //! | `big-list` | writes as many bytes in one call as the setting `bytes` says (64 MiB) |
+//! | `big-batch` | asks for 1001 rows at a time, and writes how many each batch had |
 //! | `big-failure` | fails with a text of 8 MiB |
 //! | `slow` | opens and reads the query over and over |
 //! | `too-much-entropy` | asks for 4 GiB of random bytes |
@@ -61,6 +62,7 @@ impl Builder for Misbehaving {
                 output.append_at_once(&vec![b'x'; job.parsed("bytes")?.unwrap_or(64 << 20)])?;
                 Ok(Built { rows: 0 })
             }
+            "big-batch" => big_batch(job, output),
             "big-failure" => Err(Failure::Other("x".repeat(8 << 20))),
             "slow" => loop {
                 for row in open(job)? {
@@ -137,6 +139,19 @@ fn stop_at_a_short_batch(job: &Job, output: &mut Output<'_>) -> Result<Built, Fa
             }
             return Ok(built);
         }
+    }
+}
+
+fn big_batch(job: &Job, output: &mut Output<'_>) -> Result<Built, Failure> {
+    let mut built = Built { rows: 0 };
+    let rows = source::open(job.setting_or("query", "rows"), &job.scope)?;
+    loop {
+        let count = rows.next(1001)?.len();
+        if count == 0 {
+            return Ok(built);
+        }
+        writeln!(output, "{count}")?;
+        built.rows += count as u64;
     }
 }
 

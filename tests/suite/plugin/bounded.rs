@@ -204,3 +204,15 @@ async fn plg_03_a_file_at_its_limit_is_whole_and_one_byte_more_is_none() -> anyh
     assert!(is_limit(&error, LimitKind::Output), "{error:?}");
     Ok(())
 }
+
+#[tokio::test(flavor = "current_thread")]
+async fn plg_03_a_batch_has_at_most_1000_rows() -> anyhow::Result<()> {
+    waybill_tests::cap_resources()?;
+    let partners = Partners::new()?;
+    partners.bundle("one", "misbehaving-builder", "misbehaving-destination", "")?;
+    let bundle = partners.load_only().await?;
+    let greedy = destination(&bundle, &[("behaviour", "big-batch")], Table(1001));
+    let built = partners.build(&bundle, &greedy).await?;
+    assert_eq!(built.file.read_at(0, 100).await?, b"1000\n1\n".to_vec());
+    Ok(())
+}

@@ -28,3 +28,22 @@ impl Host for State {
         }))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn one_read_of_the_jobs_file_has_at_most_1_mib() {
+        let directory = tempfile::tempdir().unwrap();
+        let (spool, content) = (waybill_spool::Spool::open(directory.path()).unwrap(), vec![7_u8; 2 << 20]);
+        let mut draft = spool.create(2 << 20).unwrap();
+        draft.write(&content).await.unwrap();
+        let mut state = State::of_a_test();
+        state.input = Some(draft.finish().await.unwrap());
+        let within = Host::read(&mut state, 0, MOST_BYTES).await.unwrap();
+        assert!(matches!(within, Ok(bytes) if bytes.len() == 1 << 20));
+        let beyond = Host::read(&mut state, 0, MOST_BYTES + 1).await.unwrap();
+        assert!(matches!(beyond, Err(Failure::Invalid(text)) if text.contains("1 to 1048576 bytes")));
+    }
+}
