@@ -83,6 +83,11 @@ mod tests {
         let long = bounded(&"ä".repeat(10_000));
         assert_eq!(long.chars().count(), TEXT_CHARACTERS + 1);
         assert!(long.ends_with('…'));
-        assert_eq!(bounded_list((0..100).collect(), |n| n).len(), ENTRIES);
+        let (text, name) = ("ä".repeat(TEXT_CHARACTERS), "ä".repeat(NAME_CHARACTERS));
+        assert_eq!(bounded(&text), text);
+        assert_eq!(bounded(&format!("{text}ä")), format!("{text}…"));
+        assert_eq!(bounded_name(&name), name);
+        assert_eq!(bounded_name(&format!("{name}ä")), format!("{name}…"));
+        assert_eq!(bounded_list((0..=ENTRIES).collect(), |n| n).len(), ENTRIES);
     }
 }

@@ -20,7 +20,7 @@
 //! | `big-batch` | asks for 1001 rows at a time, and writes how many each batch had |
 //! | `big-failure` | fails with a text of 8 MiB |
 //! | `slow` | opens and reads the query over and over |
-//! | `too-much-entropy` | asks for 4 GiB of random bytes |
+//! | `too-much-entropy` | asks for as many random bytes as the setting `bytes` says (4 GiB) |
 //! | `nothing` | writes nothing and reports a row |
 
 use std::hint::black_box;
@@ -69,7 +69,7 @@ impl Builder for Misbehaving {
                     black_box(row?);
                 }
             },
-            "too-much-entropy" => Ok(Built { rows: random(u32::MAX).len() as u64 }),
+            "too-much-entropy" => Ok(Built { rows: random(job.parsed("bytes")?.unwrap_or(u32::MAX)).len() as u64 }),
             "nothing" => Ok(Built { rows: 1 }),
             unknown => Err(Failure::Invalid(format!("the setting \"behaviour\" is {unknown:?}: no such behaviour"))),
         }

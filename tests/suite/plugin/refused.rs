@@ -61,9 +61,9 @@ async fn plg_03_a_manifest_that_asks_for_more_than_the_operator_allows_is_refuse
         let settings = PluginSettings { most: Some(most), ..PluginSettings::new(partners.cache()) };
         anyhow::Ok(Plugins::open(&settings)?.load_one(&partners.path().join("bad")).await)
     };
-    partners.bundle("bad", "misbehaving-builder", "misbehaving-destination", "[limits]\nmemory_mib = 2048\n")?;
+    partners.bundle("bad", "misbehaving-builder", "misbehaving-destination", "[limits]\nmemory_mib = 1025\n")?;
     for (most, parts) in [
-        (Limits::most(), ["line 6", "memory_mib is 2048 but this host allows at most 1024", "[plugins.limits]"]),
+        (Limits::most(), ["line 6", "memory_mib is 1025 but this host allows at most 1024", "[plugins.limits]"]),
         (
             Limits { build_seconds: 60, memory_mib: 4096, ..Limits::most() },
             ["line 5", "build_seconds is 900, the default, but this host allows at most 60", "lower it"],
@@ -74,7 +74,7 @@ async fn plg_03_a_manifest_that_asks_for_more_than_the_operator_allows_is_refuse
             assert!(sentence.contains(part), "{sentence}");
         }
     }
-    load(Limits { memory_mib: 2048, ..Limits::most() }).await??;
+    load(Limits { memory_mib: 1025, ..Limits::most() }).await??;
     Ok(())
 }
 
