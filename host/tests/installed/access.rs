@@ -215,6 +215,9 @@ async fn people_sign_in_at_a_provider_and_get_the_roles_of_their_groups() -> any
         ))
     };
     sign_in("bob", "").says(0, &["No rule gives bob@example.com a role"]);
+    // With "@example.com", these names have 200 and 201 bytes.
+    sign_in(&"x".repeat(188), "").says(0, &["No rule gives xxx"]);
+    sign_in(&"x".repeat(189), "").says(0, &["no verified email"]);
     sign_in("unverified", "").says(0, &["no verified email"]);
     service.run("curl -s $(cat last)").says(0, &["did not begin in this browser"]);
     service.run("curl -s -b jar $(cat last)").says(0, &["did not confirm"]);

@@ -170,3 +170,33 @@ async fn fetch<T: DeserializeOwned>(request: reqwest::RequestBuilder) -> Result<
     }
     Ok(serde_json::from_slice(&body)?)
 }
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn an_answer_of_the_provider_has_at_most_1_mib() {
+        crate::client::choose_tls_provider();
+        let client = reqwest::Client::builder().no_proxy().build().unwrap();
+        for (bytes, expected) in
+            [(1_048_576_usize, Ok(1)), (1_048_577, Err("its answer has more than 1 MiB".to_owned()))]
+        {
+            let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+            let url = format!("http://{}/", listener.local_addr().unwrap());
+            let serve = async {
+                let (mut stream, _) = listener.accept().await.unwrap();
+                let mut head = Vec::new();
+                while !head.ends_with(b"\r\n\r\n") {
+                    head.push(stream.read_u8().await.unwrap());
+                }
+                let answer = format!("HTTP/1.1 200 OK\r\nContent-Length: {bytes}\r\n\r\n{}1", " ".repeat(bytes - 1));
+                stream.write_all(answer.as_bytes()).await.unwrap();
+            };
+            let ((), fetched) = tokio::join!(serve, fetch::<u8>(client.get(url)));
+            assert_eq!(fetched.map_err(|error| error.to_string()), expected);
+        }
+    }
+}
