@@ -168,3 +168,32 @@ impl HttpService for ProviderClient {
         })
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn the_answer_with_a_roles_credentials_has_at_most_1_mib() {
+        let (client, too_long) = (ProviderClient(None), Failure::NotSent("length limit exceeded".to_owned()));
+        for (bytes, expected) in [(1_048_576_usize, None), (1_048_577, Some(too_long))] {
+            let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+            let url = format!("http://{}/", listener.local_addr().unwrap());
+            let serve = async {
+                let (mut stream, _) = listener.accept().await.unwrap();
+                let mut head = Vec::new();
+                while !head.ends_with(b"\r\n\r\n") {
+                    head.push(stream.read_u8().await.unwrap());
+                }
+                let answer = format!("HTTP/1.1 200 OK\r\nContent-Length: {bytes}\r\n\r\n{}1", " ".repeat(bytes - 1));
+                stream.write_all(answer.as_bytes()).await.unwrap();
+            };
+            let mut request = HttpRequest::new(object_store::client::HttpRequestBody::empty());
+            *request.uri_mut() = url.parse().unwrap();
+            let ((), answered) = tokio::join!(serve, client.exchange(request));
+            assert_eq!(answered.err(), expected);
+        }
+    }
+}

@@ -72,3 +72,18 @@ async fn bad_input_an_answer_without_end_is_cut_off() -> anyhow::Result<()> {
     assert!(sent.load(Ordering::Relaxed) < MUCH, "{} bytes of ten", sent.load(Ordering::Relaxed));
     Ok(())
 }
+
+#[tokio::test]
+async fn bad_input_a_page_of_a_listing_has_at_most_8_mib() -> anyhow::Result<()> {
+    waybill_tests::cap_resources()?;
+    let keys = ObjectStore::start().await?;
+    for (bytes, is_taken) in [(8_388_608, true), (8_388_609, false)] {
+        // The spaces that follow fill the page up to its length.
+        let begins = format!("HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: {bytes}\r\n\r\n{NOTHING_LISTED}");
+        let (url, _) = endless(begins.leak()).await?;
+        let session = Session::connect(&endpoint(&url, keys.key_files(), "", None), &SessionLimits::default()).await?;
+        let listed = session.list("", "", 10, |_| true).await;
+        assert_eq!(listed.is_ok(), is_taken, "{bytes} bytes: {listed:?}");
+    }
+    Ok(())
+}
