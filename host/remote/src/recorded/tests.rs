@@ -82,3 +82,15 @@ async fn plg_06_requests_that_overlap_or_are_given_up_make_no_record() {
     drop(given_up);
     assert_eq!(session.recorded(), Err("a request was not waited for".to_owned()));
 }
+
+#[tokio::test]
+async fn plg_06_a_record_keeps_at_most_64_kib_of_a_file_that_is_not_ours() {
+    let directory = tempfile::tempdir().unwrap();
+    std::fs::write(directory.path().join("theirs"), "x".repeat(65_537)).unwrap();
+    let (session, over) = recording(directory.path()).await;
+    over.read("theirs", 0, 65_536).await.unwrap();
+    assert_eq!(session.recorded().map(|steps| steps.len()), Ok(1));
+    over.read("theirs", 0, 65_537).await.unwrap();
+    let why = session.recorded().map(|steps| steps.len()).unwrap_err();
+    assert!(why.contains("65537 bytes were read") && why.contains("at most 65536"), "{why}");
+}
