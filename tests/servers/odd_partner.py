@@ -14,6 +14,7 @@ PASSWORD = "open sesame"
 class Login(asyncssh.SSHServer):
     def connection_made(self, conn):
         self.connection = conn
+        self.rounds = 0
 
     def begin_auth(self, username):
         self.user = username
@@ -21,7 +22,7 @@ class Login(asyncssh.SSHServer):
         return True
 
     def password_auth_supported(self):
-        return self.user not in ("interactive", "code")
+        return self.user not in ("interactive", "code") and not self.user.startswith("rounds")
 
     def validate_password(self, username, password):
         if username == "expired":
@@ -37,6 +38,10 @@ class Login(asyncssh.SSHServer):
         return "", "", "", [("Password:", False)]
 
     def validate_kbdint_response(self, username, responses):
+        if username.startswith("rounds"):
+            # "rounds4" is let in after its fourth answer. Only the first round has a question.
+            self.rounds += 1
+            return username == f"rounds{self.rounds}" or ("", "", "", [])
         return ("", "", "", [("One-time code:", False)]) if username == "code" else responses == [PASSWORD]
 
 

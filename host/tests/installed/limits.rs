@@ -8,6 +8,7 @@ use serde_json::json;
 use waybill_tests::cap_resources;
 
 use crate::acme::{ANSWERS, Acme, KEEPS};
+use crate::lab::{Lab, at};
 use crate::service::{Client, Service, new_key};
 use crate::site::{ROWS, Site};
 
@@ -233,5 +234,22 @@ async fn folders_and_reading_back() -> anyhow::Result<()> {
     }
     refused(&acme, &[("waybill job create --destination deep --wait", "1025 bytes, and the limit is 1024")]);
     assert_eq!(std::fs::read_dir(deep)?.count(), 0);
+    Ok(())
+}
+
+#[tokio::test]
+async fn rounds_and_files_of_a_login() -> anyhow::Result<()> {
+    let mut lab = Lab::start(&[]).await?;
+    let port = lab.listen("exec PYTHON odd_partner.py PORT host").await?;
+    cap_resources()?;
+    let account = |user: &str, login: &str| at(&format!("{user}@127.0.0.1:{port}"), login);
+    lab.add("four", &account("rounds4", "--password-file password")).says(0, &[]);
+    lab.add("no", &account("rounds5", "--password-file password")).says(4, &["questions do not end"]);
+
+    lab.ok(&format!("{HELPERS} x 1048577 '#' >large"));
+    lab.add("no", &account("any", "--key-file key --certificate-file large"))
+        .says(4, &["its certificate", "more than 1 MiB"]);
+    lab.add("no", &format!("--to sftp://any@127.0.0.1:{port} --key-file key --known-hosts-file large"))
+        .says(4, &["known_hosts_file", "more than 1 MiB"]);
     Ok(())
 }
