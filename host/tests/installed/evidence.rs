@@ -113,7 +113,8 @@ async fn an_answer_that_is_too_large_or_not_understood_is_reported_as_that() -> 
     let acme = Acme::new(&[KEEPS, ANSWERS]).await?;
     waybill_tests::cap_resources()?;
     let _host = acme.host().await?;
-    let filling = "line\n".repeat(20_000);
+    // With its first line, an answer has 64 KiB and one byte.
+    let filling = "line\n".repeat(13_106) + "x\n";
     for (key, answer, told) in [
         ("a", format!("NO a\n{filling}"), "The partner refused it"),
         ("b", format!("OK b\n{filling}"), "is not known: \"b.csv.ack\" is there, but has more than"),

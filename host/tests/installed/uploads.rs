@@ -21,7 +21,7 @@ async fn a_file_posted_by_curl_arrives_unchanged_and_a_cut_or_large_one_makes_no
             service.admin.environment()
         ))
     };
-    service.ok(&format!("{NINE_MB}; cat file file >large; echo other >other"));
+    service.ok(&format!("{NINE_MB}; /usr/bin/head -c 10485761 /dev/zero >large; echo other >other"));
     let job = post("a", "-T file").json()["job"].as_str().unwrap().to_owned();
     post("a", "-T file").says(0, &[&job]);
     post("a", "-T other").says(0, &["OtherContent"]);

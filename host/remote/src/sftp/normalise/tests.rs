@@ -136,7 +136,9 @@ async fn del_12_the_session_survives_what_the_library_cannot_read() {
 
 #[tokio::test]
 async fn del_12_a_giant_packet_ends_the_session_with_its_cause() {
-    let (raw, line) = session(|_, _| u32::MAX.to_be_bytes().to_vec()).await;
-    assert!(raw.stat("a").await.is_err());
-    assert_eq!(line.cause(), Malformed::TooLong { bytes: u32::MAX as usize }.to_string());
+    for bytes in [u32::try_from(LARGEST_PACKET + 1).unwrap(), u32::MAX] {
+        let (raw, line) = session(move |_, _| bytes.to_be_bytes().to_vec()).await;
+        assert!(raw.stat("a").await.is_err());
+        assert_eq!(line.cause(), Malformed::TooLong { bytes: bytes as usize }.to_string());
+    }
 }
