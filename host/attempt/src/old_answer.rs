@@ -34,3 +34,32 @@ pub(super) async fn still_old(
     }
     Some(there)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn an_old_answer_of_more_than_16_mib_is_compared_by_size_and_time() {
+        let directory = tempfile::tempdir().unwrap();
+        let endpoint =
+            remote::Endpoint::Directory(remote::DirectoryEndpoint { path: directory.path().to_owned(), marker: None });
+        let session = Session::connect(&endpoint, &remote::SessionLimits::default()).await.unwrap();
+        let there = ["a.ack".to_owned()];
+        for (bytes, left) in [(HASHED_UP_TO, 0), (HASHED_UP_TO + 1, 1)] {
+            // Both versions have the same size and time.
+            let write = |beginning: &str| {
+                let path = directory.path().join("a.ack");
+                std::fs::write(&path, beginning).unwrap();
+                let file = std::fs::File::options().write(true).open(path).unwrap();
+                file.set_len(bytes).unwrap();
+                file.set_modified(std::time::UNIX_EPOCH).unwrap();
+            };
+            write("OK");
+            let old = remote::look(&session, "a.ack", HASHED_UP_TO).await;
+            write("NO");
+            let still = still_old(&session, Some(there.as_slice()), Some(&old)).await;
+            assert_eq!(still.map(|names| names.len()), Some(left), "{bytes} bytes");
+        }
+    }
+}
