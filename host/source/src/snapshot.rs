@@ -163,3 +163,20 @@ fn url(query: &str, database: &Database) -> Result<String, SourceError> {
     };
     url.map(|url| url.trim().to_owned()).map_err(|why| SourceError::Address { query: query.to_owned(), why })
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_url_file_has_at_most_1_mib() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let database = Database::UrlFile(file.path().to_owned());
+        std::fs::write(file.path(), "x".repeat(1_048_576)).unwrap();
+        assert!(url("rows", &database).is_ok());
+        std::fs::write(file.path(), "x".repeat(1_048_577)).unwrap();
+        assert!(
+            matches!(url("rows", &database), Err(SourceError::Address { why, .. }) if why.contains("more than 1 MiB"))
+        );
+    }
+}

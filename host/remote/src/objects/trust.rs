@@ -129,3 +129,18 @@ fn written(at: UnixTime) -> String {
     let time = seconds.and_then(|seconds| OffsetDateTime::from_unix_timestamp(seconds).ok());
     time.and_then(|time| time.format(&Rfc3339).ok()).unwrap_or_else(|| format!("second {} of Unix time", at.as_secs()))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_ca_file_has_at_most_1_mib() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        for (bytes, words) in [(1_048_576, "contains no certificate"), (1_048_577, "more than 1 MiB")] {
+            std::fs::write(file.path(), "\n".repeat(bytes)).unwrap();
+            let why = of_file(file.path()).unwrap_err();
+            assert!(why.contains(words), "{why}");
+        }
+    }
+}
