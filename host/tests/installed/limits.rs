@@ -253,3 +253,17 @@ async fn rounds_and_files_of_a_login() -> anyhow::Result<()> {
         .says(4, &["known_hosts_file", "more than 1 MiB"]);
     Ok(())
 }
+
+#[tokio::test]
+async fn a_servers_address() -> anyhow::Result<()> {
+    let mut lab = Lab::start(&[]).await?;
+    let server = format!("@127.0.0.1:{}", lab.listen("exec PYTHON odd_partner.py PORT host").await?);
+    cap_resources()?;
+    let account = "x".repeat(301 - server.len()) + &server;
+    assert!(lab.deliver("long", &at(&account, "--password-file password")).await.is_err());
+    refused(
+        &lab,
+        &[("waybill job create --destination long --key b --file content --wait", "301 bytes, and the limit is 300")],
+    );
+    Ok(())
+}
