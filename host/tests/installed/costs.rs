@@ -71,7 +71,11 @@ async fn a_job_costs_a_known_number_of_logins_connections_requests_statements_an
     // A plan that was made for empty tables must not read the whole backlog for each job. A session reports when it ends.
     host.stop();
     acme.until("psql $DB -Atc \"SELECT count(*) FROM pg_stat_activity WHERE usename = 'waybill_worker'\"", "0").await?;
-    let fetched = acme.count("pg_stat_user_tables, generate_series(1, idx_tup_fetch) WHERE relname = 'export_jobs'");
-    assert!(fetched < 50 * JOBS, "{fetched} rows of export_jobs were fetched");
+    // The index by destination is read by the planner itself, for a session's first five plans.
+    let fetched = acme.count(
+        "pg_stat_user_indexes, generate_series(1, idx_tup_fetch) \
+         WHERE relname = 'export_jobs' AND indexrelname <> 'ix_export_jobs_destination'",
+    );
+    assert!(fetched < 30 * JOBS, "{fetched} rows of export_jobs were fetched");
     Ok(())
 }

@@ -142,6 +142,11 @@ impl Running {
         kill_process(self.pid(), signal).unwrap();
     }
 
+    /// Fails if it has ended by itself.
+    pub fn still_runs(&mut self) -> anyhow::Result<()> {
+        self.child.try_wait()?.map_or(Ok(()), |status| Err(anyhow::anyhow!("{} ended: {status}", self.log.display())))
+    }
+
     pub fn end_with(&mut self, signal: Signal) {
         self.signal(signal);
         self.child.wait().unwrap();

@@ -114,7 +114,7 @@ impl Machines {
             }
         }
         sleep(A_WHILE).await;
-        Ok(())
+        self.hosts.iter_mut().try_for_each(Running::still_runs)
     }
 
     /// A failover goes undeclared, under running hosts. A restore follows docs/restore.md, but host 0 is only paused.
