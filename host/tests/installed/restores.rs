@@ -1,6 +1,7 @@
 //! A database that forgot sends nothing again by itself.
 
 use waybill_tests::Database;
+use waybill_tests::sftp_server::{Action, When};
 
 use super::acme::{Acme, DECIDED, KEEPS};
 use super::site::{Site, repository};
@@ -93,6 +94,29 @@ async fn a_declared_restore_stops_an_upload_at_the_fence() -> anyhow::Result<()>
     host.logs("attempt ended").await?;
     acme.explain(&job).says(0, &["held back after a restore"]);
     assert_eq!(acme.publishes("a"), 0);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn ops_02_after_a_restore_nothing_promises_that_a_running_or_failed_job_has_not_arrived() -> anyhow::Result<()> {
+    let acme = Acme::new(&[KEEPS]).await?;
+    let host = acme.host().await?;
+    let failed = acme.unsent("failed").await?;
+    let look = acme.server.hold(When::Before, Action::Stat);
+    let running = acme.create("running");
+    look.reached().await?;
+    acme.ok("pg_dump --clean $DB >dump.sql");
+    look.open();
+    acme.becomes(&running, "Completed").await?;
+    acme.becomes(&acme.replace(&failed, ""), "Completed").await?;
+    host.stop();
+    acme.ok("psql -q -v ON_ERROR_STOP=1 $DB -f dump.sql");
+
+    assert_eq!(acme.count("export_jobs WHERE status = 'Running'"), 1);
+    acme.run(&format!("waybill job cancel {running} --reason old")).says(4, &["HistoryUnknown"]);
+    acme.explain(&failed).says(0, &["may have reached you"]);
+    acme.ok("waybill database accept --all --lost nothing");
+    acme.explain(&failed).says(0, &["failed.csv was not delivered"]);
     Ok(())
 }
 

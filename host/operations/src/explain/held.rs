@@ -1,6 +1,7 @@
 //! What is said of a job that is held back after a restore or failover. Its state says nothing about its file.
 
 use waybill_rules::job::model::Job;
+use waybill_rules::job::status::Status;
 use waybill_store::{self as store, Pool, StoreError};
 
 use super::step::{Condition, Step};
@@ -30,5 +31,19 @@ pub(super) fn steps(job: &Job) -> Vec<Step> {
 }
 
 pub(crate) async fn is_held(pool: &Pool, job: &Job) -> Result<bool, StoreError> {
-    Ok(!job.status.is_terminal() && store::found(pool, job.id).await?.is_some_and(|found| !found.history_known))
+    Ok(!job.status.is_terminal() && history_unknown(pool, job).await?)
+}
+
+/// True if the job has ended, but a replacement may have delivered its key in the time that the database has lost.
+pub(super) async fn may_have_been_replaced(pool: &Pool, job: &Job) -> Result<bool, StoreError> {
+    let key_was_open = match job.status {
+        Status::Failed => true,
+        Status::Canceled | Status::Rejected | Status::Stopped => job.replaces.is_some(),
+        Status::Queued | Status::Running | Status::Delivering | Status::Completed | Status::OutcomeUnknown => false,
+    };
+    Ok(key_was_open && history_unknown(pool, job).await?)
+}
+
+async fn history_unknown(pool: &Pool, job: &Job) -> Result<bool, StoreError> {
+    Ok(store::found(pool, job.id).await?.is_some_and(|found| !found.history_known))
 }

@@ -79,6 +79,7 @@ pub struct Record {
     pub job: Job,
     /// It has not ended, and waits for a person after a restore or failover.
     pub held: bool,
+    may_have_been_replaced: bool,
     purged_at: Option<store::Timestamp>,
     cancellations: Vec<RecordedCancellation>,
     edits: Vec<RecordedEdit>,
@@ -106,6 +107,7 @@ impl Record {
         let held = held::is_held(pool, &job).await?;
         Ok(Self {
             held,
+            may_have_been_replaced: held::may_have_been_replaced(pool, &job).await?,
             conditions: store::job_conditions(pool, job.id).await?,
             purged_at: store::retention::purged_at(pool, job.id).await?,
             partner: read_partner_side(pool, &job, &family).await?,
@@ -215,8 +217,14 @@ impl Story {
         } else if record.held {
             (held::to_the_partner(job), held::steps(job))
         } else {
+            let key = record.family.key(job);
+            let is_delivered = matches!(key.beside, family::Beside::Delivered | family::Beside::Found);
             (
-                status_text::to_the_partner(job, record.family.key(job), &record.partner),
+                if record.may_have_been_replaced && !is_delivered {
+                    held::to_the_partner(job)
+                } else {
+                    status_text::to_the_partner(job, key, &record.partner)
+                },
                 conditions::steps(
                     job,
                     &record.conditions,

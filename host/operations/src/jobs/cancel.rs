@@ -61,8 +61,8 @@ pub async fn cancel(pool: &Pool, job: JobRef, request: CancelRequest) -> Result<
             OperationError::conflict("RequestIdReused", Message::new(text))
         }
         Cancellation::HistoryUnknown => {
-            let text = "The database was restored or failed over since this job was written, and may have lost that a \
-                        worker took it. So it is not known whether anything was sent, and nothing was recorded. First \
+            let text = "The database was restored or failed over since this job was written, and may have lost what \
+                        became of it. So it is not known whether anything was sent, and nothing was recorded. First \
                         ask the partner whether they have it. To cancel it then, disable its destination, so that it is \
                         not sent, and say what was lost: ";
             OperationError::conflict("HistoryUnknown", Message::new(text).action(Action::AcceptLoss))

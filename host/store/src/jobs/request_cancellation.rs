@@ -101,7 +101,7 @@ enum Decided {
     Row(CancellationRow),
     /// No such job in this tenant.
     Nothing,
-    /// Queued, as far as this database knows.
+    /// Queued or running, as far as this database knows.
     HistoryUnknown,
     /// The row changed although it was locked. Nothing is recorded, since no outcome would be true.
     Impossible,
@@ -164,10 +164,13 @@ async fn decide(connection: &mut Connection, request: &CancellationRequest) -> R
         return Ok(Decided::Row(row));
     }
     let status = found.status.parse::<Status>().map_err(|error| sqlx::Error::Decode(error.into()))?;
-    if status == Status::Queued && !found.history_known {
+    let outcome = outcome(status, found.stop_request_id.is_some());
+    // Both promise that nothing was sent, which the lost commits may belie.
+    if matches!(outcome, CancellationOutcome::CanceledWhileQueued | CancellationOutcome::StopRequested)
+        && !found.history_known
+    {
         return Ok(Decided::HistoryUnknown);
     }
-    let outcome = outcome(status, found.stop_request_id.is_some());
     let changed = match outcome {
         CancellationOutcome::CanceledWhileQueued => cancel(connection, request).await?,
         CancellationOutcome::StopRequested => ask_to_stop(connection, request).await?,
