@@ -53,7 +53,7 @@ impl Lab {
     pub async fn sshd(&mut self, options: &str, sftp: &str) -> anyhow::Result<String> {
         let port = self.listen(&format!(
             "exec /usr/sbin/sshd -De -f /dev/null -p PORT {options} -h $PWD/host -oListenAddress=127.0.0.1 -oPidFile=none \
-             -oStrictModes=no -oAuthenticationMethods=publickey -oAuthorizedKeysFile=$PWD/authorized \
+             -oStrictModes=no -oSetEnv=HOME=$PWD -oAuthenticationMethods=publickey -oAuthorizedKeysFile=$PWD/authorized \
              -o \"Subsystem sftp internal-sftp -d $PWD/files {sftp}\"")).await?;
         Ok(format!("{}@127.0.0.1:{port}", self.ok("/usr/bin/id -un").stdout.trim()))
     }

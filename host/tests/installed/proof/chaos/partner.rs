@@ -29,9 +29,10 @@ impl Partner {
     pub async fn start(site: &Site) -> anyhow::Result<Self> {
         let (disk, port) = (SmallDisk::mount(&site.path("inbox"), 96 << 10)?, free_port()?);
         site.ok("mkdir -p /run/sshd sessions inbox/taken; for key in host key; do ssh-keygen -qt ed25519 -N '' -f $key; done");
+        // With another home, the shell that starts each session runs none of the account's own scripts.
         let sshd = site.start(&format!(
             "exec /usr/sbin/sshd -De -f /dev/null -p {port} -h $PWD/host -oListenAddress=127.0.0.1 -oPidFile=none -oStrictModes=no \
-             -oAuthenticationMethods=publickey -oAuthorizedKeysFile=$PWD/key.pub -oMaxStartups=100 \
+             -oAuthenticationMethods=publickey -oAuthorizedKeysFile=$PWD/key.pub -oMaxStartups=100 -oSetEnv=HOME=$PWD \
              -o \"Subsystem sftp exec /usr/lib/openssh/sftp-server -e -l VERBOSE -d $PWD/inbox 2>>$PWD/sessions/\\$\\$\""
         ))?;
         let importer = site.start(IMPORTER)?;
