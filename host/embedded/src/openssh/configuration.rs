@@ -85,7 +85,8 @@ pub fn write(settings: &Settings, port: u16) -> Result<(), OpenSshError> {
     let files = plain(&settings.files)?;
     let server = sftp_server()?;
     let server = plain(&server)?;
-    // `-e` sends the operations to standard error; the shell appends them, one write a line.
+    // `-e` sends the operations to standard error; the shell appends them, one write a line. With another home, that shell
+    // runs none of the account's own scripts, which may be slow or print.
     let text = format!(
         "ListenAddress 127.0.0.1\n\
          Port {port}\n\
@@ -103,6 +104,7 @@ pub fn write(settings: &Settings, port: u16) -> Result<(), OpenSshError> {
          MaxStartups 200\n\
          MaxSessions 100\n\
          LogLevel VERBOSE\n\
+         SetEnv \"HOME={directory}\"\n\
          Subsystem sftp {server}\n\
          ForceCommand exec '{server}' -e -l VERBOSE -d '{files}' 2>>'{directory}/{OPERATIONS}'\n"
     );

@@ -42,7 +42,7 @@ pub enum Cancellation {
     RequestIdReused,
     /// There is no such job in this tenant. Nothing was recorded.
     NotFound,
-    /// The job shows as queued in a database that may have lost its claim, so no outcome would be true. Nothing was recorded; a
+    /// The job shows as unsent in a database that may have lost its delivery, so no outcome would be true. Nothing was recorded; a
     /// person has to say first what was lost.
     HistoryUnknown,
     /// It could not be told in time. This submission recorded nothing that is known of; try again with the same id.
