@@ -10,7 +10,7 @@ import tempfile
 import uuid
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import AbstractContextManager, ExitStack, chdir, closing, contextmanager
+from contextlib import ExitStack, chdir, closing, contextmanager
 from pathlib import Path
 from typing import Any
 
@@ -68,9 +68,13 @@ class Rig:
     def remove(self, name: str) -> None:
         shutil.rmtree(f"partners/{name}")
 
-    def host(self, settings: str = "") -> AbstractContextManager[Process]:
+    @contextmanager
+    def host(self, settings: str = "") -> Iterator[Process]:
         Path("host.toml").write_text(settings)
-        return started("host", "the bundle is served", WAYBILL, "serve", "--config", "host.toml")
+        with started("host", "the bundle is served", WAYBILL, "serve", "--config", "host.toml") as host:
+            for bundle in Path("partners").iterdir():
+                host.wait_for(f'the bundle is served bundle="{bundle.name}"')
+            yield host
 
     def create(self, destination: str, jobs: int, **scope: object) -> None:
         body = json.dumps({"destination": destination, "scope": {key: str(value) for key, value in scope.items()}})
