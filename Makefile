@@ -24,7 +24,7 @@ package: ## A Debian package, in target/package.
 package-check: package ## Installs it in a new Debian root, and delivers a file there. Needs root.
 	@deploy/package-check.sh
 
-crash-matrix: ## Every point of a delivery with kill, freeze and cut. About 10 minutes.
+crash-matrix: ## Every point of a delivery with kill, freeze and cut. About 7 minutes.
 	@tests/long.sh --run-ignored only del_11_every_cell
 
 chaos: ## Three hosts under random clients and faults, with SEED=1 for MINUTES=20. Needs root.
@@ -36,7 +36,7 @@ fuzz: ## Our five parsers on random input, each for MINUTES=1, from a new SEED.
 scale-check: ## The pages that the frequent statements read at ten million jobs.
 	@tests/long.sh --run-ignored only store::large::
 
-bench: ## All of docs/benchmarks.md, or some groups: ARGUMENTS="files rows". About 25 minutes.
+bench: ## All of docs/benchmarks.md, or some groups: ARGUMENTS="files rows". About 30 minutes.
 	@tests/setup.sh
 	@tests/bench/run.sh $(ARGUMENTS)
 
