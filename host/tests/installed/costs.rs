@@ -70,7 +70,7 @@ async fn a_job_costs_a_known_number_of_logins_connections_requests_statements_an
 
     // A plan that was made for empty tables must not read the whole backlog for each job. A session reports when it ends.
     host.stop();
-    acme.until("psql $DB -Atc \"SELECT count(*) FROM pg_stat_activity WHERE usename = 'waybill_worker'\"", "0").await?;
+    acme.until("psql $DB -c \"SELECT pid FROM pg_stat_activity WHERE usename = 'waybill_worker'\"", "(0 rows)").await?;
     // The index by destination is read by the planner itself, for a session's first five plans.
     let fetched = acme.count(
         "pg_stat_user_indexes, generate_series(1, idx_tup_fetch) \
