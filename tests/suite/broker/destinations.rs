@@ -84,6 +84,18 @@ async fn plg_01_the_newest_manifest_stands_and_the_operators_switch_is_kept() ->
     Ok(())
 }
 
+#[tokio::test]
+async fn plg_01_hosts_that_join_a_new_destination_at_the_same_instant_all_serve_it() -> anyhow::Result<()> {
+    let world = World::new().await?;
+    // The instant is short, so it is tried often.
+    for round in 0..500 {
+        let new = JoinedDestination { name: format!("new {round}"), ..joined(world.tenant, 1) };
+        let answers = futures::future::try_join_all([(); 4].map(|()| join(&world, &new))).await?;
+        assert_eq!(answers, vec![Joining::Joined; 4]);
+    }
+    Ok(())
+}
+
 /// A destination's row, by its columns.
 async fn row(world: &World, id: Uuid) -> anyhow::Result<serde_json::Map<String, serde_json::Value>> {
     let mut connection = world.login(Role::Reader).await?;

@@ -17,7 +17,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use uuid::Uuid;
 
 use crate::database::connection::Connection;
-use crate::database::error::StoreError;
+use crate::database::error::{StoreError, sqlstate};
 use crate::database::pools::Pool;
 
 /// A destination as a host joined it from its files.
@@ -90,6 +90,22 @@ pub async fn upsert_destinations(
 
 /// The same, with the name that each destination gives its tenant, by the destination's id.
 pub async fn upsert_named_destinations(
+    pool: &Pool,
+    joined: &[JoinedDestination],
+    tenant_names: &BTreeMap<Uuid, String>,
+) -> Result<Vec<(Uuid, Joining)>, StoreError> {
+    let mut tries = 0;
+    loop {
+        tries += 1;
+        match upsert_together(pool, joined, tenant_names).await {
+            // Another host wrote the same row or name at the same instant. It has committed, so the next try sees it.
+            Err(error) if error.code() == Some(sqlstate::UNIQUE_VIOLATION) && tries <= joined.len() => {}
+            answers => return answers,
+        }
+    }
+}
+
+async fn upsert_together(
     pool: &Pool,
     joined: &[JoinedDestination],
     tenant_names: &BTreeMap<Uuid, String>,
@@ -237,9 +253,9 @@ async fn upsert_destination(
 }
 
 /// Classes 22 (data exception), 23 (a constraint) and 54 (a limit of the program) are about what was to be written. Others
-/// tell of the moment: a lock, a shortage, a server that goes down.
-fn is_of_the_values(sqlstate: &str) -> bool {
-    ["22", "23", "54"].iter().any(|class| sqlstate.starts_with(class))
+/// tell of the moment: a lock, a shortage, a server that goes down, or another host's write of the same row.
+fn is_of_the_values(code: &str) -> bool {
+    code != sqlstate::UNIQUE_VIOLATION && ["22", "23", "54"].iter().any(|class| code.starts_with(class))
 }
 
 fn in_words(error: &StoreError, code: &str) -> String {
