@@ -1,7 +1,6 @@
 //! Reading and writing for code that runs on a thread of its own.
 
 use std::io::{self, BufReader, Read, Write};
-use std::os::unix::fs::FileExt as _;
 
 use crate::{Draft, SpoolError, SpoolFile};
 
@@ -29,7 +28,7 @@ struct Reader {
 
 impl Read for Reader {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        self.file.file.read_at(buffer, self.offset).inspect(|read| self.offset += *read as u64)
+        self.file.read_here(buffer, self.offset).inspect(|read| self.offset += *read as u64)
     }
 }
 

@@ -1,48 +1,67 @@
 //! A file under construction: counted, hashed and bounded as it is written.
+//!
+//! One block is hashed and stored on the blocking pool while the next is filled, so a failure of the disk is told by a
+//! later write, or at the end. A file that ends within its first block never reaches the disk.
 
 use std::fs::File;
-use std::io::{BufWriter, Write as _};
+use std::io::Write as _;
+use std::sync::Arc;
 
 use sha2::Digest as _;
+use tokio::task::JoinHandle;
 use waybill_rules::job::facts::Sha256;
 
+use super::file::Content;
 use super::{Spool, SpoolError, SpoolFile};
 
 /// Bytes gathered before the file system is asked.
-const BUFFER_BYTES: usize = 256 * 1024;
+const BLOCK_BYTES: usize = 128 * 1024;
 
 /// A file under construction.
-#[derive(Debug)]
 pub struct Draft {
     spool: Spool,
-    /// Absent while a write is under way on the blocking pool, and for good after one that was abandoned there or failed: what
-    /// such a write left in the file and in the digest is not known, and a chunk that is missing must not pass for a whole file.
-    inner: Option<Inner>,
+    block: Vec<u8>,
+    state: State,
     bytes: u64,
     limit_bytes: u64,
 }
 
-#[derive(Debug)]
-struct Inner {
-    file: BufWriter<File>,
+enum State {
+    Idle(Box<Stored>),
+    Storing(JoinHandle<Result<Box<Stored>, SpoolError>>),
+    /// For good, after a write that failed or was abandoned: a chunk that is missing must not pass for a whole file.
+    Spoilt,
+}
+
+/// The blocks before the one that is being filled.
+#[derive(Default)]
+struct Stored {
+    file: Option<File>,
     hash: sha2::Sha256,
+    /// The last block, emptied.
+    spare: Vec<u8>,
+}
+
+impl Stored {
+    fn append(mut self: Box<Self>, spool: &Spool, mut block: Vec<u8>) -> Result<Box<Self>, SpoolError> {
+        let mut file = self.file.map_or_else(|| spool.unnamed(), Ok)?;
+        self.hash.update(&block);
+        file.write_all(&block).map_err(|error| spool.error("writing", error))?;
+        block.clear();
+        (self.file, self.spare) = (Some(file), block);
+        Ok(self)
+    }
+}
+
+impl std::fmt::Debug for Draft {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Draft").field("spool", &self.spool).field("bytes", &self.bytes).finish_non_exhaustive()
+    }
 }
 
 impl Draft {
-    /// As `write`, on the caller's thread.
-    pub(crate) fn write_here(&mut self, bytes: &[u8]) -> Result<(), SpoolError> {
-        self.bytes += bytes.len() as u64;
-        if self.bytes > self.limit_bytes {
-            return Err(SpoolError::TooLarge { limit_bytes: self.limit_bytes });
-        }
-        let inner = self.inner.as_mut().ok_or_else(|| self.spool.error("writing", spoilt()))?;
-        inner.hash.update(bytes);
-        inner.file.write_all(bytes).map_err(|error| self.spool.error("writing", error))
-    }
-
-    pub(super) fn new(spool: Spool, file: File, limit_bytes: u64) -> Self {
-        let file = BufWriter::with_capacity(BUFFER_BYTES, file);
-        Self { spool, inner: Some(Inner { file, hash: sha2::Sha256::new() }), bytes: 0, limit_bytes }
+    pub(super) fn new(spool: Spool, limit_bytes: u64) -> Self {
+        Self { spool, block: Vec::new(), state: State::Idle(Box::default()), bytes: 0, limit_bytes }
     }
 
     /// Bytes written so far.
@@ -52,81 +71,149 @@ impl Draft {
 
     /// Appends bytes, all or (past the limit) none of them.
     pub async fn write(&mut self, bytes: &[u8]) -> Result<(), SpoolError> {
-        let after = self.bytes.saturating_add(bytes.len() as u64);
-        if after > self.limit_bytes {
-            return Err(SpoolError::TooLarge { limit_bytes: self.limit_bytes });
+        let mut rest = self.admit(bytes)?;
+        while self.fill(&mut rest) {
+            self.store_block().await?;
         }
-        // What fits into the buffer does not touch the disk.
-        if self.inner.as_ref().is_some_and(|inner| inner.file.buffer().len() + bytes.len() < BUFFER_BYTES) {
-            return self.write_here(bytes);
+        Ok(())
+    }
+
+    /// As `write`, on the caller's thread.
+    pub(crate) fn write_here(&mut self, bytes: &[u8]) -> Result<(), SpoolError> {
+        let mut rest = self.admit(bytes)?;
+        while self.fill(&mut rest) {
+            let State::Idle(mut stored) = std::mem::replace(&mut self.state, State::Spoilt) else {
+                return Err(self.spoilt("writing"));
+            };
+            let block = std::mem::replace(&mut self.block, std::mem::take(&mut stored.spare));
+            self.state = State::Idle(stored.append(&self.spool, block)?);
         }
-        let owned = bytes.to_vec();
-        self.with_file("writing", move |inner| {
-            inner.hash.update(&owned);
-            inner.file.write_all(&owned)
-        })
-        .await?;
-        self.bytes = after;
         Ok(())
     }
 
     /// Ends construction. The size is read back from the file system: a short write must not pass for a whole file.
     pub async fn finish(mut self) -> Result<SpoolFile, SpoolError> {
-        let length = self
-            .with_file("finishing", |inner| inner.file.flush().and_then(|()| inner.file.get_ref().metadata()))
-            .await?;
-        if length.len() != self.bytes {
-            let short =
-                std::io::Error::other(format!("{} bytes were written, but the file has {}", self.bytes, length.len()));
-            return Err(self.spool.error("finishing", short));
+        let stored = self.take_stored("finishing").await?;
+        let Self { spool, block, bytes, .. } = self;
+        if stored.file.is_none() {
+            let sha256 = Sha256(sha2::Sha256::digest(&block).into());
+            return Ok(SpoolFile::new(spool, Content::Memory(block.into()), bytes, sha256));
         }
-        let Some(inner) = self.inner.take() else {
-            return Err(self.spool.error("finishing", spoilt()));
-        };
-        let file = inner.file.into_inner().map_err(|error| self.spool.error("finishing", error.into_error()))?;
-        Ok(SpoolFile::new(self.spool, file, self.bytes, Sha256(inner.hash.finalize().into())))
+        let own = spool.clone();
+        let ending = tokio::task::spawn_blocking(move || {
+            let Stored { file, hash, .. } = *stored.append(&own, block)?;
+            let whole = file.ok_or_else(|| std::io::ErrorKind::NotFound.into()).and_then(|file| whole(file, bytes));
+            let file = whole.map_err(|error| own.error("finishing", error))?;
+            Ok(SpoolFile::new(own, Content::Disk(Arc::new(file)), bytes, Sha256(hash.finalize().into())))
+        });
+        ending.await.map_err(|join| spool.error("finishing", std::io::Error::other(join)))?
     }
 
-    /// Runs file work on the blocking pool: a slow disk must not hold up the runtime's other tasks.
-    async fn with_file<T: Send + 'static>(
-        &mut self,
-        doing: &'static str,
-        work: impl FnOnce(&mut Inner) -> std::io::Result<T> + Send + 'static,
-    ) -> Result<T, SpoolError> {
-        let Some(mut inner) = self.inner.take() else {
-            return Err(self.spool.error(doing, spoilt()));
-        };
-        let done = tokio::task::spawn_blocking(move || work(&mut inner).map(|result| (inner, result))).await;
-        match done {
-            Ok(Ok((inner, result))) => {
-                self.inner = Some(inner);
-                Ok(result)
-            }
-            Ok(Err(source)) => Err(self.spool.error(doing, source)),
-            Err(join) => Err(self.spool.error(doing, std::io::Error::other(join))),
+    /// Counts the bytes, unless they cannot be taken.
+    fn admit<'a>(&mut self, bytes: &'a [u8]) -> Result<&'a [u8], SpoolError> {
+        let after = self.bytes.saturating_add(bytes.len() as u64);
+        if after > self.limit_bytes {
+            return Err(SpoolError::TooLarge { limit_bytes: self.limit_bytes });
         }
+        if matches!(self.state, State::Spoilt) {
+            return Err(self.spoilt("writing"));
+        }
+        self.bytes = after;
+        Ok(bytes)
+    }
+
+    /// Moves what fits into the block. True if something is left.
+    fn fill(&mut self, rest: &mut &[u8]) -> bool {
+        let (fits, left) = rest.split_at(rest.len().min(BLOCK_BYTES - self.block.len()));
+        self.block.extend_from_slice(fits);
+        *rest = left;
+        !left.is_empty()
+    }
+
+    async fn store_block(&mut self) -> Result<(), SpoolError> {
+        let mut stored = self.take_stored("writing").await?;
+        let (spool, block) =
+            (self.spool.clone(), std::mem::replace(&mut self.block, std::mem::take(&mut stored.spare)));
+        self.block.reserve_exact(BLOCK_BYTES);
+        self.state = State::Storing(tokio::task::spawn_blocking(move || stored.append(&spool, block)));
+        Ok(())
+    }
+
+    /// Waits for the block that is being stored. The draft is spoilt until the caller gives it a state again.
+    async fn take_stored(&mut self, doing: &'static str) -> Result<Box<Stored>, SpoolError> {
+        match std::mem::replace(&mut self.state, State::Spoilt) {
+            State::Idle(stored) => Ok(stored),
+            State::Storing(task) => task.await.map_err(|join| self.spool.error(doing, std::io::Error::other(join)))?,
+            State::Spoilt => Err(self.spoilt(doing)),
+        }
+    }
+
+    fn spoilt(&self, doing: &'static str) -> SpoolError {
+        self.spool.error(doing, std::io::Error::other("an earlier write failed or was abandoned"))
     }
 }
 
-fn spoilt() -> std::io::Error {
-    std::io::Error::other("an earlier write failed or was abandoned")
+fn whole(file: File, bytes: u64) -> std::io::Result<File> {
+    match file.metadata()?.len() {
+        length if length == bytes => Ok(file),
+        length => Err(std::io::Error::other(format!("{bytes} bytes were written, but the file has {length}"))),
+    }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::io::Read as _;
+
     use super::*;
 
-    /// A disk that is always full takes what fits into the buffer, as one that was full for a moment takes everything later.
+    fn on_a_full_disk(directory: &tempfile::TempDir) -> Draft {
+        let file = Some(File::options().write(true).open("/dev/full").unwrap());
+        let state = State::Idle(Box::new(Stored { file, ..Stored::default() }));
+        Draft { state, ..Draft::new(Spool::open(directory.path()).unwrap(), u64::MAX) }
+    }
+
+    /// A disk that is always full takes what fits into the block, as one that was full for a moment takes everything later.
     #[tokio::test]
     async fn plg_03_after_a_write_that_failed_nothing_more_is_taken() {
         let directory = tempfile::tempdir().unwrap();
-        let full = File::options().write(true).open("/dev/full").unwrap();
-        let mut draft = Draft::new(Spool::open(directory.path()).unwrap(), full, u64::MAX);
-        let failed = draft.write(&vec![b'x'; BUFFER_BYTES + 1]).await;
+        let mut draft = on_a_full_disk(&directory);
+        let failed = draft.write(&vec![b'x'; 2 * BLOCK_BYTES + 1]).await;
         assert!(matches!(failed, Err(SpoolError::Full { .. })), "{failed:?}");
         let later = draft.write(b"y").await;
         assert!(matches!(later, Err(SpoolError::Io { .. })), "{later:?}");
         let finished = draft.finish().await;
         assert!(matches!(finished, Err(SpoolError::Io { doing: "finishing", .. })), "{finished:?}");
+    }
+
+    #[tokio::test]
+    async fn plg_03_a_block_that_fails_after_the_last_write_fails_the_file() {
+        let directory = tempfile::tempdir().unwrap();
+        let mut draft = on_a_full_disk(&directory);
+        draft.write(&vec![b'x'; BLOCK_BYTES + 1]).await.unwrap();
+        let finished = draft.finish().await;
+        assert!(matches!(finished, Err(SpoolError::Full { .. })), "{finished:?}");
+    }
+
+    #[tokio::test]
+    async fn a_file_is_the_same_in_memory_and_on_disk() {
+        let directory = tempfile::tempdir().unwrap();
+        let spool = Spool::open(directory.path()).unwrap();
+        for length in [0, 1, BLOCK_BYTES - 1, BLOCK_BYTES, BLOCK_BYTES + 1, 3 * BLOCK_BYTES, 3 * BLOCK_BYTES + 7] {
+            let content: Vec<u8> = (0..251).cycle().take(length).collect();
+            for (chunk, is_here) in [(1000, false), (usize::MAX, false), (1000, true), (usize::MAX, true)] {
+                let mut draft = spool.create(u64::MAX).unwrap();
+                for part in content.chunks(chunk) {
+                    if is_here { draft.write_here(part) } else { draft.write(part).await }.unwrap();
+                }
+                let (file, mut read) = (draft.finish().await.unwrap(), Vec::new());
+                assert_eq!(format!("{file:?}").contains("Memory"), length <= BLOCK_BYTES);
+                assert_eq!(file.sha256().0[..], sha2::Sha256::digest(&content)[..]);
+                crate::reader(&file).read_to_end(&mut read).unwrap();
+                assert_eq!(read, content);
+                let half = length / 2;
+                assert_eq!(file.read_at(half as u64, 5).await.unwrap(), content[half..length.min(half + 5)]);
+                assert!(file.read_at(length as u64 + 1, 5).await.unwrap().is_empty());
+            }
+        }
     }
 }

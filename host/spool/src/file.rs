@@ -1,6 +1,7 @@
 //! A finished file: read at any offset, as often as needed, until its last owner lets go.
 
 use std::fs::File;
+use std::io::Read as _;
 use std::os::unix::fs::FileExt as _;
 use std::sync::Arc;
 
@@ -13,14 +14,27 @@ use super::{Spool, SpoolError};
 #[derive(Debug, Clone)]
 pub struct SpoolFile {
     pub(crate) spool: Spool,
-    pub(crate) file: Arc<File>,
+    content: Content,
     bytes: u64,
     sha256: Sha256,
 }
 
+#[derive(Clone)]
+pub(crate) enum Content {
+    Memory(Bytes),
+    Disk(Arc<File>),
+}
+
+/// Without the bytes, which are a tenant's data.
+impl std::fmt::Debug for Content {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(if matches!(self, Self::Memory(_)) { "Memory" } else { "Disk" })
+    }
+}
+
 impl SpoolFile {
-    pub(super) fn new(spool: Spool, file: File, bytes: u64, sha256: Sha256) -> Self {
-        Self { spool, file: Arc::new(file), bytes, sha256 }
+    pub(super) fn new(spool: Spool, content: Content, bytes: u64, sha256: Sha256) -> Self {
+        Self { spool, content, bytes, sha256 }
     }
 
     /// Length in bytes.
@@ -36,12 +50,25 @@ impl SpoolFile {
     /// At most `length` bytes from `offset`; fewer only at the end.
     pub async fn read_at(&self, offset: u64, length: usize) -> Result<Bytes, SpoolError> {
         let left = usize::try_from(self.bytes.saturating_sub(offset)).unwrap_or(usize::MAX);
+        let file = match &self.content {
+            Content::Memory(all) => return Ok(all.slice(all.len() - left..).split_to(length.min(left))),
+            Content::Disk(file) => Arc::clone(file),
+        };
         let mut buffer = vec![0_u8; length.min(left)];
-        let file = Arc::clone(&self.file);
         let read = tokio::task::spawn_blocking(move || file.read_exact_at(&mut buffer, offset).map(|()| buffer)).await;
         match read {
             Ok(result) => result.map(Bytes::from).map_err(|source| self.spool.error("reading", source)),
             Err(join) => Err(self.spool.error("reading", std::io::Error::other(join))),
+        }
+    }
+
+    /// Reads on the caller's thread, and returns how many bytes.
+    pub(crate) fn read_here(&self, buffer: &mut [u8], offset: u64) -> std::io::Result<usize> {
+        match &self.content {
+            Content::Memory(all) => {
+                all.get(usize::try_from(offset).unwrap_or(usize::MAX)..).unwrap_or_default().read(buffer)
+            }
+            Content::Disk(file) => file.read_at(buffer, offset),
         }
     }
 }

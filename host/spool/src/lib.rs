@@ -2,7 +2,8 @@
 //!
 //! It holds contact data, so a crash must leave nothing behind: it is unlinked from the moment it exists
 //! (`O_TMPFILE`, mode 0600; where a file system lacks that, created and unlinked at once). The host counts and
-//! hashes what is written here; nobody else's count is used. It does not promise to survive the process.
+//! hashes what is written here; nobody else's count is used. It does not promise to survive the process. A small one
+//! stays in memory.
 
 mod blocking;
 mod draft;
@@ -52,7 +53,7 @@ impl Spool {
 
     /// A new, empty file that takes at most `limit_bytes`.
     pub fn create(&self, limit_bytes: u64) -> Result<Draft, SpoolError> {
-        Ok(Draft::new(self.clone(), self.unnamed()?, limit_bytes))
+        Ok(Draft::new(self.clone(), limit_bytes))
     }
 
     fn unnamed(&self) -> Result<std::fs::File, SpoolError> {
