@@ -14,7 +14,12 @@ pub fn switch(name: &str, default: u64) -> anyhow::Result<u64> {
 /// test has a process to itself. Call it after the first database is made: the shared server must not inherit it.
 pub fn cap_resources() -> anyhow::Result<()> {
     if std::env::var_os("NEXTEST").is_some() {
-        for (resource, most) in [(Resource::Data, 1 << 30), (Resource::Cpu, 120)] {
+        // The plugins' pool, if this process has one, counts although it is only address space.
+        let status = std::fs::read_to_string("/proc/self/status")?;
+        let data = status.lines().find_map(|line| line.strip_prefix("VmData:")?.strip_suffix("kB"));
+        let data: u64 = data.context("no VmData")?.trim().parse()?;
+        let pool = if data > 4 << 20 { data << 10 } else { 0 };
+        for (resource, most) in [(Resource::Data, pool + (1 << 30)), (Resource::Cpu, 120)] {
             setrlimit(resource, Rlimit { current: Some(most), maximum: Some(most) })?;
         }
     }

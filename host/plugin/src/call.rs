@@ -6,9 +6,10 @@
 
 use std::time::Duration;
 
+use tokio::sync::Semaphore;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
-use wasmtime::{Engine, Store, Trap};
+use wasmtime::{Engine, PoolConcurrencyLimitError, Store, Trap};
 
 use super::bindings::types::Failure;
 use super::call_error::{CallError, Fault, HostTrap, LimitKind};
@@ -23,6 +24,9 @@ const BYTES_A_HOST_CALL: usize = 4 << 20;
 
 /// Live component-model handles in one call; wasmtime's default is 100,000. An honest guest holds a handful.
 const HANDLES: usize = 256;
+
+/// A call beyond those that the engine has room for waits, and its time begins afterwards.
+static TURNS: Semaphore = Semaphore::const_new(super::engine::CALLS as usize);
 
 /// A store for one call. The epoch's deadline is set before instantiation, because a start function runs then.
 pub(super) fn store(engine: &Engine, state: State) -> Store<State> {
@@ -77,10 +81,14 @@ where
         }
     };
     let source_wait = store.data().source_wait.clone();
+    let in_turn = async {
+        let _turn = TURNS.acquire().await;
+        tokio::time::timeout(bounds.timeout, call(store)).await
+    };
     let done = tokio::select! {
         biased;
         () = stopped => return Err(CallError::Stopped),
-        done = tokio::time::timeout(bounds.timeout, call(store)) => done,
+        done = in_turn => done,
     };
     let Ok((store, outcome)) = done else {
         if let Some(silence) = source_wait.silence(bounds.timeout) {
@@ -142,6 +150,9 @@ fn trapped(state: &mut State, error: &wasmtime::Error) -> CallError {
         Some(HostTrap::Limit { limit, detail }) => return CallError::Limit { limit: *limit, detail: detail.clone() },
         Some(HostTrap::Host(what)) => return CallError::host(what.as_str()),
         None => {}
+    }
+    if let Some(full) = error.downcast_ref::<PoolConcurrencyLimitError>() {
+        return CallError::host(format!("{full}; lower [worker] concurrency"));
     }
     // A guest that takes every answer for a good one ends at the first that is none.
     if let Some(told) = told(state) {

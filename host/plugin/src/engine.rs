@@ -4,9 +4,11 @@
 //! call's timeout then drops it. Memory, tables and handles are bounded for the whole store, not for each memory.
 //! Nothing here knows what a plugin does.
 
+use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use wasmtime::{Config, Engine, ResourceLimiter};
+use rustix::process::{Resource, getrlimit};
+use wasmtime::{Config, Enabled, Engine, EngineWeak, PoolingAllocationConfig, ResourceLimiter};
 
 use super::call_error::{HostTrap, LimitKind};
 use super::error::PluginError;
@@ -17,7 +19,11 @@ const TICK: Duration = Duration::from_millis(10);
 /// Elements of all tables of one call. JavaScript's engine, the largest seen, starts with 7,690.
 const TABLE_ELEMENTS: usize = 100_000;
 /// Core instances, memories and tables in one call. The adapters around a JavaScript or Python guest need about ten.
-const INSTANCES: usize = 64;
+const INSTANCES: u32 = 64;
+/// Calls at once in a process. The pool has room for so many ordinary ones.
+pub(super) const CALLS: u32 = 1024;
+/// Of each memory or table, so much is restored by copying, which is cheaper than to unmap it and fault it in again.
+const KEPT_BYTES: usize = 1 << 20;
 
 /// What guests may be made of.
 pub(super) fn config() -> Config {
@@ -32,9 +38,43 @@ pub(super) fn config() -> Config {
     config
 }
 
-/// Sets the engine up and starts its ticker, which ends with the engine.
+/// Address space that calls take turns in. Each finds it as new: wasmtime restores what the last one wrote.
+fn pool() -> PoolingAllocationConfig {
+    let mut pool = PoolingAllocationConfig::new();
+    pool.total_stacks(2 * CALLS).total_memories(2 * CALLS).total_tables(8 * CALLS);
+    pool.table_elements(TABLE_ELEMENTS).max_tables_per_module(INSTANCES);
+    // These reserve nothing, and `Consumption` has the limits.
+    pool.total_component_instances(u32::MAX).total_core_instances(u32::MAX);
+    pool.max_component_instance_size(1 << 30).max_core_instance_size(1 << 30);
+    pool.max_unused_warm_slots(16);
+    // From Linux 6.7 on, the kernel tells which pages were written.
+    if PoolingAllocationConfig::is_pagemap_scan_available() {
+        pool.pagemap_scan(Enabled::Auto).linear_memory_keep_resident(KEPT_BYTES).table_keep_resident(KEPT_BYTES);
+    }
+    pool
+}
+
+/// With a pool, unless the machine limits address space, or would count the pool as memory in use.
+fn engine() -> wasmtime::Result<Engine> {
+    let is_strict = std::fs::read_to_string("/proc/sys/vm/overcommit_memory").is_ok_and(|mode| mode.trim() == "2");
+    let is_limited = [Resource::As, Resource::Data].into_iter().any(|resource| getrlimit(resource).current.is_some());
+    if !is_strict && !is_limited {
+        match Engine::new(config().allocation_strategy(pool())) {
+            Ok(engine) => return Ok(engine),
+            Err(error) => tracing::debug!(%error, "there is no address space for a pool"),
+        }
+    }
+    Engine::new(&config())
+}
+
+/// The process's engine. The first caller sets it up and starts its ticker, which ends with the engine.
 pub(super) fn start() -> Result<Engine, PluginError> {
-    let engine = Engine::new(&config()).map_err(PluginError::Engine)?;
+    static SHARED: Mutex<Option<EngineWeak>> = Mutex::new(None);
+    let mut shared = SHARED.lock().unwrap_or_else(PoisonError::into_inner);
+    if let Some(engine) = shared.as_ref().and_then(EngineWeak::upgrade) {
+        return Ok(engine);
+    }
+    let engine = engine().map_err(PluginError::Engine)?;
     let weak = engine.weak();
     std::thread::Builder::new()
         .name("plugin-epoch".to_owned())
@@ -48,6 +88,7 @@ pub(super) fn start() -> Result<Engine, PluginError> {
             }
         })
         .map_err(PluginError::Ticker)?;
+    *shared = Some(engine.weak());
     Ok(engine)
 }
 
@@ -100,15 +141,15 @@ impl ResourceLimiter for Consumption {
     }
 
     fn instances(&self) -> usize {
-        INSTANCES
+        INSTANCES as usize
     }
 
     fn tables(&self) -> usize {
-        INSTANCES
+        INSTANCES as usize
     }
 
     fn memories(&self) -> usize {
-        INSTANCES
+        INSTANCES as usize
     }
 }
 
@@ -128,6 +169,7 @@ mod tests {
     #[test]
     fn the_ticker_advances_the_epoch_and_ends_with_the_engine() {
         let engine = start().unwrap();
+        assert!(Engine::same(&engine, &start().unwrap()));
         let weak = engine.weak();
         drop(engine);
         // The ticker holds the engine only while it increments.
@@ -144,9 +186,33 @@ mod tests {
         assert!(error.to_string().contains("100001 elements, and the limit is 100000"), "{error}");
     }
 
+    /// It exports a memory of one page, whose first byte is 7.
+    const WITH_MEMORY: &[u8] =
+        b"\0asm\x01\0\0\0\x05\x03\x01\0\x01\x07\x05\x01\x01m\x02\0\x0b\x07\x01\0\x41\0\x0b\x01\x07";
+
+    #[test]
+    fn a_call_finds_nothing_of_the_one_before_it_in_the_pool() {
+        let engine = Engine::new(config().allocation_strategy(pool())).unwrap();
+        let module = wasmtime::Module::from_binary(&engine, WITH_MEMORY).unwrap();
+        let mut places = std::collections::HashSet::new();
+        // Less and more than is restored by copying.
+        for pages in [1, 64, 1, 64] {
+            let mut store = wasmtime::Store::new(&engine, ());
+            store.set_epoch_deadline(1);
+            let instance = wasmtime::Instance::new(&mut store, &module, &[]).unwrap();
+            let memory = instance.get_memory(&mut store, "m").unwrap();
+            assert_eq!(memory.grow(&mut store, pages).unwrap(), 1);
+            let (first, rest) = memory.data(&store).split_first().unwrap();
+            assert!(*first == 7 && rest.iter().all(|byte| *byte == 0));
+            memory.data_mut(&mut store).fill(0xff);
+            places.insert(memory.data_ptr(&store));
+        }
+        assert_eq!(places.len(), 1, "they did not take turns in one place");
+    }
+
     #[test]
     fn a_store_has_at_most_64_instances_and_64_tables() {
-        let engine = Engine::new(&config()).unwrap();
+        let engine = engine().unwrap();
         // A module with nothing but so many empty tables of functions.
         let module = |tables: u8| {
             let mut bytes = b"\0asm\x01\0\0\0".to_vec();

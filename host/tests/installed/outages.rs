@@ -66,6 +66,16 @@ async fn a_graceful_stop_and_a_missing_spool_spend_no_attempt() -> anyhow::Resul
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_host_without_address_space_for_the_plugins_pool_delivers() -> anyhow::Result<()> {
+    let acme = Acme::new(&[KEEPS]).await?;
+    let host = acme.start("ulimit -v $((100 << 20)); exec waybill serve")?;
+    host.logs("the bundle is served").await?;
+    acme.delivered("a").await?;
+    assert_eq!(acme.publishes("a"), 1);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_query_without_rights_fails_the_check_and_holds_the_destination() -> anyhow::Result<()> {
     let acme = Acme::new(&[KEEPS]).await?;
     acme.ok("psql $DB -c 'CREATE MATERIALIZED VIEW orders AS SELECT 1 AS id WITH NO DATA'");

@@ -44,7 +44,8 @@ impl Handed {
     }
 
     pub(super) fn unpack(&mut self) {
-        self.packed_bytes = 0;
+        // Growing by itself, it would end with twice the room, which the attempt holds to its end.
+        self.text.reserve_exact(std::mem::take(&mut self.packed_bytes));
         for (json, batch) in std::mem::take(&mut self.packed) {
             self.remember(&json, &batch.rows(json.len()));
         }
