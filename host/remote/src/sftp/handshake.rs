@@ -100,6 +100,8 @@ fn config(limits: &SessionLimits, preferred: Preferred) -> Arc<client::Config> {
         preferred,
         // OpenSSH's lower bound.
         gex: client::GexParams::new(2048, 3072, 8192).unwrap_or_default(),
+        // The library widens it again only when half is used, and a read-back must not wait for that.
+        window_size: 8 << 20,
         keepalive_interval: Some(limits.keepalive),
         keepalive_max: KEEPALIVES,
         // The one timer that still runs while a write is blocked.

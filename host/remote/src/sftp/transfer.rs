@@ -95,6 +95,7 @@ impl Inner {
     ) -> Result<(), CreateError> {
         let flags = OpenFlags::WRITE | OpenFlags::CREATE | OpenFlags::EXCLUDE;
         let open = self.own.raw.open(path, flags, FileAttributes::empty());
+        let asked = Instant::now();
         let opened = self.answer_within("OPEN", self.limits.request, open).await;
         let handle = match opened {
             Ok(opened) => opened.handle,
@@ -103,7 +104,7 @@ impl Inner {
             }
         };
         let exists = |error| CreateError { may_exist: true, error };
-        let written = self.write_blocks(&handle, blocks).await;
+        let written = self.write_blocks(&handle, blocks, Window::for_writing(asked.elapsed())).await;
         let flushed = match written {
             Ok(()) => self.flush(&handle).await,
             Err(error) => Err(error),
@@ -126,8 +127,8 @@ impl Inner {
         &self,
         handle: &str,
         blocks: impl stream::Stream<Item = Result<Bytes, RemoteError>> + Send,
+        window: Window,
     ) -> Result<(), RemoteError> {
-        let window = Window::open();
         let packet = if self.own.write_length.is_some() { LARGE_PACKET } else { SSH_PACKET };
         let piece = packet.saturating_sub(WRITE_OVERHEAD + handle_length(handle));
         let piece = self
@@ -232,14 +233,15 @@ impl Inner {
         let began = Instant::now();
         let mut hash = Hasher::new();
         let mut bytes: u64 = 0;
-        let (window, length) = (Window::open(), self.read_bytes().max(READ_BYTES));
+        let (window, length) = (Window::for_reading(), self.read_bytes().max(READ_BYTES));
         // The byte after the last is asked for with the others, to see that the file ends there.
         let wanted = move |offset| u32::try_from(most - offset).unwrap_or(length).clamp(1, length);
-        let mut pieces = stream::iter((0..most).step_by(length as usize).chain([most]))
-            .map(|offset| self.read_whole(handle, offset, wanted(offset)))
-            .buffered(window.requests(length as usize, 0));
-        while let Some(piece) = self.limits.next_read(pieces.next()).await? {
-            let piece = piece?;
+        let mut offsets = (0..most).step_by(length as usize).chain([most]);
+        let mut pieces = FuturesOrdered::new();
+        loop {
+            let room = window.requests(length as usize, bytes).saturating_sub(pieces.len());
+            pieces.extend(offsets.by_ref().take(room).map(|offset| self.read_whole(handle, offset, wanted(offset))));
+            let Some(piece) = self.limits.next_read(pieces.next()).await?.transpose()? else { break };
             let is_short = piece.len() < wanted(bytes) as usize;
             hash.update(&piece);
             bytes += piece.len() as u64;

@@ -9,23 +9,35 @@ const TOGETHER: usize = 16 << 20;
 const LARGEST: usize = 5 << 19;
 /// Until a line has shown that it is fast. Keep-alives queue behind these bytes.
 const CAUTIOUS: usize = 1 << 20;
+/// To a server this near, more only fills its buffers, which then no longer fit into the processor's cache.
+const NEAR: (Duration, usize) = (Duration::from_millis(2), 512 << 10);
 const SMALLEST: usize = 256 << 10;
 
 static TRANSFERS: AtomicUsize = AtomicUsize::new(0);
 
 pub(super) struct Window {
     opened: Instant,
+    largest: usize,
 }
 
 impl Window {
-    pub fn open() -> Self {
+    pub fn for_reading() -> Self {
+        Self::up_to(LARGEST)
+    }
+
+    /// `round_trip`: how long the server took to open the file.
+    pub fn for_writing(round_trip: Duration) -> Self {
+        Self::up_to(if round_trip < NEAR.0 { NEAR.1 } else { LARGEST })
+    }
+
+    fn up_to(largest: usize) -> Self {
         TRANSFERS.fetch_add(1, Ordering::Relaxed);
-        Self { opened: Instant::now() }
+        Self { opened: Instant::now(), largest }
     }
 
     /// In requests of `piece` bytes, once `sent` bytes are on their way.
     pub fn requests(&self, piece: usize, sent: u64) -> usize {
-        (bytes(TRANSFERS.load(Ordering::Relaxed), sent, self.opened.elapsed()) / piece).clamp(1, 80)
+        (bytes(TRANSFERS.load(Ordering::Relaxed), sent, self.opened.elapsed()).min(self.largest) / piece).clamp(1, 80)
     }
 }
 
@@ -50,5 +62,11 @@ mod tests {
         assert_eq!(bytes(1, 9 << 20, Duration::from_secs(60)), CAUTIOUS);
         assert_eq!(bytes(1, 9 << 20, Duration::ZERO), LARGEST);
         assert_eq!(bytes(64, 9 << 20, Duration::ZERO) * 64, TOGETHER);
+    }
+
+    #[test]
+    fn it_stays_small_for_a_near_server() {
+        let requests = |round_trip| Window::for_writing(round_trip).requests(128 << 10, 1 << 30);
+        assert_eq!([Duration::from_micros(300), Duration::from_millis(20)].map(requests), [4, 20]);
     }
 }
