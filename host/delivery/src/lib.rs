@@ -13,6 +13,7 @@ mod places;
 mod reach;
 mod record;
 mod retry;
+mod room;
 pub mod stop_watcher;
 mod worker;
 

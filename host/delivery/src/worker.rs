@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::OwnedSemaphorePermit;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -33,6 +33,7 @@ use super::pause::Pauses;
 use super::places::Places;
 use super::reach::reach;
 use super::record::{Bounds, JobRecord};
+use super::room::Room;
 use super::stop_watcher::{StopRequestQuery, StopWatcher};
 
 /// What a worker is made of.
@@ -59,7 +60,7 @@ pub struct WorkerParts {
 /// Runs attempts until it is told to end.
 pub struct Worker {
     shared: Arc<Shared>,
-    permits: Arc<Semaphore>,
+    room: Room,
     attempts: TaskTracker,
     poll: Duration,
 }
@@ -120,7 +121,7 @@ impl Worker {
         };
         Self {
             shared: Arc::new(shared),
-            permits: Arc::new(Semaphore::new(parts.concurrency.max(1))),
+            room: Room::for_attempts(parts.concurrency),
             attempts: TaskTracker::new(),
             poll: parts.poll,
         }
@@ -158,15 +159,11 @@ impl Worker {
         shutdown: &CancellationToken,
     ) -> Option<Vec<(Wakeup, OwnedSemaphorePermit)>> {
         loop {
-            let first = tokio::select! {
+            let permits = tokio::select! {
                 biased;
                 () = shutdown.cancelled() => return None,
-                permit = Arc::clone(&self.permits).acquire_owned() => permit.ok()?,
+                permits = self.room.gather() => permits,
             };
-            let mut permits = vec![first];
-            while let Ok(permit) = Arc::clone(&self.permits).try_acquire_owned() {
-                permits.push(permit);
-            }
             let most = u32::try_from(permits.len().min(self.shared.most_at_once())).unwrap_or(u32::MAX);
             let received = tokio::select! {
                 biased;

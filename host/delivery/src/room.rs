@@ -1,0 +1,61 @@
+//! Room for attempts. Under a backlog it is handed out in batches: one statement then receives them all, and attempts that
+//! take their steps together share the database's flushes.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::time::{Instant, timeout_at};
+
+/// How long a worker that was full waits for more attempts to end, after the first.
+const GATHER_FOR: Duration = Duration::from_millis(25);
+
+pub struct Room {
+    permits: Arc<Semaphore>,
+    attempts: usize,
+}
+
+impl Room {
+    pub fn for_attempts(attempts: usize) -> Self {
+        let attempts = attempts.max(1);
+        Self { permits: Arc::new(Semaphore::new(attempts)), attempts }
+    }
+
+    /// All that is free, and at least one.
+    pub async fn gather(&self) -> Vec<OwnedSemaphorePermit> {
+        let next = || Arc::clone(&self.permits).acquire_owned();
+        let mut free: Vec<_> = std::iter::from_fn(|| Arc::clone(&self.permits).try_acquire_owned().ok()).collect();
+        if free.is_empty() {
+            free.extend(next().await);
+            let until = Instant::now() + GATHER_FOR;
+            while free.len() < self.attempts
+                && let Ok(Ok(permit)) = timeout_at(until, next()).await
+            {
+                free.push(permit);
+            }
+        }
+        free
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt as _;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_worker_that_was_full_gathers_places_but_does_not_wait_for_a_slow_attempt() {
+        for slow in [0, 1] {
+            let room = Room::for_attempts(3);
+            let mut running = room.gather().now_or_never().unwrap();
+            let mut next = std::pin::pin!(room.gather());
+            assert!(next.as_mut().now_or_never().is_none());
+            running.pop();
+            assert!(next.as_mut().now_or_never().is_none(), "the first place alone is handed out");
+            running.truncate(slow);
+            assert_eq!(next.await.len(), 3 - slow);
+            assert_eq!(room.gather().now_or_never().map(|free| free.len()), Some(3 - slow), "with room, it waits");
+        }
+    }
+}
