@@ -137,10 +137,7 @@ async fn registrar(parts: &mut Assembly<'_>) -> anyhow::Result<Option<(Arc<Regis
     let every = Duration::from_secs(settings.every_seconds);
     let registrar = Registrar::new(pool, plugins, directories.partners.clone(), parts.registry.clone());
     let registrar = Arc::new(registrar.looking_every(every).until(parts.stop.clone()));
-    // A host may be started while somebody copies a bundle, so what lies there is looked at twice now too.
-    registrar.look_once().await?;
-    tokio::time::sleep(every.min(LONGEST_GAP)).await;
-    let registered = registrar.look_once().await?;
+    let registered = waybill_upkeep::look_twice(&registrar, every.min(LONGEST_GAP)).await?;
     let summary = summary(&parts.registry, &registered, &registrar.uncompiled().await, &directories.partners);
     parts.duties.every("registrar", every, Arc::clone(&registrar), |duty| Box::pin(duty.run_once()));
     Ok(Some((registrar, summary)))

@@ -22,6 +22,7 @@ pub use inspection::{Inspector, inspector_beside_workers};
 pub use reconciler::{Looked, Reconciler, ReconcilerSettings, reconciler_until};
 pub use recovery::{Recovered, Recovery, RecoverySettings};
 pub use registrar::rivals::{Distance, distance};
+pub use registrar::start::look_twice;
 pub use registrar::{Registered, Registrar, RegistrarError, refusals, registration_problem};
 pub use scheduler::Scheduler;
 pub use stream_keeper::StreamKeeper;

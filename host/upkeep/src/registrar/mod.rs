@@ -18,6 +18,7 @@
 mod changes;
 mod joining;
 pub(crate) mod rivals;
+pub(crate) mod start;
 mod state;
 
 use std::collections::BTreeMap;
@@ -143,6 +144,7 @@ impl Registrar {
 
     /// One look: what is gone, what is new and need not be compiled, and what waited for either.
     async fn look(&self, state: &mut State, run: &mut Run) {
+        let mut read_ahead = std::mem::take(&mut state.read_ahead);
         let found = match self.scan(state).await {
             Ok(found) => found,
             Err(error) => return run.fails(error),
@@ -178,9 +180,13 @@ impl Registrar {
             run.tell(Registered::Removed { bundle: name(&directory) });
         }
         for batch in new.chunks(new.len() / BATCHES + 1) {
-            let loaded =
-                futures::future::join_all(batch.iter().map(|(directory, _)| self.plugins.load_compiled(directory)))
-                    .await;
+            let loading = batch.iter().map(|(directory, _)| {
+                let ready = read_ahead.remove(directory);
+                async move {
+                    if let Some(bundle) = ready { Ok(bundle) } else { self.plugins.load_compiled(directory).await }
+                }
+            });
+            let loaded = futures::future::join_all(loading).await;
             let mut candidates = Vec::new();
             for ((directory, contents), loaded) in batch.iter().cloned().zip(loaded) {
                 match loaded {

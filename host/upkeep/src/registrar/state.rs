@@ -14,6 +14,8 @@ pub(super) struct State {
     /// What the look before found; `None` before the first.
     pub before: Option<Contents>,
     pub known: BTreeMap<PathBuf, Known>,
+    /// What a starting host read between its two looks. It counts only if the second finds the same contents.
+    pub read_ahead: BTreeMap<PathBuf, Bundle>,
     /// What must be compiled before it can be taken in.
     pub uncompiled: BTreeMap<PathBuf, Sha256>,
     /// Bundles that give way to a namesake, and its name.
