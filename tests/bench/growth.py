@@ -1,6 +1,7 @@
 """The frequent statements in databases of different sizes."""
 
 import sys
+from collections import Counter
 
 from psycopg.sql import quote
 
@@ -9,18 +10,21 @@ from rig import WAYBILL, Rig
 from servers import ROOT, run
 from statements import pgbench, statement
 
+# Five turns of so many use up the queue of the smallest database.
+RUNS = 198
 EXPIRED = """
 UPDATE export_jobs SET status = 'Running', attempt_id = id, claimed_by = 'gone', lease_expires_at = 'epoch' WHERE id = job(10);
 VACUUM;"""
 
 
 def scripts(tenant: str, destination: str, size: int) -> dict[str, tuple[str, str]]:
-    """Each with the login that runs it."""
+    """Each with the login that runs it. `:done` counts the runs, over all turns."""
     listed = [tenant, "'{}'", "'{}'", *["NULL"] * 4, 50, "NULL", "NULL"]
     claim = statement("claim", "job(:n)", "job(:n)", 1, "'me'", 60, "'{}'", "job(:n)")
     return {
         "receive a wake-up": ("worker", statement("receive_wakeups", "'me'", "job(0)", f"ARRAY[{destination}]", 8, 30)),
-        "claim": ("worker", f"\\set n 10 * random(2, {size // 10})\n{claim}"),
+        "claim the oldest": ("worker", f"\\set done :done + 1\n\\set n 10 * (:done + 1)\n{claim}"),
+        "claim at random": ("worker", f"\\set n 10 * random(2, {size // 10})\n{claim}"),
         "sweep": ("recovery", statement("sweep", 1800, 500, True)),
         "recovery's scan": ("recovery", statement("find_expired", "NULL", "job(0)", 100)),
         "list 50 jobs": ("api", statement("list_jobs", *listed)),
@@ -44,17 +48,20 @@ def jobs(rig: Rig, plan: Plan) -> Figures:
     rig.sql("CHECKPOINT")
     of_size = {size: scripts(tenant, destination, size) for size in sizes}
     names = list(of_size[sizes[0]])
+    done: Counter[tuple[str, int]] = Counter()
 
     def milliseconds(name: str, size: int) -> float:
         login, script = of_size[size][name]
-        return 1000 / pgbench(rig.url(f"waybill_{login}", f"of{size}"), f"BEGIN;\n{script}ROLLBACK;", 1, 300)
+        url = rig.url(f"waybill_{login}", f"of{size}")
+        done[name, size] += RUNS
+        return 1000 / pgbench(url, f"BEGIN;\n{script}ROLLBACK;", 1, RUNS, f"-Ddone={done[name, size] - RUNS}")
 
     got = plan.turns(lambda: {f"{name} {size}": milliseconds(name, size) for name in names for size in sizes})
     for name in names:
         large, small, mark = (
             got[f"{name} {sizes[-1]}"],
             got[f"{name} {sizes[0]}"],
-            1.3 if name in ("claim", "sweep") else None,
+            1.3 if name.startswith(("claim", "sweep")) else None,
         )
         yield Row(f"{name}, {sizes[-1]:,} jobs", f"at {sizes[0]:,}", "ms", large, small, at_most=mark)
     yield Plot([Panel(f"{name}, ms", "jobs", {size: got[f"{name} {size}"] for size in sizes}) for name in names])

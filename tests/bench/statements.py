@@ -24,9 +24,10 @@ def statement(name: str, *arguments: object) -> str:
     raise LookupError(f"the host has no statement {name}")
 
 
-def pgbench(url: str, script: str, clients: int, times: int) -> float:
+def pgbench(url: str, script: str, clients: int, times: int, *options: str) -> float:
     """Runs of the script a second."""
     Path("script.sql").write_text(script)
     settings = f"PGOPTIONS={SETTINGS} {WORKER_SETTINGS if 'waybill_worker@' in url else ''}"
-    said = run("env", settings, "pgbench", "-nMprepared", "-c", clients, "-t", times // clients, "-fscript.sql", url)
+    load = ["-c", clients, "-t", times // clients, *options]
+    said = run("env", settings, "pgbench", "-nMprepared", *load, "-fscript.sql", url)
     return float(said.split("tps = ")[1].split()[0])
