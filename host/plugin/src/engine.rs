@@ -23,7 +23,7 @@ const INSTANCES: u32 = 64;
 /// Calls at once in a process. The pool has room for so many ordinary ones.
 pub(super) const CALLS: u32 = 1024;
 /// Of each memory or table, so much is restored by copying, which is cheaper than to unmap it and fault it in again.
-const KEPT_BYTES: usize = 1 << 20;
+const KEPT_BYTES: usize = 512 << 10;
 
 /// What guests may be made of.
 pub(super) fn config() -> Config {
@@ -46,7 +46,7 @@ fn pool() -> PoolingAllocationConfig {
     // These reserve nothing, and `Consumption` has the limits.
     pool.total_component_instances(u32::MAX).total_core_instances(u32::MAX);
     pool.max_component_instance_size(1 << 30).max_core_instance_size(1 << 30);
-    pool.max_unused_warm_slots(16);
+    pool.max_unused_warm_slots(8);
     // From Linux 6.7 on, the kernel tells which pages were written.
     if PoolingAllocationConfig::is_pagemap_scan_available() {
         pool.pagemap_scan(Enabled::Auto).linear_memory_keep_resident(KEPT_BYTES).table_keep_resident(KEPT_BYTES);

@@ -30,7 +30,7 @@ pub enum Session {
 }
 
 /// Bytes taken from the spool at once.
-const SPOOL_BLOCK: usize = 256 * 1024;
+const SPOOL_BLOCK: usize = 128 * 1024;
 
 impl Session {
     /// Opens a session at the endpoint's directory. Nothing is written there.

@@ -164,8 +164,11 @@ async fn read(
         };
         if read.is_err() || next.is_none() || batch.bytes() >= BATCH_BYTES {
             let failed = read.is_err();
-            let fresh =
-                Batch { text: String::with_capacity(BATCH_BYTES), cells: Vec::with_capacity(batch.cells.len() * 2) };
+            // With room for the row that goes over the mark.
+            let fresh = Batch {
+                text: String::with_capacity(BATCH_BYTES + BATCH_BYTES / 8),
+                cells: Vec::with_capacity(batch.cells.len() * 2),
+            };
             if batches.send(read.map(|()| std::mem::replace(&mut batch, fresh))).await.is_err() || failed {
                 return;
             }

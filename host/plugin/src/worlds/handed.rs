@@ -22,14 +22,22 @@ pub(super) const PIECE: usize = 256;
 /// What a builder was handed. Nothing of it can be read, only taken out of a text.
 #[derive(Clone, Default)]
 pub struct Handed {
-    /// The values, one after the other. Every value of an export passes through here, so none is allocated by itself.
+    /// Those of rows that were not packed.
+    latest: Values,
+    /// The latest batches, and which of their columns are JSON. They are taken apart only when they are needed.
+    packed: VecDeque<(Vec<bool>, Batch)>,
+    packed_bytes: usize,
+    /// Batch by batch, so that each can take the memory that the one before has left.
+    unpacked: Vec<Values>,
+}
+
+#[derive(Clone, Default)]
+struct Values {
+    /// One after the other. Every value of an export passes through here, so none is allocated by itself.
     text: String,
     /// The lengths of those that still count, which are the last `bytes` of the text.
     lengths: VecDeque<usize>,
     bytes: usize,
-    /// The latest batches, and which of their columns are JSON. They are taken apart only when they are needed.
-    packed: VecDeque<(Vec<bool>, Batch)>,
-    packed_bytes: usize,
 }
 
 impl Handed {
@@ -44,15 +52,54 @@ impl Handed {
     }
 
     pub(super) fn unpack(&mut self) {
-        // Growing by itself, it would end with twice the room, which the attempt holds to its end.
-        self.text.reserve_exact(std::mem::take(&mut self.packed_bytes));
+        self.packed_bytes = 0;
         for (json, batch) in std::mem::take(&mut self.packed) {
-            self.remember(&json, &batch.rows(json.len()));
+            let mut values = Values { text: String::with_capacity(batch.text.len()), ..Values::default() };
+            values.remember(&json, &batch.rows(json.len()));
+            self.unpacked.push(values);
         }
     }
 
     /// `json` says which columns hold documents: a guest's words quote what is in them.
     pub(super) fn remember(&mut self, json: &[bool], batch: &[Vec<Value>]) {
+        self.latest.remember(json, batch);
+    }
+
+    fn values(&self) -> impl Iterator<Item = &str> {
+        self.unpacked.iter().chain([&self.latest]).flat_map(Values::iter)
+    }
+
+    /// The text without the values. One that lies within a name of the host's own (`own`) stays: it says nothing that the host
+    /// does not say itself, and a name that is compared must stay what it is.
+    pub(super) fn without(&self, text: &str, own: &[String]) -> String {
+        if !self.packed.is_empty() {
+            let mut whole = self.clone();
+            whole.unpack();
+            return whole.without(text, own);
+        }
+        let own: Vec<Range<usize>> = own.iter().flat_map(|name| places(text, name)).collect();
+        let is_own = |place: &Range<usize>| own.iter().any(|own| own.start <= place.start && place.end <= own.end);
+        // Each once: a column that holds the same in every row must not cost the host a list of all of them.
+        let values: BTreeSet<&str> = self.values().filter(|value| text.contains(value)).collect();
+        let of = |value| places(text, value).filter(move |place| !is_in_a_number(text, value, place));
+        let mut found: Vec<Range<usize>> = values.into_iter().flat_map(of).filter(|place| !is_own(place)).collect();
+        found.sort_by_key(|place| place.start);
+        let mut kept = String::with_capacity(text.len());
+        // Values that overlap or follow each other at once are taken out as one.
+        let mut end = None;
+        for place in found {
+            if end.is_none_or(|end| end < place.start) {
+                kept.push_str(text.get(end.unwrap_or(0)..place.start).unwrap_or_default());
+                kept.push_str(A_VALUE);
+            }
+            end = end.max(Some(place.end));
+        }
+        kept + text.get(end.unwrap_or(0)..).unwrap_or_default()
+    }
+}
+
+impl Values {
+    fn remember(&mut self, json: &[bool], batch: &[Vec<Value>]) {
         for row in batch {
             for (at, value) in row.iter().enumerate() {
                 match value {
@@ -109,39 +156,11 @@ impl Handed {
         }
     }
 
-    fn values(&self) -> impl Iterator<Item = &str> {
+    fn iter(&self) -> impl Iterator<Item = &str> {
         self.lengths.iter().scan(self.text.len() - self.bytes, |end, length| {
             *end += length;
             self.text.get(*end - length..*end)
         })
-    }
-
-    /// The text without the values. One that lies within a name of the host's own (`own`) stays: it says nothing that the host
-    /// does not say itself, and a name that is compared must stay what it is.
-    pub(super) fn without(&self, text: &str, own: &[String]) -> String {
-        if !self.packed.is_empty() {
-            let mut whole = self.clone();
-            whole.unpack();
-            return whole.without(text, own);
-        }
-        let own: Vec<Range<usize>> = own.iter().flat_map(|name| places(text, name)).collect();
-        let is_own = |place: &Range<usize>| own.iter().any(|own| own.start <= place.start && place.end <= own.end);
-        // Each once: a column that holds the same in every row must not cost the host a list of all of them.
-        let values: BTreeSet<&str> = self.values().filter(|value| text.contains(value)).collect();
-        let of = |value| places(text, value).filter(move |place| !is_in_a_number(text, value, place));
-        let mut found: Vec<Range<usize>> = values.into_iter().flat_map(of).filter(|place| !is_own(place)).collect();
-        found.sort_by_key(|place| place.start);
-        let mut kept = String::with_capacity(text.len());
-        // Values that overlap or follow each other at once are taken out as one.
-        let mut end = None;
-        for place in found {
-            if end.is_none_or(|end| end < place.start) {
-                kept.push_str(text.get(end.unwrap_or(0)..place.start).unwrap_or_default());
-                kept.push_str(A_VALUE);
-            }
-            end = end.max(Some(place.end));
-        }
-        kept + text.get(end.unwrap_or(0)..).unwrap_or_default()
     }
 }
 
@@ -159,7 +178,7 @@ fn is_in_a_number(text: &str, value: &str, place: &Range<usize>) -> bool {
 
 impl std::fmt::Debug for Handed {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Handed").field("bytes", &self.bytes).finish_non_exhaustive()
+        f.debug_struct("Handed").field("bytes", &self.values().map(str::len).sum::<usize>()).finish_non_exhaustive()
     }
 }
 
@@ -252,6 +271,6 @@ mod tests {
         let row = vec![Value::Text("x".repeat(MOST_BYTES)), Value::Text("the last value".to_owned())];
         handed.remember(&[], &[row]);
         assert_eq!(handed.without("the first value, the last value", &[]), "the first value, (a value)");
-        assert!(handed.bytes <= MOST_BYTES);
+        assert!(handed.latest.bytes <= MOST_BYTES);
     }
 }

@@ -175,7 +175,7 @@ impl Inner {
             if in_flight.is_empty() {
                 break;
             }
-            if in_flight.len() < window.requests(piece, offset) && failed.is_none() && !waiting.is_empty() {
+            if in_flight.len() < window.requests(piece, offset) && failed.is_none() && !blocks.is_done() {
                 continue;
             }
             let next =

@@ -7,8 +7,8 @@ use tokio::time::Instant;
 
 use super::{Registered, Registrar, RegistrarError};
 
-/// Bundles that are read at once.
-const AT_ONCE: usize = 16;
+/// Bundles that are read at once. The first ones each load the components that the others then share.
+const AT_ONCE: usize = 4;
 
 /// Takes in what stays the same for `gap`, and is compiled already. The bundles are read meanwhile.
 pub async fn look_twice(registrar: &Registrar, gap: Duration) -> Result<Vec<Registered>, RegistrarError> {
