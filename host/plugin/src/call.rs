@@ -4,6 +4,7 @@
 //! each of its operations. Dropping a call drops only the waiting; a remote operation ends in its own task. The store is
 //! thrown away whatever happened.
 
+use std::sync::LazyLock;
 use std::time::Duration;
 
 use tokio::sync::Semaphore;
@@ -26,7 +27,7 @@ const BYTES_A_HOST_CALL: usize = 4 << 20;
 const HANDLES: usize = 256;
 
 /// A call beyond those that the engine has room for waits, and its time begins afterwards.
-static TURNS: Semaphore = Semaphore::const_new(super::engine::CALLS as usize);
+static TURNS: LazyLock<Semaphore> = LazyLock::new(|| Semaphore::new(super::engine::calls_at_once()));
 
 /// A store for one call. The epoch's deadline is set before instantiation, because a start function runs then.
 pub(super) fn store(engine: &Engine, state: State) -> Store<State> {
@@ -81,11 +82,9 @@ where
         }
     };
     let source_wait = store.data().source_wait.clone();
-    let in_turn = async {
-        let _turn = TURNS.acquire().await;
-        tokio::time::timeout(bounds.timeout, call(store)).await
-    };
-    let done = tokio::select! {
+    let in_turn = async { (TURNS.acquire().await, tokio::time::timeout(bounds.timeout, call(store)).await) };
+    // The turn lasts until the store is gone.
+    let (_turn, done) = tokio::select! {
         biased;
         () = stopped => return Err(CallError::Stopped),
         done = in_turn => done,
@@ -153,6 +152,11 @@ fn trapped(state: &mut State, error: &wasmtime::Error) -> CallError {
     }
     if let Some(full) = error.downcast_ref::<PoolConcurrencyLimitError>() {
         return CallError::host(format!("{full}; lower [worker] concurrency"));
+    }
+    if error.downcast_ref() == Some(&rustix::io::Errno::NOMEM) {
+        return CallError::host(
+            "the system refused memory; raise the host's limit (`ulimit -v` must be 7 GiB or more), or lower [worker] concurrency",
+        );
     }
     // A guest that takes every answer for a good one ends at the first that is none.
     if let Some(told) = told(state) {

@@ -21,7 +21,7 @@ const TABLE_ELEMENTS: usize = 100_000;
 /// Core instances, memories and tables in one call. The adapters around a JavaScript or Python guest need about ten.
 const INSTANCES: u32 = 64;
 /// Calls at once in a process. The pool has room for so many ordinary ones.
-pub(super) const CALLS: u32 = 1024;
+const CALLS: u32 = 1024;
 /// Of each memory or table, so much is restored by copying, which is cheaper than to unmap it and fault it in again.
 const KEPT_BYTES: usize = 512 << 10;
 
@@ -36,6 +36,14 @@ pub(super) fn config() -> Config {
     config.wasm_tail_call(false);
     config.wasm_multi_memory(false);
     config
+}
+
+/// How many calls there is room for. Each memory reserves 4 GiB and its guards, so that its code needs no bounds checks.
+pub(super) fn calls_at_once() -> usize {
+    const CALL_BYTES: u64 = (4 << 30) + (128 << 20);
+    const HOST_BYTES: u64 = 2 << 30;
+    let room = getrlimit(Resource::As).current.unwrap_or(u64::MAX).saturating_sub(HOST_BYTES) / CALL_BYTES;
+    usize::try_from(room.clamp(1, CALLS.into())).unwrap_or(1)
 }
 
 /// Address space that calls take turns in. Each finds it as new: wasmtime restores what the last one wrote.
@@ -64,6 +72,7 @@ fn engine() -> wasmtime::Result<Engine> {
             Err(error) => tracing::debug!(%error, "there is no address space for a pool"),
         }
     }
+    tracing::info!(calls_at_once = calls_at_once(), "address space is limited, so plugins run without a pool");
     Engine::new(&config())
 }
 

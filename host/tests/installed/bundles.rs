@@ -1,5 +1,7 @@
 //! Which bundle is served.
 
+use std::time::Duration;
+
 use super::acme::{Acme, KEEPS};
 use super::site::repository;
 
@@ -18,6 +20,30 @@ async fn a_bundle_that_was_read_half_copied_does_not_go_on_delivering() -> anyho
     acme.becomes(&job, "Completed").await?;
     assert_eq!((acme.server.read("/a.csv").unwrap()[0], acme.publishes("a")), (b'{', 1));
     host.logs("has no `sha256`").await?;
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_host_that_starts_waits_for_a_bundle_that_is_being_edited() -> anyhow::Result<()> {
+    let acme = Acme::new(&[KEEPS]).await?;
+    // With the plugins in the cache, nothing but the edits holds it back.
+    acme.host().await?.stop();
+    acme.edit("waybill.toml", "plugins = { every_seconds = 1 }", "plugins = { every_seconds = 2 }");
+    acme.edit("partners/acme/partner.toml", "revision = 1", "revision = 2");
+    let edit = async || loop {
+        acme.edit("partners/acme/partner.toml", "revision = 2", "revision = 2 ");
+        tokio::time::sleep(Duration::from_millis(400)).await;
+    };
+    let host = acme.start("exec waybill serve")?;
+    let a_moment_after_the_start = async {
+        host.logs("serving 0 partners").await?;
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        anyhow::Ok(())
+    };
+    tokio::select! { () = edit() => {}, waited = a_moment_after_the_start => waited? }
+    assert!(!host.log().contains("the bundle is served"), "{}", host.log());
+    host.logs("the bundle is served").await?;
+    acme.delivered("a").await?;
     Ok(())
 }
 

@@ -66,12 +66,22 @@ async fn a_graceful_stop_and_a_missing_spool_spend_no_attempt() -> anyhow::Resul
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_host_without_address_space_for_the_plugins_pool_delivers() -> anyhow::Result<()> {
+async fn a_host_with_little_address_space_takes_turns_and_one_with_too_little_says_so() -> anyhow::Result<()> {
     let acme = Acme::new(&[KEEPS]).await?;
-    let host = acme.start("ulimit -v $((100 << 20)); exec waybill serve")?;
-    host.logs("the bundle is served").await?;
-    acme.delivered("a").await?;
-    assert_eq!(acme.publishes("a"), 1);
+    acme.set_query("SELECT pg_sleep(0.2)::text");
+    acme.host().await?.stop();
+    let jobs = ["a", "b", "c", "d"].map(|key| (key, acme.create(key)));
+    let host = acme.start("ulimit -v $((4 << 20)); exec waybill serve")?;
+    host.logs("`ulimit -v` must be 7 GiB or more").await?;
+    host.stop();
+
+    let host = acme.start("ulimit -v $((7 << 20)); exec waybill serve")?;
+    host.logs("calls_at_once=1").await?;
+    for (key, job) in jobs {
+        acme.becomes(&job, "Completed").await?;
+        assert_eq!(acme.publishes(key), 1);
+    }
+    assert!(!host.log().contains("refused memory"), "{}", host.log());
     Ok(())
 }
 

@@ -119,7 +119,9 @@ impl Registrar {
     pub async fn run_once(&self) -> Result<Vec<Registered>, RegistrarError> {
         let mut state = self.state.lock().await;
         let mut run = Run::default();
-        self.look(&mut state, &mut run).await;
+        if !std::mem::take(&mut state.has_just_looked) {
+            self.look(&mut state, &mut run).await;
+        }
         while let Some(compiling) = self.compile_next(&mut state) {
             tokio::select! {
                 () = self.stop.cancelled() => break,

@@ -24,5 +24,7 @@ pub async fn look_twice(registrar: &Registrar, gap: Duration) -> Result<Vec<Regi
     state.read_ahead = loads.buffer_unordered(AT_ONCE).filter_map(std::future::ready).collect().await;
     drop(state);
     tokio::time::sleep_until(settled_at).await;
-    registrar.look_once().await
+    let registered = registrar.look_once().await?;
+    registrar.state.lock().await.has_just_looked = true;
+    Ok(registered)
 }

@@ -13,6 +13,8 @@ pub(super) struct State {
     pub scanner: Scanner,
     /// What the look before found; `None` before the first.
     pub before: Option<Contents>,
+    /// The start's last look stands for that of the first run, which follows at once: two so close prove nothing.
+    pub has_just_looked: bool,
     pub known: BTreeMap<PathBuf, Known>,
     /// What a starting host read between its two looks. It counts only if the second finds the same contents.
     pub read_ahead: BTreeMap<PathBuf, Bundle>,
