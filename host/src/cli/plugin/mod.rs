@@ -44,7 +44,7 @@ impl PluginCommand {
             Self::List => list::run(output),
             Self::New(command) => command.run(output),
             Self::Build(command) => command.run(output).await,
-            Self::Test(command) => command.run(output).await,
+            Self::Test(command) => Box::pin(command.run(output)).await,
             Self::Inspect(command) => command.run(output).await,
         }
     }
