@@ -2,8 +2,9 @@
 
 use waybill::job::status::{CancellationOutcome, EventKind, Status};
 use waybill::store::Cancellation;
+use waybill_tests::house::PlannedQuery;
 use waybill_tests::sftp_server::{Action, Behaviour, When};
-use waybill_tests::{House, Plan, Reach, SftpServer, Sshd};
+use waybill_tests::{Database, House, Plan, Reach, SftpServer, Sshd, wait};
 
 use super::{HeldBuilds, LONG, kinds};
 
@@ -100,6 +101,21 @@ async fn can_07_a_stopped_builds_partial_output_is_gone() -> anyhow::Result<()> 
     house.until(id, Status::Stopped).await?;
     assert_eq!(house.spooled_bytes()?, 0, "the partial file is still there");
     Ok(())
+}
+
+#[tokio::test]
+async fn can_07_a_stopped_build_gives_back_what_had_reached_the_disk() -> anyhow::Result<()> {
+    let (server, tenants) = (Sshd::start().await?, Database::fresh().await?);
+    let sql = "select id, repeat(chr(120), 4000) as name from generate_series(1, 500) as id where :tenant::uuid is not null \
+               union all select 0, pg_sleep(60)::text";
+    let plan = Plan { query: Some(PlannedQuery { url: tenants.url(), sql }), ..Plan::default() };
+    let house = House::before(&Reach::openssh(&server)?, plan).await?;
+    let (_worker, _dispatcher) = (house.worker().await?, house.dispatcher().await?);
+    let id = house.create().await?;
+    wait::until("a partial file", async || Ok((house.spooled_bytes()? > 1 << 20).then_some(()))).await?;
+    assert_eq!(outcome(&house.cancel(id).await?), Some(CancellationOutcome::StopRequested));
+    house.until(id, Status::Stopped).await?;
+    wait::until("its space to be free", async || Ok((house.spooled_bytes()? == 0).then_some(()))).await
 }
 
 #[tokio::test]
