@@ -1,5 +1,5 @@
 //! Room for attempts. Under a backlog it is handed out in batches: one statement then receives them all, and attempts that
-//! take their steps together share the database's flushes.
+//! take their steps together share the database's flushes. Whose jobs may fill it is decided in `places`.
 
 use std::sync::Arc;
 use std::time::Duration;

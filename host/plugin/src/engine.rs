@@ -2,7 +2,7 @@
 //!
 //! Computing time is bounded by epochs: a thread advances the epoch every 10 ms, a guest yields at each step, and the
 //! call's timeout then drops it. Memory, tables and handles are bounded for the whole store, not for each memory.
-//! Nothing here knows what a plugin does.
+//! Instances take their memory from a pool, where the machine allows one. Nothing here knows what a plugin does.
 
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
