@@ -96,6 +96,19 @@ async fn plg_01_hosts_that_join_a_new_destination_at_the_same_instant_all_serve_
     Ok(())
 }
 
+#[tokio::test]
+async fn plg_01_of_destinations_that_take_one_name_at_the_same_instant_one_gets_it() -> anyhow::Result<()> {
+    let world = World::new().await?;
+    for round in 0..100 {
+        let rivals = [(); 4].map(|()| JoinedDestination { name: format!("new {round}"), ..joined(world.tenant, 1) });
+        let mut answers = futures::future::try_join_all(rivals.iter().map(|one| join(&world, one))).await?;
+        let first = answers.iter().position(|answer| *answer == Joining::Joined).context("nobody got the name")?;
+        let _joined = answers.remove(first);
+        assert_eq!(answers, vec![Joining::NameTaken { by: rivals[first].id }; 3]);
+    }
+    Ok(())
+}
+
 /// A destination's row, by its columns.
 async fn row(world: &World, id: Uuid) -> anyhow::Result<serde_json::Map<String, serde_json::Value>> {
     let mut connection = world.login(Role::Reader).await?;

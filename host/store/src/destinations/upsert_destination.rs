@@ -17,7 +17,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use uuid::Uuid;
 
 use crate::database::connection::Connection;
-use crate::database::error::{StoreError, sqlstate};
+use crate::database::error::StoreError;
 use crate::database::pools::Pool;
 
 /// A destination as a host joined it from its files.
@@ -78,9 +78,8 @@ impl Joining {
 
 const ACT: &str = "upsert_destinations";
 
-/// Joins destinations into their rows, in the order of their ids: two hosts that join the same ones wait for each other
-/// and never around in a circle. It ends at the first that is refused, which is the last of the answer, and then none is
-/// written.
+/// Joins destinations into their rows, in the order of their ids, one host at a time. It ends at the first that is refused,
+/// which is the last of the answer, and then none is written.
 pub async fn upsert_destinations(
     pool: &Pool,
     joined: &[JoinedDestination],
@@ -94,27 +93,20 @@ pub async fn upsert_named_destinations(
     joined: &[JoinedDestination],
     tenant_names: &BTreeMap<Uuid, String>,
 ) -> Result<Vec<(Uuid, Joining)>, StoreError> {
-    let mut tries = 0;
-    loop {
-        tries += 1;
-        match upsert_together(pool, joined, tenant_names).await {
-            // Another host wrote the same row or name at the same instant. It has committed, so the next try sees it.
-            Err(error) if error.code() == Some(sqlstate::UNIQUE_VIOLATION) && tries <= joined.len() => {}
-            answers => return answers,
-        }
-    }
-}
-
-async fn upsert_together(
-    pool: &Pool,
-    joined: &[JoinedDestination],
-    tenant_names: &BTreeMap<Uuid, String>,
-) -> Result<Vec<(Uuid, Joining)>, StoreError> {
     let sort = |error| StoreError::sort(ACT, error);
     let mut in_order: Vec<&JoinedDestination> = joined.iter().collect();
     in_order.sort_by_key(|joined| joined.id);
     let mut connection = pool.acquire(ACT).await?;
     connection.begin().await.map_err(sort)?;
+    // A new row has no lock to wait for, and `ON CONFLICT` guards only its id. Two hosts that wrote one at the same instant
+    // would meet in the index of names, with a unique violation or a deadlock.
+    sqlx::query!(
+        "-- store::upsert_destinations, one host at a time
+         SELECT FROM pg_advisory_xact_lock(hashtextextended('destinations', 0))"
+    )
+    .execute(&mut *connection)
+    .await
+    .map_err(sort)?;
     let mut answers = Vec::new();
     for one in in_order {
         let joining = upsert_destination(&mut connection, one, tenant_names.get(&one.id)).await?;
@@ -131,7 +123,6 @@ async fn upsert_together(
         answers.push((id, Joining::NameTaken { by }));
         return Ok(answers);
     }
-    // Another transaction may have taken a name meanwhile: the constraint is checked here, and the next try finds who.
     connection.commit().await.map_err(sort)?;
     Ok(answers)
 }
@@ -253,9 +244,9 @@ async fn upsert_destination(
 }
 
 /// Classes 22 (data exception), 23 (a constraint) and 54 (a limit of the program) are about what was to be written. Others
-/// tell of the moment: a lock, a shortage, a server that goes down, or another host's write of the same row.
+/// tell of the moment: a lock, a shortage, or a server that goes down.
 fn is_of_the_values(code: &str) -> bool {
-    code != sqlstate::UNIQUE_VIOLATION && ["22", "23", "54"].iter().any(|class| code.starts_with(class))
+    ["22", "23", "54"].iter().any(|class| code.starts_with(class))
 }
 
 fn in_words(error: &StoreError, code: &str) -> String {
