@@ -3,7 +3,7 @@
 use sqlx::{AssertSqlSafe, Executor as _};
 use waybill::job::status::{FailureReason, Status};
 use waybill_tests::house::{PlannedQuery, TENANT};
-use waybill_tests::{Database, House, Plan, Reach, Sshd};
+use waybill_tests::{Database, House, Plan, Reach, Sshd, wait};
 
 use super::{assert_sentence, cause};
 
@@ -16,7 +16,6 @@ async fn failed_build(plan: Plan) -> anyhow::Result<String> {
     let job = house.until_ended(id).await?;
     assert_eq!((job.status, job.failure_reason), (Status::Failed, Some(FailureReason::BuildFailed)));
     assert_eq!(job.attempt_count, 1, "the same input fails the same way");
-    assert_eq!(house.spooled_bytes()?, 0, "a half-built file is kept");
     assert_eq!(server.operations()?, [], "the partner was asked for something");
     assert_eq!(std::fs::read_dir(server.files())?.count(), 0);
     cause(&house, id).await
@@ -61,4 +60,24 @@ async fn bad_input_an_error_of_the_query_itself_is_named() -> anyhow::Result<()>
     let cause = failed_build(Plan { query: Some(query), ..Plan::default() }).await?;
     assert_sentence(&cause, &["rows", "refused the query", "division by zero", "22012"]);
     Ok(())
+}
+
+#[tokio::test]
+async fn bad_input_a_build_that_fails_late_gives_back_what_had_reached_the_disk() -> anyhow::Result<()> {
+    let (server, tenants) = (Sshd::start().await?, Database::fresh().await?);
+    let mut gate = tenants.admin().await?.acquire().await?;
+    gate.execute("SELECT pg_advisory_lock(1)").await?;
+    // The last row waits at the gate, and then divides by zero.
+    let sql = "select id, repeat(chr(120), 4000) as name from generate_series(1, 500) as id where :tenant::uuid is not null \
+               union all select 1 / length(pg_advisory_xact_lock(1)::text), null";
+    let plan = Plan { query: Some(PlannedQuery { url: tenants.url(), sql }), ..Plan::default() };
+    let house = House::before(&Reach::openssh(&server)?, plan).await?;
+    let (_worker, _dispatcher) = (house.worker().await?, house.dispatcher().await?);
+    let id = house.create().await?;
+    wait::until("a partial file", async || Ok((house.spooled_bytes()? > 1 << 20).then_some(()))).await?;
+    gate.execute("SELECT pg_advisory_unlock(1)").await?;
+    house.until(id, Status::Failed).await?;
+    assert_sentence(&cause(&house, id).await?, &["division by zero"]);
+    assert_eq!(server.operations()?, [], "the partner was asked for something");
+    wait::until("its space to be free", async || Ok((house.spooled_bytes()? == 0).then_some(()))).await
 }

@@ -48,7 +48,6 @@ async fn lse_08_a_tenants_database_that_is_away_costs_no_job_and_pauses_the_dest
     let id = house.create().await?;
     let why = handed_back(&house, id).await?;
     assert_sentence(&why, &["rows", "cannot be reached", tenants.name(), "check that it is running"]);
-    assert_eq!(house.spooled_bytes()?, 0, "a half-built file is kept");
     assert_eq!(server.operations()?, [], "the partner was asked for something");
     let job = house.job(id).await?;
     assert_eq!((job.status, job.attempt_count), (Status::Queued, 1));
