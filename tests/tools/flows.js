@@ -129,7 +129,9 @@ export async function cancellations(page) {
   await Promise.all(['new-1', 'new-2'].map((key) => queue(page, key)));
   await fill(page, { Reason: 'Wrong month' });
   await press(page, 'Cancel them');
-  await sees(page, /Canceled: 2 jobs. Too late: 1 job.*not in the preview: 2 jobs.*no longer found.*1 job/);
+  await sees(page, 'Had been canceled already: 1 job. Too late: 1 job.');
+  await sees(page.getByRole('row', { name: /^leaving Too late/ }), 'may reach the partner');
+  assert.equal(await page.getByRole('row', { name: /Queued|new-/ }).count(), 0);
   await follow(page, 'Audit');
   assert((await download(page)).includes(`"'${HOSTILE}"`));
 }

@@ -15,6 +15,7 @@ use waybill_uploads::{Content, Uploads};
 
 use crate::authorize::{self, forbidden};
 use crate::operation::{Caller, Context, Endpoint, PartnersDirectory, Result};
+use crate::requests::fields::MOST_WORDS;
 use crate::route::{Route, Scope};
 use crate::{catalog, idempotency, relay};
 
@@ -202,7 +203,8 @@ fn entry(route: &Route, call: &Call) -> NewEntry {
             .find_map(text)
             .filter(|text| !crate::secret::is_token(text))
             .unwrap_or_else(|| "all".to_owned()),
-        reason: text("reason").or_else(|| text("lost")),
+        // A reason that is too long is refused later, and the refusal has an entry too.
+        reason: text("reason").or_else(|| text("lost")).map(|reason| reason.chars().take(MOST_WORDS).collect()),
         origin: call.caller.origin.clone(),
         request_id: call.caller.request_id.clone(),
     }

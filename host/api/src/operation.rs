@@ -15,6 +15,7 @@ use waybill_rules::access::Grants;
 use waybill_store::Pool;
 use waybill_uploads::{Content, Uploads};
 
+use crate::requests::fields::check_length_of_words;
 use crate::route::Route;
 
 pub(crate) type Result<T> = std::result::Result<T, OperationError>;
@@ -90,6 +91,7 @@ impl Endpoint {
 
 fn run<O: Operation>(context: &Context, input: Value) -> BoxFuture<'_, Result<Value>> {
     Box::pin(async move {
+        check_length_of_words(&input)?;
         let request: O =
             serde_path_to_error::deserialize(input).map_err(|error| OperationError::invalid(error.to_string()))?;
         Ok(serde_json::to_value(request.run(context).await?)?)

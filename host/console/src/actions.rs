@@ -2,13 +2,15 @@
 
 use maud::{Markup, html};
 use serde_json::{Map, Value};
-use waybill_api::requests::{access, job_changes, partners};
+use waybill_api::requests::{access, bulk, job_changes, partners};
 use waybill_api::{ENDPOINTS, Operation, Route};
 use waybill_operations::partners::Sample;
 use waybill_operations::{OperationError, words};
 use waybill_uploads::Content;
 
+use crate::shown;
 use crate::visit::{Result, Visit};
+use crate::widgets::table::{Cell, Table};
 use crate::widgets::text::{prose, refusal};
 use crate::widgets::{copyable, findings};
 
@@ -20,10 +22,9 @@ pub async fn perform(visit: &Visit<'_>, name: &str, key: String, file: Option<Co
         let call = waybill_api::Call { idempotency_key: Some(key), ..visit.call(route.name, input(visit, route)?) };
         answer(visit, route, &visit.gateway.perform_with(call, file).await?)
     };
-    performed
-        .await
-        .map_or_else(|error| refusal(visit, error), |answer| html! { div data-done { (answer) } })
-        .into_string()
+    let markup =
+        performed.await.map_or_else(|error| refusal(visit, error), |answer| html! { div data-done { (answer) } });
+    shown::page(&markup.into_string())
 }
 
 /// `known` has the fields that the page filled in, as JSON. The others are what the person typed.
@@ -70,6 +71,8 @@ fn answer(visit: &Visit<'_>, route: &Route, answer: &Value) -> Result<Markup> {
         html! { p.note.good { "The job is created. " a data-follow href=(visit.job_link(field("job"))) { "Open it" } } }
     } else if route.name == access::CreateToken::ROUTE.name {
         html! { p.note.good { "Copy the token now. It is not shown again." } (copyable(field("token"))) }
+    } else if route.name == bulk::CancelJobs::ROUTE.name {
+        cancellations(visit, field("sentence"), &serde_json::from_value(answer.clone())?)
     } else if route.name == partners::TryQuery::ROUTE.name {
         sample(&serde_json::from_value(answer.clone())?)
     } else if route.name == partners::CheckServer::ROUTE.name {
@@ -81,8 +84,9 @@ fn answer(visit: &Visit<'_>, route: &Route, answer: &Value) -> Result<Markup> {
         }
     } else {
         let is_pending = route.pending.contains(&field("outcome")) || route.status == 202;
+        let needs_care = is_pending || answer.get("may_be_sent").is_some();
         html! {
-            p.note.warn[is_pending].good[!is_pending] {
+            p.note.warn[needs_care].good[!needs_care] {
                 b { @if is_pending { "Requested, and not done yet. " } @else { "Done. " } }
                 @if !field("sentence").is_empty() { (prose(visit, &words::sentence(field("sentence")))) }
             }
@@ -90,6 +94,24 @@ fn answer(visit: &Visit<'_>, route: &Route, answer: &Value) -> Result<Markup> {
             @if !field("replacement").is_empty() { p { a href=(visit.job_link(field("replacement"))) { "Open the replacement" } } }
         }
     })
+}
+
+/// The answer for each job, with those first that may still be sent.
+fn cancellations(visit: &Visit<'_>, sentence: &str, all: &bulk::Cancellations) -> Markup {
+    let mut answers: Vec<_> = all.answers.iter().collect();
+    answers.sort_by_key(|one| std::cmp::Reverse(one.effect));
+    let is_clean = answers.iter().all(|one| one.effect == bulk::CancelEffect::NothingSent);
+    let rows = answers.iter().map(|one| {
+        [
+            Cell::link(one.delivery_key.as_ref().unwrap_or(&one.job.to_string()), &visit.job_link(one.job)),
+            Cell::text(one.in_few_words()),
+            Cell::new(&one.sentence, prose(visit, &one.sentence)),
+        ]
+    });
+    html! {
+        p.note.good[is_clean].warn[!is_clean] { (sentence) }
+        (Table::new(["Delivery key", "Result", "Answer"], rows).markup(""))
+    }
 }
 
 fn sample(sample: &Sample) -> Markup {

@@ -3,6 +3,7 @@
 use maud::{DOCTYPE, Markup, html};
 use waybill_api::requests::{access, installation, job_changes};
 
+use crate::shown;
 use crate::visit::Visit;
 use crate::widgets::table::Table;
 
@@ -114,5 +115,5 @@ fn document(title: &str, theme: Option<&str>, body: &Markup) -> String {
             body { (body) }
         }
     };
-    page.into_string()
+    shown::page(&page.into_string())
 }

@@ -6,6 +6,7 @@
 mod actions;
 mod layout;
 mod pages;
+mod shown;
 mod visit;
 mod widgets;
 

@@ -54,6 +54,9 @@ impl JobRecord {
                 if self.too_late().await?.is_some() {
                     self.is_late.store(true, Ordering::SeqCst);
                 }
+                if self.is_replacement && store::delivery_outlook(&self.pool, self.job).await?.is_overtaken {
+                    self.is_overtaken.store(true, Ordering::SeqCst);
+                }
                 Ok(Write::Refused(found))
             }
             write => Ok(write),
@@ -66,6 +69,8 @@ impl JobRecord {
             Some(format!("the job is {} and this attempt may no longer publish", found.status))
         } else if self.is_late.load(Ordering::SeqCst) {
             Some("its `not_after` passed during the upload".to_owned())
+        } else if self.is_overtaken.load(Ordering::SeqCst) {
+            Some("a newer delivery has used the same file name".to_owned())
         } else if !found.history_known {
             Some("the job is held back after a restore or failover".to_owned())
         } else if found.original == Some(Status::Completed) {

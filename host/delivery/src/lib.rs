@@ -4,6 +4,7 @@
 //! is settled, and the attempt's sequence runs with a lease keeper and a stop watcher beside it. This module implements
 //! what the sequence must have recorded with the store; it does not know how a file is built or sent.
 
+mod admission;
 mod error_chain;
 mod fence;
 pub mod keeper;

@@ -71,6 +71,8 @@ pub struct JobRecord {
     /// For the log, which is all that a restore leaves of a later job.
     pub key: String,
     pub is_late: AtomicBool,
+    /// The fence refused this replacement, because a newer delivery has used its file name.
+    pub is_overtaken: AtomicBool,
     /// As they were before the claim.
     pub conditions: waybill_rules::policy::Conditions,
     pub uploads: waybill_uploads::Uploads,

@@ -27,6 +27,7 @@ use waybill_store::{self as store, Claim, PolicyFacts, Pool, SessionSlot, Write}
 use waybill_telemetry::trace;
 use waybill_uploads::Uploads;
 
+use super::admission;
 use super::error_chain::chain;
 use super::keeper::{Keeper, Renew, Renewal};
 use super::pause::Pauses;
@@ -258,7 +259,10 @@ impl Shared {
         let served = self.registry.find(read.destination);
         let unruled = DestinationRules::default();
         let facts = policy_input(&read, served.as_ref(), &unruled);
-        let decision = policy::decide(&facts, &read.conditions);
+        let decision = match admission::decide(&self.pool, wakeup.job, &read, &facts, served.as_ref()).await {
+            Ok(decision) => decision,
+            Err(error) => return self.leave(wakeup, &error),
+        };
         match decision {
             Decision::Reject(rejection) => {
                 let document = serde_json::to_value(&rejection).unwrap_or_default();
@@ -397,6 +401,7 @@ impl Shared {
             uploads: self.uploads.clone(),
             rows: std::sync::OnceLock::new(),
             is_late: false.into(),
+            is_overtaken: false.into(),
             lease_length: self.lease,
             began,
             key: job.delivery_key.clone(),

@@ -87,14 +87,14 @@ pub fn short(digest: &str) -> String {
 }
 
 /// Others' words in one line of bounded length: a partner's server or a plugin may have written them, and a terminal
-/// obeys what it is sent.
+/// obeys what it is sent. Bidirectional controls become visible.
 pub fn bounded(text: &str, most: usize) -> String {
     let printable = |character: char| if character.is_control() { ' ' } else { character };
     let mut short: String = text.chars().take(most).map(printable).collect();
     if text.chars().nth(most).is_some() {
         short.push('…');
     }
-    short
+    waybill_rules::shown::visible(&short).into_owned()
 }
 
 /// `1 time`, `2 times`.

@@ -5,5 +5,6 @@ pub mod export_size;
 pub mod job;
 pub mod policy;
 pub mod schedule;
+pub mod shown;
 pub mod text;
 pub mod zone;

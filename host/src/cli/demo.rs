@@ -29,7 +29,8 @@ pub struct Demo {
 impl Demo {
     pub(super) async fn run(self, output: Output) -> anyhow::Result<Ended> {
         let Self { keep, plugins, directory } = self;
-        let output = waybill_demo::Output { json: output.is_json(), print: output::line };
+        let print = if output.is_json() { output::exact_line } else { output::line };
+        let output = waybill_demo::Output { json: output.is_json(), print };
         waybill_demo::Demo { keep, plugins, directory }.run(output).await?;
         Ok(Ended::Done)
     }

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use anyhow::Context;
 
-use super::output::{Ended, line};
+use super::output::{Ended, exact_line, line};
 
 #[derive(Debug, clap::Subcommand)]
 pub(super) enum ManualCommand {
@@ -25,7 +25,7 @@ impl ManualCommand {
             Self::Completions { shell } => {
                 let mut script = Vec::new();
                 clap_complete::generate(shell, &mut program, "waybill", &mut script);
-                line(&String::from_utf8(script)?)?;
+                exact_line(&String::from_utf8(script)?)?;
             }
             Self::Man { directory } => {
                 let written =

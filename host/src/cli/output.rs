@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 use waybill_api::requests::fields::Done;
 use waybill_operations::RefusalKind;
 use waybill_operations::command_line::document;
+use waybill_rules::shown::{shown, visible_json};
 
 /// Where a command's answer goes.
 #[derive(Debug, Clone, Copy)]
@@ -27,7 +28,7 @@ impl Output {
 
     /// Prints the answer: the value for scripts, the text for people.
     pub fn answer<T: Serialize>(self, value: &T, text: impl FnOnce() -> String) -> anyhow::Result<()> {
-        if self.json { line(&serde_json::to_string_pretty(&document(value)?)?) } else { line(text().trim_end()) }
+        if self.json { exact_line(&serde_json::to_string_pretty(&document(value)?)?) } else { line(text().trim_end()) }
     }
 
     /// Prints one line for people only.
@@ -52,13 +53,13 @@ impl Output {
 
     /// Prints something besides the answer, on standard error. Nothing is left to do if that is closed.
     pub fn notice(self, text: &str) {
-        let text = if self.json { json!({ "notice": text }).to_string() } else { text.to_owned() };
+        let text = if self.json { for_scripts(&json!({ "notice": text })) } else { for_people(text) };
         let _ = writeln!(std::io::stderr().lock(), "{text}");
     }
 
     /// Prints one of many answers, each on its own line. False once the reader has gone: then there is no point in going on.
     pub fn follow<T: Serialize>(self, value: &T, text: impl FnOnce() -> String) -> anyhow::Result<bool> {
-        let text = if self.json { document(value)?.to_string() } else { text() };
+        let text = if self.json { for_scripts(&document(value)?) } else { for_people(&text()) };
         match written(&text) {
             Ok(()) => Ok(true),
             Err(error) if error.kind() == std::io::ErrorKind::BrokenPipe => Ok(false),
@@ -72,26 +73,39 @@ impl Output {
         // A library that repeats its cause in its own text would say everything twice.
         causes.dedup_by(|cause, before| before.ends_with(cause.as_str()));
         let text = if self.json {
-            json!({ "error": causes.join(": ") }).to_string()
+            for_scripts(&json!({ "error": causes.join(": ") }))
         } else {
-            format!("error: {}", causes.join(": "))
+            for_people(&format!("error: {}", causes.join(": ")))
         };
         let _ = writeln!(std::io::stderr().lock(), "{text}");
     }
 }
 
-/// Prints a line on standard output.
+/// Prints a line for people on standard output.
 pub(super) fn line(text: &str) -> anyhow::Result<()> {
-    match written(text) {
+    exact_line(&for_people(text))
+}
+
+/// Prints JSON or a script, of which nothing may be left out.
+pub(super) fn exact_line(text: &str) -> anyhow::Result<()> {
+    match written(&visible_json(text)) {
         // The reader has gone, as `head` does; there is nobody to tell.
         Err(error) if error.kind() == std::io::ErrorKind::BrokenPipe => Ok(()),
         other => Ok(other?),
     }
 }
 
+/// Others have written parts of what is printed, and a terminal obeys control characters.
+fn for_people(text: &str) -> String {
+    let text = text.replace(|character: char| character.is_ascii_control() && !"\n\t".contains(character), " ");
+    text.split('\n').map(shown).collect::<Vec<_>>().join("\n")
+}
+
+fn for_scripts(document: &Value) -> String {
+    visible_json(&document.to_string()).into_owned()
+}
+
 fn written(text: &str) -> std::io::Result<()> {
-    // Others have written parts of it, and a terminal obeys control characters.
-    let text = text.replace(|character: char| character.is_ascii_control() && !"\n\t\x7f".contains(character), " ");
     let mut out = std::io::stdout().lock();
     writeln!(out, "{text}")?;
     out.flush()
@@ -130,6 +144,8 @@ impl From<RefusalKind> for Ended {
 /// A table of at most 100 columns. Its first column, which people copy, is never wrapped.
 pub(super) fn table<const N: usize>(header: [&str; N], rows: impl IntoIterator<Item = [String; N]>) -> Table {
     let mut table = Table::new();
+    // Before the layout, which needs the widths of what is shown.
+    let rows = rows.into_iter().map(|row| row.map(|cell| for_people(&cell)));
     table.load_style(presets::NOTHING).set_header(header.map(str::to_uppercase)).add_rows(rows);
     table
         .set_content_arrangement(ContentArrangement::Dynamic)

@@ -32,6 +32,9 @@ pub struct EventData {
     pub delivery_key: Option<String>,
     pub status: Option<String>,
     pub failure_reason: Option<String>,
+    /// The number of the standing order that will replace this failed job, or may still do so. Do not create a new job then.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub awaits_standing_order: Option<i64>,
     /// What contradicts the record, or what needs attention.
     pub why: Option<String>,
 }

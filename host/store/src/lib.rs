@@ -88,7 +88,10 @@ pub use history::events_of::{AttemptEvent, RecordedCancellation, RecordedEdit, c
 pub use history::key_history::{FinalPlace, key_history, key_history_at};
 pub use history::name_holder::name_holder;
 pub use jobs::create::{Creation, CreationDetails, NewJob, create, create_from};
-pub use jobs::create_once::{CreatedOnce, KeyedCreation, Made, create_once, create_once_from, created_before};
+pub use jobs::create_once::{
+    CreatedOnce, EarlierCreation, KeyedCreation, Made, create_once, create_once_from, created_before,
+    created_before_from, earlier_creation,
+};
 pub use jobs::edit_terms::{Edit, TermsEdit, edit_terms};
 pub use jobs::find_job::{find_job, find_tenant_job, job_ids_between};
 pub use jobs::list_jobs::{
@@ -118,6 +121,9 @@ pub use replacements::create_replacement::{
 };
 pub use replacements::fence_earlier::{Fencing, fence_earlier, give_back_look};
 pub use replacements::open_earlier_attempts::open_earlier_attempts;
+pub use replacements::outlook::{
+    DeliveryOutlook, NewerDelivery, OrderOutlook, OrderVerdict, awaiting_standing_order, delivery_outlook,
+};
 pub use replacements::possible_arrivals::{Arrival, possible_arrivals};
 pub use replacements::standing_orders::{
     StandingOrder, carry_out_standing_orders, give_standing_order, standing_order,

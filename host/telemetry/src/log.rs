@@ -1,9 +1,11 @@
 //! Logs: one line a transition, after its commit. Text for people at a terminal, JSON for collectors.
 
-use std::io::IsTerminal as _;
+use std::io::{self, IsTerminal as _};
 
+use serde_json::Value;
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::prelude::*;
+use waybill_rules::shown;
 
 /// How logs are written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -21,7 +23,7 @@ pub fn start(format: LogFormat, filter: &str) {
         Err(error) => (EnvFilter::new(format!("{quiet},info")), Some(error)),
     };
     let colours = std::io::stderr().is_terminal();
-    let lines = tracing_subscriber::fmt::layer().with_ansi(colours).with_writer(std::io::stderr);
+    let lines = tracing_subscriber::fmt::layer().with_ansi(colours).with_writer(move || LogWriter(format));
     let lines = match format {
         LogFormat::Text => lines.boxed(),
         LogFormat::Json => lines.json().flatten_event(true).boxed(),
@@ -39,6 +41,42 @@ pub fn start(format: LogFormat, filter: &str) {
     }
 }
 
+/// Writes to standard error what `waybill_rules::shown` lets through. The formatter hands it one whole entry at a time.
+struct LogWriter(LogFormat);
+
+impl io::Write for LogWriter {
+    fn write(&mut self, entry: &[u8]) -> io::Result<usize> {
+        io::stderr().write_all(treated(self.0, &String::from_utf8_lossy(entry)).as_bytes())?;
+        Ok(entry.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        io::stderr().flush()
+    }
+}
+
+fn treated(format: LogFormat, entry: &str) -> String {
+    if format == LogFormat::Text {
+        return shown::shown(entry);
+    }
+    match (entry.len() > shown::MOST_CHARACTERS).then(|| serde_json::from_str(entry)) {
+        Some(Ok(mut document)) => {
+            shorten_texts(&mut document);
+            shown::visible_json(&format!("{document}\n")).into_owned()
+        }
+        Some(Err(_)) | None => shown::visible_json(entry).into_owned(),
+    }
+}
+
+fn shorten_texts(document: &mut Value) {
+    match document {
+        Value::String(text) => *text = shown::shortened(text).into_owned(),
+        Value::Array(items) => items.iter_mut().for_each(shorten_texts),
+        Value::Object(fields) => fields.values_mut().for_each(shorten_texts),
+        Value::Null | Value::Bool(_) | Value::Number(_) => {}
+    }
+}
+
 /// A filter may name a part of the host by its path in the library, `waybill::store`, which logs as `waybill_store`.
 fn with_crate_names(filter: &str) -> String {
     filter.replace("waybill::", "waybill_").replace("waybill_cli", "waybill::cli")
@@ -46,9 +84,21 @@ fn with_crate_names(filter: &str) -> String {
 
 #[cfg(test)]
 mod tests {
+    use super::*;
+
+    #[test]
+    fn an_entry_is_neither_reversed_nor_huge_and_json_stays_json() {
+        let entry = format!("{}\n", serde_json::json!({ "why": "\u{202e}".repeat(100_000), "job": 7 }));
+        for format in [LogFormat::Text, LogFormat::Json] {
+            let entry = treated(format, &entry);
+            assert!(entry.is_ascii() && entry.len() < 20_000 && entry.ends_with("}\n"), "{entry}");
+        }
+        assert_eq!(serde_json::from_str::<Value>(&treated(LogFormat::Json, &entry)).unwrap()["job"], 7);
+    }
+
     #[test]
     fn a_filter_by_a_path_of_the_library_finds_its_crate() {
-        let filter = super::with_crate_names("warn,waybill::delivery::worker=debug,waybill::cli=info,waybill=warn");
+        let filter = with_crate_names("warn,waybill::delivery::worker=debug,waybill::cli=info,waybill=warn");
         assert_eq!(filter, "warn,waybill_delivery::worker=debug,waybill::cli=info,waybill=warn");
     }
 }

@@ -143,6 +143,20 @@ impl Uploads {
     }
 }
 
+/// The digest of a file that is only compared with one of `expected_bytes`, and not kept. A longer file is not read to its
+/// end: what was read of it already has another digest.
+pub async fn digest(mut content: Content, expected_bytes: u64) -> Result<Sha256, UploadError> {
+    let (mut hash, mut bytes, mut rest) = (sha2::Sha256::new(), 0, Bytes::new());
+    loop {
+        let chunk = next_chunk(&mut content, &mut rest).await?;
+        bytes += chunk.len() as u64;
+        hash.update(&chunk);
+        if chunk.len() < CHUNK_BYTES as usize || bytes > expected_bytes {
+            return Ok(Sha256(hash.finalize().into()));
+        }
+    }
+}
+
 /// Shorter than a whole one only at the end.
 async fn next_chunk(content: &mut Content, rest: &mut Bytes) -> Result<Vec<u8>, UploadError> {
     let mut chunk = Vec::new();

@@ -1,32 +1,34 @@
-//! Canceling all jobs that a search finds.
+//! Canceling many jobs: those that a person was shown, or all that a search finds.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
-use waybill_operations::{JobRef, jobs, words};
+use waybill_operations::{JobRef, OperationError, Refusal, RefusalKind, command_line, jobs, words};
 use waybill_rules::access::AccessRole;
 use waybill_rules::job::status::Status;
-use waybill_store::{self as store};
+use waybill_store::LARGEST_PAGE;
 
 use super::fields::{Done, Words};
+use super::job_changes::cancel_request;
 use crate::operation::{Context, Operation, Result};
 use crate::route::Route;
 
-/// Cancel the open jobs that a search finds, at most 500, newest first.
+/// Cancel up to 500 jobs, and answer for each.
 ///
-/// Each gets its own answer: a running job is only asked to stop, and for one that is delivering it is too late.
+/// A dry run with a search lists the open jobs that match, newest first, and the failed ones that await a standing order.
+/// Send their ids as `previewed` to cancel exactly those. Without `previewed`, the request applies to what matches now.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct CancelJobs {
-    /// As for listing jobs. An empty one finds all.
-    pub search: String,
+    /// As for listing jobs. An empty one finds all. It is not used if `previewed` is given.
+    pub search: Option<String>,
     pub time_zone: Option<String>,
     pub reason: Words,
-    /// The jobs of a dry run, so that the answer can say what has changed since.
+    /// The ids of the jobs to cancel.
     pub previewed: Option<Vec<Uuid>>,
-    /// Only show what it would meet.
+    /// Only list the jobs.
     #[serde(default)]
     pub dry_run: bool,
 }
@@ -37,8 +39,33 @@ pub struct Cancellations {
     pub jobs: Vec<jobs::JobSummary>,
     /// The code of each one's answer, by its id.
     pub outcomes: BTreeMap<Uuid, String>,
+    /// Each one's whole answer. Empty in a dry run.
+    #[serde(default)]
+    pub answers: Vec<OneCancellation>,
     /// More than these match.
     pub more: bool,
+}
+
+/// What canceling this job alone would have answered.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct OneCancellation {
+    pub job: Uuid,
+    /// Null if there is no such job.
+    pub delivery_key: Option<String>,
+    pub outcome: String,
+    pub sentence: String,
+    pub effect: CancelEffect,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum CancelEffect {
+    /// The job will not send its file, and no replacement of it is on its way.
+    NothingSent,
+    /// The file may have left or may still leave, or there is no such job. The sentence says which.
+    Refused,
+    /// There is no result; repeat the request for this job.
+    TryAgain,
 }
 
 impl Operation for CancelJobs {
@@ -46,58 +73,112 @@ impl Operation for CancelJobs {
     const ROUTE: Route = Route::post("job.cancel_many", "/cancellations", AccessRole::Operator);
 
     async fn run(self, context: &Context) -> Result<Self::Answer> {
-        let statuses = vec![Status::Queued, Status::Running, Status::Delivering];
-        let query = jobs::JobQuery {
-            statuses,
-            search: Some(self.search),
-            time_zone: self.time_zone,
-            limit: store::LARGEST_PAGE,
-            ..jobs::JobQuery::default()
+        let (mut about, missing) = match (self.previewed, self.search) {
+            (Some(ids), _) => named(context, ids).await?,
+            (None, Some(search)) => (matching(context, search, self.time_zone).await?, Vec::new()),
+            (None, None) => return Err(OperationError::invalid("give the jobs' ids as previewed, or a search")),
         };
-        let found = jobs::list(&context.pool, context.tenant, query).await?;
-        let mut about = Cancellations { jobs: found.jobs, outcomes: BTreeMap::new(), more: found.next.is_some() };
         let more = if about.more { " More match than one request takes; repeat it for those." } else { "" };
         if self.dry_run {
-            let sentence = tally(about.jobs.iter().map(|job| match job.status.parse() {
-                Ok(Status::Queued) => "Queued, and would be canceled",
-                Ok(Status::Running) => "Running, and would only be asked to stop",
-                _ => "Delivering, so that it is too late",
-            }));
+            let sentence = tally(about.jobs.iter().map(expected).chain(missing.iter().map(|_| "Not found")));
             return Ok(Done::new("DryRun", sentence + more, about));
         }
         for job in &about.jobs {
-            let request =
-                jobs::CancelRequest { id: Uuid::new_v4(), by: context.by(), reason: Some(self.reason.0.clone()) };
-            let answer = jobs::cancel(&context.pool, JobRef { tenant: context.tenant, id: job.job }, request).await;
-            about.outcomes.insert(
-                job.job,
-                answer.map_or_else(
-                    |error| waybill_operations::Refusal::from(error).code,
-                    |answer| answer.outcome.to_string(),
-                ),
-            );
+            about.answers.push(cancel(context, job, &self.reason).await);
         }
-        let mut sentence = tally(about.outcomes.values().map(|code| match code.as_str() {
-            "CanceledWhileQueued" | "AlreadyCanceled" => "Canceled",
-            "StopRequested" | "StopAlreadyRequested" => "Only asked to stop",
-            "TooLate" => "Too late",
-            "AlreadyEnded" => "Had ended already",
-            "HistoryUnknown" => "Held back after a restore, and unchanged",
-            _ => "Without a result, so try again",
+        about.answers.extend(missing.into_iter().map(|job| OneCancellation {
+            job,
+            delivery_key: None,
+            outcome: "NotFound".to_owned(),
+            sentence: "The tenant has no such job.".to_owned(),
+            effect: CancelEffect::Refused,
         }));
-        if let Some(previewed) = self.previewed {
-            let new =
-                about.outcomes.keys().filter(|job| !previewed.contains(job)).map(|_| "Among them, not in the preview");
-            let gone = previewed
-                .iter()
-                .filter(|job| !about.outcomes.contains_key(job))
-                .map(|_| "In the preview, but no longer found, and possibly delivered");
-            let changes: Vec<_> = new.chain(gone).collect();
-            if !changes.is_empty() {
-                sentence = format!("{sentence} {}", tally(changes.into_iter()));
-            }
-        }
+        about.outcomes = about.answers.iter().map(|one| (one.job, one.outcome.clone())).collect();
+        let sentence = tally(about.answers.iter().map(OneCancellation::in_few_words));
         Ok(Done::new("Answered", sentence + more, about))
+    }
+}
+
+impl OneCancellation {
+    pub fn in_few_words(&self) -> &'static str {
+        match (self.outcome.as_str(), self.effect) {
+            (_, CancelEffect::TryAgain) => "Without a result, so try again",
+            ("TooLate", _) => "Too late",
+            ("HistoryUnknown", _) => "Held back after a restore, and unchanged",
+            ("NotFound", _) => "Not found",
+            (_, CancelEffect::Refused) => "Another job of the delivery may send or have sent the file",
+            ("CanceledWhileQueued", _) => "Canceled",
+            ("AlreadyCanceled", _) => "Had been canceled already",
+            ("StopRequested" | "StopAlreadyRequested", _) => "Only asked to stop",
+            _ => "Had ended already",
+        }
+    }
+}
+
+/// The jobs with these ids, and the ids that are none of the tenant's.
+async fn named(context: &Context, mut ids: Vec<Uuid>) -> Result<(Cancellations, Vec<Uuid>)> {
+    let mut seen = BTreeSet::new();
+    ids.retain(|id| seen.insert(*id));
+    if ids.len() > LARGEST_PAGE.into() {
+        return Err(OperationError::invalid("one request cancels at most 500 jobs; send the others in another one"));
+    }
+    let jobs = jobs::list_by_id(&context.pool, context.tenant, &ids).await?;
+    ids.retain(|id| jobs.iter().all(|job| job.job != *id));
+    Ok((Cancellations { jobs, outcomes: BTreeMap::new(), answers: Vec::new(), more: false }, ids))
+}
+
+/// The jobs that match and can still lead to a file.
+async fn matching(context: &Context, search: String, time_zone: Option<String>) -> Result<Cancellations> {
+    let find = async |statuses: &[Status]| {
+        let query = jobs::JobQuery {
+            statuses: statuses.to_vec(),
+            search: Some(search.clone()),
+            time_zone: time_zone.clone(),
+            limit: LARGEST_PAGE,
+            ..jobs::JobQuery::default()
+        };
+        jobs::list(&context.pool, context.tenant, query).await
+    };
+    let open = find(&[Status::Queued, Status::Running, Status::Delivering]).await?;
+    let mut jobs = open.jobs;
+    for failed in find(&[Status::Failed]).await?.jobs {
+        // A job that failed between the two searches is in both.
+        if failed.awaits_standing_order && jobs.iter().all(|job| job.job != failed.job) {
+            jobs.push(failed);
+        }
+    }
+    let more = open.next.is_some() || jobs.len() > LARGEST_PAGE.into();
+    jobs.truncate(LARGEST_PAGE.into());
+    Ok(Cancellations { jobs, outcomes: BTreeMap::new(), answers: Vec::new(), more })
+}
+
+async fn cancel(context: &Context, job: &jobs::JobSummary, reason: &Words) -> OneCancellation {
+    let request = cancel_request(context, Uuid::new_v4(), Some(reason.0.clone()));
+    let answer =
+        jobs::cancel_one_of_many(&context.pool, JobRef { tenant: context.tenant, id: job.job }, &request).await;
+    let unless_another_sends =
+        |may_be_sent| if may_be_sent { CancelEffect::Refused } else { CancelEffect::NothingSent };
+    let (outcome, sentence, effect) = match answer.map_err(Refusal::from) {
+        Ok(answer) => (answer.outcome.to_string(), answer.sentence, unless_another_sends(answer.delivery.may_be_sent)),
+        Err(Refusal { kind: RefusalKind::TryAgain | RefusalKind::Unavailable, code, .. }) => {
+            (code, "It is not known whether the job was canceled. Cancel it again.".to_owned(), CancelEffect::TryAgain)
+        }
+        Err(Refusal { code, message, details, .. }) => {
+            let may_be_sent = code != "AlreadyEnded" || details.contains_key("may_be_sent");
+            (code, command_line::message(&message), unless_another_sends(may_be_sent))
+        }
+    };
+    OneCancellation { job: job.job, delivery_key: Some(job.delivery_key.clone()), outcome, sentence, effect }
+}
+
+/// What a cancellation of this job would come to.
+fn expected(job: &jobs::JobSummary) -> &'static str {
+    match job.status.parse() {
+        Ok(Status::Queued) => "Queued, and would be canceled",
+        Ok(Status::Running) => "Running, and would only be asked to stop",
+        Ok(Status::Delivering) => "Delivering, so that it is too late",
+        _ if job.awaits_standing_order => "Failed, and would no longer be replaced by a standing order",
+        _ => "Ended already",
     }
 }
 

@@ -5,10 +5,26 @@ use serde::{Deserialize, Serialize};
 use waybill_operations::OperationError;
 use waybill_rules::job::status::Status;
 
+/// Most characters of a person's words for the record.
+pub(crate) const MOST_WORDS: usize = 2000;
+
+/// Refuses a request in which a person's words are too long. All requests use these names for such fields.
+pub(crate) fn check_length_of_words(input: &serde_json::Value) -> Result<(), OperationError> {
+    for field in ["reason", "evidence", "lost", "cannot_upload", "overwrite_agreement"] {
+        let length = input.get(field).and_then(|value| value.as_str()).map_or(0, |text| text.chars().count());
+        if length > MOST_WORDS {
+            return Err(OperationError::invalid(format!(
+                "{field} has {length} characters, and the limit is {MOST_WORDS}; nothing was done. Shorten it, or name a ticket that has the rest"
+            )));
+        }
+    }
+    Ok(())
+}
+
 /// A person's words for the record. Not blank.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 #[serde(try_from = "String")]
-#[schemars(inline, extend("minLength" = 1))]
+#[schemars(inline, extend("minLength" = 1, "maxLength" = MOST_WORDS))]
 pub struct Words(pub String);
 
 impl TryFrom<String> for Words {

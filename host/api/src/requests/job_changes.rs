@@ -75,6 +75,7 @@ impl CreateJob {
             by: context.by(),
             from: store::CreationDetails {
                 upload: None,
+                destination_as_typed: None,
                 deadline: self.deadline.map(|time| time.0),
                 not_after: self.not_after.map(|time| time.0),
                 origin: Some(context.caller.origin.clone()),
@@ -197,7 +198,8 @@ impl Operation for EditJob {
 
 /// Cancel a job, if that is still possible.
 ///
-/// 200: it is canceled. 202: it is running, and was only asked to stop. 409: too late, or it had ended.
+/// 200: it is canceled. 202: it is running, and was only asked to stop. 409: too late, or it had ended. In all three cases
+/// no standing order replaces the delivery any more, and a replacement that an order has created is canceled too if possible.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct CancelJob {
@@ -212,6 +214,8 @@ pub struct CancelJob {
 pub struct Cancellation {
     pub job: Uuid,
     pub request_id: Uuid,
+    #[serde(flatten)]
+    pub delivery: jobs::CanceledDelivery,
 }
 
 impl Operation for CancelJob {
@@ -229,9 +233,20 @@ impl Operation for CancelJob {
                 .map(|bytes| uuid::Builder::from_random_bytes(*bytes).into_uuid())
         };
         let id = self.request_id.or(context.idempotency_key.as_ref().and_then(derived)).unwrap_or_else(Uuid::new_v4);
-        let answer =
-            jobs::cancel(&context.pool, job, jobs::CancelRequest { id, by: context.by(), reason: self.reason }).await?;
-        Ok(Done::new(answer.outcome.as_str(), answer.sentence, Cancellation { job: job.id, request_id: id }))
+        let answer = jobs::cancel(&context.pool, job, &cancel_request(context, id, self.reason)).await?;
+        let about = Cancellation { job: job.id, request_id: id, delivery: answer.delivery };
+        Ok(Done::new(answer.outcome.as_str(), answer.sentence, about))
+    }
+}
+
+pub(super) fn cancel_request(context: &Context, id: Uuid, reason: Option<String>) -> jobs::CancelRequest {
+    let caller = &context.caller;
+    jobs::CancelRequest {
+        id,
+        by: context.by(),
+        reason,
+        origin: caller.origin.clone(),
+        logged_as: caller.request_id.clone(),
     }
 }
 

@@ -4,7 +4,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use uuid::Uuid;
-use waybill_operations::explain::{Line, Story};
+use waybill_operations::explain::{Delivery, Line, Story};
 use waybill_operations::jobs::JobSummary;
 use waybill_operations::{Action, JobRef, Message, OperationError, jobs, words};
 use waybill_rules::job::status::{Role, Status};
@@ -134,8 +134,10 @@ pub struct JobProgress {
     pub state: String,
     /// What is true of it now, and why.
     pub stands: String,
-    /// Only a person's correction can still change the outcome.
+    /// Only a person's correction can still change this job's outcome. A replacement may still deliver its key.
     pub settled: bool,
+    /// What has become of its delivery key as a whole. Wait for this before you create another job for the same data.
+    pub delivery: Delivery,
     /// No later look can settle it.
     pub waits_for_a_person: bool,
     /// It is held back after a restore or failover.
@@ -159,6 +161,7 @@ impl Operation for JobEvents {
             state: words::state(status, record.job.failure_reason),
             stands: record.status(),
             settled: status.is_terminal() && status != Status::OutcomeUnknown,
+            delivery: record.delivery(),
             waits_for_a_person: record.waits_for_a_person(),
             held: record.held,
             looking: record

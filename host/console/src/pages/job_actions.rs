@@ -51,7 +51,7 @@ fn form(shown: &JobSummary, action: &Action, is_held: bool) -> Option<Form> {
     Some(match *action {
         Action::Look(job) if is_held => Form::new::<partners::SearchDestination>("Look at the partner", json!({ "job": job.id, "destination": shown.destination })),
         Action::Look(job) => Form::new::<job_changes::RequestLook>("Look at the partner", json!({ "job": job.id })),
-        Action::Cancel(job) => Form::new::<job_changes::CancelJob>(if shown.status == "Queued" { "Cancel the job" } else { "Request cancellation" }, json!({ "job": job.id })).reason(),
+        Action::Cancel(job) => Form::new::<job_changes::CancelJob>(match shown.status.as_str() { "Queued" => "Cancel the job", "Running" => "Request cancellation", _ => "Cancel the delivery" }, json!({ "job": job.id })).reason(),
         Action::Approve(job) => Form::new::<holds::ApproveJob>("Approve", json!({ "job": job.id })).reason(),
         Action::ReleaseTurn(job) => Form::new::<holds::ReleaseTurn>("Let later jobs pass", json!({ "job": job.id })).reason(),
         Action::StartNow { job, version } => Form::new::<job_changes::EditJob>("Start now", json!({ "job": job.id, "if_match": job_tag(version, "Queued"), "start_now": true })),

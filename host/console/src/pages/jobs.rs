@@ -40,7 +40,10 @@ pub(super) async fn list(visit: &Visit<'_>) -> Result<Page> {
     let (results, table) = match pages(visit, read).await {
         Ok(page) => {
             may_have_open = page.next.is_some()
-                || page.items.iter().any(|job| ["Queued", "Running"].contains(&job.status.as_str()));
+                || page
+                    .items
+                    .iter()
+                    .any(|job| job.awaits_standing_order || ["Queued", "Running"].contains(&job.status.as_str()));
             let table = table(visit, &page.items, &destinations);
             let none = if search.is_empty() {
                 "No jobs yet."
@@ -73,22 +76,19 @@ pub(super) async fn list(visit: &Visit<'_>) -> Result<Page> {
 }
 
 pub(super) async fn cancel(visit: &Visit<'_>) -> Result<Page> {
-    let (search, time_zone) = (visit.parameter("q").unwrap_or_default(), Some(visit.preferences.zone.clone().into()));
+    let search = visit.parameter("q").unwrap_or_default();
     let request = CancelJobs {
-        search: search.clone(),
-        time_zone: time_zone.clone(),
+        search: Some(search.clone()),
+        time_zone: Some(visit.preferences.zone.clone().into()),
         reason: Words("a preview".to_owned()),
         previewed: None,
         dry_run: true,
     };
     let preview = visit.ask(request).await?;
     let jobs = &preview.about.jobs;
-    let known = json!({ "search": search, "time_zone": time_zone, "previewed": jobs.iter().map(|job| job.job).collect::<Vec<_>>() });
+    let known = json!({ "previewed": jobs.iter().map(|job| job.job).collect::<Vec<_>>() });
     let form = Form::new::<CancelJobs>("Cancel them", known)
-        .means(&format!(
-            "{} It applies to what matches when you confirm, which may be more or fewer.",
-            preview.sentence
-        ))
+        .means(&format!("{} Only the jobs below are canceled, and each gets its own answer.", preview.sentence))
         .reason();
     let destinations = visit.ask(ListDestinations {}).await?;
     let body = html! {
@@ -97,7 +97,7 @@ pub(super) async fn cancel(visit: &Visit<'_>) -> Result<Page> {
             a href=(visit.search_link(&search)) { "Back to the list" }
         }
         @if !jobs.is_empty() { div.card { (form.inline(visit)) } }
-        (card("As they were when this page was opened", &table(visit, jobs, &destinations).markup("All that match have ended, so there is nothing to cancel.")))
+        div.preview { (card("As they were when this page was opened", &table(visit, jobs, &destinations).markup("All that match have ended, so there is nothing to cancel."))) }
     };
     Ok(Page::new("Cancel jobs", body))
 }
@@ -108,6 +108,7 @@ pub(super) fn table(visit: &Visit<'_>, jobs: &[JobSummary], destinations: &[Dest
             destinations.iter().find(|one| one.destination == job.destination).map_or("", |one| &one.name);
         let remark =
             job.alert.clone().or(job.answer.as_ref().map(|answer| format!("Partner: {}", answer.in_few_words())));
+        let remark = remark.or(job.awaits_standing_order.then(|| "It awaits a standing order.".to_owned()));
         let state = html! { (badge(&job.state)) @if let Some(remark) = &remark { small { (prose(visit, remark)) } } };
         [
             Cell::new(

@@ -70,10 +70,15 @@ pub fn spaced(code: &str) -> String {
 }
 
 pub fn refusal(visit: &Visit<'_>, error: OperationError) -> Markup {
-    let Refusal { kind, message, .. } = error.into();
+    let Refusal { kind, code, message, details } = error.into();
+    // Canceling a job that has already failed is a refusal for the job, but it does stop the delivery.
+    let has_stopped = code == "AlreadyEnded"
+        && details.contains_key("out_of_standing_orders")
+        && !details.contains_key("may_be_sent");
     html! {
-        p.note.bad {
+        p.note.bad[!has_stopped].good[has_stopped] data-done[has_stopped] {
             b { @match kind {
+                _ if has_stopped => "Done. ",
                 RefusalKind::TryAgain | RefusalKind::Unavailable => "No result: ",
                 RefusalKind::NotFound => "Not found: ",
                 RefusalKind::Conflict | RefusalKind::Invalid | RefusalKind::Forbidden => "Not possible: ",

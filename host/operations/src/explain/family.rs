@@ -6,7 +6,10 @@ use time::OffsetDateTime;
 use uuid::Uuid;
 use waybill_rules::job::model::Job;
 use waybill_rules::job::status::{EventKind, FailureReason, Status};
-use waybill_store::{self as store, AttemptEvent, JobFilter, LARGEST_PAGE, Pool, StoreError};
+use waybill_store::{
+    self as store, AttemptEvent, DeliveryOutlook, JobFilter, LARGEST_PAGE, NewerDelivery, OrderOutlook, Pool,
+    StoreError,
+};
 
 use super::partner_side::{PartnerAnswer, SeenFile};
 
@@ -17,6 +20,8 @@ pub struct Family {
     events: HashMap<Uuid, Vec<AttemptEvent>>,
     /// Those whose file may have arrived.
     arrivals: Vec<Uuid>,
+    /// Read only if one of them has failed.
+    outlook: Option<DeliveryOutlook>,
 }
 
 /// What the jobs of a key say together of one of them.
@@ -34,7 +39,7 @@ pub(super) struct Key {
 pub(super) enum Beside {
     /// None of them sent anything, or there is none.
     Nothing,
-    /// One is still to send it.
+    /// One is still to send it, or a standing order may add one.
     ToCome,
     /// One may have delivered it.
     MayHave,
@@ -48,18 +53,65 @@ impl Family {
     /// Reads the jobs of this one's key. A page is enough: each replacement but the last has ended without a delivery.
     pub async fn read(pool: &Pool, job: &Job) -> Result<Self, StoreError> {
         let filter = JobFilter { delivery_key: Some(job.delivery_key.clone()), ..JobFilter::default() };
-        let jobs = store::list_jobs(pool, job.tenant, &filter, None, LARGEST_PAGE).await?.jobs;
+        // The two reads must agree on the latest job, or a replacement that came between them would be in neither. They
+        // disagree only if that job has just moved on, which it does a bounded number of times.
+        let (jobs, outlook) = loop {
+            let jobs = store::list_jobs(pool, job.tenant, &filter, None, LARGEST_PAGE).await?.jobs;
+            if jobs.iter().all(|job| job.status != Status::Failed) {
+                break (jobs, None);
+            }
+            let outlook = store::delivery_outlook(pool, job.id).await?;
+            if jobs.iter().any(|job| job.id == outlook.latest && job.status == outlook.latest_status) {
+                break (jobs, Some(outlook));
+            }
+        };
         let mut events = HashMap::new();
         for job in &jobs {
             events.insert(job.id, store::events_of(pool, job.id).await?);
         }
         let arrivals = store::possible_arrivals(pool, job.id).await?.iter().map(|arrival| arrival.job).collect();
-        Ok(Self { jobs, events, arrivals })
+        Ok(Self { jobs, events, arrivals, outlook })
     }
 
     #[cfg(test)]
     pub(super) fn of(jobs: Vec<Job>) -> Self {
         Self { jobs, ..Self::default() }
+    }
+
+    /// All of them, newest first.
+    pub fn jobs(&self) -> &[Job] {
+        &self.jobs
+    }
+
+    /// The id of the latest one, if one of them has failed.
+    pub fn latest(&self) -> Option<Uuid> {
+        self.outlook.as_ref().map(|outlook| outlook.latest)
+    }
+
+    /// The latest one, if a standing order created it.
+    pub fn created_by_order(&self) -> Option<&Job> {
+        let outlook = self.outlook.as_ref().filter(|outlook| outlook.is_by_order)?;
+        self.jobs.iter().find(|job| job.id == outlook.latest)
+    }
+
+    /// What the destination's standing order does about the failure of the latest one.
+    pub fn order(&self) -> Option<OrderOutlook> {
+        self.outlook.as_ref()?.order
+    }
+
+    /// The same, if the order will replace it or may still do so.
+    pub fn pending_order(&self) -> Option<OrderOutlook> {
+        self.order().filter(|order| order.verdict.is_pending())
+    }
+
+    /// A newer delivery under the same file name, if one of them has failed.
+    pub fn newer(&self) -> Option<&NewerDelivery> {
+        self.outlook.as_ref()?.newer.as_ref()
+    }
+
+    /// True of a replacement that found an earlier job's file at the partner, unless a person has contradicted that since.
+    pub fn found_the_file(&self, job: &Job) -> bool {
+        job.failure_reason == Some(FailureReason::OriginalDelivered) && !self.overtaken(job)
     }
 
     /// The jobs whose file may have arrived.
@@ -106,6 +158,7 @@ impl Family {
     pub(super) fn key(&self, job: &Job) -> Key {
         let others = || self.jobs.iter().filter(|other| other.id != job.id);
         let others_say = others().map(|other| if self.overtaken(other) { Beside::Nothing } else { beside(other) });
+        let others_say = others_say.chain(self.pending_order().map(|_| Beside::ToCome));
         Key {
             beside: others_say.max_by_key(|says| *says as u8).unwrap_or(Beside::Nothing),
             publishes: others().chain([job]).filter(|job| self.may_have_arrived(job)).count(),
@@ -151,6 +204,7 @@ const fn beside(job: &Job) -> Beside {
     match job.status {
         Status::Completed => Beside::Delivered,
         Status::Delivering | Status::OutcomeUnknown => Beside::MayHave,
+        Status::Running if job.stop_request.is_some() => Beside::Nothing,
         Status::Queued | Status::Running => Beside::ToCome,
         Status::Canceled | Status::Rejected | Status::Stopped => Beside::Nothing,
         Status::Failed => match job.failure_reason {

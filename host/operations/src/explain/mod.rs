@@ -4,7 +4,7 @@
 //! - `status_text`: what is true to say of a state, to operators and partners; `next`: what a person can do in it
 //! - `queue_reason`: why a queued job waits; `partner_side`: what is recorded of the partner's answer and files;
 //!   `trigger`: the files that the partner waits for; `later_looks`: when their server is checked again; `family`: the other jobs
-//!   of the key
+//!   of the key; `delivery`: the state of the key as a whole
 //! - `step`: a possible step, with its condition and consequence; `plain_text`: the layout for a terminal
 //!
 //! Only `Record::read`, `Family::read` and the functions here read from the database; the rest is pure.
@@ -14,6 +14,7 @@
 
 pub(crate) mod alert;
 mod conditions;
+mod delivery;
 mod evidence;
 mod family;
 pub(crate) mod held;
@@ -30,6 +31,8 @@ mod trigger;
 
 use std::time::Duration;
 
+pub(crate) use delivery::older_over_newer;
+pub use delivery::{Delivery, DeliveryState};
 pub(crate) use family::Family;
 pub(crate) use next::in_the_way;
 pub use partner_side::{Awaited, PartnerAnswer, PartnerSide, SeenKind};
@@ -64,6 +67,8 @@ pub struct Story {
     /// What is true of it now, and why.
     #[serde(rename = "stands")]
     pub status: String,
+    /// What has become of its delivery key as a whole.
+    pub delivery: Delivery,
     /// When a host checks the partner's server again.
     #[serde(rename = "looks", skip_serializing_if = "Option::is_none")]
     pub later_looks: Option<LooksInWords>,
@@ -127,8 +132,17 @@ impl Record {
         timeline::lines(&self.job, self.family.events(self.job.id), &self.cancellations, &self.edits)
     }
 
-    /// What is true of the job now, and why.
+    /// What has become of the job's delivery key as a whole.
+    pub fn delivery(&self) -> Delivery {
+        Delivery::of(&self.job, &self.family)
+    }
+
+    /// What is true of the job and its delivery now, and why.
     pub fn status(&self) -> String {
+        self.delivery().sentence.iter().fold(self.own_status(), |text, remark| text + " " + remark)
+    }
+
+    fn own_status(&self) -> String {
         if let Some(at) = self.purged_at {
             return purged::status(at);
         }
@@ -211,9 +225,9 @@ pub(crate) async fn acknowledgment_period(
 
 impl Story {
     pub fn of(record: &Record) -> Self {
-        let job = &record.job;
+        let (job, delivery) = (&record.job, record.delivery());
         let (to_the_partner, next) = if record.purged_at.is_some() {
-            (purged::to_the_partner(job), vec![Step::elsewhere("Look in the purge's export, if one was made.")])
+            (purged::to_the_partner(job, &delivery), purged::steps(job, &delivery))
         } else if record.held {
             (held::to_the_partner(job), held::steps(job))
         } else {
@@ -228,7 +242,11 @@ impl Story {
                 conditions::steps(
                     job,
                     &record.conditions,
-                    next::steps(job, &record.family, &record.partner, &record.queue_reason()),
+                    delivery.steps(
+                        job,
+                        &record.family,
+                        next::steps(job, &record.family, &record.partner, &record.queue_reason()),
+                    ),
                 ),
             )
         };
@@ -238,6 +256,7 @@ impl Story {
             timeline: record.timeline(),
             answer: record.partner.answer.clone(),
             status: record.status(),
+            delivery,
             later_looks: record.partner.later_looks.filter(|_| record.purged_at.is_none()).map(LooksInWords::of),
             to_the_partner,
             next: next.into_iter().map(Into::into).collect(),

@@ -1,8 +1,11 @@
-//! What is said of a job whose history was purged. Only its row is left.
+//! What is said of a job whose history was purged. Only the rows of its key's jobs are left.
 
 use waybill_rules::job::model::Job;
 use waybill_store::Timestamp;
 
+use super::delivery::{Delivery, DeliveryState};
+use super::step::Step;
+use crate::action::{Action, JobRef};
 use crate::words::state;
 
 pub(crate) fn status(at: Timestamp) -> String {
@@ -11,10 +14,25 @@ pub(crate) fn status(at: Timestamp) -> String {
     )
 }
 
-pub(super) fn to_the_partner(job: &Job) -> String {
-    format!(
-        "\"We recorded the delivery {} as {}. We no longer keep its details.\"",
-        job.delivery_key,
-        state(job.status, job.failure_reason)
-    )
+/// A key is purged with all its jobs, and only once they have all ended.
+pub(super) fn to_the_partner(job: &Job, delivery: &Delivery) -> String {
+    let key = &job.delivery_key;
+    let says = match delivery.state {
+        DeliveryState::Delivered => format!("The delivery {key} was delivered."),
+        DeliveryState::Found => format!("We sent the delivery {key}, and found its file on your server later."),
+        DeliveryState::UnderWay
+        | DeliveryState::Unknown
+        | DeliveryState::AwaitsStandingOrder
+        | DeliveryState::NotDelivered => {
+            format!("We recorded the delivery {key} as {}.", state(job.status, job.failure_reason))
+        }
+    };
+    format!("\"{says} We no longer keep its details.\"")
+}
+
+pub(super) fn steps(job: &Job, delivery: &Delivery) -> Vec<Step> {
+    let other = (delivery.job != job.id).then(|| {
+        Step::new(Action::Explain(JobRef { tenant: job.tenant, id: delivery.job }), "See the other job of its key.")
+    });
+    other.into_iter().chain([Step::elsewhere("Look in the purge's export, if one was made.")]).collect()
 }

@@ -5,12 +5,14 @@ use std::time::Duration;
 use time::OffsetDateTime;
 use uuid::Uuid;
 use waybill_rules::job::delivery_key::KeyPattern;
+use waybill_rules::job::facts::Sha256;
 use waybill_rules::job::names::{NamePattern, Parts};
 use waybill_rules::job::portable_name;
 use waybill_store::{self as store, CreatedOnce, Creation, JobFilter, KeyedCreation, NewJob, Pool};
 
 use crate::action::{Action, Input};
 use crate::error::OperationError;
+use crate::explain::{Delivery, DeliveryState, Family};
 use crate::message::Message;
 use crate::{destinations, words};
 
@@ -31,49 +33,107 @@ pub struct CreateRequest {
     pub from: store::CreationDetails,
 }
 
+/// A request that is repeated with its idempotency key gets its first answer, whatever has changed since.
 pub async fn create(pool: &Pool, tenant: Uuid, request: CreateRequest) -> Result<store::Made, OperationError> {
+    let result = create_new(pool, tenant, &request).await;
+    if matches!(result, Err(OperationError::Refused(_)))
+        && let Some(earlier) = earlier_creation(pool, tenant, &request).await?
+    {
+        let file = request.from.upload.as_ref().map(|upload| upload.sha256);
+        return first_answer(pool, tenant, &request, &earlier, file).await;
+    }
+    result
+}
+
+async fn create_new(pool: &Pool, tenant: Uuid, request: &CreateRequest) -> Result<store::Made, OperationError> {
     let terms = terms_of(pool, tenant, &request.destination).await?;
     if terms.needs_file && request.from.upload.is_none() {
         return Err(OperationError::invalid(
             "this destination gets only finished files; give one with --file, or send it to /v1/files",
         ));
     }
-    let delivery_key = request.delivery_key.clone().unwrap_or_else(|| Uuid::new_v4().simple().to_string());
-    let forbidden = forbidden_key(&request, &terms, &delivery_key)?;
-    let id = Uuid::now_v7();
-    let job = NewJob {
-        id,
-        tenant,
-        destination: terms.destination,
-        scope: request.scope,
-        not_before: request.not_before,
-        priority: request.priority,
-        delivery_key: delivery_key.clone(),
-        created_by: request.by,
-    };
-    let Some(key) = request.idempotency_key else {
-        forbidden.map_or(Ok(()), Err)?;
+    let job = new_job(tenant, terms.destination, request);
+    let made = store::Made { job: job.id, delivery_key: job.delivery_key.clone() };
+    forbidden_key(request, &terms, &made.delivery_key)?.map_or(Ok(()), Err)?;
+    let from =
+        store::CreationDetails { destination_as_typed: Some(request.destination.clone()), ..request.from.clone() };
+    if request.idempotency_key.is_none() {
         let advice = Message::new("check with `").action(Action::ListJobs { tenant }).text("` before you try again");
-        return match store::create_from(pool, job, request.from)
+        return match store::create_from(pool, job, from)
             .await
             .map_err(|source| OperationError::CreationUnknown { advice, source })?
         {
-            Creation::Created => Ok(store::Made { job: id, delivery_key }),
-            Creation::KeyTaken => Err(key_taken(pool, tenant, &delivery_key).await?),
+            Creation::Created => Ok(made),
+            Creation::KeyTaken => Err(key_taken(pool, tenant, &made.delivery_key).await?),
             Creation::NoSuchDestination => Err(no_destination(tenant, &request.destination)),
         };
-    };
-    let names_delivery_key = request.delivery_key.is_some();
-    let keyed = KeyedCreation { idempotency_key: key.clone(), job, names_delivery_key, lock_timeout: LOCK_TIMEOUT };
+    }
     let advice = Message::new("repeat it with the same ").input(Input::IdempotencyKey);
-    let answer = match forbidden {
-        None => store::create_once_from(pool, keyed, request.from)
-            .await
-            .map_err(|source| OperationError::CreationUnknown { advice, source })?,
-        // A request that made its job before the partner had such a pattern keeps its answer.
-        Some(refusal) => store::created_before(pool, &keyed).await?.ok_or(refusal)?,
+    let keyed = keyed(job, request);
+    let created = store::create_once_from(pool, keyed.clone(), from)
+        .await
+        .map_err(|source| OperationError::CreationUnknown { advice, source })?;
+    answer(pool, request, &keyed, created).await
+}
+
+/// The request that has already created a job under this one's idempotency key.
+pub(super) async fn earlier_creation(
+    pool: &Pool,
+    tenant: Uuid,
+    request: &CreateRequest,
+) -> Result<Option<store::EarlierCreation>, OperationError> {
+    let Some(key) = &request.idempotency_key else { return Ok(None) };
+    Ok(store::earlier_creation(pool, tenant, key, &request.destination).await?)
+}
+
+/// The answer to that earlier request if this one is the same, and otherwise a refusal.
+pub(super) async fn first_answer(
+    pool: &Pool,
+    tenant: Uuid,
+    request: &CreateRequest,
+    earlier: &store::EarlierCreation,
+    file: Option<Sha256>,
+) -> Result<store::Made, OperationError> {
+    let destination = match earlier.destination {
+        Some(destination) => destination,
+        None => terms_of(pool, tenant, &request.destination).await?.destination,
     };
-    match answer {
+    let keyed = keyed(new_job(tenant, destination, request), request);
+    // If a purge has just removed the key, repeating the request creates a job.
+    let created = store::created_before_from(pool, &keyed, &request.from, file).await?.unwrap_or(CreatedOnce::InFlight);
+    answer(pool, request, &keyed, created).await
+}
+
+fn new_job(tenant: Uuid, destination: Uuid, request: &CreateRequest) -> NewJob {
+    NewJob {
+        id: Uuid::now_v7(),
+        tenant,
+        destination,
+        scope: request.scope.clone(),
+        not_before: request.not_before,
+        priority: request.priority,
+        delivery_key: request.delivery_key.clone().unwrap_or_else(|| Uuid::new_v4().simple().to_string()),
+        created_by: request.by.clone(),
+    }
+}
+
+fn keyed(job: NewJob, request: &CreateRequest) -> KeyedCreation {
+    KeyedCreation {
+        idempotency_key: request.idempotency_key.clone().unwrap_or_default(),
+        job,
+        names_delivery_key: request.delivery_key.is_some(),
+        lock_timeout: LOCK_TIMEOUT,
+    }
+}
+
+async fn answer(
+    pool: &Pool,
+    request: &CreateRequest,
+    keyed: &KeyedCreation,
+    created: CreatedOnce,
+) -> Result<store::Made, OperationError> {
+    let (key, tenant) = (&keyed.idempotency_key, keyed.job.tenant);
+    match created {
         CreatedOnce::Created(made) | CreatedOnce::Again(made) => Ok(made),
         CreatedOnce::OtherContent { used_by } => {
             let text = format!(
@@ -87,7 +147,7 @@ pub async fn create(pool: &Pool, tenant: Uuid, request: CreateRequest) -> Result
             );
             Err(OperationError::try_again("InFlight", Message::new(text)))
         }
-        CreatedOnce::KeyTaken => Err(key_taken(pool, tenant, &delivery_key).await?),
+        CreatedOnce::KeyTaken => Err(key_taken(pool, tenant, &keyed.job.delivery_key).await?),
         CreatedOnce::NoSuchDestination => Err(no_destination(tenant, &request.destination)),
     }
 }
@@ -144,15 +204,21 @@ fn key_forbidden(request: &CreateRequest, pattern: &str) -> OperationError {
 async fn key_taken(pool: &Pool, tenant: Uuid, key: &str) -> Result<OperationError, store::StoreError> {
     let filter = JobFilter { delivery_key: Some(key.to_owned()), ..JobFilter::default() };
     let jobs = store::list_jobs(pool, tenant, &filter, None, store::LARGEST_PAGE).await?.jobs;
-    let refusal = |by: &str, action| {
-        let text = format!(
-            "the delivery key {key:?} is already used{by}; nothing was created. Use another key, or see that job: "
-        );
+    const ANOTHER_KEY: &str = "Use another key, or see that job";
+    let refusal = |by: &str, advice: &str, action| {
+        let text = format!("the delivery key {key:?} is already used{by}; nothing was created. {advice}: ");
         OperationError::conflict("KeyTaken", Message::new(text).action(action))
     };
     let Some(job) = jobs.iter().find(|job| job.replaces.is_none()) else {
-        return Ok(refusal("", Action::ListJobs { tenant }));
+        return Ok(refusal("", ANOTHER_KEY, Action::ListJobs { tenant }));
     };
     let by = format!(" by job {}, which is {}", job.id, words::state(job.status, job.failure_reason));
-    Ok(refusal(&by, Action::Show(job.into())).with("job", job.id.to_string()).with("status", job.status.as_str()))
+    let delivery = Delivery::of(job, &Family::read(pool, job).await?);
+    let advice = match delivery.sentence.filter(|_| delivery.state != DeliveryState::NotDelivered) {
+        Some(sentence) => format!("{sentence} Use another key only for other data. See that job"),
+        None => ANOTHER_KEY.to_owned(),
+    };
+    Ok(refusal(&by, &advice, Action::Show(job.into()))
+        .with("job", job.id.to_string())
+        .with("status", job.status.as_str()))
 }

@@ -1,10 +1,13 @@
 //! Changes a job that is still queued, if it is still the version that the editor read.
 
 use time::OffsetDateTime;
+use uuid::Uuid;
 use waybill_rules::job::model::Job;
 use waybill_rules::job::status::Status;
+use waybill_rules::policy::FileTerms;
 use waybill_store::{self as store, Edit, Pool, TermsEdit, Write};
 
+use super::create::terms_of;
 use super::read::{find, not_found};
 use crate::action::{Action, JobRef};
 use crate::destinations;
@@ -70,6 +73,9 @@ pub async fn edit(pool: &Pool, target: JobRef, request: EditRequest) -> Result<(
         );
         return Err(OperationError::conflict("KeyForbidden", Message::new(text)));
     }
+    if destination != job.destination && job.replaces.is_none() {
+        require_fitting_file(pool, &job, destination).await?;
+    }
     match store::edit_terms(pool, terms.clone()).await {
         Ok(Edit::Answered(Write::Written(version))) => Ok((terms, version)),
         Ok(Edit::Answered(Write::Refused(found))) => Err(not_changed(&job, &terms, found.status, found.version)),
@@ -77,6 +83,20 @@ pub async fn edit(pool: &Pool, target: JobRef, request: EditRequest) -> Result<(
         Ok(Edit::NoSuchDestination) => Err(no_such(&destination.to_string())),
         Err(error) => Err(OperationError::of_write(error, Action::Show(target))),
     }
+}
+
+/// Refuses a move that could only end the job, and use up its key. Policy checks the file again before the claim.
+async fn require_fitting_file(pool: &Pool, job: &Job, destination: Uuid) -> Result<(), OperationError> {
+    let terms = terms_of(pool, job.tenant, &destination.to_string()).await?;
+    let files = FileTerms { takes_files: terms.takes_files, most_bytes: terms.output_mib.unsigned_abs() << 20 };
+    let why = match store::job_conditions(pool, job.id).await?.upload {
+        Some(upload) => files.refusal(upload.bytes).map(|rejection| rejection.sentence),
+        None => terms.needs_file.then(|| "That destination gets only finished files, and the job has none.".to_owned()),
+    };
+    why.map_or(Ok(()), |why| {
+        let text = format!("{why} Nothing was changed. Choose another destination, or cancel the job.");
+        Err(OperationError::conflict("FilesRefused", Message::new(text)))
+    })
 }
 
 /// Why nothing was changed, and what to do.

@@ -14,14 +14,14 @@ pub mod search;
 mod unsent;
 mod upload;
 
-pub use cancel::{CancelAnswer, CancelRequest, cancel};
+pub use cancel::{CancelAnswer, CancelRequest, CanceledDelivery, cancel, cancel_one_of_many};
 pub use correct::{correct, correction_consequence};
 pub use create::{CreateRequest, create};
 pub use decision::{DecisionRequest, PendingDecision, prepare_decision};
 pub use edit::{EditRequest, StartTime, edit};
 pub use held::look_for_held;
 pub use look::request_look;
-pub use read::{JobList, JobQuery, JobSummary, find, list, record, resolve, show};
+pub use read::{JobList, JobQuery, JobSummary, find, list, list_by_id, record, resolve, show};
 pub use reconcile::{reconcile, reconciliation_consequence};
 pub use replace::{ReplaceRequest, Replacement, replace};
 pub use unsent::{BulkReplacement, BulkRequest, replace_unsent};

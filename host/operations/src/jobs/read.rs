@@ -18,10 +18,15 @@ use crate::{destinations, explain, ids, words};
 /// A job's current state and terms.
 pub async fn show(pool: &Pool, job: JobRef) -> Result<JobSummary, OperationError> {
     let job = find(pool, job).await?;
-    if let Some(at) = store::retention::purged_at(pool, job.id).await? {
-        return Ok(JobSummary { alert: Some(explain::purged::status(at)), ..JobSummary::of(&job) });
-    }
     let family = explain::Family::read(pool, &job).await?;
+    let summary = JobSummary {
+        awaits_standing_order: family.pending_order().is_some() && family.latest() == Some(job.id),
+        delivery: Some(explain::Delivery::of(&job, &family)),
+        ..JobSummary::of(&job)
+    };
+    if let Some(at) = store::retention::purged_at(pool, job.id).await? {
+        return Ok(JobSummary { alert: Some(explain::purged::status(at)), ..summary });
+    }
     let partner = explain::read_partner_side(pool, &job, &family).await?;
     let awaited = partner.awaited.map(explain::Awaited::sentence);
     let alert = held(pool, &job).await?.or(partner.alert.as_ref().map(Alert::sentence));
@@ -35,7 +40,7 @@ pub async fn show(pool: &Pool, job: JobRef) -> Result<JobSummary, OperationError
         answer: partner.answer,
         awaited,
         alert,
-        ..JobSummary::of(&job)
+        ..summary
     })
 }
 
@@ -70,11 +75,27 @@ pub async fn list(pool: &Pool, tenant: Uuid, query: JobQuery) -> Result<JobList,
         return Ok(JobList { jobs: Vec::new(), next: None });
     };
     let page = store::search_jobs(pool, tenant, &search, query.after, query.limit).await?;
-    let noteworthy = store::noteworthy_jobs(pool, &page.jobs.iter().map(|job| job.id).collect::<Vec<_>>()).await?;
+    Ok(JobList { jobs: summaries(pool, &page.jobs).await?, next: page.next })
+}
+
+/// The tenant's jobs with these ids, in their order, as a list shows them.
+pub async fn list_by_id(pool: &Pool, tenant: Uuid, ids: &[Uuid]) -> Result<Vec<JobSummary>, OperationError> {
     let mut jobs = Vec::new();
-    for job in &page.jobs {
+    for id in ids {
+        jobs.extend(store::find_tenant_job(pool, tenant, *id).await?);
+    }
+    summaries(pool, &jobs).await
+}
+
+async fn summaries(pool: &Pool, found: &[Job]) -> Result<Vec<JobSummary>, OperationError> {
+    let noteworthy = store::noteworthy_jobs(pool, &found.iter().map(|job| job.id).collect::<Vec<_>>()).await?;
+    let failed: Vec<_> = found.iter().filter(|job| job.status == Status::Failed).map(|job| job.id).collect();
+    let awaiting = if failed.is_empty() { failed } else { store::awaiting_standing_order(pool, &failed).await? };
+    let mut jobs = Vec::new();
+    for job in found {
+        let summary = JobSummary { awaits_standing_order: awaiting.contains(&job.id), ..JobSummary::of(job) };
         if !noteworthy.contains(&job.id) {
-            jobs.push(JobSummary::of(job));
+            jobs.push(summary);
             continue;
         }
         // Only what was to be published can have been answered.
@@ -82,9 +103,9 @@ pub async fn list(pool: &Pool, tenant: Uuid, query: JobQuery) -> Result<JobList,
         let answer = explain::PartnerAnswer::of(job, &events);
         let alert = Alert::of(job, &events, Some(false)).filter(|_| answer.is_none() && job.status != Status::Failed);
         let alert = held(pool, job).await?.or(alert.as_ref().map(Alert::sentence));
-        jobs.push(JobSummary { answer, alert, ..JobSummary::of(job) });
+        jobs.push(JobSummary { answer, alert, ..summary });
     }
-    Ok(JobList { jobs, next: page.next })
+    Ok(jobs)
 }
 
 /// The query's fields and its search together; none if they exclude each other.
@@ -200,6 +221,12 @@ pub struct JobSummary {
     /// What a person should know before relying on the state.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub alert: Option<String>,
+    /// It has failed, and a standing order will replace it or may still do so.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub awaits_standing_order: bool,
+    /// What has become of its delivery key as a whole. It is left out of lists.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub delivery: Option<explain::Delivery>,
     pub rejection: Option<serde_json::Value>,
     pub replaces: Option<Uuid>,
     pub created_at: Timestamp,
@@ -229,6 +256,8 @@ impl JobSummary {
             deadline: None,
             not_after: None,
             alert: None,
+            awaits_standing_order: false,
+            delivery: None,
             rejection: job.rejection.clone(),
             replaces: job.replaces,
             created_at: Timestamp(job.created_at),

@@ -63,6 +63,7 @@ async fn create(
     mut notes: Vec<String>,
 ) -> Result<Replacement, OperationError> {
     notes.extend(check_it_can_send(pool, job, &request).await?);
+    notes.extend(store::delivery_outlook(pool, job.id).await?.newer.as_ref().map(explain::older_over_newer));
     let open_attempts = store::open_attempts(pool, job.tenant, original.id).await?;
     if request.cannot_upload.is_some() && !open_attempts.is_empty() {
         notes.push(format!("You state that these can no longer upload:\n{}", listed(&open_attempts)));

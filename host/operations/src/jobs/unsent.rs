@@ -3,7 +3,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
-use waybill_store::{self as store, NewReplacement, Pool, UnsentDelivery};
+use waybill_store::{self as store, DeliveryOutlook, NewReplacement, Pool, UnsentDelivery};
 
 use crate::action::Action;
 use crate::destinations;
@@ -37,8 +37,9 @@ pub async fn replace_unsent(
     let mut all = Vec::new();
     for unsent in store::unsent_deliveries(pool, tenant, destination, request.since).await? {
         let (id, original) = (Uuid::now_v7(), unsent.job);
-        let mut one = BulkReplacement { unsent, replacement: None, refused: None };
-        if !request.dry_run {
+        let refused = needs_its_own_decision(&store::delivery_outlook(pool, original).await?);
+        let mut one = BulkReplacement { unsent, replacement: None, refused };
+        if !request.dry_run && one.refused.is_none() {
             let new = NewReplacement {
                 id,
                 tenant,
@@ -57,4 +58,14 @@ pub async fn replace_unsent(
         all.push(one);
     }
     Ok(all)
+}
+
+/// A decision about many deliveries overrules no cancellation, and puts no older file over a newer one.
+fn needs_its_own_decision(outlook: &DeliveryOutlook) -> Option<String> {
+    let why = if outlook.was_canceled {
+        "a person has canceled it"
+    } else {
+        outlook.newer.as_ref().map(|_| "a newer delivery has the same file name")?
+    };
+    Some(format!("left out, because {why}; `waybill job replace` sends it all the same"))
 }

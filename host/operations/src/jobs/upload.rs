@@ -1,10 +1,11 @@
 //! A new job with a finished file.
 
 use uuid::Uuid;
+use waybill_rules::job::facts::Sha256;
 use waybill_store::{self as store, Pool};
 use waybill_uploads::{Content, UploadError, Uploads};
 
-use super::create::{CreateRequest, create, forbidden_key, terms_of};
+use super::create::{CreateRequest, create, earlier_creation, first_answer, forbidden_key, terms_of};
 use crate::error::{OperationError, RefusalKind};
 use crate::message::Message;
 
@@ -17,6 +18,12 @@ pub async fn create_with_file(
     content: Content,
     sha256: Option<&str>,
 ) -> Result<store::Made, OperationError> {
+    // A repeated request is only compared with the first one, so no rule that has changed since applies to it.
+    if let Some(earlier) = earlier_creation(pool, tenant, &request).await? {
+        let digest = waybill_uploads::digest(content, earlier.file_bytes).await.map_err(refusal)?;
+        let made = first_answer(pool, tenant, &request, &earlier, Some(digest)).await?;
+        return require_digest(sha256, digest).map(|()| made);
+    }
     let terms = terms_of(pool, tenant, &request.destination).await?;
     if !terms.takes_files {
         return Err(OperationError::conflict(
@@ -31,9 +38,7 @@ pub async fn create_with_file(
     let created = async {
         let upload =
             uploads.receive(pool, id, content, terms.output_mib.unsigned_abs() << 20).await.map_err(refusal)?;
-        if sha256.is_some_and(|named| !named.eq_ignore_ascii_case(&upload.sha256.to_string())) {
-            return Err(refusal(UploadError::Cut(format!("its SHA-256 is {}", upload.sha256))));
-        }
+        require_digest(sha256, upload.sha256)?;
         request.from.upload = Some(upload);
         create(pool, tenant, request).await
     };
@@ -42,6 +47,13 @@ pub async fn create_with_file(
         tracing::debug!(%error, "an upload is reviewed only in an hour");
     }
     created
+}
+
+fn require_digest(named: Option<&str>, found: Sha256) -> Result<(), OperationError> {
+    if named.is_some_and(|named| !named.eq_ignore_ascii_case(&found.to_string())) {
+        return Err(refusal(UploadError::Cut(format!("its SHA-256 is {found}"))));
+    }
+    Ok(())
 }
 
 fn refusal(error: UploadError) -> OperationError {

@@ -11,9 +11,11 @@
 mod conditions;
 mod delay;
 mod evaluate;
+mod files;
 mod rules;
 
 pub use conditions::{Conditions, Upload, decide};
 pub use delay::{growing_delay, with_jitter};
 pub use evaluate::{Clock, Decision, DestinationFacts, Facts, Load, Pause, Rejection, State, evaluate, is_probe};
+pub use files::FileTerms;
 pub use rules::{DestinationRules, Rate, RulesError, TimeOfDay, Weekday, Window};

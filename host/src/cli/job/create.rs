@@ -43,7 +43,7 @@ pub(in crate::cli) struct Create {
     /// Jobs with a higher priority start first.
     #[arg(long, default_value_t = 0, allow_negative_numbers = true)]
     priority: i16,
-    /// Follow the job to its end, as `job watch` does, and succeed only if it was delivered.
+    /// Follow the job and its replacements to the end, as `job watch` does, and succeed only if the file was delivered.
     #[arg(long)]
     wait: bool,
     #[command(flatten)]

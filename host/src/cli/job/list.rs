@@ -71,10 +71,11 @@ impl List {
     }
 }
 
-fn listed(jobs: &[JobSummary], wide: bool) -> String {
+pub(super) fn listed(jobs: &[JobSummary], wide: bool) -> String {
     let row = |job: &JobSummary| {
         let answer = job.answer.as_ref().map(|answer| format!(", {}", answer.kind.verb())).unwrap_or_default();
-        let state = format!("{}{answer}{}", job.state, if job.alert.is_some() { " (ALERT)" } else { "" });
+        let order = if job.awaits_standing_order { ", awaits a standing order" } else { "" };
+        let state = format!("{}{answer}{order}{}", job.state, if job.alert.is_some() { " (ALERT)" } else { "" });
         let bytes = job.bytes.map(|bytes| bytes.to_string()).unwrap_or_default();
         [
             job.job.to_string(),

@@ -3,6 +3,7 @@
 //! Each command has a file. It turns its arguments into a request for `waybill_api`, and prints the answer.
 
 mod cancel;
+mod cancel_many;
 mod correct;
 mod create;
 mod decide;
@@ -48,9 +49,10 @@ Exit code 0: explained; 3: no such job.")]
     /// Print all that is recorded about a job, with its evidence, as JSON.
     #[command(after_help = "Example:\n  waybill job history 018f… > history.json")]
     History(OneJob),
-    /// Follow a job until its outcome is settled.
+    /// Follow a job until the outcome of its delivery is settled.
     ///
-    /// Prints each event as it happens. If the outcome is unknown, it continues until evidence settles it, or until only a person can,
+    /// Prints each event as it happens, and goes on with a replacement, also one that a standing order is about to create.
+    /// If the outcome is unknown, it continues until evidence settles it, or until only a person can,
     /// because the partner refused the file.
     #[command(after_help = "Example:\n  waybill job watch 018f… --tenant 6f1…\n\n\
 With --json, each event is one line, and the last line has the job's status.\n\
@@ -75,12 +77,22 @@ Exit code 0: changed; 3: no such job; 4: not changed, with the reason; 5: result
     )]
     Edit(edit::Edit),
     /// Cancel a job if that is still possible; the answer says what happened.
+    ///
+    /// No standing order replaces the delivery afterwards, even if it is too late or the job has already failed.
     #[command(
         after_help = "Example:\n  waybill job cancel 018f… --tenant 6f1… --as ada@example.com --reason 'wrong region'\n\n\
 Exit code 0: canceled, or asked to stop; 3: no such job; 4: too late, or it had already ended; 5: result unknown, repeat \
 with the same --request-id."
     )]
     Cancel(cancel::Cancel),
+    /// Cancel several jobs: those that you name, or those that a search shows you. Each gets its own answer.
+    #[command(
+        after_help = "Example:\n  waybill job cancel-many --search 'partner:acme since:today' --reason 'wrong prices' --as ada@example.com\n  \
+waybill job cancel-many 018f… 0190… --reason 'wrong prices' --as ada@example.com\n\n\
+Exit code 0: none of them is sent; 4: at least one may be sent or was not found, or you did not confirm; 5: at least one has no result, \
+repeat the command."
+    )]
+    CancelMany(cancel_many::CancelMany),
     /// Let an export leave that waits because it is empty or much smaller than expected.
     #[command(
         after_help = "Example:\n  waybill job approve 018f… --reason 'no orders on a holiday' --as ada@example.com\n\nExit code 0: approved; 3: no such job; 4: it does not wait for that."
@@ -137,6 +149,7 @@ impl JobCommand {
             Self::Look(command) => Box::pin(command.run(backend, output)).await,
             Self::Edit(command) => Box::pin(command.run(backend, output)).await,
             Self::Cancel(command) => Box::pin(command.run(backend, output)).await,
+            Self::CancelMany(command) => Box::pin(command.run(backend, output)).await,
             Self::Replace(command) => Box::pin(command.run(backend, output)).await,
             Self::ReplaceUnsent(command) => Box::pin(command.run(backend, output)).await,
             Self::Reconcile(command) => Box::pin(command.run(backend, output)).await,

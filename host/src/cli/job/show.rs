@@ -30,6 +30,8 @@ pub(super) async fn show(backend: &Backend, target: OneJob, output: Output) -> a
         lines.extend(shown.deadline.map(|time| format!("deadline      {time}")));
         lines.extend(shown.not_after.map(|time| format!("not after     {time}")));
         lines.extend(shown.alert.iter().map(|alert| format!("note          {alert}")));
+        let delivery = shown.delivery.as_ref().and_then(|delivery| delivery.sentence.as_ref());
+        lines.extend(delivery.map(|sentence| format!("delivery      {sentence}")));
         if let Some(answer) = &shown.answer {
             lines.push(format!("partner       {}", answer.in_few_words()));
         }
@@ -55,6 +57,6 @@ pub(super) async fn explain(backend: &Backend, target: OneJob, output: Output) -
 
 pub(super) async fn history(backend: &Backend, target: OneJob) -> anyhow::Result<Ended> {
     let history = backend.ask(&target.tenant, None, job_reads::DownloadHistory { job: target.job }).await?;
-    crate::cli::output::line(&serde_json::to_string_pretty(&history)?)?;
+    crate::cli::output::exact_line(&serde_json::to_string_pretty(&history)?)?;
     Ok(Ended::Done)
 }

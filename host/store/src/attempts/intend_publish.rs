@@ -2,7 +2,7 @@
 //!
 //! It is an update of the row, so that a takeover that waited for it looks again; a mere lock would let both commit.
 //! `Written` is the leave to send one publish. Refused: a takeover came first, the job is held back after a restore, its
-//! key is known to be delivered by now, or the fence was passed already; nothing may be sent.
+//! key is known to be delivered by now, a newer file has its name, or the fence was passed already; nothing may be sent.
 
 use uuid::Uuid;
 use waybill_rules::job::evidence::PublishForm;
@@ -57,6 +57,7 @@ pub async fn intend_publish(pool: &Pool, job: Uuid, attempt: Uuid, form: Publish
                      WHERE id = $1 AND attempt_id = $2 AND status = (SELECT 'Delivering') AND publish_intended_at IS NULL
                        AND history_is_known(id, known_system, known_timeline, false)
                        AND NOT EXISTS (SELECT FROM earlier WHERE earlier.status = 'Completed')
+                       AND (replaces_job_id IS NULL OR NOT is_overtaken(export_jobs))
                        AND NOT EXISTS (SELECT FROM deliveries AS key
                                        WHERE (key.tenant_id, key.delivery_key) = (export_jobs.tenant_id, export_jobs.delivery_key)
                                          AND key.not_after < clock_timestamp()

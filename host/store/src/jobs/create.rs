@@ -49,6 +49,8 @@ pub struct CreationDetails {
     pub origin: Option<String>,
     pub request_id: Option<String>,
     pub trace_parent: Option<String>,
+    /// Kept with the idempotency key, so that a repeated request is recognized after the destination was renamed.
+    pub destination_as_typed: Option<String>,
     pub upload: Option<waybill_rules::policy::Upload>,
     pub deadline: Option<OffsetDateTime>,
     pub not_after: Option<OffsetDateTime>,
@@ -118,7 +120,8 @@ async fn insert(
         from.trace_parent,
         from.upload.as_ref().map(|upload| upload.id),
         from.deadline,
-        from.not_after
+        from.not_after,
+        from.destination_as_typed
     )
     .fetch_one(connection)
     .await

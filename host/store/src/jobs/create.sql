@@ -3,7 +3,8 @@ WITH here AS (
     SELECT system, timeline, set_config('lock_timeout', $11, true) FROM database_history()),
 keyed AS (
     INSERT INTO idempotency_keys (tenant_id, key, operation, fingerprint, started_by, answered_at, answer)
-    SELECT $2, $9, 'create', $10, $8, clock_timestamp(), jsonb_build_object('job', $1::uuid, 'delivery_key', $7::text)
+    SELECT $2, $9, 'create', $10, $8, clock_timestamp(),
+           jsonb_build_object('job', $1::uuid, 'delivery_key', $7::text, 'destination', $3::uuid, 'destination_as_typed', $18::text)
     WHERE $9::text IS NOT NULL),
 audited AS (
     INSERT INTO audit (tenant_id, actor, action, target, origin, request_id, outcome)

@@ -14,10 +14,12 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 use uuid::Uuid;
+use waybill_rules::job::facts;
 
 use crate::database::connection::Connection;
 use crate::database::error::{StoreError, sqlstate};
 use crate::database::pools::Pool;
+use crate::database::statement::run;
 use crate::jobs::create::{self, Creation, CreationDetails, NewJob, RequestKey};
 
 const ACT: &str = "create_once";
@@ -78,17 +80,7 @@ pub async fn create_once_from(
     request: KeyedCreation,
     from: CreationDetails,
 ) -> Result<CreatedOnce, StoreError> {
-    let mut asked = Asked::of(&request);
-    // Only if there are any, so that the keys of earlier releases still match.
-    if from.upload.is_some() || from.deadline.or(from.not_after).is_some() {
-        let more = json!([
-            asked.fingerprint,
-            from.upload.as_ref().map(|upload| upload.sha256),
-            from.deadline.map(time::OffsetDateTime::unix_timestamp),
-            from.not_after.map(time::OffsetDateTime::unix_timestamp)
-        ]);
-        asked.fingerprint = Sha256::digest(more.to_string()).into();
-    }
+    let asked = Asked::with(&request, &from, from.upload.as_ref().map(|upload| upload.sha256));
     let made = Made { job: request.job.id, delivery_key: request.job.delivery_key.clone() };
     let key =
         RequestKey { key: request.idempotency_key, fingerprint: asked.fingerprint, lock_timeout: request.lock_timeout };
@@ -114,6 +106,49 @@ pub async fn created_before(pool: &Pool, request: &KeyedCreation) -> Result<Opti
     answered(pool, &Asked::of(request)).await
 }
 
+/// [`created_before`], for a request with these details and a file of this digest.
+pub async fn created_before_from(
+    pool: &Pool,
+    request: &KeyedCreation,
+    from: &CreationDetails,
+    file: Option<facts::Sha256>,
+) -> Result<Option<CreatedOnce>, StoreError> {
+    answered(pool, &Asked::with(request, from, file)).await
+}
+
+/// What is needed to compare a request with the one that has created a job under its idempotency key.
+#[derive(Debug, Clone, Copy)]
+pub struct EarlierCreation {
+    /// The destination that this name stood for then. None if that request had another name, or is from version 0.2.0.
+    pub destination: Option<Uuid>,
+    /// The size of its file; zero if it had none.
+    pub file_bytes: u64,
+}
+
+/// None if no job was created under this key.
+pub async fn earlier_creation(
+    pool: &Pool,
+    tenant: Uuid,
+    idempotency_key: &str,
+    destination_as_typed: &str,
+) -> Result<Option<EarlierCreation>, StoreError> {
+    let query = sqlx::query!(
+        r#"-- store::earlier_creation
+           SELECT CASE WHEN answer ->> 'destination_as_typed' = $4 THEN (answer ->> 'destination')::uuid END AS destination,
+                  (SELECT bytes FROM deliveries AS key JOIN uploads ON uploads.id = key.upload_id
+                   WHERE key.tenant_id = $1 AND key.delivery_key = answer ->> 'delivery_key') AS file_bytes
+           FROM idempotency_keys WHERE tenant_id = $1 AND key = $2 AND operation = $3"#,
+        tenant,
+        idempotency_key,
+        OPERATION,
+        destination_as_typed
+    );
+    Ok(run!(pool, "earlier_creation", query.fetch_optional)?.map(|row| EarlierCreation {
+        destination: row.destination,
+        file_bytes: row.file_bytes.unwrap_or(0).unsigned_abs(),
+    }))
+}
+
 async fn answered(pool: &Pool, asked: &Asked) -> Result<Option<CreatedOnce>, StoreError> {
     let mut connection = pool.acquire(ACT).await?;
     kept(&mut connection, asked).await.map_err(|error| StoreError::sort(ACT, error))
@@ -131,6 +166,21 @@ impl Asked {
     fn of(request: &KeyedCreation) -> Self {
         let job = &request.job;
         Self { tenant: job.tenant, key: request.idempotency_key.clone(), fingerprint: fingerprint(request) }
+    }
+
+    fn with(request: &KeyedCreation, from: &CreationDetails, file: Option<facts::Sha256>) -> Self {
+        let mut asked = Self::of(request);
+        // Only if there are any, so that the keys of earlier releases still match.
+        if file.is_some() || from.deadline.or(from.not_after).is_some() {
+            let more = json!([
+                asked.fingerprint,
+                file,
+                from.deadline.map(time::OffsetDateTime::unix_timestamp),
+                from.not_after.map(time::OffsetDateTime::unix_timestamp)
+            ]);
+            asked.fingerprint = Sha256::digest(more.to_string()).into();
+        }
+        asked
     }
 }
 

@@ -15,6 +15,7 @@ WITH settled AS (
           WHERE job.tenant_id = original.tenant_id AND job.delivery_key = original.delivery_key
             AND (job.status IN ('Queued', 'Running', 'Delivering', 'OutcomeUnknown')
                  OR job.id = turn_holder(job.destination_id)
+                 OR (job.status = 'Failed' AND awaits_standing_order(job) IS NOT NULL)
                  OR job.created_at > recent.since
                  OR (job.status = 'Rejected' AND job.woken_at > recent.since)
                  OR EXISTS (SELECT FROM export_attempt_events WHERE job_id = job.id AND recorded_at > recent.since)

@@ -23,18 +23,20 @@ pub(super) fn ended(job: &Job, family: &Family) -> Vec<Step> {
 
 /// The steps for what policy rejected. It ends so for good: no edit and no replacement brings it back.
 pub(super) fn rejected(job: &Job, family: &Family) -> Vec<Step> {
+    let code = job.rejection.as_ref().and_then(|rejection| rejection.get("code")).and_then(|code| code.as_str());
     if job.replaces.is_some() {
-        let fix = Step::elsewhere(
-            "Fix the reason for the rejection. Another replacement starts with the original's scope and destination: if the destination's \
-             rules reject those, change the rules first.",
-        );
-        return [fix, look_at_original(job)].into_iter().chain(replace(job, family)).collect();
+        let fix = (!matches!(code, Some("overtaken" | "delivery_canceled"))).then(|| {
+            Step::elsewhere(
+                "Fix the reason for the rejection. Another replacement starts with the original's scope and destination: if the destination's \
+                 rules reject those, change the rules first.",
+            )
+        });
+        return fix.into_iter().chain([look_at_original(job)]).chain(replace(job, family)).collect();
     }
     let used_up = format!(
         "Nothing was sent, but the delivery key {} is used up, because a rejected job can be neither edited nor replaced.",
         bounded(&job.delivery_key, KEY)
     );
-    let code = job.rejection.as_ref().and_then(|rejection| rejection.get("code")).and_then(|code| code.as_str());
     if matches!(code, Some("too_late" | "nothing_to_send")) {
         return vec![create_anew(job)];
     }

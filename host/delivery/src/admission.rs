@@ -1,0 +1,45 @@
+//! The whole decision before a claim. Every job passes it, however it was created and whatever changed since.
+
+use uuid::Uuid;
+use waybill_plugin::Served;
+use waybill_rules::policy::{self, Decision, Facts, FileTerms, Rejection};
+use waybill_store::{self as store, PolicyFacts, Pool, StoreError};
+
+/// Asks policy, and adds what depends on the served bundle or on the other jobs of the delivery.
+pub(super) async fn decide(
+    pool: &Pool,
+    job: Uuid,
+    read: &PolicyFacts,
+    facts: &Facts<'_>,
+    served: Option<&Served>,
+) -> Result<Decision, StoreError> {
+    let decision = policy::decide(facts, &read.conditions);
+    // As in policy, nothing is judged before its time: the job can still be edited.
+    if matches!(decision, Decision::Reject(_)) || !read.starts_in.is_zero() {
+        return Ok(decision);
+    }
+    let rejection = match served.and_then(|served| refused_file(read, served)) {
+        None if read.replaces.is_some() => refused_replacement(pool, job).await?,
+        rejection => rejection,
+    };
+    Ok(rejection.map_or(decision, Decision::Reject))
+}
+
+fn refused_file(read: &PolicyFacts, served: &Served) -> Option<Rejection> {
+    // The database may have a rule that this host's copy of the bundle lacks.
+    let is_forbidden = served.destination.rules.files == Some(false) || read.rules.get("files") == Some(&false.into());
+    let terms = FileTerms { takes_files: !is_forbidden, most_bytes: served.bundle.manifest.limits.output_bytes() };
+    terms.refusal(read.conditions.upload.as_ref()?.bytes)
+}
+
+/// A queued replacement is the latest job of its key, so the outlook is about it.
+async fn refused_replacement(pool: &Pool, job: Uuid) -> Result<Option<Rejection>, StoreError> {
+    let outlook = store::delivery_outlook(pool, job).await?;
+    Ok(if outlook.is_by_order && outlook.was_canceled {
+        let sentence = "A standing order created this job, and a person has canceled the delivery.".to_owned();
+        Some(Rejection { code: "delivery_canceled", sentence })
+    } else {
+        let sentence = "Its file is older than one that was sent under the same name.";
+        outlook.is_overtaken.then(|| Rejection { code: "overtaken", sentence: sentence.to_owned() })
+    })
+}

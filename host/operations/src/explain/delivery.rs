@@ -1,0 +1,174 @@
+//! The state of a whole delivery: a key with all its jobs, and the standing order that may add one.
+//!
+//! One job's state can mislead. A failed job may have a replacement that delivered the file, or be about to get one, and
+//! whoever then creates a new job sends the data twice. So everything that reports on a job also reports this.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+use waybill_rules::job::model::Job;
+use waybill_rules::job::status::{FailureReason, Status};
+use waybill_store::{NewerDelivery, OrderOutlook, OrderVerdict};
+
+use super::family::Family;
+use super::step::Step;
+use crate::action::{Action, JobRef};
+
+const NOT_TWICE: &str = "Do not create a new job or send the file another way: the partner could get it twice.";
+
+/// What has become of the delivery key that a job belongs to.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct Delivery {
+    pub state: DeliveryState,
+    /// The job of the key that this state comes from.
+    pub job: Uuid,
+    /// The number of the standing order that it awaits.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub standing_order: Option<i64>,
+    /// What the state of the job that was asked about does not tell.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub sentence: Option<String>,
+}
+
+/// If several of these apply, the first one counts.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum DeliveryState {
+    /// A job of the key is Completed.
+    Delivered,
+    /// A job of the key is Queued, Running or Delivering.
+    UnderWay,
+    /// The outcome of a job of the key is unknown.
+    Unknown,
+    /// A replacement found the file at the partner, although no job is recorded as Completed.
+    Found,
+    /// A standing order will replace the failed job, or may still do so.
+    AwaitsStandingOrder,
+    /// All its jobs have ended without delivering it, and only a person can add one.
+    NotDelivered,
+}
+
+impl DeliveryState {
+    /// True if nothing more happens unless a person acts.
+    pub const fn is_settled(self) -> bool {
+        match self {
+            Self::Delivered | Self::Found | Self::NotDelivered => true,
+            Self::UnderWay | Self::Unknown | Self::AwaitsStandingOrder => false,
+        }
+    }
+}
+
+impl Delivery {
+    pub(crate) fn of(job: &Job, family: &Family) -> Self {
+        let order = family.pending_order();
+        // Of jobs that say the same, the one that was asked about speaks, and then the newest.
+        let deciding = family.jobs().iter().min_by_key(|other| (state_of(other, family), other.id != job.id));
+        let deciding = deciding.unwrap_or(job);
+        let state = state_of(deciding, family);
+        let other = (deciding.id != job.id).then(|| of_another_job(deciding, state)).flatten();
+        let remarks = match state {
+            DeliveryState::AwaitsStandingOrder | DeliveryState::NotDelivered => {
+                [family.order().map(of_the_order), family.newer().map(of_a_newer_delivery)]
+            }
+            DeliveryState::Delivered | DeliveryState::UnderWay | DeliveryState::Unknown | DeliveryState::Found => {
+                [other, None]
+            }
+        };
+        let sentence = remarks.into_iter().flatten().reduce(|first, second| format!("{first} {second}"));
+        Self { state, job: deciding.id, standing_order: order.map(|order| order.standing_order), sentence }
+    }
+
+    /// The steps of a job's own state, without those that would send the delivery twice, and with those that it adds.
+    pub(super) fn steps(&self, job: &Job, family: &Family, mut steps: Vec<Step>) -> Vec<Step> {
+        if !matches!(job.status, Status::Failed | Status::Canceled | Status::Rejected | Status::Stopped) {
+            return steps;
+        }
+        let deciding = JobRef { tenant: job.tenant, id: self.job };
+        let goes_on = matches!(self.state, DeliveryState::UnderWay | DeliveryState::AwaitsStandingOrder);
+        // After a refusal, or with a file that nobody recorded, a new job is the way to send corrected data.
+        let may_need_new_job = matches!(self.state, DeliveryState::NotDelivered | DeliveryState::Found)
+            || (!goes_on
+                && (job.failure_reason == Some(FailureReason::OriginalDelivered) || family.answer(job).is_some()));
+        if !may_need_new_job {
+            steps.retain(|step| !matches!(step.action, Some(Action::Create { .. })));
+        }
+        if goes_on {
+            steps.insert(0, Step::new(Action::Watch(deciding), &format!("Wait for the delivery. {NOT_TWICE}")));
+        }
+        if self.state == DeliveryState::AwaitsStandingOrder {
+            let instruction = "If the file must not be sent, cancel the delivery. No standing order replaces it then.";
+            steps.push(Step::new(Action::Cancel(deciding), instruction));
+        }
+        if let Some(newer) = family.newer() {
+            for step in steps.iter_mut().filter(|step| matches!(step.action, Some(Action::Replace { .. }))) {
+                step.instruction = format!("{} {}", step.instruction, older_over_newer(newer));
+            }
+        }
+        steps
+    }
+}
+
+/// The warning for a person who replaces a delivery that a newer one has followed.
+pub(crate) fn older_over_newer(newer: &NewerDelivery) -> String {
+    format!("{} Replace this one only if the partner is to get the older file after it.", of_a_newer_delivery(newer))
+}
+
+/// What one job says about its delivery.
+fn state_of(job: &Job, family: &Family) -> DeliveryState {
+    match job.status {
+        Status::Completed => DeliveryState::Delivered,
+        Status::Queued | Status::Running | Status::Delivering => DeliveryState::UnderWay,
+        Status::OutcomeUnknown => DeliveryState::Unknown,
+        Status::Failed if family.found_the_file(job) => DeliveryState::Found,
+        Status::Failed if family.pending_order().is_some() && family.latest() == Some(job.id) => {
+            DeliveryState::AwaitsStandingOrder
+        }
+        Status::Failed | Status::Canceled | Status::Rejected | Status::Stopped => DeliveryState::NotDelivered,
+    }
+}
+
+fn of_another_job(other: &Job, state: DeliveryState) -> Option<String> {
+    let says = match state {
+        DeliveryState::Delivered => "delivered the file".to_owned(),
+        DeliveryState::UnderWay if other.stop_request.is_some() => "was asked to stop".to_owned(),
+        DeliveryState::UnderWay => format!("is {}, so the delivery goes on", other.status),
+        DeliveryState::Unknown => "may have delivered the file".to_owned(),
+        DeliveryState::Found => "found the file at the partner".to_owned(),
+        DeliveryState::AwaitsStandingOrder | DeliveryState::NotDelivered => return None,
+    };
+    let role = if other.replaces.is_some() { "The replacement" } else { "The original" };
+    Some(format!("{role} job {} {says}.", other.id))
+}
+
+fn of_the_order(OrderOutlook { standing_order, verdict }: OrderOutlook) -> String {
+    let why_not = match verdict {
+        OrderVerdict::Due => return format!("The standing order {standing_order} will replace it at its next run."),
+        OrderVerdict::Held => {
+            return format!(
+                "The standing order {standing_order} is held after a restore or failover. It may replace this delivery once a person has released it; see `waybill database show`."
+            );
+        }
+        OrderVerdict::WaitsForNewer => {
+            return format!(
+                "The standing order {standing_order} waits for a newer delivery, and replaces this one only if that one sends nothing."
+            );
+        }
+        OrderVerdict::FailedBefore => "the job failed before the order was given",
+        OrderVerdict::Canceled => "a person has canceled the delivery",
+        OrderVerdict::BuildFailed => "its file could not be built",
+        OrderVerdict::UsedUp => "it was replaced as often as the order allows",
+        OrderVerdict::TooLate => "its `not_after` has passed",
+        OrderVerdict::NotReplaceable => "it can no longer be replaced",
+        OrderVerdict::MayHaveArrived => "the partner may have a file under its name",
+        OrderVerdict::Overtaken => "an older file must not follow a newer one",
+    };
+    format!("The standing order {standing_order} does not replace it, because {why_not}.")
+}
+
+fn of_a_newer_delivery(newer: &NewerDelivery) -> String {
+    let called = newer
+        .delivery_key
+        .as_ref()
+        .map_or_else(|| "A newer delivery of another tenant".to_owned(), |key| format!("The newer delivery {key}"));
+    format!("{called} {} the same file name.", if newer.arrived { "has used" } else { "is using" })
+}

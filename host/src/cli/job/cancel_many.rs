@@ -1,0 +1,85 @@
+//! `waybill job cancel-many`: cancels exactly the jobs that were named or shown, and answers for each.
+
+use std::io::IsTerminal as _;
+
+use uuid::Uuid;
+use waybill_api::requests::bulk::{CancelEffect, CancelJobs};
+use waybill_api::requests::fields::Words;
+use waybill_rules::job::status::Role;
+
+use super::list::listed;
+use crate::cli::arguments::{By, Tenant, UsageError, words};
+use crate::cli::backend::Backend;
+use crate::cli::output::{Ended, Output};
+
+#[derive(Debug, clap::Args)]
+pub(in crate::cli) struct CancelMany {
+    /// The whole ids of the jobs, at most 500.
+    #[arg(value_name = "JOB", required_unless_present = "search", conflicts_with = "search")]
+    jobs: Vec<Uuid>,
+    /// Show the open jobs that match, as in `job list --search`, and ask before canceling them.
+    #[arg(long)]
+    search: Option<String>,
+    /// Cancel what the search finds without asking.
+    #[arg(long, requires = "search")]
+    yes: bool,
+    /// Only list the jobs.
+    #[arg(long)]
+    dry_run: bool,
+    /// The reason, for the record.
+    #[arg(long, value_name = "WORDS", value_parser = words)]
+    reason: String,
+    #[command(flatten)]
+    tenant: Tenant,
+    #[command(flatten)]
+    by: By,
+}
+
+impl CancelMany {
+    pub async fn run(self, backend: &Backend, output: Output) -> anyhow::Result<Ended> {
+        let must_ask = self.search.is_some() && !self.yes && !self.dry_run;
+        if must_ask && (output.is_json() || !std::io::stdin().is_terminal()) {
+            let advice =
+                "there is no terminal to confirm at; list the jobs with --dry-run and name their ids, or add --yes";
+            return Err(UsageError(advice.to_owned()).into());
+        }
+        let session = backend.open(Role::Api, &self.tenant, Some(&self.by)).await?;
+        let request = |previewed, dry_run| CancelJobs {
+            search: self.search.clone(),
+            time_zone: None,
+            reason: Words(self.reason.clone()),
+            previewed,
+            dry_run,
+        };
+        let mut chosen = self.search.is_none().then(|| self.jobs.clone());
+        if must_ask || self.dry_run {
+            let preview = session.call(request(chosen, true)).await?;
+            let jobs = &preview.about.jobs;
+            if !jobs.is_empty() {
+                output.say(&listed(jobs, false))?;
+            }
+            if self.dry_run || jobs.is_empty() {
+                return output.done(&preview, "");
+            }
+            output.say(&format!("{} Cancel these jobs? [y/N]", preview.sentence))?;
+            let mut answer = String::new();
+            std::io::stdin().read_line(&mut answer)?;
+            if !["y", "yes"].contains(&answer.trim().to_lowercase().as_str()) {
+                output.say("Nothing was canceled.")?;
+                return Ok(Ended::Refused);
+            }
+            chosen = Some(jobs.iter().map(|job| job.job).collect());
+        }
+        let done = session.call(request(chosen, false)).await?;
+        for one in &done.about.answers {
+            let key = one.delivery_key.as_deref().unwrap_or_default();
+            output.say(&format!("{}  {key}  {}: {}", one.job, one.outcome, one.sentence))?;
+        }
+        output.done(&done, "")?;
+        Ok(match done.about.answers.iter().map(|one| one.effect).max() {
+            Some(CancelEffect::TryAgain) => Ended::TryAgain,
+            Some(CancelEffect::Refused) => Ended::Refused,
+            Some(CancelEffect::NothingSent) | None => Ended::Done,
+        })
+    }
+}
