@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 use waybill_tests::sftp_server::{Action, Fault, When};
 
 use super::acme::{ANSWERS, Acme, KEEPS};
-use super::service::Service;
+use super::service::{Service, new_key};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_bulk_cancellation_takes_the_jobs_that_were_shown_and_answers_for_each() -> anyhow::Result<()> {
@@ -21,10 +21,16 @@ async fn a_bulk_cancellation_takes_the_jobs_that_were_shown_and_answers_for_each
     let preview = api.post("/v1/cancellations", &json!({ "search": "", "reason": "wrong", "dry_run": true }));
     let ids: Vec<&Value> = preview.json["jobs"].as_array().unwrap().iter().map(|job| &job["job"]).collect();
     let unseen = queue("unseen");
-    let confirm = || api.post("/v1/cancellations", &json!({ "search": "", "reason": "wrong", "previewed": ids }));
+    let confirmed = api.post("/v1/cancellations", &json!({ "search": "", "reason": "wrong", "previewed": ids }));
     let outcomes = json!({ &shown: "CanceledWhileQueued", &leaving: "TooLate", &failed: "AlreadyEnded" });
-    assert_eq!(confirm().is(200, &["may reach the partner", "no standing order will"]).json["outcomes"], outcomes);
-    confirm().is(200, &["Had been canceled already: 1 job."]);
+    assert_eq!(confirmed.is(200, &["may reach the partner", "no standing order will"]).json["outcomes"], outcomes);
+    // The console's form, sent as from a second tab.
+    let form = format!("reason=wrong&known={}", json!({ "previewed": ids }));
+    let rows = [">shown</a>", ">leaving</a>", ">failed</a>", "Had been canceled already: 1 job.", "note warn"];
+    api.send("POST", "/actions/job.cancel_many", &form, &[&new_key()]).is(200, &rows);
+    api.get("/jobs/cancel").is(200, &["Only the jobs below", "unseen"]);
+    let form = format!("reason=wrong&known={}", json!({ "job": failed }));
+    api.send("POST", "/actions/job.cancel", &form, &[&new_key()]).is(200, &["Done. ", "no standing order will"]);
     service.run(&format!("waybill job show {unseen}")).says(0, &["Queued"]);
     service.run("waybill audit --target shown").says(0, &[&format!("job.cancel {shown}: CanceledWhileQueued")]);
     service.run("waybill audit --target leaving").says(0, &[&format!("job.cancel {leaving}: TooLate"), "wrong"]);

@@ -56,7 +56,7 @@ async fn explain_and_wait_follow_the_key_before_and_after_its_replacement_and_af
     assert_eq!(acme.count("events WHERE type = 'job.ended' AND detail ->> 'awaits_standing_order' = '1'"), 1);
     acme.ok(r#"cp waybill.toml purge.toml; echo 'retention.history = "1s"' >>purge.toml"#);
     let purge = "waybill purge --config purge.toml --admin-url $DB";
-    acme.ok(purge);
+    acme.run(purge).says(0, &["0 jobs"]);
 
     acme.ok("waybill partner disable acme --reason later");
     let _sweeper = sweeper(&acme)?;

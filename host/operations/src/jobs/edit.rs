@@ -7,7 +7,6 @@ use waybill_rules::job::status::Status;
 use waybill_rules::policy::FileTerms;
 use waybill_store::{self as store, Edit, Pool, TermsEdit, Write};
 
-use super::create::terms_of;
 use super::read::{find, not_found};
 use crate::action::{Action, JobRef};
 use crate::destinations;
@@ -87,7 +86,8 @@ pub async fn edit(pool: &Pool, target: JobRef, request: EditRequest) -> Result<(
 
 /// Refuses a move that could only end the job, and use up its key. Policy checks the file again before the claim.
 async fn require_fitting_file(pool: &Pool, job: &Job, destination: Uuid) -> Result<(), OperationError> {
-    let terms = terms_of(pool, job.tenant, &destination.to_string()).await?;
+    // The edit itself refuses a destination that does not exist.
+    let Some(terms) = store::naming_terms(pool, job.tenant, &destination.to_string()).await? else { return Ok(()) };
     let files = FileTerms { takes_files: terms.takes_files, most_bytes: terms.output_mib.unsigned_abs() << 20 };
     let why = match store::job_conditions(pool, job.id).await?.upload {
         Some(upload) => files.refusal(upload.bytes).map(|rejection| rejection.sentence),
