@@ -88,9 +88,19 @@ impl Nats {
         })
     }
 
-    /// False also for a server without JetStream.
+    /// Whether the server answers a question about our stream. A server without JetStream does not.
+    ///
+    /// It does not ask about the account, because the library cannot read that answer from version 2.9 of the server.
     pub async fn is_usable(&self) -> bool {
-        self.ask("account", Box::pin(async { Ok(self.0.context.query_account().await?) })).await.is_ok()
+        self.ask("has_stream", Box::pin(self.has_stream())).await.is_ok()
+    }
+
+    async fn has_stream(&self) -> Result<bool, async_nats::Error> {
+        let Err(error) = self.0.context.get_stream(STREAM).await else { return Ok(true) };
+        match error.kind() {
+            GetStreamErrorKind::JetStream(said) if said.error_code() == ErrorCode::STREAM_NOT_FOUND => Ok(false),
+            _ => Err(format!("{error}; check that JetStream is on (`nats-server -js`) for this account").into()),
+        }
     }
 
     fn is_connected(&self) -> bool {
@@ -99,24 +109,25 @@ impl Nats {
 
     /// True if the stream had to be created: every wake-up that it had is lost.
     pub fn ensure_stream(&self, replicas: usize) -> BoxFuture<'_, Result<bool, BrokerError>> {
-        self.ask("ensure_stream", Box::pin(async move {
-            match self.0.context.get_stream(STREAM).await {
-                Ok(_) => return Ok(false),
-                Err(error) if matches!(error.kind(), GetStreamErrorKind::JetStream(said) if said.error_code() == ErrorCode::STREAM_NOT_FOUND) => {}
-                Err(error) => return Err(format!("{error}; check that JetStream is on (`nats-server -js`) for this account").into()),
-            }
-            let config = stream::Config {
-                name: STREAM.to_owned(),
-                subjects: vec![SUBJECTS.to_owned()],
-                retention: RetentionPolicy::WorkQueue,
-                storage: StorageType::File,
-                duplicate_window: Duration::from_mins(10),
-                num_replicas: replicas,
-                ..stream::Config::default()
-            };
-            self.0.context.create_stream(config).await?;
-            Ok(true)
-        }))
+        self.ask(
+            "ensure_stream",
+            Box::pin(async move {
+                if self.has_stream().await? {
+                    return Ok(false);
+                }
+                let config = stream::Config {
+                    name: STREAM.to_owned(),
+                    subjects: vec![SUBJECTS.to_owned()],
+                    retention: RetentionPolicy::WorkQueue,
+                    storage: StorageType::File,
+                    duplicate_window: Duration::from_mins(10),
+                    num_replicas: replicas,
+                    ..stream::Config::default()
+                };
+                self.0.context.create_stream(config).await?;
+                Ok(true)
+            }),
+        )
     }
 
     pub(crate) fn hinted(&self) -> Arc<Notify> {

@@ -146,5 +146,7 @@ async fn a_broker_without_jetstream_is_named_by_the_log_the_doctor_and_the_job()
     service.until(&format!("waybill job explain {job}"), "It is waiting for the broker").await?;
     service.run("waybill doctor | cat").says(0, &["cannot reach it", "`-js`"]);
     nats.restart().await?;
-    service.completes(1).await
+    service.completes(1).await?;
+    // A broker that works is no finding.
+    service.until("waybill doctor; echo exit $?", "exit 0").await.map(drop)
 }
