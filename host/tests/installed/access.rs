@@ -219,9 +219,13 @@ async fn people_sign_in_at_a_provider_and_get_the_roles_of_their_groups() -> any
     sign_in(&"x".repeat(188), "").says(0, &["No rule gives xxx"]);
     sign_in(&"x".repeat(189), "").says(0, &["no verified email"]);
     sign_in("unverified", "").says(0, &["no verified email"]);
+    sign_in("changed", "").says(0, &["no verified email"]);
     service.run("curl -s $(cat last)").says(0, &["did not begin in this browser"]);
     service.run("curl -s -b jar $(cat last)").says(0, &["did not confirm"]);
     sign_in("ada", "").says(0, &["<summary>ada@example.com"]);
+    for elsewhere in ["Sec-Fetch-Site: same-site", "Origin: http://sibling.localhost"] {
+        service.run(&format!("curl -s -b jar -H '{elsewhere}' -X POST {url}/logout")).says(0, &["another site"]);
+    }
     service
         .run(&format!("curl -s -b jar {url}/v1/me {url}/v1/tokens"))
         .says(0, &["\"role\":\"operator\"", "Forbidden"]);

@@ -103,7 +103,7 @@ impl Provider {
             if more.get("sub") != claims.get("sub") {
                 return Err("the user information is about another person".into());
             }
-            claims.extend(more);
+            add_user_information(&mut claims, more);
         }
         if !claims.get("email_verified").is_some_and(|verified| verified == true || verified == "true") {
             claims.remove("email");
@@ -158,6 +158,16 @@ impl Provider {
             Err(format!("it calls itself {:?}; set that as [http.oidc] issuer", found.issuer).into())
         }
     }
+}
+
+/// Adds the user information to the claims of the ID token. `email_verified` counts only for the address that came with it.
+fn add_user_information(claims: &mut Claims, mut more: Claims) {
+    match more.get("email") {
+        None => drop(more.remove("email_verified")),
+        Some(address) if claims.get("email") != Some(address) => drop(claims.remove("email_verified")),
+        Some(_) => {}
+    }
+    claims.extend(more);
 }
 
 async fn fetch<T: DeserializeOwned>(request: reqwest::RequestBuilder) -> Result<T, BoxError> {

@@ -28,6 +28,7 @@ const VERIFIER_COOKIE: &str = "waybill_sign_in";
 /// Ends the verifier of a sign-in whose token goes to `waybill login`.
 const FOR_TERMINAL: &str = ".terminal";
 const ACTION: &str = "access.sign_in";
+const FOREIGN_FORM: &str = "This form came from another site. Behind a proxy, set public_url under [http].";
 
 /// A link that signs in as an admin, once and within an hour.
 pub async fn sign_in_link(pool: &Pool, url: &str) -> Result<String, StoreError> {
@@ -68,13 +69,7 @@ pub(crate) async fn by_token(
 ) -> Result<Response, ErrorPage> {
     limit_stranger(&site, &visit)?;
     if !is_own_form(&site, &headers) {
-        return refuse(
-            &site,
-            &visit,
-            "unknown",
-            "This form came from another site. Behind a proxy, set public_url under [http].",
-        )
-        .await;
+        return refuse(&site, &visit, "unknown", FOREIGN_FORM).await;
     }
     let body = small_body(&headers, body).await?;
     let token = url::form_urlencoded::parse(&body).find(|(name, _)| name == "token").unwrap_or_default().1;
@@ -87,7 +82,7 @@ pub(crate) async fn by_token(
     Ok((set_cookie(&site, SESSION_COOKIE, token.trim(), SESSION), Redirect::to("/")).into_response())
 }
 
-/// Another site must not sign a visitor in under a name of its choice.
+/// Another site must not sign a visitor in under a name of its choice, nor sign a visitor out.
 fn is_own_form(site: &Site, headers: &HeaderMap) -> bool {
     if let Some(relation) = text(headers, "sec-fetch-site") {
         return relation == "same-origin";
@@ -181,6 +176,9 @@ pub(crate) async fn end(
     Extension(visit): Extension<Visit>,
     headers: HeaderMap,
 ) -> Result<Response, ErrorPage> {
+    if !is_own_form(&site, &headers) {
+        return Err(Problem::new(403, "Forbidden", FOREIGN_FORM).into());
+    }
     if let Some(session) = authenticate::bearer(&site, &headers).await?.filter(|session| session.valid) {
         tokens::end_session(&site.gateway.pool, session.id).await?;
         authenticate::record(&site, &visit, &session.name, "access.sign_out", "Done").await?;
