@@ -2,7 +2,8 @@
 //!
 //! This crate is the program and its public library. The work is done by the crates beside it, which ARCHITECTURE.md
 //! describes and which promise nothing to others. What is listed here keeps its path and name, whatever it is called
-//! there; nothing is exported by a glob, so that a new item of theirs stays theirs.
+//! there; no module is exported as a whole, so that a new item of theirs stays theirs. `tests/released` compiles a caller of
+//! everything here.
 
 pub mod cli;
 pub mod telemetry;
@@ -36,7 +37,11 @@ pub mod embedded {
 
 /// The worker.
 pub mod delivery {
-    pub use waybill_delivery::{Bounds, Worker, WorkerParts, keeper, policy_input};
+    pub use waybill_delivery::{Bounds, Worker, WorkerParts, policy_input};
+
+    pub mod keeper {
+        pub use waybill_delivery::keeper::{Held, Keeper, Renew, Renewal};
+    }
 
     pub mod stop_watcher {
         pub use waybill_delivery::stop_watcher::{StopRequestQuery as Asked, StopWatcher, Watched};
@@ -106,9 +111,25 @@ pub mod remote {
         About, AuxiliaryName, Check, ConnectError, CreateError, DirectoryEndpoint, Endpoint, Fence, FenceRefused,
         Finding, Journal, Names, ObjectsEndpoint, Proof, PublishPermit as Licence, Reader, RemoteError, ScratchNames,
         SecretRef, Sending, Sent, ServerFacts, ServerVisibility as Seen, Session, SessionLimits, Sessions,
-        SftpEndpoint, Shown, Standing, StoreAddress, Writer, WriterParts, check, choose_form, contradictions,
-        directory, findings, look, objects, prove, sftp,
+        SftpEndpoint, Shown, Standing, StoreAddress, Writer, WriterParts, check, choose_form, contradictions, findings,
+        look, prove,
     };
+
+    pub mod directory {
+        pub use waybill_remote::directory::Session;
+    }
+
+    pub mod objects {
+        pub use waybill_remote::objects::{Session, StoreAddress};
+    }
+
+    pub mod sftp {
+        pub use waybill_remote::sftp::{Session, host_key_fault};
+
+        pub mod normalise {
+            pub use waybill_remote::sftp::normalise::{Malformed, reply, request};
+        }
+    }
 
     pub mod gate {
         pub use waybill_remote::gate::{Call, Gate, Grant, PublishPermit as Licence, Step};
@@ -124,8 +145,27 @@ pub mod remote {
     pub mod simulated {
         pub use waybill_simulated::{
             Action, Appearance, Behaviour, Event, Fault, Gate, HardLink, Listing, Logged, No, RenameOver, RenameSteps,
-            SftpServer, SimulatedError, When, Wire, operations, packets, resolve, ssh,
+            SftpServer, SimulatedError, When, Wire, resolve,
         };
+
+        pub mod operations {
+            pub use waybill_simulated::operations::{Answer, Done, Mode, Operation};
+        }
+
+        pub mod packets {
+            pub use waybill_simulated::packets::{Request, packet, read, string};
+
+            pub mod request {
+                pub use waybill_simulated::packets::request::{
+                    ATTRS, CLOSE, DATA, EXTENDED, FSETSTAT, FSTAT, HANDLE, INIT, LSTAT, NAME, OPEN, OPENDIR, READ,
+                    READDIR, REALPATH, REMOVE, RENAME, SETSTAT, STAT, STATUS, VERSION, WRITE,
+                };
+            }
+        }
+
+        pub mod ssh {
+            pub use waybill_simulated::ssh::{Line, Opened, PASSWORD, SshServer, USER};
+        }
     }
 }
 
@@ -165,15 +205,91 @@ pub mod store {
         latest_check, list_jobs, listen_wakeups, mark_attention, migrate, open_attempts, open_earlier_attempts,
         pause_destination, policy_facts, publish_wakeup, receive_wakeups, reconcile, reconcile_by_hand, reject,
         release, release_outbox, renew, request_cancellation, request_look, resume_destination, settle_wakeup, sweep,
-        take_over, take_probe, upsert_destinations, wake_waiting, watch_stop,
+        take_probe, upsert_destinations, wake_waiting, watch_stop,
     };
+
+    pub mod take_over {
+        pub use waybill_store::take_over::{Resolution, Resolve, TakeOver, exhaust, requeue, resolve, stop};
+    }
 }
 
 /// The rules of a job.
 pub mod job {
-    pub use waybill_rules::job::{
-        contract, delivery_key, evidence, expression, facts, model, names, on_record, remedy, status, verdict,
-    };
+    pub mod contract {
+        pub use waybill_rules::job::contract::{
+            Acknowledgment, Auxiliary, Concession, Contract, PublishBy, SmallExportRule,
+        };
+    }
+
+    pub mod delivery_key {
+        pub use waybill_rules::job::delivery_key::{KeyPattern, check_delivery_key};
+    }
+
+    pub mod evidence {
+        pub use waybill_rules::job::evidence::{
+            A_VALUE, Acknowledged, Answer, AuxiliaryPut, Evidence, PublishForm, Receipt,
+        };
+    }
+
+    pub mod expression {
+        pub use waybill_rules::job::expression::{compile, why_unusable};
+    }
+
+    pub mod facts {
+        pub use waybill_rules::job::facts::{Entry, FileFacts, Found, Listing, NotASha256, Sha256};
+    }
+
+    pub mod model {
+        pub use waybill_rules::job::model::{ClaimedJob, Digests, Job, Replacement};
+    }
+
+    pub mod names {
+        pub use waybill_rules::job::names::{NameError, NamePattern, Parts, Placeholder, check_name, fold_name};
+    }
+
+    pub mod on_record {
+        pub use waybill_rules::job::on_record::{AttemptOnRecord, Folder, KeyHistory, NameHolder, Recorded};
+    }
+
+    pub mod remedy {
+        pub use waybill_rules::job::remedy::Remedy;
+    }
+
+    pub mod status {
+        pub use waybill_rules::job::status::{
+            CancellationOutcome, EDGES, EVENT_KINDS, Edge, EventKind, FailureReason, Role, Status, UnknownName,
+        };
+    }
+
+    pub mod verdict {
+        pub use waybill_rules::job::verdict::{
+            ANOTHER_FILE, Acceptance, Baseline, Before, BeforeFacts, Compared, Conclusion, Facts, FinalName, Form,
+            GONE_EARLY, Intent, Leave, Likeness, Lost, NotDeliveredProof, Others, Promises, Proof, Publish, Removal,
+            Since, Standing, Temporary, Trigger, WhyUnknown, after_removal, before_sending, conclude, conclude_own,
+            contradiction, without_fence, worth_removing,
+        };
+
+        pub mod acknowledgment {
+            pub use waybill_rules::job::verdict::acknowledgment::{
+                Before, Disregarded, ExpressionError, File, MAX_BYTES, Reader,
+            };
+        }
+
+        pub mod compare {
+            pub use waybill_rules::job::verdict::compare::{
+                OnRecord, acceptance, before, facts, form, likeness, others, publish_of_the_attempt, publish_on_record,
+                removal, since,
+            };
+        }
+
+        pub mod differences {
+            pub use waybill_rules::job::verdict::differences::{of_listing, of_report};
+        }
+
+        pub mod stricter {
+            pub use waybill_rules::job::verdict::stricter::stricter;
+        }
+    }
 }
 
 /// Whether a queued job may run.

@@ -31,6 +31,7 @@ mod token;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
+use std::sync::LazyLock;
 use std::time::Duration;
 
 use clap::{Args, CommandFactory, Parser, Subcommand};
@@ -43,9 +44,13 @@ use crate::cli::backend::Backend;
 use crate::cli::output::Ended;
 use crate::telemetry::{self, LogFormat};
 
+/// The schema tells apart builds between two releases.
+static VERSION: LazyLock<String> =
+    LazyLock::new(|| format!("{} (schema {:04})", env!("CARGO_PKG_VERSION"), waybill_store::needed_schema()));
+
 /// Deliver export files to business partners and keep a truthful record of each delivery.
 #[derive(Debug, Parser)]
-#[command(name = "waybill", version, propagate_version = true, max_term_width = 120)]
+#[command(name = "waybill", version = VERSION.as_str(), propagate_version = true, max_term_width = 120)]
 struct Cli {
     #[command(flatten)]
     common: Common,

@@ -53,7 +53,7 @@ pub use database::boundary::REREAD_WITHIN;
 pub use database::clock::clock;
 pub use database::error::StoreError;
 pub use database::found::{Found, found};
-pub use database::installation::{Installation, SchemaError, installation};
+pub use database::installation::{Installation, SchemaError, installation, needed_schema};
 pub use database::migrate::{AppliedMigration, MigrateError, Migrated, migrate};
 pub use database::passwords::set_passwords;
 pub use database::pooler::SHARED_SESSIONS;

@@ -80,7 +80,7 @@ fn tidy_files_stay_short() -> anyhow::Result<()> {
     for below in ["host", "tests", "plugins"] {
         for source in sources::files(below, "rs")? {
             let lines = source.text.lines().count();
-            if lines > LONGEST_FILE_LINES {
+            if lines > LONGEST_FILE_LINES && !source.path.starts_with("tests/released/callers") {
                 long.push(format!("{} has {lines} lines", source.path.display()));
             }
         }

@@ -32,6 +32,11 @@ pub enum SchemaError {
 const ACT: &str = "installation";
 const UNDEFINED_TABLE: &str = "42P01";
 
+/// The number of this program's last migration.
+pub fn needed_schema() -> i64 {
+    MIGRATIONS.iter().map(|migration| migration.version).max().unwrap_or_default()
+}
+
 pub async fn installation(pool: &Pool) -> Result<Installation, SchemaError> {
     read(&mut *pool.acquire(ACT).await?).await
 }
@@ -50,7 +55,7 @@ pub(crate) async fn read(connection: impl sqlx::PgExecutor<'_>) -> Result<Instal
         Err(error) if error.code() == Some(UNDEFINED_TABLE) => return Err(SchemaError::Missing),
         row => row?,
     };
-    let needed = MIGRATIONS.iter().map(|migration| migration.version).max().unwrap_or_default();
+    let needed = needed_schema();
     match row.version.zip(row.id) {
         None => Err(SchemaError::Missing),
         Some((found, _)) if found < needed => Err(SchemaError::Older { found, needed }),

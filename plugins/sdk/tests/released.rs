@@ -1,0 +1,6 @@
+//! A plugin that was written against a released version of this library still compiles. The compiler is the judge.
+
+#[allow(warnings, clippy::all, clippy::pedantic, clippy::restriction, reason = "generated code that is never run")]
+mod version_0_2_0 {
+    include!("../../../tests/released/callers/waybill_guest-0.2.0.rs");
+}

@@ -1,0 +1,19 @@
+#!/usr/bin/env bash
+# At a release: writes the outside callers of this checkout's two libraries, into tests/released/callers.
+set -euo pipefail
+cd "$(dirname "$0")/../.."
+
+[ $# -eq 1 ] || { echo "usage: $0 VERSION" >&2; exit 2; }
+# A stable rustdoc writes JSON only with this variable. Set for Cargo itself, it would have all dependencies built again.
+mkdir -p target tests/released/callers
+cat >target/rustdoc-json <<'WRAPPER'
+#!/bin/sh
+RUSTC_BOOTSTRAP=1 exec rustdoc -Zunstable-options --output-format json "$@"
+WRAPPER
+chmod +x target/rustdoc-json
+export RUSTDOC=$PWD/target/rustdoc-json
+cargo doc --release --lib --no-deps
+cargo doc --lib --no-deps -p waybill-guest --all-features
+for library in waybill waybill_guest; do
+    python3 tests/released/write_caller.py target/doc "$library" >"tests/released/callers/$library-$1.rs"
+done
