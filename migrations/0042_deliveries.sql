@@ -132,6 +132,8 @@ BEGIN
         verdict := 'may_have_arrived';
     ELSIF installation_is_held() THEN
         verdict := 'held';
+    ELSIF standing_order_is_held(failed.destination_id) THEN
+        verdict := 'not_renewed';
     ELSIF NOT is_unsent(failed) THEN
         verdict := 'may_have_arrived';
     ELSE

@@ -5,7 +5,7 @@ use waybill_operations::OperationError;
 use crate::operation::{Endpoint, Result};
 use crate::requests::{
     access, bulk, database, decisions, destinations, holds, installation, job_changes, job_reads, outbox, overview,
-    partners, replacements, schedules,
+    partners, replacements, schedules, serial,
 };
 
 /// In the order of the API's page.
@@ -25,6 +25,7 @@ pub static ENDPOINTS: &[Endpoint] = &[
     Endpoint::of::<job_reads::DownloadHistory>(),
     Endpoint::of::<job_reads::FollowEvents>(),
     Endpoint::of::<replacements::ReplaceJob>(),
+    Endpoint::of::<replacements::AdoptFile>(),
     Endpoint::of::<replacements::ReplaceUnsent>(),
     Endpoint::of::<replacements::ShowStandingOrder>(),
     Endpoint::of::<replacements::GiveStandingOrder>(),
@@ -35,8 +36,8 @@ pub static ENDPOINTS: &[Endpoint] = &[
     Endpoint::of::<destinations::PauseDestination>(),
     Endpoint::of::<destinations::EnableDestination>(),
     Endpoint::of::<destinations::ResumeDestination>(),
-    Endpoint::of::<holds::ShowSerial>(),
-    Endpoint::of::<holds::StateSerial>(),
+    Endpoint::of::<serial::ShowSerial>(),
+    Endpoint::of::<serial::StateSerial>(),
     Endpoint::of::<schedules::ListSchedules>(),
     Endpoint::of::<schedules::ResumeSchedule>(),
     Endpoint::of::<partners::ListPartners>(),

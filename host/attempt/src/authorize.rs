@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use waybill_plugin::{Built, Handed};
 use waybill_remote::{Names, Proof, Reader, Session};
+use waybill_rules::job::evidence::{Evidence, Receipt};
 use waybill_rules::job::facts::FileFacts;
 use waybill_rules::job::portable_name;
 use waybill_rules::job::status::FailureReason;
@@ -97,7 +98,14 @@ async fn list(
     };
     match seen.answer {
         Before::Go | Before::GoOver | Before::CannotTell => Ok(seen),
-        Before::FinalNameOccupied => Err(failed(FailureReason::FinalNameOccupied, seen.cause())),
+        Before::FinalNameOccupied => {
+            if place.reused {
+                // A person may adopt exactly this file, so its size and digest go on record.
+                let look = Evidence::Observation(Receipt { look: Some(seen.look.clone()), ..Receipt::default() });
+                record.append(&look).await.map_err(|error| End::Nothing { why: error.to_string() })?;
+            }
+            Err(failed(FailureReason::FinalNameOccupied, seen.cause()))
+        }
         Before::OriginalDelivered => Err(failed(FailureReason::OriginalDelivered, seen.cause())),
     }
 }

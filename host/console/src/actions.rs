@@ -32,7 +32,7 @@ fn input(visit: &Visit<'_>, route: &Route) -> Result<Map<String, Value>> {
     let known = visit.parameter("known").and_then(|known| serde_json::from_str(&known).ok());
     let mut input: Map<String, Value> =
         known.ok_or_else(|| OperationError::invalid("the form is damaged; load the page again"))?;
-    let (mut scope, mut roles) = (Vec::new(), Vec::new());
+    let (mut scope, mut roles, mut jobs) = (Vec::new(), Vec::new(), Map::new());
     for (name, value) in visit.parameters.iter().map(|(name, value)| (name.as_str(), value.trim())) {
         match (name, name.strip_prefix("scope.")) {
             ("known" | "tenant", _) => {}
@@ -46,6 +46,7 @@ fn input(visit: &Visit<'_>, route: &Route) -> Result<Map<String, Value>> {
                     pairs.ok_or_else(|| OperationError::invalid("write each parameter as name=value, one a line"))?,
                 );
             }
+            _ if name.starts_with("jobs.") => drop(jobs.insert(name.replacen("jobs.", "", 1), value.into())),
             ("roles", _) => roles.push(value),
             ("file_removed", _) => drop(input.insert(name.to_owned(), true.into())),
             ("expires_in_seconds" | "last", _) => {
@@ -53,6 +54,9 @@ fn input(visit: &Visit<'_>, route: &Route) -> Result<Map<String, Value>> {
             }
             _ => drop(input.insert(name.to_owned(), value.into())),
         }
+    }
+    if !jobs.is_empty() {
+        input.insert("jobs".to_owned(), jobs.into());
     }
     if !roles.is_empty() {
         input.insert("roles".to_owned(), roles.into());

@@ -9,7 +9,7 @@ use waybill_rules::job::status::Status;
 use waybill_store::{self as store, Found, StoreError, Write};
 
 use super::error_chain::chain;
-use super::record::JobRecord;
+use super::record::{HELD, JobRecord};
 use super::retry::until_answered;
 
 impl Fence for JobRecord {
@@ -72,7 +72,7 @@ impl JobRecord {
         } else if self.is_overtaken.load(Ordering::SeqCst) {
             Some("a newer delivery has used the same file name".to_owned())
         } else if !found.history_known {
-            Some("the job is held back after a restore or failover".to_owned())
+            Some(HELD.to_owned())
         } else if found.original == Some(Status::Completed) {
             Some("the original is recorded as Completed by now".to_owned())
         } else {

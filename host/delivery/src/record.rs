@@ -35,6 +35,9 @@ use super::retry::until_answered;
 /// How long the look of an earlier attempt is kept from others while its temporary file is removed.
 const FENCING: Duration = Duration::from_secs(120);
 
+/// Why the database refuses an attempt's writes during a hold.
+pub(crate) const HELD: &str = "the job is held back after a restore or failover";
+
 /// Lengths and bounds of this worker's attempts.
 #[derive(Debug, Clone)]
 pub struct Bounds {
@@ -133,6 +136,9 @@ impl Record for JobRecord {
                 }
                 Ok(store::Authorization::StopRecorded) => Authorization::StopRecorded,
                 Ok(store::Authorization::LeaseLapsed) => Authorization::LeaseLapsed,
+                Ok(store::Authorization::NotOwner(found)) if !found.history_known => {
+                    Authorization::Unknown { why: HELD.to_owned() }
+                }
                 Ok(store::Authorization::NotOwner(_) | store::Authorization::Absent) => Authorization::NotOwner,
                 Ok(store::Authorization::OriginalCompleted) => Authorization::OriginalCompleted,
                 Ok(store::Authorization::NameTaken { holder }) => Authorization::NameTaken { holder },
@@ -343,6 +349,9 @@ impl Record for JobRecord {
                 }
                 Terminal::NotOwner => {
                     tracing::warn!(job = %self.job, attempt = %self.attempt, why = %in_words(end), "the job was taken over; its row was left unchanged");
+                }
+                Terminal::Unwritten { why } if why == HELD => {
+                    tracing::warn!(job = %self.job, attempt = %self.attempt, key = self.key, why, saw = %in_words(end), "attempt ended; its outcome waits until the job is released");
                 }
                 Terminal::Unwritten { why } => {
                     tracing::error!(job = %self.job, attempt = %self.attempt, why, "the attempt's end could not be recorded; recovery takes over");

@@ -267,6 +267,7 @@ impl Shared {
             Decision::Reject(rejection) => {
                 let document = serde_json::to_value(&rejection).unwrap_or_default();
                 match store::reject(&self.pool, wakeup.job, read.version, document).await {
+                    Ok(Write::Refused(found)) if found.status == Status::Queued && !found.history_known => held(wakeup),
                     Ok(written) => {
                         if written.is_written() {
                             tracing::info!(job = %wakeup.job, from = "Queued", to = "Rejected", code = rejection.code, why = rejection.sentence, "rejected by policy");
@@ -359,11 +360,14 @@ impl Shared {
             }
             // Still queued on the same terms, for a reason that policy did not see: the wake-up must not be lost.
             Ok(Write::Refused(found)) if found.status == Status::Queued && found.version == version => {
-                if found.due && found.destination_enabled && found.history_known {
+                if !found.history_known {
+                    return held(wakeup);
+                }
+                if found.due && found.destination_enabled {
                     self.places.is_full(facts.destination);
                     return Next::HandBack(Duration::ZERO);
                 }
-                tracing::warn!(job = %wakeup.job, due = found.due, enabled = found.destination_enabled, history_known = found.history_known,
+                tracing::warn!(job = %wakeup.job, due = found.due, enabled = found.destination_enabled,
                     "the claim was refused and the job is still queued; trying again later");
                 Next::HandBack(LOOK_AGAIN)
             }
@@ -426,6 +430,12 @@ impl Shared {
         crate::measure::attempt_ended(&work.destination, &terminal, began.elapsed());
         tracing::debug!(job = %work.job.id, attempt = %work.job.attempt, ?terminal, "attempt finished");
     }
+}
+
+/// The acceptance wakes a held job, so the wake-up that is handed back only backs that up.
+fn held(wakeup: &Wakeup) -> Next {
+    tracing::info!(job = %wakeup.job, history_known = false, "the job is held back after a restore or failover (waybill database show)");
+    Next::HandBack(LONGEST_DEFERRAL)
 }
 
 /// What becomes of a wake-up.

@@ -40,6 +40,8 @@ pub enum Action {
     Approve(JobRef),
     /// Lets later jobs pass.
     ReleaseTurn(JobRef),
+    /// Declares that the file which this job failed on is ours to replace.
+    Adopt(JobRef),
     /// Removes the start time of this version.
     StartNow {
         #[serde(flatten)]
@@ -134,6 +136,7 @@ impl Action {
             Self::Cancel(_)
             | Self::Approve(_)
             | Self::ReleaseTurn(_)
+            | Self::Adopt(_)
             | Self::Replace { .. }
             | Self::EnableDestination { .. } => {
                 vec![Input::Reason, Input::Actor]

@@ -1,19 +1,74 @@
 //! A database that was restored or failed over: what is held back, and releasing it.
 
+use std::collections::HashSet;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
 use waybill_rules::job::status::Status;
-use waybill_store::{self as store, Acceptance, Accepted, DatabaseState, HeldJob, LossOf, Pool};
+use waybill_rules::schedule::Missed;
+use waybill_store::{
+    self as store, Acceptance, Accepted, CounterInHold, DatabaseState, HeldJob, Hold, LossOf, OrderInHold, Pool,
+};
 
 use crate::error::OperationError;
 use crate::message::Message;
+use crate::words::counted;
+
+/// Most runs that are listed for one schedule.
+const MOST_RUNS: usize = 100;
+/// Most runs or keys that one sentence names.
+const MOST_NAMED: usize = 10;
+
+/// What creates or numbers jobs by itself, and is affected by a restore or failover.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct Automation {
+    pub schedules: Vec<ScheduleInHold>,
+    pub counters: Vec<CounterInHold>,
+    pub standing_orders: Vec<OrderInHold>,
+}
+
+/// A schedule after a restore or failover.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct ScheduleInHold {
+    pub tenant: Uuid,
+    pub destination: Uuid,
+    pub destination_name: String,
+    pub name: String,
+    /// The first 100 runs that are due and have no job on record. Each may have been delivered in the time that was lost.
+    pub missed_runs: Vec<String>,
+    /// More runs are due than are listed.
+    pub more_runs: bool,
+    /// The runs would get one job together.
+    pub merged: bool,
+    /// It creates no job until a person has stated its last run.
+    pub waits: bool,
+}
+
+/// What an acceptance changes.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct Effect {
+    /// Released jobs that are queued or running.
+    pub will_be_sent: Vec<HeldJob>,
+    /// The other held jobs. They stay held, or they were interrupted and wait for evidence.
+    pub keep_waiting: Vec<HeldJob>,
+    /// Released keys that are not recorded as delivered. Your acceptance says that no replacement delivered them in the lost time.
+    pub undelivered: Vec<HeldJob>,
+    #[serde(flatten)]
+    pub automation: Automation,
+}
+
+/// One entry of [`Automation`] for people.
+pub struct AutomationLine {
+    pub tenant: Uuid,
+    pub destination: Uuid,
+    pub waits: bool,
+    pub text: String,
+}
 
 /// The database's identity, and how many jobs are held back.
 pub async fn state(pool: &Pool) -> Result<DatabaseState, OperationError> {
     Ok(store::database_state(pool).await?)
-}
-
-/// The jobs that are held back, and whether new ones will be.
-pub async fn held(pool: &Pool) -> Result<(Vec<HeldJob>, bool), OperationError> {
-    Ok((store::held_jobs(pool).await?, store::installation_is_held(pool).await?))
 }
 
 /// Records that the database was restored, which holds back every job.
@@ -21,14 +76,142 @@ pub async fn declare_restore(pool: &Pool, reason: &str, by: &str) -> Result<(), 
     Ok(store::declare_restore(pool, reason, by).await?)
 }
 
-/// The held jobs that hosts will send once this is accepted.
-pub async fn to_be_sent(pool: &Pool, of: LossOf) -> Result<Vec<HeldJob>, OperationError> {
-    let mut jobs = store::held_jobs(pool).await?;
-    jobs.retain(|held| {
-        matches!(held.status.parse(), Ok(Status::Queued | Status::Running))
-            && (matches!(of, LossOf::All { .. }) || of == LossOf::Job(held.job))
-    });
-    Ok(jobs)
+/// What the hold `before` an acceptance and the hold `after` it say about that acceptance.
+pub async fn effect(pool: &Pool, before: &Hold, after: &Hold) -> Result<Effect, OperationError> {
+    let still_held: HashSet<Uuid> = after.jobs.iter().chain(&after.undelivered).map(|held| held.job).collect();
+    let is_released = |held: &HeldJob| !still_held.contains(&held.job);
+    let (will_be_sent, keep_waiting) = before
+        .jobs
+        .iter()
+        .cloned()
+        .partition(|held| is_released(held) && matches!(held.status.parse(), Ok(Status::Queued | Status::Running)));
+    let undelivered = before.undelivered.iter().filter(|held| is_released(held)).cloned().collect();
+    Ok(Effect { will_be_sent, keep_waiting, undelivered, automation: automation(pool, before, after).await? })
+}
+
+/// What the hold `before` affects, each as it stands in the hold `after`.
+pub async fn automation(pool: &Pool, before: &Hold, after: &Hold) -> Result<Automation, OperationError> {
+    let tenants: Vec<_> = store::all_destinations(pool).await?.into_iter().map(|one| (one.id, one.tenant)).collect();
+    let mut schedules = Vec::new();
+    for state in store::schedules::list(pool, None).await? {
+        let id = (state.destination, state.schedule.name.clone());
+        let Some(&(_, tenant)) = tenants.iter().find(|(destination, _)| *destination == state.destination) else {
+            continue;
+        };
+        if !(before.installation || before.schedules.contains(&id)) {
+            continue;
+        }
+        let zone = state.schedule.zone();
+        let due =
+            state.schedule.after(state.last.unwrap_or(state.since).max(state.since)).take_while(|at| *at <= state.now);
+        let mut missed_runs: Vec<_> = due.take(MOST_RUNS + 1).map(|at| zone.rfc_3339(at)).collect();
+        let more_runs = missed_runs.len() > MOST_RUNS;
+        missed_runs.truncate(MOST_RUNS);
+        schedules.push(ScheduleInHold {
+            tenant,
+            destination: state.destination,
+            destination_name: state.destination_name,
+            waits: after.schedules.contains(&id),
+            name: id.1,
+            missed_runs,
+            more_runs,
+            merged: state.schedule.missed == Missed::Merge,
+        });
+    }
+    let counter_waited = |destination| before.counters.iter().any(|one| one.destination == destination && one.waits);
+    let order_waited =
+        |destination| before.standing_orders.iter().any(|one| one.destination == destination && one.waits);
+    Ok(Automation {
+        schedules,
+        counters: after
+            .counters
+            .iter()
+            .filter(|one| before.installation || counter_waited(one.destination))
+            .cloned()
+            .collect(),
+        standing_orders: after
+            .standing_orders
+            .iter()
+            .filter(|one| before.installation || order_waited(one.destination))
+            .cloned()
+            .collect(),
+    })
+}
+
+impl Automation {
+    /// Whether each entry waits, and what it would do.
+    pub fn lines(&self) -> Vec<AutomationLine> {
+        let schedules = self.schedules.iter().map(|one| {
+            let (destination, name) = (&one.destination_name, &one.name);
+            let (state, verb) = if one.waits {
+                (format!("waits for `waybill schedule resume {destination} {name} --last TIME`"), "would")
+            } else {
+                ("goes on".to_owned(), "will")
+            };
+            let runs = if one.missed_runs.is_empty() {
+                "No run is due.".to_owned()
+            } else {
+                let more = if one.more_runs { "more than " } else { "" };
+                let jobs = if one.merged { " in one job" } else { "" };
+                let count = counted(one.missed_runs.len() as u64, "run");
+                format!("It {verb} make up for {more}{count}{jobs}: {}.", named(&one.missed_runs))
+            };
+            let text = format!("The schedule {name} of {destination} {state}. {runs}");
+            AutomationLine { tenant: one.tenant, destination: one.destination, waits: one.waits, text }
+        });
+        let counters = self.counters.iter().map(|one| {
+            let destination = &one.destination_name;
+            let state = if one.waits {
+                format!("waits for `waybill destination serial {destination} --last NUMBER`, and so do the jobs that it numbers")
+            } else {
+                "goes on".to_owned()
+            };
+            let last = one.last.map_or_else(|| "No number is on record.".to_owned(), |last| format!("The last number on record is {last}."));
+            let text = format!("The counter of {destination} {state}. {last}");
+            AutomationLine { tenant: one.tenant, destination: one.destination, waits: one.waits, text }
+        });
+        let orders = self.standing_orders.iter().map(|one| {
+            let (destination, keys) = (&one.destination_name, named(&one.delivery_keys));
+            let state = if one.waits {
+                format!("waits for `waybill destination standing-order {destination} --times {}`", one.times)
+            } else {
+                "goes on".to_owned()
+            };
+            let keys = match (one.delivery_keys.is_empty(), one.waits) {
+                (true, _) => "It covers no failed delivery.".to_owned(),
+                (false, true) => format!("It would have replaced these keys, which are left to you: {keys}."),
+                (false, false) => format!("It will replace these keys: {keys}."),
+            };
+            let text = format!("The standing order of {destination} {state}. {keys}");
+            AutomationLine { tenant: one.tenant, destination: one.destination, waits: one.waits, text }
+        });
+        schedules.chain(counters).chain(orders).collect()
+    }
+
+    /// Sentences that count what goes on and what waits. Each begins with a space.
+    pub fn summary(&self) -> String {
+        let count = |waits: bool| {
+            let counts = [
+                (self.schedules.iter().filter(|one| one.waits == waits).count(), "schedule"),
+                (self.counters.iter().filter(|one| one.waits == waits).count(), "counter"),
+                (self.standing_orders.iter().filter(|one| one.waits == waits).count(), "standing order"),
+            ];
+            let named =
+                counts.into_iter().filter(|(count, _)| *count > 0).map(|(count, what)| counted(count as u64, what));
+            named.collect::<Vec<_>>().join(", ")
+        };
+        [("Going on", count(false)), ("Waiting for a statement of their own", count(true))]
+            .into_iter()
+            .filter(|(_, counts)| !counts.is_empty())
+            .fold(String::new(), |text, (heading, counts)| text + " " + heading + ": " + &counts + ".")
+    }
+}
+
+fn named(items: &[String]) -> String {
+    match items.split_at_checked(MOST_NAMED) {
+        Some((first, [_, ..])) => format!("{}, and so on", first.join(", ")),
+        _ => items.join(", "),
+    }
 }
 
 /// Records what was lost, and says what follows from it.
@@ -46,9 +229,9 @@ pub async fn accept(pool: &Pool, acceptance: Acceptance) -> Result<String, Opera
         (false, _) => "Interrupted deliveries stay unknown until evidence settles them.",
     };
     match store::accept_loss(pool, acceptance).await? {
-        Accepted::Recorded { system, timeline } => Ok(format!(
-            "{about} released on system {system}, timeline {timeline}{later}; hosts notice within a minute. {interrupted}"
-        )),
+        Accepted::Recorded { system, timeline } => {
+            Ok(format!("{about} released on system {system}, timeline {timeline}{later}. {interrupted}"))
+        }
         Accepted::NoSuchJob => Err(OperationError::not_found(
             "NotFound",
             Message::new(format!("there is no {about}; nothing was recorded")),

@@ -137,6 +137,14 @@ impl Examination {
             ),
             ("order_blocked", "Later jobs wait for these. Settle or replace them, or `waybill job release` them."),
             ("serial_held", "After a restore, state the last number with `waybill destination serial --last`."),
+            (
+                "standing_order_held",
+                "After a restore, these replace nothing until you give them again with `waybill destination standing-order --times`.",
+            ),
+            (
+                "unknown_file",
+                "A file that Waybill does not know has this name, so every job fails. If it may be overwritten, `waybill job adopt` it; `waybill job explain` says more.",
+            ),
             ("schedule_stuck", "`waybill schedule list` says what is wrong."),
         ]
         .map(diagnose)

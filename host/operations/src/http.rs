@@ -24,6 +24,7 @@ pub fn request(action: &Action) -> String {
         Action::Look(job) => on("POST", job, "/looks"),
         Action::Approve(job) => on("POST", job, "/approvals"),
         Action::ReleaseTurn(job) => on("POST", job, "/releases"),
+        Action::Adopt(job) => on("POST", job, "/adoptions"),
         Action::Cancel(job) => on("POST", job, "/cancellations"),
         Action::StartNow { job, .. } | Action::Edit { job, .. } => on("PATCH", job, "/terms"),
         Action::Reconcile { job, .. } => on("POST", job, "/reconciliations"),

@@ -3,6 +3,7 @@
 use uuid::Uuid;
 use waybill_api::requests::database;
 use waybill_api::requests::fields::Words;
+use waybill_operations::database::Automation;
 use waybill_operations::words::counted;
 
 use crate::cli::arguments::{By, Tenant, words};
@@ -11,7 +12,7 @@ use crate::cli::output::{Ended, Output};
 
 #[derive(Debug, clap::Subcommand)]
 pub(super) enum DatabaseCommand {
-    /// Show the database's identity, and the jobs that are held back since a restore or failover.
+    /// Show the database's identity, and all that is held back since a restore or failover.
     #[command(after_help = "Example:\n  waybill database show")]
     Show,
     /// Declare that the database was restored. Every job is then held back until you accept what was lost.
@@ -36,6 +37,8 @@ them. What happens to interrupted deliveries without a recorded publish depends 
 --fences-intact. Without it, their outcome stays unknown, because that record may be what was lost. With it, they count as not \
 delivered and may be sent again: if you are wrong, a partner gets a file twice. Use it only if no commit was lost, or after \
 asking the partners.\n\n\
+Schedules, counters and standing orders are not released: each waits for a statement of its own, which the answer names. Only \
+--standing with --fences-intact, which says that failovers lose nothing, lets them go on.\n\n\
 Exit code 0: recorded; 3: no such job; 4: the job is not held back. To see what is: waybill database show")]
     Accept(Accept),
 }
@@ -60,7 +63,7 @@ pub(super) struct Accept {
     /// Also accept later failovers of this system, because its standby is synchronous.
     #[arg(long, conflicts_with = "job")]
     standing: bool,
-    /// Only show which jobs would be sent.
+    /// Only show what would start, and what would keep waiting.
     #[arg(long)]
     dry_run: bool,
 }
@@ -77,7 +80,17 @@ impl DatabaseCommand {
                 anyhow::ensure!(!lost.trim().is_empty(), "--lost must say what was lost; nothing was recorded");
                 let request = database::AcceptLoss { job, all, lost: Words(lost), fences_intact, standing, dry_run };
                 let accepted = backend.ask(&Tenant::NONE, Some(&by), request).await?;
-                output.done(&accepted, &listed(&accepted.about.will_be_sent))
+                let effect = &accepted.about.effect;
+                let lists = [
+                    listed(&effect.will_be_sent),
+                    section(
+                        "These jobs keep waiting, for their release or for evidence:",
+                        &listed(&effect.keep_waiting),
+                    ),
+                    section("These keys are not recorded as delivered:", &listed(&effect.undelivered)),
+                    automation(&effect.automation),
+                ];
+                output.done(&accepted, &lists.concat())
             }
         }
     }
@@ -91,8 +104,12 @@ fn show(state: &database::DatabaseState, output: Output) -> anyhow::Result<Ended
         let waiting = if held.total == 0 && !on_hold {
             "no jobs".to_owned()
         } else {
+            let undelivered = section(
+                "These keys are not recorded as delivered, but may have been replaced in the time that was lost:",
+                &listed(&state.undelivered),
+            );
             format!(
-                "{} since a restore or failover: {} queued, {} running or delivering, {} with an unknown outcome{}{}\n\
+                "{} since a restore or failover: {} queued, {} running or delivering, {} with an unknown outcome{}{}{undelivered}\n\
                  Each may have been delivered: waybill job explain JOB\n\
                  To release and send them: waybill database accept --help",
                 counted(held.total.unsigned_abs(), "job"),
@@ -104,8 +121,8 @@ fn show(state: &database::DatabaseState, output: Output) -> anyhow::Result<Ended
             )
         };
         format!(
-            "system     {}\ntimeline   {}\nfailovers  {standing}\nheld back  {waiting}",
-            state.system, state.timeline
+            "system     {}\ntimeline   {}\nfailovers  {standing}\nheld back  {waiting}{}",
+            state.system, state.timeline, automation(&state.automation)
         )
     })?;
     Ok(Ended::Done)
@@ -117,4 +134,14 @@ fn listed(jobs: &[waybill_store::HeldJob]) -> String {
         format!("\n  {}  {}  {}  key {}", job.job, job.status, job.destination_name, job.delivery_key)
     };
     jobs.iter().map(line).collect()
+}
+
+fn automation(automation: &Automation) -> String {
+    let lines = automation.lines().into_iter().fold(String::new(), |text, line| text + "\n  " + &line.text);
+    section("Schedules, counters and standing orders:", &lines)
+}
+
+/// Nothing if there are no lines.
+fn section(heading: &str, lines: &str) -> String {
+    if lines.is_empty() { String::new() } else { format!("\n{heading}{lines}") }
 }

@@ -1,7 +1,11 @@
-//! `waybill job approve`, `job release` and `destination serial`.
+//! `waybill job approve`, `job release`, `job adopt` and `destination serial`.
 
 use waybill_api::requests::fields::Words;
-use waybill_api::requests::holds::{ApproveJob, ReleaseTurn, ShowSerial, StateSerial};
+use waybill_api::requests::holds::{ApproveJob, ReleaseTurn};
+use waybill_api::requests::replacements::AdoptFile;
+use waybill_api::requests::serial::{NumberDecision, ShowSerial, StateSerial};
+use waybill_operations::Action;
+use waybill_operations::command_line::command;
 
 use super::arguments::{By, OneJob, Tenant, words};
 use super::backend::Backend;
@@ -24,6 +28,15 @@ impl WaitingJob {
         output.done(&backend.ask(&self.target.tenant, Some(&self.by), request).await?, "")
     }
 
+    pub async fn adopt(self, backend: &Backend, output: Output) -> anyhow::Result<Ended> {
+        let request = AdoptFile { job: self.target.job, reason: Words(self.reason) };
+        let adopted = backend.ask(&self.target.tenant, Some(&self.by), request).await?;
+        output.done(
+            &adopted,
+            &format!("\n  {}", command(&Action::Replace { job: adopted.about.job, file_removed: false })),
+        )
+    }
+
     pub async fn release(self, backend: &Backend, output: Output) -> anyhow::Result<Ended> {
         let request = ReleaseTurn { job: self.target.job, reason: Words(self.reason) };
         output.done(&backend.ask(&self.target.tenant, Some(&self.by), request).await?, "")
@@ -34,9 +47,15 @@ impl WaitingJob {
 pub(super) struct Serial {
     /// The destination's name or id.
     destination: String,
-    /// The last number that may have reached the partner. This cannot be lowered afterwards.
+    /// The last number that may have reached the partner. State it again to mend a slip.
     #[arg(long, value_name = "NUMBER", requires = "reason")]
     last: Option<u32>,
+    /// An open job that keeps its number, because the partner has no file with it. Can be repeated.
+    #[arg(long, value_name = "JOB", requires = "last")]
+    keep: Vec<String>,
+    /// An open job that gets a new number, because the partner has another file with its own. Can be repeated.
+    #[arg(long, value_name = "JOB", requires = "last")]
+    renumber: Vec<String>,
     /// How you know.
     #[arg(long, value_name = "WORDS", value_parser = words, requires = "last")]
     reason: Option<String>,
@@ -48,10 +67,15 @@ pub(super) struct Serial {
 
 impl Serial {
     pub async fn run(self, backend: &Backend, output: Output) -> anyhow::Result<Ended> {
-        let Self { destination, tenant, by, last, reason } = self;
+        let Self { destination, tenant, by, last, keep, renumber, reason } = self;
+        if let Some(job) = keep.iter().find(|job| renumber.contains(job)) {
+            anyhow::bail!("the job {job} is named by both --keep and --renumber; nothing was recorded");
+        }
+        let kept = keep.into_iter().map(|job| (job, NumberDecision::Keep));
+        let jobs = kept.chain(renumber.into_iter().map(|job| (job, NumberDecision::Renumber))).collect();
         let counter = match last.zip(reason) {
             Some((last, reason)) => {
-                backend.ask(&tenant, Some(&by), StateSerial { destination, last, reason: Words(reason) }).await?
+                backend.ask(&tenant, Some(&by), StateSerial { destination, last, jobs, reason: Words(reason) }).await?
             }
             None => backend.ask(&tenant, None, ShowSerial { destination }).await?,
         };

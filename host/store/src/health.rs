@@ -82,7 +82,7 @@ pub async fn concerns(pool: &Pool, tenants: Option<&[Uuid]>) -> Result<Vec<Conce
         r#"-- store::concerns
            SELECT kind AS "kind!", tenant_id AS tenant, id AS destination, name AS destination_name, job_id AS job, subject AS "subject!"
            FROM (SELECT *, row_number() OVER (PARTITION BY kind ORDER BY job_id DESC) AS place
-                 FROM concerns JOIN destinations ON id = destination_id
+                 FROM (TABLE concerns UNION ALL TABLE awaited_statements) AS concern JOIN destinations ON id = destination_id
                  WHERE coalesce(tenant_id = ANY ($1), true)
                    -- What a standing order is about to replace needs no person.
                    AND (kind <> 'order_blocked'

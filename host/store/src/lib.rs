@@ -14,6 +14,7 @@
 //! Not promised: that a function whose future is dropped did nothing. Writes run in tasks of their own, and finish.
 
 mod access;
+pub mod adopted_files;
 mod attempts;
 mod database;
 mod destinations;
@@ -133,7 +134,9 @@ pub use restores::accept_loss::{Acceptance, Accepted, LossOf, accept_loss};
 pub use restores::close_held::close_held;
 pub use restores::database_state::{DatabaseState, HeldBack, database_state};
 pub use restores::declare_restore::declare_restore;
-pub use restores::held_jobs::{HeldJob, held_jobs, installation_is_held};
+pub use restores::hold::{
+    CounterInHold, HeldJob, Hold, OrderInHold, hold_after, installation_is_held, read_hold, standing_order_is_held,
+};
 pub use wakeups::defer::defer;
 pub use wakeups::hand_back_wakeup::hand_back_wakeup;
 pub use wakeups::publish_wakeup::{PublishedWakeup, publish_wakeup, publish_wakeups, queued_destinations};

@@ -26,7 +26,7 @@ const NEEDS: [(&str, &str); 8] = [
         "job.cancel_many job.approve job.release destination.state_serial schedule.resume job.edit job.cancel job.look destination.pause destination.enable destination.resume destination.check destination.try_query destination.search access.audit",
     ),
     ("operator*", "outbox.replay"),
-    ("replacer", "job.replace destination.replace_unsent destination.give_standing_order"),
+    ("replacer", "job.replace job.adopt destination.replace_unsent destination.give_standing_order"),
     ("reconciler", "job.reconcile job.correct"),
     ("admin*", "token.create token.list token.revoke database.restored database.accept"),
 ];

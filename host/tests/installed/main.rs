@@ -5,6 +5,7 @@
 
 mod access;
 mod acme;
+mod adoption;
 mod api;
 mod buckets;
 mod builtins;
@@ -16,6 +17,7 @@ mod costs;
 mod doors;
 mod evidence;
 mod formats;
+mod holds;
 mod lab;
 mod limits;
 mod logins;

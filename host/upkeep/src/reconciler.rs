@@ -249,7 +249,7 @@ impl Reconciler {
                 Ok(Some(to))
             }
             Write::Refused(found) => {
-                tracing::info!(job = %look.job, attempt = %look.attempt, status = %found.status, "not reconciled: it was settled elsewhere, or the grounds no longer hold");
+                tracing::info!(job = %look.job, attempt = %look.attempt, status = %found.status, held = !found.history_known, "not reconciled: it was settled elsewhere, it is held back after a restore, or the grounds no longer hold");
                 Ok(None)
             }
             Write::Absent => Ok(None),

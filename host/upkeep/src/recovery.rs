@@ -175,7 +175,7 @@ impl Recovery {
     /// True if this run took the job over.
     async fn take_over(&self, expired: &Expired, silent: &Silent) -> Result<bool, StoreError> {
         if !expired.history_known {
-            tracing::warn!(job = %expired.job, attempt = %expired.attempt, "an attempt that stopped responding is left as it is: the database may have lost commits, and someone must state what was lost (waybill database accept)");
+            tracing::debug!(job = %expired.job, attempt = %expired.attempt, "an attempt that stopped responding is left as it is: the database may have lost commits, and someone must state what was lost (waybill database accept)");
             return Ok(false);
         }
         if fenced(expired) && self.is_anothers(expired.destination).await? {

@@ -47,6 +47,7 @@ async fn guards_only() -> anyhow::Result<World> {
          DROP INDEX uq_attempt_transition, uq_attempt_claimed, uq_export_jobs_original_key;
          GRANT SELECT, INSERT, UPDATE ON export_jobs, export_attempt_events, allowed_transitions, allowed_event_kinds
              TO waybill_api, waybill_worker, waybill_dispatcher, waybill_recovery, waybill_reconciler, waybill_corrector, waybill_reader;
+         DROP TRIGGER hold_update ON export_jobs;
          GRANT INSERT, SELECT, UPDATE ON export_jobs, export_attempt_events TO waybill_owner",
     )
     .execute(&admin)

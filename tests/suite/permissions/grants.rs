@@ -13,12 +13,14 @@ const INSUFFICIENT_PRIVILEGE: &str = "42501";
 use Role::{Api, Corrector, Dispatcher, Reader, Reconciler, Recovery, Worker};
 
 /// They can only be read.
-const VIEWS: [&str; 3] = ["concerns", "destination_limits", "waiting_for_people"];
+const VIEWS: [&str; 4] = ["awaited_statements", "concerns", "destination_limits", "waiting_for_people"];
 const ALL: &[Role] = &[Api, Worker, Dispatcher, Recovery, Reconciler, Corrector, Reader];
 const BUT_DISPATCHER: &[Role] = &[Api, Worker, Recovery, Reconciler, Corrector, Reader];
 
 /// Who may read a table: every column of it, unless columns are named.
 const SELECT: &[(&str, &[Role], &str)] = &[
+    ("adopted_files", BUT_DISPATCHER, ""),
+    ("awaited_statements", BUT_DISPATCHER, ""),
     ("uploads", BUT_DISPATCHER, ""),
     ("serial_numbers", BUT_DISPATCHER, ""),
     ("turns", BUT_DISPATCHER, ""),
@@ -61,6 +63,7 @@ const SELECT: &[(&str, &[Role], &str)] = &[
 ];
 
 const INSERT: &[(&str, &[Role], &str)] = &[
+    ("adopted_files", &[Api], "destination_id name folded_name bytes sha256 seen_at reason adopted_by"),
     ("uploads", &[Api], "id in_bucket review_at"),
     ("upload_chunks", &[Api], "upload_id number content"),
     ("deliveries", &[Api], "upload_id not_after deadline"),

@@ -174,6 +174,10 @@ async fn cancel(context: &Context, job: &jobs::JobSummary, reason: &Words) -> On
 /// What a cancellation of this job would come to.
 fn expected(job: &jobs::JobSummary) -> &'static str {
     match job.status.parse() {
+        // A job that has sent nothing yet has no other alert.
+        Ok(Status::Queued | Status::Running) if job.alert.is_some() => {
+            "Held back after a restore, and would stay unchanged"
+        }
         Ok(Status::Queued) => "Queued, and would be canceled",
         Ok(Status::Running) => "Running, and would only be asked to stop",
         Ok(Status::Delivering) => "Delivering, so that it is too late",

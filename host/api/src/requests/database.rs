@@ -12,7 +12,7 @@ use super::fields::{Done, Words};
 use crate::operation::{Context, Operation, Result};
 use crate::route::{Route, Scope};
 
-/// Show the database's identity, and the jobs that are held back since a restore or failover.
+/// Show the database's identity, and all that is held back since a restore or failover.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ShowDatabase {}
@@ -27,6 +27,10 @@ pub struct DatabaseState {
     /// New jobs wait too.
     pub on_hold: bool,
     pub jobs: Vec<HeldJob>,
+    /// Keys that are not recorded as delivered, and that a forgotten replacement may have delivered.
+    pub undelivered: Vec<HeldJob>,
+    #[serde(flatten)]
+    pub automation: database::Automation,
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
@@ -44,7 +48,7 @@ impl Operation for ShowDatabase {
     const ROUTE: Route = Route { scope: Scope::Installation, ..Route::get("database.show", "/database") };
 
     async fn run(self, context: &Context) -> Result<Self::Answer> {
-        let (state, (jobs, on_hold)) = (database::state(&context.pool).await?, database::held(&context.pool).await?);
+        let (state, hold) = (database::state(&context.pool).await?, store::read_hold(&context.pool).await?);
         let held = state.held_back;
         let waiting =
             HeldCounts { queued: held.queued, owned: held.owned, unproven: held.unproven, total: held.total() };
@@ -53,8 +57,10 @@ impl Operation for ShowDatabase {
             timeline: state.timeline,
             standing: state.standing,
             waiting,
-            on_hold,
-            jobs,
+            automation: database::automation(&context.pool, &hold, &hold).await?,
+            on_hold: hold.installation,
+            jobs: hold.jobs,
+            undelivered: hold.undelivered,
         })
     }
 }
@@ -82,7 +88,8 @@ impl Operation for DeclareRestore {
 
 /// State what the database lost, and release jobs that are held back. This is final.
 ///
-/// They are sent even if they were delivered in the time that was lost.
+/// They are sent even if they were delivered in the time that was lost. Schedules, counters and standing orders each wait for
+/// a statement of their own, unless `standing` and `fences_intact` say that a failover lost nothing.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 #[expect(clippy::struct_excessive_bools, reason = "flags of a request")]
@@ -99,7 +106,7 @@ pub struct AcceptLoss {
     /// Also accept later failovers, because the standby is synchronous.
     #[serde(default)]
     pub standing: bool,
-    /// Only show which jobs would be sent.
+    /// Only show what would start, and what would keep waiting.
     #[serde(default)]
     pub dry_run: bool,
 }
@@ -107,7 +114,8 @@ pub struct AcceptLoss {
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 pub struct Acceptance {
     pub job: Option<Uuid>,
-    pub will_be_sent: Vec<HeldJob>,
+    #[serde(flatten)]
+    pub effect: database::Effect,
 }
 
 impl Operation for AcceptLoss {
@@ -124,21 +132,28 @@ impl Operation for AcceptLoss {
             (None, true, standing) => LossOf::All { standing },
             _ => return Err(OperationError::invalid("give either job or all; standing goes only with all")),
         };
-        let about = Acceptance { job: self.job, will_be_sent: database::to_be_sent(&context.pool, of).await? };
-        let count = words::counted(about.will_be_sent.len() as u64, "job");
-        if self.dry_run {
-            return Ok(Done::new("DryRun", format!("Nothing was written. {count} would be sent."), about));
-        }
+        let pool = &context.pool;
         let acceptance = store::Acceptance {
             of,
             fences_intact: self.fences_intact,
             statement: self.lost.0,
             accepted_by: context.by(),
         };
-        Ok(Done::new(
-            "Recorded",
-            format!("{} {count} will be sent.", database::accept(&context.pool, acceptance).await?),
-            about,
-        ))
+        let (before, after) = (store::read_hold(pool).await?, store::hold_after(pool, &acceptance).await?);
+        let effect = database::effect(pool, &before, &after).await?;
+        let (outcome, recorded, will) = if self.dry_run {
+            ("DryRun", "Nothing was written.".to_owned(), "would")
+        } else {
+            ("Recorded", database::accept(pool, acceptance).await?, "will")
+        };
+        let sent = words::counted(effect.will_be_sent.len() as u64, "job");
+        let undelivered = match effect.undelivered.len() as u64 {
+            0 => String::new(),
+            keys => {
+                format!(" {} {will} count as not replaced in the lost time.", words::counted(keys, "undelivered key"))
+            }
+        };
+        let sentence = format!("{recorded} {sent} {will} be sent.{undelivered}{}", effect.automation.summary());
+        Ok(Done::new(outcome, sentence, Acceptance { job: self.job, effect }))
     }
 }

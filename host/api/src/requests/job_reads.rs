@@ -163,7 +163,7 @@ impl Operation for JobEvents {
             settled: status.is_terminal() && status != Status::OutcomeUnknown,
             delivery: record.delivery(),
             waits_for_a_person: record.waits_for_a_person(),
-            held: record.held,
+            held: record.held || record.key_in_doubt(),
             looking: record
                 .later_looks()
                 .is_some_and(|looks| matches!(looks.next, store::ComingLook::Due | store::ComingLook::UnderWay)),

@@ -15,3 +15,4 @@ pub mod overview;
 pub mod partners;
 pub mod replacements;
 pub mod schedules;
+pub mod serial;

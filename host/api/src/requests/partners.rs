@@ -148,7 +148,10 @@ pub struct SearchDestination {
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 pub struct Search {
     pub job: Uuid,
+    /// Names that show the job's key.
     pub found: Vec<String>,
+    /// Where final names do not show the key: the files that are there. They may be of any delivery.
+    pub of_any_key: Vec<String>,
 }
 
 impl Operation for SearchDestination {
@@ -164,11 +167,19 @@ impl Operation for SearchDestination {
             return Err(OperationError::invalid(format!("the job goes to the destination {}", job.destination)));
         }
         let found = jobs::look_for_held(&context.bundles().await?, &job).await?;
-        let sentence = if found.is_empty() {
+        let sentence = if !found.of_the_key.is_empty() {
+            format!("These names at the partner fit its key: {}.", found.of_the_key.join(", "))
+        } else if found.names_show_the_key {
             "No name at the partner fits its key; they may have taken the file.".to_owned()
         } else {
-            format!("These names at the partner fit its key: {}.", found.join(", "))
+            let there = match found.of_any_key.as_slice() {
+                [] => "No such file is there now.".to_owned(),
+                names => format!("These files are there, and may be of any delivery: {}.", names.join(", ")),
+            };
+            format!(
+                "This partner's file names do not show the key, so only the partner or a file's content can tell whether this job was delivered. {there}"
+            )
         };
-        Ok(Done::new("Looked", sentence, Search { job: job.id, found }))
+        Ok(Done::new("Looked", sentence, Search { job: job.id, found: found.of_the_key, of_any_key: found.of_any_key }))
     }
 }

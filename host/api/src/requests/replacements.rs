@@ -68,6 +68,34 @@ impl Operation for ReplaceJob {
     }
 }
 
+/// Adopt the file that a job found under its reused name, so that the next delivery replaces it.
+///
+/// Use it after a restore, or when moving from another tool. It needs `overwrites_last` in the contract, and sends nothing.
+/// Jobs that failed on the file can then be replaced.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct AdoptFile {
+    /// The id of a job that failed as `FinalNameOccupied`, or its beginning.
+    pub job: String,
+    /// Whose file it is, and why it may be overwritten.
+    pub reason: Words,
+}
+
+impl Operation for AdoptFile {
+    type Answer = Done<jobs::AdoptedFile>;
+    const ROUTE: Route = Route::post("job.adopt", "/jobs/{job}/adoptions", AccessRole::Replacer);
+
+    async fn run(self, context: &Context) -> Result<Self::Answer> {
+        let file = jobs::adopt(&context.pool, context.job(&self.job).await?, &context.by(), &self.reason.0).await?;
+        let sentence = format!(
+            "The file {} ({} bytes) is adopted: the next delivery overwrites it, unless it has changed by then. Nothing was \
+             sent. If this job's delivery is still needed, replace the job.",
+            file.name, file.bytes
+        );
+        Ok(Done::new("Adopted", sentence, file))
+    }
+}
+
 /// Replace all failed jobs of a destination of which nothing can have reached the partner.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -104,7 +132,12 @@ impl Operation for ReplaceUnsent {
         let jobs = jobs::replace_unsent(&context.pool, context.tenant, &request).await?;
         let count = words::counted(jobs.iter().filter(|one| one.refused.is_none()).count() as u64, "job");
         let (outcome, done) = if dry_run { ("DryRun", "would be replaced") } else { ("Created", "replaced") };
-        Ok(Done::new(outcome, format!("{count} {done}."), Replacements { jobs }))
+        let held = if store::installation_is_held(&context.pool).await? {
+            " Failed jobs that are held back after a restore are left out; see `waybill database show`."
+        } else {
+            ""
+        };
+        Ok(Done::new(outcome, format!("{count} {done}.{held}"), Replacements { jobs }))
     }
 }
 
@@ -174,5 +207,16 @@ async fn order_in_force(
     let times = words::counted(order.times.unsigned_abs(), "time");
     let sentence =
         format!("standing order {id} of {} replaces an unsent delivery up to {times}: {}", order.by, order.reason);
-    Ok(Done::new("InForce", sentence, OrderInForce { id: Some(id), order: Some(order) }))
+    let destination = destinations::existing(&context.pool, context.tenant, destination).await?;
+    let (outcome, sentence) = if store::standing_order_is_held(&context.pool, destination).await? {
+        (
+            "Held",
+            format!(
+                "the database was restored or failed over, so nothing is replaced until this order is given again: {sentence}"
+            ),
+        )
+    } else {
+        ("InForce", sentence)
+    };
+    Ok(Done::new(outcome, sentence, OrderInForce { id: Some(id), order: Some(order) }))
 }

@@ -54,6 +54,7 @@ fn form(shown: &JobSummary, action: &Action, is_held: bool) -> Option<Form> {
         Action::Cancel(job) => Form::new::<job_changes::CancelJob>(match shown.status.as_str() { "Queued" => "Cancel the job", "Running" => "Request cancellation", _ => "Cancel the delivery" }, json!({ "job": job.id })).reason(),
         Action::Approve(job) => Form::new::<holds::ApproveJob>("Approve", json!({ "job": job.id })).reason(),
         Action::ReleaseTurn(job) => Form::new::<holds::ReleaseTurn>("Let later jobs pass", json!({ "job": job.id })).reason(),
+        Action::Adopt(job) => Form::new::<replacements::AdoptFile>("Adopt the file", json!({ "job": job.id })).reason(),
         Action::StartNow { job, version } => Form::new::<job_changes::EditJob>("Start now", json!({ "job": job.id, "if_match": job_tag(version, "Queued"), "start_now": true })),
         Action::Edit { job, version } => Form::new::<job_changes::EditJob>("Change parameters", json!({ "job": job.id, "if_match": job_tag(version, "Queued"), "scope": {} }))
             .with(html! { label { "Parameters" textarea name="scope" rows="3" { (scope_lines(shown).collect::<Vec<_>>().join("\n")) } small { "name=value, one a line." } } }),

@@ -15,7 +15,7 @@ use crate::widgets::text::{duration, number, prose};
 use crate::widgets::{badge, card};
 
 /// The most urgent first: the kind, its heading, and what it means.
-const CONCERNS: [(&str, &str, &str); 8] = [
+const CONCERNS: [(&str, &str, &str); 10] = [
     ("contradiction", "Contradiction", "A later look speaks against what is recorded."),
     ("unknown_outcomes", "Outcome unknown", "The partner may or may not have this file."),
     ("needs_attention", "Needs attention", "Its jobs wait until somebody fixes it."),
@@ -23,6 +23,8 @@ const CONCERNS: [(&str, &str, &str); 8] = [
     ("order_blocked", "Holds up others", "Later jobs wait until it is settled, replaced or released."),
     ("small_export", "Needs approval", "The export is empty, or much smaller than expected."),
     ("serial_held", "Numbers wait", "After the restore, somebody must state the last one."),
+    ("standing_order_held", "Order waits", "After the restore, somebody must give it again."),
+    ("unknown_file", "Unknown file", "It blocks every delivery until it is adopted or removed."),
     ("schedule_stuck", "Schedule waits", "A run got no job."),
 ];
 const SHOWN_OF_A_KIND: usize = 5;

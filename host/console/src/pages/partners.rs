@@ -4,10 +4,11 @@ use maud::{Markup, html};
 use serde_json::json;
 use waybill_api::requests::destinations::{ListDestinations, PauseDestination, ResumeDestination, ShowDestination};
 use waybill_api::requests::fields::Limit;
-use waybill_api::requests::holds::{ShowSerial, StateSerial};
 use waybill_api::requests::job_reads::ListJobs;
 use waybill_api::requests::partners::{CheckServer, ListPartners, TryQuery};
+use waybill_api::requests::replacements::{GiveStandingOrder, ShowStandingOrder};
 use waybill_api::requests::schedules::{ListSchedules, ResumeSchedule, ScheduleSummary};
+use waybill_api::requests::serial::{SerialCounter, ShowSerial, StateSerial};
 use waybill_operations::destination_profile::DestinationProfile;
 use waybill_operations::destinations::DISABLED;
 use waybill_operations::words::sentence;
@@ -66,6 +67,7 @@ pub(super) async fn one(visit: &Visit<'_>, typed: &str) -> Result<Page> {
     let mut schedules = visit.ask(ListSchedules { runs: None }).await?;
     schedules.retain(|one| one.destination == summary.destination);
     let counter = if profile.numbered { Some(visit.ask(ShowSerial { destination: id.clone() }).await?) } else { None };
+    let order = visit.ask(ShowStandingOrder { destination: id.clone() }).await?;
     let body = html! {
         div #partner.stack data-live {
             div.heading { h1 { (summary.name) " " (badge(&summary.status)) } div.buttons { (actions(visit, &profile)) } }
@@ -83,8 +85,13 @@ pub(super) async fn one(visit: &Visit<'_>, typed: &str) -> Result<Page> {
                     }))
                     @if let Some(counter) = counter { (card("Serial numbers", &html! {
                         p { (counter.sentence) }
-                        @if counter.outcome == "Held" {
-                            (Form::new::<StateSerial>("State the last number", json!({ "destination": id })).required("last", "Last number", "The highest that may have reached them. It cannot be lowered later.").reason().button(visit))
+                        (state_serial(&counter.about).button(visit))
+                    })) }
+                    @if let Some(given) = &order.about.order { (card("Standing order", &html! {
+                        p { (sentence(&order.sentence)) }
+                        @if order.outcome == "Held" {
+                            (Form::new::<GiveStandingOrder>("Give it again", json!({ "destination": id, "times": given.times }))
+                                .means("It then covers the jobs that fail from now on, in your name.").reason().button(visit))
                         }
                     })) }
                     (card("Bundle", &html! { dl {
@@ -138,6 +145,20 @@ fn actions(visit: &Visit<'_>, profile: &DestinationProfile) -> Markup {
         @for form in forms.iter().flatten() { (form.button(visit)) }
         a.button href=(visit.link("/new", &[("destination", &summary.destination.to_string())])) { "New job" }
     }
+}
+
+fn state_serial(counter: &SerialCounter) -> Form {
+    Form::new::<StateSerial>("State the last number", json!({ "destination": counter.destination }))
+        .required("last", "Last number", "The highest that may have reached them. State it again to mend a slip.")
+        .with(html! { @for open in &counter.in_doubt { label {
+            span { "The open delivery " code { (open.delivery_key) } " has the number " (open.serial) }
+            select name={ "jobs." (open.job) } {
+                option value="" { "Choose, if that is not above the last number" }
+                option value="keep" { "Keep it: they have no file with that number" }
+                @if open.can_be_renumbered { option value="renumber" { "Renumber it: they have another file with that number" } }
+            }
+        } } })
+        .reason()
 }
 
 fn schedule(visit: &Visit<'_>, one: &ScheduleSummary) -> Markup {

@@ -138,21 +138,25 @@ const fn may(role: AccessRole) -> &'static str {
 
 pub(super) async fn database(visit: &Visit<'_>) -> Result<Page> {
     let state = visit.ask(ShowDatabase {}).await?;
-    let rows = state.jobs.iter().map(|one| {
+    let automation = state.automation.lines();
+    let rows = state.jobs.iter().chain(&state.undelivered).map(|one| {
         [
             Cell::link(&one.delivery_key, &format!("/jobs/{}?tenant={}", one.job, one.tenant)),
+            Cell::text(&one.destination_name),
             Cell::new(&one.status, badge(&one.status)),
         ]
     });
-    let table = Table::new(["Delivery key", "Recorded as"], rows);
+    let table = Table::new(["Delivery key", "Destination", "Recorded as"], rows);
     let release = Form::new::<AcceptLoss>("Release all jobs", json!({ "all": true }))
-        .means("Every held job that is queued or running is then sent. A partner who has one already gets it twice: settle those first.")
+        .means("Every held job that is queued or running is then sent. A partner who has one already gets it twice: settle those first. Failed jobs then count as not delivered. Schedules, counters and standing orders each wait for a statement of their own.")
         .required("lost", "What was lost", "For example: 02:00 to 09:30; the partners were asked.");
     let body = html! {
         (card("State", &html! {
             @if state.on_hold || state.waiting.queued + state.waiting.owned > 0 {
                 p.note.bad { "The database was restored or failed over, and may have forgotten deliveries. Jobs wait until a person says what was lost." }
                 (release.button(visit))
+            } @else if automation.iter().any(|line| line.waits) {
+                p.note.warn { "The jobs are released, but the entries below still wait for a statement of their own." }
             } @else { p.note.good { "No restore or failover holds deliveries back." } }
             dl {
                 dt { "System" } dd { code { (state.system) } }
@@ -160,7 +164,13 @@ pub(super) async fn database(visit: &Visit<'_>) -> Result<Page> {
                 dt { "Failovers" } dd { @if state.standing { "are accepted in advance" } @else { "hold all jobs back" } }
             }
         }))
-        @if !state.jobs.is_empty() { (card("Held jobs", &table.markup(""))) (pager(visit, None)) }
+        @if !automation.is_empty() { (card("Schedules, counters and standing orders", &html! {
+            ul.rows { @for line in &automation { li {
+                div { (prose(visit, &line.text)) }
+                a.button href={ "/partners/" (line.destination) "?tenant=" (line.tenant) } { "Open the destination" }
+            } } }
+        })) }
+        @if state.jobs.len() + state.undelivered.len() > 0 { (card("Held jobs", &table.markup(""))) (pager(visit, None)) }
     };
     Ok(tab(visit, "Database", &body).with(table))
 }

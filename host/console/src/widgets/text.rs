@@ -104,6 +104,7 @@ pub fn place_of(visit: &Visit<'_>, action: &Action) -> (String, &'static str) {
         | Action::Cancel(job)
         | Action::Approve(job)
         | Action::ReleaseTurn(job)
+        | Action::Adopt(job)
         | Action::StartNow { job, .. }
         | Action::Edit { job, .. }
         | Action::Reconcile { job, .. }

@@ -15,7 +15,8 @@ use crate::error_chain::chain;
 impl JobRecord {
     pub(super) async fn read_inputs(&self, spool: &Spool) -> Result<JobInputs, End> {
         let mut inputs = JobInputs { serial: self.conditions.serial, file: None };
-        if self.conditions.order.is_some() && inputs.serial.is_none() {
+        // The claim gives the number, and a person may have taken an earlier one away just before it.
+        if self.conditions.order.is_some() {
             inputs.serial = store::job_conditions(&self.pool, self.job).await.map_err(again)?.serial;
         }
         if let Some(upload) = &self.conditions.upload {

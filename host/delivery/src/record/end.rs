@@ -11,7 +11,7 @@ use waybill_rules::job::verdict::{Conclusion, WhyUnknown};
 use waybill_rules::policy::growing_delay;
 use waybill_store::{self as store, DeliveryOutcome, Released, StoreError, Write};
 
-use super::JobRecord;
+use super::{HELD, JobRecord};
 use crate::error_chain::chain;
 use crate::retry::until_answered;
 
@@ -140,8 +140,7 @@ impl JobRecord {
             look_after: self.contract.settle.unwrap_or_default().max(self.bounds.look_after),
             acknowledgment_within,
         };
-        let was_cut =
-            |write: &Write<()>| matches!(write, Write::Refused(found) if found.is(Status::Delivering, self.attempt));
+        let was_cut = |write: &Write<()>| matches!(write, Write::Refused(found) if found.is(Status::Delivering, self.attempt) && found.history_known);
         let written = until_answered(self.lease_length, was_cut, || {
             store::finish_with_receipt(&self.pool, finish.clone(), self.receipt.get())
         })
@@ -162,6 +161,9 @@ impl JobRecord {
 fn terminal<T>(attempt: Uuid, written: Result<Write<T>, StoreError>, status: impl FnOnce(T) -> Status) -> Terminal {
     match written {
         Ok(Write::Written(value)) => Terminal::Written(status(value)),
+        Ok(Write::Refused(found)) if found.attempt == Some(attempt) && !found.history_known => {
+            Terminal::Unwritten { why: HELD.to_owned() }
+        }
         // Its line was cut before the commit. The attempt still owns the row, and recovery will find it.
         Ok(Write::Refused(found)) if found.attempt == Some(attempt) && !found.status.is_terminal() => {
             Terminal::Unwritten {

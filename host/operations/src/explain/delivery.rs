@@ -145,7 +145,7 @@ fn of_the_order(OrderOutlook { standing_order, verdict }: OrderOutlook) -> Strin
         OrderVerdict::Due => return format!("The standing order {standing_order} will replace it at its next run."),
         OrderVerdict::Held => {
             return format!(
-                "The standing order {standing_order} is held after a restore or failover. It may replace this delivery once a person has released it; see `waybill database show`."
+                "The standing order {standing_order} is held after a restore or failover. `waybill database accept --dry-run` shows whether it would replace this delivery."
             );
         }
         OrderVerdict::WaitsForNewer => {
@@ -154,6 +154,7 @@ fn of_the_order(OrderOutlook { standing_order, verdict }: OrderOutlook) -> Strin
             );
         }
         OrderVerdict::FailedBefore => "the job failed before the order was given",
+        OrderVerdict::NotRenewed => "nobody has given it again since the database was restored or failed over",
         OrderVerdict::Canceled => "a person has canceled the delivery",
         OrderVerdict::BuildFailed => "its file could not be built",
         OrderVerdict::UsedUp => "it was replaced as often as the order allows",

@@ -6,6 +6,7 @@ use time::OffsetDateTime;
 use uuid::Uuid;
 use waybill_rules::job::model::Job;
 use waybill_rules::job::status::{EventKind, FailureReason, Status};
+use waybill_store::adopted_files::BlockingFile;
 use waybill_store::{
     self as store, AttemptEvent, DeliveryOutlook, JobFilter, LARGEST_PAGE, NewerDelivery, OrderOutlook, Pool,
     StoreError,
@@ -22,6 +23,8 @@ pub struct Family {
     arrivals: Vec<Uuid>,
     /// Read only if one of them has failed.
     outlook: Option<DeliveryOutlook>,
+    /// The files under a reused name that they failed on, newest first.
+    blocking_files: Vec<BlockingFile>,
 }
 
 /// What the jobs of a key say together of one of them.
@@ -70,7 +73,8 @@ impl Family {
             events.insert(job.id, store::events_of(pool, job.id).await?);
         }
         let arrivals = store::possible_arrivals(pool, job.id).await?.iter().map(|arrival| arrival.job).collect();
-        Ok(Self { jobs, events, arrivals, outlook })
+        let blocking_files = store::adopted_files::blocking_files(pool, job.id).await?;
+        Ok(Self { jobs, events, arrivals, outlook, blocking_files })
     }
 
     #[cfg(test)]
@@ -122,6 +126,22 @@ impl Family {
     /// True if the partner may have this job's file, so that a person can record it as delivered.
     pub fn may_have_arrived(&self, job: &Job) -> bool {
         job.publish_intended_at.is_some() || self.arrivals.contains(&job.id)
+    }
+
+    /// The file under a reused name that this job failed on.
+    pub fn blocking_file(&self, job: &Job) -> Option<&BlockingFile> {
+        self.blocking_files.iter().find(|file| file.job == job.id)
+    }
+
+    /// The last file that one of them failed on, if a person has adopted it.
+    pub fn adopted_file(&self) -> Option<&BlockingFile> {
+        self.blocking_files.first().filter(|file| file.adopted_by.is_some())
+    }
+
+    /// True if the original's state allows a replacement, or the file that it failed on was adopted.
+    pub fn is_replaceable(&self, original: &Job) -> bool {
+        original.status.is_replaceable(original.failure_reason)
+            || self.blocking_file(original).is_some_and(|file| file.adopted_by.is_some())
     }
 
     /// What happened to one of them.

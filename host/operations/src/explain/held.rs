@@ -10,6 +10,9 @@ use crate::action::{Action, Outcome};
 pub(crate) const STATUS: &str = "It is held back, and may have been delivered: the database was restored or failed over, \
                                  and may have forgotten what became of it, or of an earlier job with its key.";
 
+pub(super) const KEY_IN_DOUBT: &str = "But the database was restored or failed over since, and may have forgotten a \
+                                       replacement that delivered its key.";
+
 pub(super) fn to_the_partner(job: &Job) -> String {
     format!("\"The delivery {} may have reached you. Can you tell us whether you have it?\"", job.delivery_key)
 }
@@ -30,6 +33,23 @@ pub(super) fn steps(job: &Job) -> Vec<Step> {
     ]
 }
 
+/// For a key whose jobs have all ended without a delivery, as far as the database remembers.
+pub(super) fn steps_of_failed(original: &Job) -> Vec<Step> {
+    vec![
+        Step::new(Action::Look(original.into()), "Look for its file at the partner."),
+        Step::elsewhere("Ask the partner whether they have a file for its delivery key."),
+        Step::new(
+            Action::Reconcile { job: original.into(), attempt: None, outcome: Outcome::Completed },
+            "Record it as delivered.",
+        )
+        .when(Condition::PartnerHasFile),
+        Step::new(
+            Action::AcceptLoss,
+            "If they do not have it, release the job. It then counts as not delivered again.",
+        ),
+    ]
+}
+
 pub(crate) async fn is_held(pool: &Pool, job: &Job) -> Result<bool, StoreError> {
     Ok(!job.status.is_terminal() && history_unknown(pool, job).await?)
 }
@@ -44,6 +64,6 @@ pub(super) async fn may_have_been_replaced(pool: &Pool, job: &Job) -> Result<boo
     Ok(key_was_open && history_unknown(pool, job).await?)
 }
 
-async fn history_unknown(pool: &Pool, job: &Job) -> Result<bool, StoreError> {
+pub(crate) async fn history_unknown(pool: &Pool, job: &Job) -> Result<bool, StoreError> {
     Ok(store::found(pool, job.id).await?.is_some_and(|found| !found.history_known))
 }

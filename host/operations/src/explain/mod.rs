@@ -5,6 +5,7 @@
 //! - `queue_reason`: why a queued job waits; `partner_side`: what is recorded of the partner's answer and files;
 //!   `trigger`: the files that the partner waits for; `later_looks`: when their server is checked again; `family`: the other jobs
 //!   of the key; `delivery`: the state of the key as a whole
+//! - `held`: a job after a restore; `adoption`: a job that failed on a file that we do not know
 //! - `step`: a possible step, with its condition and consequence; `plain_text`: the layout for a terminal
 //!
 //! Only `Record::read`, `Family::read` and the functions here read from the database; the rest is pure.
@@ -12,6 +13,7 @@
 //! Every sentence says only what is recorded: never "canceled" of a job that was asked to stop, never "delivered" without the
 //! evidence that completed it, never "not delivered" without its proof.
 
+pub(crate) mod adoption;
 pub(crate) mod alert;
 mod conditions;
 mod delivery;
@@ -127,6 +129,13 @@ impl Record {
         })
     }
 
+    /// True if all jobs of its key have ended without a delivery, but a restore may have hidden a replacement.
+    pub fn key_in_doubt(&self) -> bool {
+        self.may_have_been_replaced
+            && self.purged_at.is_none()
+            && matches!(self.delivery().state, DeliveryState::NotDelivered | DeliveryState::AwaitsStandingOrder)
+    }
+
     /// Everything that happened, in order.
     pub fn timeline(&self) -> Vec<Line> {
         timeline::lines(&self.job, self.family.events(self.job.id), &self.cancellations, &self.edits)
@@ -151,7 +160,10 @@ impl Record {
         }
         let because = status_text::because(self.family.events(self.job.id));
         let status = status_text::status(&self.job, because.as_deref(), &self.queue_reason(), &self.partner);
-        conditions::remarks(&self.job, &self.conditions).fold(status, |text, remark| text + " " + &remark)
+        conditions::remarks(&self.job, &self.conditions)
+            .chain(adoption::remark(&self.job, &self.family))
+            .chain(self.key_in_doubt().then(|| held::KEY_IN_DOUBT.to_owned()))
+            .fold(status, |text, remark| text + " " + &remark)
     }
 
     /// True if it needs an approval, or the partner answered against a delivery whose outcome is not known.
@@ -230,6 +242,8 @@ impl Story {
             (purged::to_the_partner(job, &delivery), purged::steps(job, &delivery))
         } else if record.held {
             (held::to_the_partner(job), held::steps(job))
+        } else if record.key_in_doubt() {
+            (held::to_the_partner(job), held::steps_of_failed(record.family.original(job)))
         } else {
             let key = record.family.key(job);
             let is_delivered = matches!(key.beside, family::Beside::Delivered | family::Beside::Found);

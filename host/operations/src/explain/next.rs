@@ -11,6 +11,7 @@ use self::offers::{Scope, correct, create, held_up, look, look_at_original, reco
 pub(crate) use self::replacement::in_the_way;
 use self::replacement::{once_more, replace};
 use self::unsent::{create_anew, with_another_scope};
+use super::adoption;
 use super::alert::Alert;
 use super::family::Family;
 use super::partner_side::{AnswerKind, PartnerAnswer, PartnerSide, SeenKind};
@@ -239,10 +240,12 @@ fn failed(job: &Job, family: &Family, partner: &PartnerSide, corrected: bool) ->
         Some(FailureReason::NotDelivered) => {
             vec![Step::elsewhere("Fix the cause shown above, with the partner if it is on their side.")]
         }
+        Some(FailureReason::FinalNameOccupied) if family.adopted_file().is_some() => Vec::new(),
         Some(FailureReason::FinalNameOccupied) => [Step::elsewhere(
             "Find out with the partner whose file has its name. Do not delete that file: it may be the delivery.",
         )]
         .into_iter()
+        .chain(adoption::step(job, family))
         .chain(
             look(job, partner.later_looks, "Have a host check that the name is free.")
                 .map(|step| step.when(Condition::FileRemoved)),

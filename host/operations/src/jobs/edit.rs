@@ -77,7 +77,10 @@ pub async fn edit(pool: &Pool, target: JobRef, request: EditRequest) -> Result<(
     }
     match store::edit_terms(pool, terms.clone()).await {
         Ok(Edit::Answered(Write::Written(version))) => Ok((terms, version)),
-        Ok(Edit::Answered(Write::Refused(found))) => Err(not_changed(&job, &terms, found.status, found.version)),
+        Ok(Edit::Answered(Write::Refused(found))) => {
+            super::held::require_released(pool, &job).await?;
+            Err(not_changed(&job, &terms, found.status, found.version))
+        }
         Ok(Edit::Answered(Write::Absent)) => Err(not_found(target)),
         Ok(Edit::NoSuchDestination) => Err(no_such(&destination.to_string())),
         Err(error) => Err(OperationError::of_write(error, Action::Show(target))),

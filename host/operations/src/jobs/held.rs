@@ -4,17 +4,39 @@ use waybill_plugin::Manifest;
 use waybill_remote::{RemoteError, Session, SessionLimits};
 use waybill_rules::job::contract::Acknowledgment;
 use waybill_rules::job::model::Job;
-use waybill_rules::job::names::Parts;
+use waybill_rules::job::names::{NamePattern, Parts};
 use waybill_store::{self as store, Pool};
 
 use super::decision::PendingDecision;
 use crate::action::{Action, Outcome};
 use crate::bundles::Bundles;
 use crate::error::OperationError;
+use crate::explain;
 use crate::message::Message;
 
 /// Most files that are listed for one pattern.
 const MOST: usize = 20;
+
+/// What a search at the partner found.
+#[derive(Default)]
+pub struct NamesFound {
+    /// Files and answers whose names show the job's key.
+    pub of_the_key: Vec<String>,
+    /// Files whose names the job's file could have had, and so could that of another key.
+    pub of_any_key: Vec<String>,
+    /// False if the partner's final names do not tell which delivery a file is.
+    pub names_show_the_key: bool,
+}
+
+/// Refuses what the database would refuse of a held job, and says why.
+pub async fn require_released(pool: &Pool, job: &Job) -> Result<(), OperationError> {
+    if !explain::held::history_unknown(pool, job).await? {
+        return Ok(());
+    }
+    let text =
+        "The job is held back after a restore or failover, and its key may have been delivered; nothing was changed.";
+    Err(OperationError::conflict("HistoryUnknown", Message::new(text).see(Action::Explain(job.into()))))
+}
 
 pub(super) async fn close(pool: &Pool, pending: &PendingDecision, outcome: Outcome) -> Result<(), OperationError> {
     let job = &pending.record.job;
@@ -32,13 +54,15 @@ pub(super) async fn close(pool: &Pool, pending: &PendingDecision, outcome: Outco
 /// False if no restore allows it.
 pub(super) async fn try_close(pool: &Pool, pending: &PendingDecision) -> Result<bool, OperationError> {
     let job = &pending.record.job;
-    let closed = store::close_held(pool, job.tenant, job.id, job.attempt.unwrap_or_default(), &pending.decision).await;
+    // A failed attempt did not deliver the key. The nil id stands for the forgotten attempt that did.
+    let attempt = job.attempt.filter(|_| !pending.record.key_in_doubt()).unwrap_or_default();
+    let closed = store::close_held(pool, job.tenant, job.id, attempt, &pending.decision).await;
     closed.map_err(|error| OperationError::of_write(error, Action::Explain(job.into())))
 }
 
 /// The files and answers at the partner whose names fit the job's key. The record has no name for a host to look at, so
 /// this logs in by itself. Nothing is written, here or there.
-pub async fn look_for_held(bundles: &Bundles, job: &Job) -> Result<Vec<String>, OperationError> {
+pub async fn look_for_held(bundles: &Bundles, job: &Job) -> Result<NamesFound, OperationError> {
     let served = bundles.all.iter().filter(|bundle| bundle.problems.is_empty()).find_map(|bundle| {
         bundle.manifest.as_ref().zip(bundle.destinations.iter().find(|one| one.id == job.destination))
     });
@@ -61,27 +85,41 @@ pub async fn look_for_held(bundles: &Bundles, job: &Job) -> Result<Vec<String>, 
     found.map_err(|error| failed(error.to_string()))
 }
 
-async fn list(session: &Session, manifest: &Manifest, key: &str) -> Result<Vec<String>, RemoteError> {
-    let answers = manifest.contract.acknowledgment.iter().flat_map(Acknowledgment::names).map(|(_, name)| name);
-    let mut found: Vec<String> = Vec::new();
-    for pattern in [&manifest.names.final_name].into_iter().chain(answers.filter(|name| name.names_the_key())) {
-        let final_name = found
-            .first()
-            .cloned()
-            .unwrap_or_else(|| manifest.names.final_name.example(Parts { key, ..Parts::default() }));
-        let folder = pattern.folder(Parts { key, final_name: &final_name, attempt: "" }).to_string();
-        if folder.contains('*') {
-            return Err(RemoteError::NotSent {
-                why: format!("only the plugin knows which folder {folder:?} stands for"),
-            });
-        }
-        let (pattern, key) = (pattern.clone(), key.to_owned());
-        let fits = move |name: &str| pattern.matches(name, Parts { key: &key, final_name: &final_name, attempt: "" });
-        match session.list(&folder, "", MOST, fits).await {
-            Ok(entries) => found.extend(entries.into_iter().map(|entry| entry.name)),
-            Err(error) if error.says_absent() => {}
-            Err(error) => return Err(error),
+async fn list(session: &Session, manifest: &Manifest, key: &str) -> Result<NamesFound, RemoteError> {
+    let (pattern, parts) = (&manifest.names.final_name, Parts { key, ..Parts::default() });
+    let files = matching(session, pattern, key, &pattern.example(parts)).await?;
+    let mut found = NamesFound { names_show_the_key: pattern.names_the_key(), ..NamesFound::default() };
+    let final_name = files.first().cloned().unwrap_or_else(|| pattern.example(parts));
+    if found.names_show_the_key {
+        found.of_the_key = files;
+    } else {
+        found.of_any_key = files;
+    }
+    for (_, answer) in manifest.contract.acknowledgment.iter().flat_map(Acknowledgment::names) {
+        // An answer that is named after the file says no more about the key than the file's name does.
+        let shows_the_key = answer.example(Parts { key, ..Parts::default() }) != answer.example(Parts::default());
+        if shows_the_key || (found.names_show_the_key && answer.names_the_key()) {
+            found.of_the_key.extend(matching(session, answer, key, &final_name).await?);
         }
     }
     Ok(found)
+}
+
+async fn matching(
+    session: &Session,
+    pattern: &NamePattern,
+    key: &str,
+    final_name: &str,
+) -> Result<Vec<String>, RemoteError> {
+    let folder = pattern.folder(Parts { key, final_name, attempt: "" }).to_string();
+    if folder.contains('*') {
+        return Err(RemoteError::NotSent { why: format!("only the plugin knows which folder {folder:?} stands for") });
+    }
+    let (pattern, key, final_name) = (pattern.clone(), key.to_owned(), final_name.to_owned());
+    let fits = move |name: &str| pattern.matches(name, Parts { key: &key, final_name: &final_name, attempt: "" });
+    match session.list(&folder, "", MOST, fits).await {
+        Ok(entries) => Ok(entries.into_iter().map(|entry| entry.name).collect()),
+        Err(error) if error.says_absent() => Ok(Vec::new()),
+        Err(error) => Err(error),
+    }
 }

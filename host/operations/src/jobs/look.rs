@@ -13,7 +13,7 @@ use crate::{explain, words};
 pub async fn request_look(pool: &Pool, job: JobRef, by: &str) -> Result<(), OperationError> {
     let before = record(pool, job).await?;
     super::read::require_history(pool, &before.job).await?;
-    if before.held {
+    if before.held || before.key_in_doubt() {
         return Err(OperationError::conflict(
             "HistoryUnknown",
             Message::new(before.status()).see(Action::Explain(job)),

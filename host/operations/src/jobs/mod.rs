@@ -1,5 +1,6 @@
 //! What can be done with a tenant's jobs. Each file asks the store for one transition, and says what came of it.
 
+mod adopt;
 mod cancel;
 mod correct;
 mod create;
@@ -14,12 +15,13 @@ pub mod search;
 mod unsent;
 mod upload;
 
+pub use adopt::{AdoptedFile, adopt};
 pub use cancel::{CancelAnswer, CancelRequest, CanceledDelivery, cancel, cancel_one_of_many};
 pub use correct::{correct, correction_consequence};
 pub use create::{CreateRequest, create};
 pub use decision::{DecisionRequest, PendingDecision, prepare_decision};
 pub use edit::{EditRequest, StartTime, edit};
-pub use held::look_for_held;
+pub use held::{NamesFound, look_for_held, require_released};
 pub use look::request_look;
 pub use read::{JobList, JobQuery, JobSummary, find, list, list_by_id, record, resolve, show};
 pub use reconcile::{reconcile, reconciliation_consequence};

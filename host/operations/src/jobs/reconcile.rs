@@ -18,7 +18,7 @@ const LOOK_AFTER: Duration = Duration::from_mins(1);
 
 pub async fn reconcile(pool: &Pool, pending: &PendingDecision, outcome: Outcome) -> Result<(), OperationError> {
     let (job, attempt) = (&pending.record.job, pending.attempt);
-    if pending.record.held {
+    if pending.record.held || (pending.record.key_in_doubt() && job.replaces.is_none()) {
         return super::held::close(pool, pending, outcome).await;
     }
     let events = store::events_of(pool, job.id).await?;

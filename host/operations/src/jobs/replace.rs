@@ -11,6 +11,9 @@ use crate::message::Message;
 use crate::server_check::cannot_overwrite;
 use crate::{explain, words};
 
+const HELD: &str = "The database was restored or failed over, so the replacement is held back like every job. Release it only \
+                    if the partner does not have this key; see `waybill database show`.";
+
 #[derive(Debug, Clone)]
 pub struct ReplaceRequest {
     pub by: String,
@@ -62,14 +65,20 @@ async fn create(
     request: ReplaceRequest,
     mut notes: Vec<String>,
 ) -> Result<Replacement, OperationError> {
-    notes.extend(check_it_can_send(pool, job, &request).await?);
+    let family = explain::Family::read(pool, job).await?;
+    notes.extend(check_it_can_send(pool, job, &family, &request).await?);
+    notes.extend(family.adopted_file().filter(|file| file.overtaken).map(|_| explain::adoption::OVERTAKEN.to_owned()));
+    if store::installation_is_held(pool).await? {
+        notes.push(HELD.to_owned());
+    }
     notes.extend(store::delivery_outlook(pool, job.id).await?.newer.as_ref().map(explain::older_over_newer));
     let open_attempts = store::open_attempts(pool, job.tenant, original.id).await?;
     if request.cannot_upload.is_some() && !open_attempts.is_empty() {
         notes.push(format!("You state that these can no longer upload:\n{}", listed(&open_attempts)));
     }
     let (id, delivery_key) = (Uuid::now_v7(), job.delivery_key.clone());
-    let sentence = consequence(id, &delivery_key, request.overwrite_agreement.as_deref());
+    let sentence =
+        consequence(id, &delivery_key, request.overwrite_agreement.as_deref(), family.adopted_file().is_some());
     let new = NewReplacement {
         id,
         tenant: job.tenant,
@@ -88,10 +97,14 @@ async fn create(
 
 /// Refuses a replacement that is known to send nothing, or notes what the person confirmed. What the store refuses
 /// anyway is left to the store.
-async fn check_it_can_send(pool: &Pool, job: &Job, request: &ReplaceRequest) -> Result<Option<String>, OperationError> {
-    let family = explain::Family::read(pool, job).await?;
+async fn check_it_can_send(
+    pool: &Pool,
+    job: &Job,
+    family: &explain::Family,
+    request: &ReplaceRequest,
+) -> Result<Option<String>, OperationError> {
     let original = family.original(job);
-    if !original.status.is_replaceable(original.failure_reason) || family.holder(original.id).is_some() {
+    if !family.is_replaceable(original) || family.holder(original.id).is_some() {
         return Ok(None);
     }
     if request.overwrite_agreement.is_some()
@@ -107,7 +120,9 @@ async fn check_it_can_send(pool: &Pool, job: &Job, request: &ReplaceRequest) -> 
             .action(Action::CheckServer { tenant: job.tenant, destination: job.destination });
         return Err(OperationError::conflict("CannotOverwrite", message));
     }
-    let another = family.seen_file(original).filter(|seen| seen.kind == explain::SeenKind::Another);
+    let another = family
+        .seen_file(original)
+        .filter(|seen| seen.kind == explain::SeenKind::Another && family.adopted_file().is_none());
     if let Some(seen) = another.filter(|_| request.overwrite_agreement.is_none() && !request.file_removed) {
         let message = Message::new(format!(
             "{} Nothing was created. Have the partner remove it, and confirm that with ",
@@ -133,10 +148,13 @@ async fn check_it_can_send(pool: &Pool, job: &Job, request: &ReplaceRequest) -> 
     Err(OperationError::conflict("FileStillThere", message))
 }
 
-fn consequence(id: Uuid, key: &str, overwrite_agreement: Option<&str>) -> String {
+fn consequence(id: Uuid, key: &str, overwrite_agreement: Option<&str>, file_adopted: bool) -> String {
     let overwrites = match overwrite_agreement {
         Some(agreement) => {
             format!("It may overwrite a file under the final name, as agreed in {}", words::stopped(agreement))
+        }
+        None if file_adopted => {
+            "It overwrites the adopted file, or a file that we have delivered there since.".to_owned()
         }
         None => "It overwrites nothing: if a file that is not the original's has the final name, it ends as \
                  Failed/FinalNameOccupied."

@@ -115,6 +115,16 @@ Exit code 0: created; 3: no such job; 4: refused, with the reason; 5: result unk
 meantime: check, then try again."
     )]
     Replace(replace::Replace),
+    /// Adopt the file that a job found under its reused name, so that the next delivery overwrites it.
+    ///
+    /// Use this for a job that failed as `FinalNameOccupied` after a restore, or after moving from another tool. It needs
+    /// `overwrites_last` in the contract, covers only the very file that the job saw, and sends nothing. Jobs that failed on
+    /// that file can then be replaced.
+    #[command(
+        after_help = "Example:\n  waybill job adopt 018f… --reason 'the last file of our old tool' --as ada@example.com\n\n\
+Exit code 0: adopted; 3: no such job; 4: refused, with the reason."
+    )]
+    Adopt(super::holds::WaitingJob),
     /// Replace all failed jobs of a destination of which nothing can have reached the partner.
     #[command(
         after_help = "Example:\n  waybill job replace-unsent --destination acme --reason 'their disk was full' --as ada@example.com\n\n\
@@ -156,6 +166,7 @@ impl JobCommand {
             Self::Correct(command) => Box::pin(command.run(backend, output)).await,
             Self::Approve(command) => command.approve(backend, output).await,
             Self::Release(command) => command.release(backend, output).await,
+            Self::Adopt(command) => command.adopt(backend, output).await,
             Self::Show(target) => show::show(backend, target, output).await,
             Self::Explain(target) => show::explain(backend, target, output).await,
             Self::History(target) => show::history(backend, target).await,

@@ -135,7 +135,7 @@ impl Place {
 }
 
 async fn refusal(pool: &Pool, delivery: &Delivery, found: Found) -> Result<Authorization, StoreError> {
-    if !found.is(Status::Running, delivery.attempt) {
+    if !found.is(Status::Running, delivery.attempt) || !found.history_known {
         return Ok(Authorization::NotOwner(found));
     }
     if found.stop_request.is_some() {

@@ -55,7 +55,6 @@ pub async fn intend_publish(pool: &Pool, job: Uuid, attempt: Uuid, form: Publish
                      UPDATE export_jobs
                      SET publish_intended_at = clock_timestamp()
                      WHERE id = $1 AND attempt_id = $2 AND status = (SELECT 'Delivering') AND publish_intended_at IS NULL
-                       AND history_is_known(id, known_system, known_timeline, false)
                        AND NOT EXISTS (SELECT FROM earlier WHERE earlier.status = 'Completed')
                        AND (replaces_job_id IS NULL OR NOT is_overtaken(export_jobs))
                        AND NOT EXISTS (SELECT FROM deliveries AS key

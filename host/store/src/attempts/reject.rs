@@ -9,6 +9,7 @@ use crate::database::pools::Pool;
 use crate::database::write::Write;
 
 /// Rejects a queued job. Refused: it was claimed, canceled or edited meanwhile; an edit wakes it for a new evaluation.
+/// It is also refused while the job is held after a restore.
 pub async fn reject(
     pool: &Pool,
     job: Uuid,

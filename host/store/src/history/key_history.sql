@@ -59,6 +59,14 @@ SELECT seen.expected_file_name,
                             WHERE NOT accepted.fences_intact
                               AND (accepted.job_id IS NULL OR accepted.job_id = seen.id)
                               AND accepted.recorded_at >= seen.created_at)
-            ELSE false END AS "may_be_lost!"
+            ELSE false END AS "may_be_lost!",
+       seen.delivery_authorized_at AS there_since,
+       seen.id AS job
 FROM seen
-ORDER BY seen.delivery_authorized_at DESC NULLS LAST, seen.id
+UNION ALL
+-- An adopted file counts as delivered at the time when it was seen. One that could not be read has a digest that no file has.
+(SELECT name, bytes, coalesce(sha256, decode(repeat('00', 32), 'hex')), false, false, true, false, true, false, seen_at, NULL
+ FROM adopted_files
+ WHERE destination_id = (SELECT destination_id FROM place) AND folded_name = (SELECT folded_name FROM place)
+ ORDER BY seen_at DESC LIMIT 1)
+ORDER BY there_since DESC NULLS LAST, job

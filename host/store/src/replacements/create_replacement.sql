@@ -10,7 +10,8 @@ original AS (
       AND original.id = $3
       AND original.replaces_job_id IS NULL
       AND (original.status = 'OutcomeUnknown'
-           OR (original.status = 'Failed' AND original.failure_reason IN ('BuildFailed', 'AttemptsExhausted', 'NotDelivered')))
+           OR (original.status = 'Failed' AND original.failure_reason IN ('BuildFailed', 'AttemptsExhausted', 'NotDelivered'))
+           OR EXISTS (SELECT FROM blocking_file(original) WHERE adopted_by IS NOT NULL))
       AND ($7::text IS NOT NULL OR NOT EXISTS (SELECT FROM open_attempts(original.tenant_id, original.delivery_key)))
     FOR UPDATE OF original),
 created AS (

@@ -43,6 +43,8 @@ pub enum OrderVerdict {
     /// The order waits for the outcome of a newer delivery under the same file name.
     WaitsForNewer,
     FailedBefore,
+    /// The order is from before a restore or failover. Given again, it covers only later failures.
+    NotRenewed,
     Canceled,
     BuildFailed,
     UsedUp,

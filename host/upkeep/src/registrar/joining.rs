@@ -9,18 +9,29 @@ use waybill_store::{JoinedDestination, Joining, Pool, StoreError};
 
 /// A destination as it is joined into its row.
 pub(super) fn joined(bundle: &Bundle, destination: &Destination) -> serde_json::Result<JoinedDestination> {
+    let mut manifest = serde_json::to_value(&bundle.manifest)?;
+    if let Some((members, digits)) = manifest.as_object_mut().zip(serial_digits(destination)) {
+        members.insert("serial_digits".to_owned(), digits.into());
+    }
     Ok(JoinedDestination {
         id: destination.id,
         tenant: destination.tenant,
         name: destination.name.clone(),
         partner: bundle.partner.clone(),
         revision: i32::try_from(bundle.manifest.revision).unwrap_or(i32::MAX),
-        manifest: serde_json::to_value(&bundle.manifest)?,
+        manifest,
         contract: serde_json::to_value(&bundle.manifest.contract)?,
         rules: serde_json::to_value(&destination.rules)?,
         digests: serde_json::to_value(revision_digests(&bundle.manifest, destination))?,
         endpoint: destination.name_space(),
     })
+}
+
+/// The narrowest `{serial:N}` in the destination's settings. It is stored with the manifest, so that a host without the bundle
+/// can refuse a number that would fail every job.
+fn serial_digits(destination: &Destination) -> Option<u8> {
+    let placeholders = destination.settings.iter().flat_map(|(_, value)| value.split("{serial:").skip(1));
+    placeholders.filter_map(|rest| rest.split_once('}')?.0.parse().ok()).min()
 }
 
 /// Writes the destinations. A host without a worker cannot, and only learns what a worker would be told.

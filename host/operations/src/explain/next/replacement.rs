@@ -4,6 +4,7 @@ use waybill_rules::job::model::Job;
 use waybill_rules::job::status::{FailureReason, Status};
 
 use crate::action::Action;
+use crate::explain::adoption;
 use crate::explain::family::Family;
 use crate::explain::partner_side::{SeenFile, SeenKind};
 use crate::explain::step::{Consequence, Step};
@@ -17,7 +18,7 @@ pub(super) fn replace(job: &Job, family: &Family) -> Option<Step> {
         let instruction = format!("See its replacement, {}, which is {}.", holder.id, holder.status);
         return (holder.id != job.id).then(|| Step::new(Action::Explain(holder.into()), &instruction));
     }
-    if !original.status.is_replaceable(original.failure_reason) {
+    if !family.is_replaceable(original) {
         return None;
     }
     let same_scope = (job.failure_reason == Some(FailureReason::BuildFailed)).then_some(Consequence::SameScope);
@@ -30,6 +31,10 @@ pub(super) fn replace(job: &Job, family: &Family) -> Option<Step> {
         (false, false) => Consequence::FirstSending,
     };
     let action = Action::Replace { job: original.into(), file_removed: false };
+    if let Some(file) = family.adopted_file() {
+        let overwrites = if file.overtaken { adoption::OVERTAKEN } else { "It overwrites the adopted file." };
+        return Some(Step::new(action, &format!("{AGAIN} {overwrites}")).then(risk).then(same_scope));
+    }
     Some(Step::new(action, AGAIN).then(risk).then(Consequence::OverwritesNothing).then(same_scope))
 }
 

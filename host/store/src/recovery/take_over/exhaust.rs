@@ -23,7 +23,6 @@ pub async fn exhaust(pool: &Pool, take_over: TakeOver, max_attempts: i32) -> Res
                        AND job.stop_request_id IS NULL
                        AND spent_attempts(job.id, job.attempt_count) >= $3
                        AND job.lease_expires_at < clock_timestamp()
-                       AND history_is_known(job.id, job.known_system, job.known_timeline, false)
                      RETURNING job.id, job.attempt_id)
                  INSERT INTO export_attempt_events (job_id, attempt_id, kind, observed_by, recorded_at)
                  SELECT id, attempt_id, 'AttemptsExhausted', $4, clock_timestamp() FROM exhausted",

@@ -8,7 +8,6 @@ WITH requeued AS (
       AND job.stop_request_id IS NULL
       AND spent_attempts(job.id, job.attempt_count) < $3
       AND job.lease_expires_at < clock_timestamp()
-      AND history_is_known(job.id, job.known_system, job.known_timeline, false)
     RETURNING job.id, job.priority, job.woken_at),
 event AS (
     INSERT INTO export_attempt_events (job_id, attempt_id, kind, observed_by, recorded_at)

@@ -22,7 +22,6 @@ pub async fn stop(pool: &Pool, take_over: TakeOver) -> Result<Write<()>, StoreEr
                      WHERE job.id = $1 AND job.attempt_id = $2 AND job.status = 'Running'
                        AND job.stop_request_id IS NOT NULL
                        AND job.lease_expires_at < clock_timestamp()
-                       AND history_is_known(job.id, job.known_system, job.known_timeline, false)
                      RETURNING job.id, job.attempt_id)
                  INSERT INTO export_attempt_events (job_id, attempt_id, kind, observed_by, recorded_at)
                  SELECT id, attempt_id, 'StoppedByRecovery', $3, clock_timestamp() FROM stopped",

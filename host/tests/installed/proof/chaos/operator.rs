@@ -76,12 +76,21 @@ pub async fn accept_loss(world: &World) -> anyhow::Result<()> {
         anyhow::ensure!(!world.partner.has(text(&job["delivery_key"]))?, "it could not be closed: {job}");
     }
     world.api.insist("POST database/acceptances", &json!({ "all": true, "lost": "some seconds" })).await?;
-    let ours = world.api.get(&format!("destinations/{}/serial", DESTINATIONS[2])).await?["last"].as_u64();
-    let last = world.partner.numbered()?.into_iter().map(|(_, serial)| serial).chain(ours).max().unwrap();
+    let counter = world.api.get(&format!("destinations/{}/serial", DESTINATIONS[2])).await?;
+    let ours = counter["last"].as_u64();
+    // What the partner has under its own key is closed by now, so a file with an open job's number is another's.
+    let theirs: BTreeSet<_> = world.partner.numbered()?.into_iter().map(|(_, serial)| serial).collect();
+    let decide = |open: &Value| {
+        let is_taken = open["serial"].as_u64().is_some_and(|serial| theirs.contains(&serial));
+        let decision = if is_taken && open["can_be_renumbered"] == true { "renumber" } else { "keep" };
+        (text(&open["job"]).to_owned(), Value::from(decision))
+    };
+    let jobs: serde_json::Map<_, _> = counter["in_doubt"].as_array().into_iter().flatten().map(decide).collect();
+    let last = theirs.iter().copied().chain(ours).max().unwrap();
     world.notes.borrow_mut().spent.insert(last);
     world
         .api
-        .insist("PUT destinations/ordered/serial", &json!({ "last": last, "reason": "their log" }))
+        .insist("PUT destinations/ordered/serial", &json!({ "last": last, "jobs": jobs, "reason": "their log" }))
         .await
         .map(drop::<Value>)
 }

@@ -1,0 +1,197 @@
+//! Everything that waits for a person after a restore or failover: now, and as it would be after an acceptance.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+
+use super::accept_loss::{Acceptance, LossOf};
+use crate::database::connection::Connection;
+use crate::database::error::StoreError;
+use crate::database::pools::Pool;
+use crate::database::statement::run;
+
+pub struct Hold {
+    /// The loss is not accepted for all jobs yet, so new jobs are held too.
+    pub installation: bool,
+    /// The held jobs that have not ended, or whose record proves nothing.
+    pub jobs: Vec<HeldJob>,
+    /// The originals of the other held keys that are not recorded as delivered. A forgotten replacement may have delivered them.
+    pub undelivered: Vec<HeldJob>,
+    /// The destination and name of each schedule that waits for its own statement.
+    pub schedules: Vec<(Uuid, String)>,
+    /// All counters, whether they wait or not.
+    pub counters: Vec<CounterInHold>,
+    /// All standing orders that are in force, whether they wait or not.
+    pub standing_orders: Vec<OrderInHold>,
+}
+
+/// A job whose record may be behind what happened.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct HeldJob {
+    pub job: Uuid,
+    pub tenant: Uuid,
+    pub destination: Uuid,
+    pub destination_name: String,
+    pub delivery_key: String,
+    pub status: String,
+}
+
+/// A counter of serial numbers after a restore or failover.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct CounterInHold {
+    pub tenant: Uuid,
+    pub destination: Uuid,
+    pub destination_name: String,
+    /// The last number that the database knows of.
+    pub last: Option<i64>,
+    /// No job of the destination starts until a person has stated the last number.
+    pub waits: bool,
+}
+
+/// A standing order after a restore or failover.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct OrderInHold {
+    pub tenant: Uuid,
+    pub destination: Uuid,
+    pub destination_name: String,
+    /// How often it replaces one delivery at most.
+    pub times: i32,
+    /// The failed deliveries that it covers. It may have replaced them in the time that was lost.
+    pub delivery_keys: Vec<String>,
+    /// It replaces nothing until a person gives it again.
+    pub waits: bool,
+}
+
+pub async fn read_hold(pool: &Pool) -> Result<Hold, StoreError> {
+    const ACT: &str = "read_hold";
+    read(&mut *pool.acquire(ACT).await?).await.map_err(|error| StoreError::sort(ACT, error))
+}
+
+/// What would still be held after this acceptance. The acceptance is written and rolled back, so the answer comes from the
+/// rules that enforce the hold.
+pub async fn hold_after(pool: &Pool, acceptance: &Acceptance) -> Result<Hold, StoreError> {
+    const ACT: &str = "hold_after";
+    let sort = |error| StoreError::sort(ACT, error);
+    let (job, standing) = match acceptance.of {
+        LossOf::Job(job) => (Some(job), false),
+        LossOf::All { standing } => (None, standing),
+    };
+    let mut connection = pool.acquire(ACT).await?;
+    connection.begin().await.map_err(sort)?;
+    sqlx::query!(
+        "-- store::hold_after
+         INSERT INTO accepted_losses (job_id, system, timeline, standing, fences_intact, statement, accepted_by)
+         SELECT $1, system, timeline, $2, $3, 'a dry run', session_user FROM database_history()
+         WHERE $1::uuid IS NULL OR EXISTS (SELECT FROM export_jobs WHERE id = $1)",
+        job,
+        standing,
+        acceptance.fences_intact
+    )
+    .execute(&mut *connection)
+    .await
+    .map_err(sort)?;
+    let hold = read(&mut connection).await.map_err(sort)?;
+    connection.rollback().await.map_err(sort)?;
+    Ok(hold)
+}
+
+/// True from a restore or failover until it is accepted for all jobs. New jobs wait too meanwhile.
+pub async fn installation_is_held(pool: &Pool) -> Result<bool, StoreError> {
+    const ACT: &str = "installation_is_held";
+    installation(&mut *pool.acquire(ACT).await?).await.map_err(|error| StoreError::sort(ACT, error))
+}
+
+/// True if the destination's standing order replaces nothing until a person gives it again.
+pub async fn standing_order_is_held(pool: &Pool, destination: Uuid) -> Result<bool, StoreError> {
+    let query = sqlx::query_scalar!(
+        r#"-- store::standing_order_is_held
+           SELECT standing_order_is_held($1) AS "held!""#,
+        destination
+    );
+    run!(pool, "standing_order_is_held", query.fetch_one)
+}
+
+async fn read(connection: &mut Connection) -> Result<Hold, sqlx::Error> {
+    let jobs = jobs(connection).await?;
+    let mut undelivered = undelivered(connection).await?;
+    let listed: std::collections::HashSet<_> = jobs.iter().map(|held| (held.tenant, &held.delivery_key)).collect();
+    undelivered.retain(|held| !listed.contains(&(held.tenant, &held.delivery_key)));
+    Ok(Hold {
+        installation: installation(connection).await?,
+        jobs,
+        undelivered,
+        schedules: schedules(connection).await?,
+        counters: counters(connection).await?,
+        standing_orders: standing_orders(connection).await?,
+    })
+}
+
+async fn installation(connection: &mut Connection) -> Result<bool, sqlx::Error> {
+    sqlx::query_scalar!(
+        r#"-- store::installation_is_held
+           SELECT installation_is_held() AS "held!""#
+    )
+    .fetch_one(connection)
+    .await
+}
+
+async fn jobs(connection: &mut Connection) -> Result<Vec<HeldJob>, sqlx::Error> {
+    sqlx::query_as!(
+        HeldJob,
+        "-- store::held_jobs
+         SELECT job.id AS job, job.tenant_id AS tenant, job.destination_id AS destination,
+                destination.name AS destination_name, job.delivery_key, job.status
+         FROM export_jobs AS job
+         JOIN destinations AS destination ON destination.id = job.destination_id
+         WHERE job.status IN ('Queued', 'Running', 'Delivering', 'OutcomeUnknown')
+           AND (job.status <> 'OutcomeUnknown' OR job.publish_intended_at IS NULL)
+           AND NOT history_is_known(job.id, job.known_system, job.known_timeline, job.status = 'OutcomeUnknown')
+         ORDER BY destination.name, job.created_at"
+    )
+    .fetch_all(connection)
+    .await
+}
+
+async fn undelivered(connection: &mut Connection) -> Result<Vec<HeldJob>, sqlx::Error> {
+    sqlx::query_as!(
+        HeldJob,
+        "-- store::held_undelivered
+         SELECT job.id AS job, job.tenant_id AS tenant, job.destination_id AS destination,
+                destination.name AS destination_name, job.delivery_key, job.status
+         FROM export_jobs AS job
+         JOIN destinations AS destination ON destination.id = job.destination_id
+         WHERE (SELECT installation_is_held())
+           AND (job.status = 'Failed' OR job.status = 'OutcomeUnknown') AND job.replaces_job_id IS NULL AND job.purged_at IS NULL
+           AND job_is_held(job)
+           AND NOT EXISTS (SELECT FROM export_jobs AS other
+                           WHERE other.tenant_id = job.tenant_id AND other.delivery_key = job.delivery_key AND other.status = 'Completed')
+         ORDER BY destination.name, job.created_at"
+    )
+    .fetch_all(connection)
+    .await
+}
+
+async fn schedules(connection: &mut Connection) -> Result<Vec<(Uuid, String)>, sqlx::Error> {
+    let rows = sqlx::query!(
+        "-- store::held_schedules
+         SELECT destination_id, name FROM schedules WHERE NOT history_is_known(NULL, known_system, known_timeline, true)"
+    )
+    .fetch_all(connection)
+    .await?;
+    Ok(rows.into_iter().map(|row| (row.destination_id, row.name)).collect())
+}
+
+async fn counters(connection: &mut Connection) -> Result<Vec<CounterInHold>, sqlx::Error> {
+    sqlx::query_as!(
+        CounterInHold,
+        r#"-- store::counters_in_hold
+           SELECT tenant_id AS tenant, id AS destination, name AS destination_name, last, serial_is_held(id) AS "waits!"
+           FROM serial_numbers JOIN destinations ON id = destination_id WHERE rules ? 'serial' ORDER BY name"#
+    )
+    .fetch_all(connection)
+    .await
+}
+
+async fn standing_orders(connection: &mut Connection) -> Result<Vec<OrderInHold>, sqlx::Error> {
+    sqlx::query_file_as!(OrderInHold, "src/restores/orders_in_hold.sql").fetch_all(connection).await
+}

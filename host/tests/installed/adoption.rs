@@ -1,0 +1,88 @@
+//! A file that we do not know under a reused name is replaced only once a person has adopted that very file.
+
+use crate::acme::{Acme, DECIDED, KEEPS, REUSED};
+use crate::service::Service;
+
+const OCCUPIED: &str = "Failed/FinalNameOccupied";
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_file_that_a_restore_has_forgotten_is_adopted_and_the_failed_delivery_is_made() -> anyhow::Result<()> {
+    let acme = Acme::new(&[KEEPS, REUSED]).await?;
+    acme.set_query("SELECT :n::integer AS n");
+    acme.rule("acme", "scope = ['n']");
+    let host = acme.host().await?;
+    let first = acme.delivered("first --scope n=1").await?;
+    host.stop();
+    let forgotten = acme.create("forgotten --scope n=2");
+    acme.ok("pg_dump --clean $DB >dump.sql");
+    let host = acme.host().await?;
+    acme.becomes(&forgotten, "Completed").await?;
+    host.stop();
+    acme.ok("psql -q -v ON_ERROR_STOP=1 $DB -f dump.sql");
+    acme.ok(&format!("waybill job reconcile {forgotten} --outcome completed {DECIDED}"));
+    acme.ok("waybill database accept --all --lost asked");
+
+    let _host = acme.host().await?;
+    let blocked = acme.create("blocked --scope n=3");
+    acme.becomes(&blocked, OCCUPIED).await?;
+    acme.run("waybill doctor").says(4, &["unknown_file", &blocked, "waybill job adopt"]);
+    acme.explain(&blocked).says(0, &[&format!("waybill job adopt {blocked}")]);
+    acme.run(&format!("waybill job replace {blocked} --reason again")).says(4, &["NotReplaceable"]);
+    acme.run(&format!("waybill job adopt {first} --reason ours")).says(4, &["NothingToAdopt"]);
+    acme.run(&format!("waybill job adopt {blocked} --reason 'ours, forgotten'")).says(0, &["feed.csv", "job replace"]);
+    acme.run("waybill audit").says(0, &["job.adopt", "rosa", "ours, forgotten"]);
+    assert!(!acme.run("waybill doctor").said.contains(&blocked));
+    acme.explain(&blocked).says(0, &["adopted by rosa", "overwrites the adopted file"]);
+    assert_eq!(acme.publishes("feed"), 2);
+
+    acme.becomes(&acme.replace(&blocked, ""), "Completed").await?;
+    assert!(String::from_utf8(acme.server.read("/feed.csv").unwrap())?.contains('3'));
+    acme.delivered("next --scope n=4").await?;
+    assert_eq!(acme.publishes("feed"), 4);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn another_tools_file_is_adopted_in_the_console_and_only_that_very_file_is_overwritten() -> anyhow::Result<()> {
+    let service = Service::of(Acme::new(&[KEEPS, REUSED]).await?, "[uploads]\nkeep = '0s'").await?;
+    let api = &service.admin;
+    service.server.put("/feed.csv", "monday")?;
+    let job = service.create("a");
+    service.becomes(&job, OCCUPIED).await?;
+    api.get(&format!("/jobs/{job}")).is(200, &["Adopt the file"]);
+    let form = format!("known=%7B%22job%22:%22{job}%22%7D&reason=moved");
+    api.send("POST", "/actions/job.adopt", &form, &["Idempotency-Key: adopt"]).is(200, &["is adopted"]);
+
+    // The other tool has run once more.
+    service.server.put("/feed.csv", "friday")?;
+    let replacement = service.replace(&job, "");
+    service.becomes(&replacement, OCCUPIED).await?;
+    assert_eq!(service.server.read("/feed.csv"), Some("friday".into()));
+    service.ok("echo older >older; echo newer >newer");
+    let uploaded = service.create("b --file older");
+    service.becomes(&uploaded, OCCUPIED).await?;
+    service.ok(&format!("waybill job adopt {replacement} --reason moved"));
+    service.delivered("c --file newer").await?;
+    service.explain(&uploaded).says(0, &["adopted by rosa", "would put older data in its place"]);
+    // The delivered upload is removed, and the one that failed on the adopted file is kept.
+    service.until("psql $DB -Atc \"SELECT 'removed' FROM uploads WHERE removed_at IS NOT NULL\"", "removed").await?;
+    service.becomes(&service.replace(&uploaded, ""), "Completed").await?;
+    assert_eq!(service.server.read("/feed.csv"), Some("older\n".into()));
+
+    // The adoption has ended with the first delivery.
+    service.server.put("/feed.csv", "friday")?;
+    service.becomes(&service.create("d"), OCCUPIED).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn no_file_is_adopted_without_the_partners_agreement_to_overwrite() -> anyhow::Result<()> {
+    let acme = Acme::new(&[KEEPS, REUSED]).await?;
+    acme.edit("partners/acme/partner.toml", "overwrites_last = 'their mail'", "");
+    let _host = acme.host().await?;
+    acme.server.put("/feed.csv", "not collected yet")?;
+    let job = acme.create("a");
+    acme.becomes(&job, OCCUPIED).await?;
+    assert!(!acme.explain(&job).said.contains("job adopt"));
+    acme.run(&format!("waybill job adopt {job} --reason moved")).says(4, &["NotAdoptable", "overwrites_last"]);
+    Ok(())
+}
