@@ -6,6 +6,7 @@ use anyhow::Context as _;
 use serde_json::{Value, json};
 use waybill_tests::wait;
 
+use super::history;
 use crate::service::Client;
 
 pub struct Api {
@@ -35,13 +36,17 @@ impl Api {
         Ok(Self { http: http.build()?, hosts })
     }
 
-    /// One try at one host. `request` is a method and a path.
+    /// One try at one host. `request` is a method and a path. A body that is a string is sent as a file.
     pub async fn send(&self, host: usize, request: &str, body: &Value, key: &str, etag: Option<&str>) -> Answer {
         let ((method, path), host) = (request.split_once(' ').unwrap(), &self.hosts[host % self.hosts.len()]);
         let mut request =
             self.http.request(method.parse().unwrap(), format!("{}/v1/{path}", host.url)).bearer_auth(&host.token);
         if method != "GET" {
-            request = request.header("Idempotency-Key", key).json(body);
+            request = request.header("Idempotency-Key", key);
+            request = match body {
+                Value::String(file) => request.body(file.clone()),
+                fields => request.json(fields),
+            };
         }
         if let Some(etag) = etag {
             request = request.header("If-Match", etag);
@@ -98,8 +103,21 @@ impl Api {
     }
 
     pub async fn create(&self, destination: &str, key: &str) -> anyhow::Result<Value> {
-        self.insist("POST jobs", &json!({ "destination": destination, "delivery_key": key, "scope": { "tag": key } }))
-            .await
+        self.create_with(destination, key, &[]).await
+    }
+
+    /// `times`: such as a deadline, by the names of their fields. The key tells whether the job sends a finished file.
+    pub async fn create_with(&self, destination: &str, key: &str, times: &[(&str, String)]) -> anyhow::Result<Value> {
+        if let Some(file) = history::upload(key) {
+            let times: Vec<_> = times.iter().map(|(name, time)| format!("&{name}={time}")).collect();
+            let request = format!("POST files?destination={destination}&delivery_key={key}{}", times.concat());
+            return self.insist(&request, &file.into()).await;
+        }
+        let mut job = json!({ "destination": destination, "delivery_key": key, "scope": { "tag": key } });
+        for (name, time) in times {
+            job[name] = time.as_str().into();
+        }
+        self.insist("POST jobs", &job).await
     }
 
     pub async fn resume(&self, destination: &str) -> Answer {

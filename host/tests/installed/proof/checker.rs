@@ -14,7 +14,19 @@ pub enum Promise {
     OrderAndNumbers,
     ThePartnerIsToldTheTruth,
     NoUploadWithoutALease,
+    EveryPeriodIsDeliveredOnceOrOpen,
+    NoOrderSendsWhatWasCalledOff,
+    TimesAreKeptOrReported,
 }
+
+/// Words by which `explain` says that the partner does not have the file. The last are said of a purged delivery.
+const DENIALS: [&str; 5] = [
+    "was not delivered",
+    "was not sent",
+    "has not been delivered",
+    "could not be delivered",
+    "We recorded the delivery",
+];
 
 /// The broken promises, each with its cases.
 pub fn check(history: &History) -> BTreeMap<Promise, Vec<String>> {
@@ -32,6 +44,9 @@ pub fn check(history: &History) -> BTreeMap<Promise, Vec<String>> {
         (Promise::OrderAndNumbers, out_of_order(history)),
         (Promise::ThePartnerIsToldTheTruth, untruths(history)),
         (Promise::NoUploadWithoutALease, cases(unleased.iter().filter(|attempt| partner.uploads.contains(*attempt)))),
+        (Promise::EveryPeriodIsDeliveredOnceOrOpen, periods_twice_or_lost(history)),
+        (Promise::NoOrderSendsWhatWasCalledOff, ordered_although_called_off(history)),
+        (Promise::TimesAreKeptOrReported, late_in_silence(history)),
     ]
     .into_iter()
     .filter(|(_, cases)| !cases.is_empty())
@@ -91,15 +106,51 @@ fn out_of_order(History { partner, notes, .. }: &History) -> Vec<String> {
 fn untruths(History { notes, .. }: &History) -> Vec<String> {
     cases(notes.told.iter().filter(|told| !notes.misjudged.contains(&told.key)).filter(|told| {
         let says = |phrases: &[&str]| phrases.iter().any(|phrase| told.words.contains(phrase));
-        if says(&["was delivered", "found it on your server"]) {
+        if says(&["was delivered", "found it on your server", "found its file on your server"]) {
             !told.had_it_after
-        } else if says(&["was not delivered", "was not sent", "has not been delivered", "could not be delivered"]) {
+        } else if says(&DENIALS) {
             told.had_it_before
         } else {
             // Words that the checker does not know are not taken on trust.
             !says(&["may have reached you", "cannot say yet"])
         }
     }))
+}
+
+/// A period is reported as open by `schedule list`, or by a job for it whose state is not Completed.
+fn periods_twice_or_lost(History { partner, notes, jobs, open_periods, .. }: &History) -> Vec<String> {
+    let mut delivered: Vec<_> = partner.periods.iter().map(|(_, period)| period).collect();
+    delivered.sort_by_key(|period| period.start);
+    let twice = delivered.windows(2).filter(|pair| pair[0].end > pair[1].start);
+    // Whoever makes up for a period that is listed as open would send it a second time.
+    let listed_falsely =
+        open_periods.iter().filter(|open| delivered.iter().any(|sent| sent.start < open.end && open.start < sent.end));
+
+    let undelivered = jobs.iter().filter(|job| job.state != "Completed").filter_map(|job| job.period.as_ref());
+    let mut known: Vec<_> = undelivered.chain(open_periods).chain(delivered.iter().copied()).collect();
+    known.sort_by_key(|period| period.start);
+    let (mut reached, mut lost) = (notes.scheduled.start, Vec::new());
+    for period in known {
+        lost.push(reached..period.start);
+        reached = reached.max(period.end);
+    }
+    lost.push(reached..notes.scheduled.end);
+    let lost = lost.into_iter().filter(|gap| !gap.is_empty());
+    [cases(twice), cases(listed_falsely), cases(lost.map(|gap| ("in no file", gap)))].concat()
+}
+
+fn ordered_although_called_off(History { notes, ordered, .. }: &History) -> Vec<String> {
+    // A person's replacement is a newer decision.
+    cases(ordered.iter().filter(|(key, _)| !notes.replaced.contains(key)).filter(|(key, created)| {
+        notes.called_off.iter().any(|(called_off, answered)| called_off == key && answered < created)
+    }))
+}
+
+fn late_in_silence(History { partner, jobs, announced_late, cleared_too_late, .. }: &History) -> Vec<String> {
+    let late = jobs.iter().filter(|job| {
+        job.deadline.zip(partner.written.get(&job.key)).is_some_and(|(deadline, written)| *written > deadline)
+    });
+    [cases(late.filter(|job| !announced_late.contains(&job.key))), cases(cleared_too_late.iter())].concat()
 }
 
 fn counted<'a>(names: impl Iterator<Item = &'a str>) -> BTreeMap<&'a str, usize> {
@@ -134,6 +185,14 @@ fn each_promise_can_be_broken_alone() {
     good.partner.uploads.insert("a".into());
     good.partner.contents.insert("k".into(), vec![String::new()]);
     good.partner.numbered.push(("k".into(), 1));
+    good.partner.periods.push(("k".into(), 0..2));
+    good.partner.written.insert("k".into(), 3);
+    good.open_periods.push(2..4);
+    good.jobs.push(Job { state: "Canceled".into(), period: Some(4..6), ..Job::default() });
+    good.notes.scheduled = 1..6;
+    let moment = |seconds| time::OffsetDateTime::from_unix_timestamp(seconds).unwrap();
+    good.notes.called_off.push(("k".into(), moment(2)));
+    good.ordered.push(("k".into(), moment(1)));
     assert!(check(&good).is_empty());
     let breaks = |promise, change: &dyn Fn(&mut History)| {
         let mut history = good.clone();
@@ -155,4 +214,12 @@ fn each_promise_can_be_broken_alone() {
         breaks(Promise::ThePartnerIsToldTheTruth, &|it| it.notes.told.push(told(words, has_it)));
     }
     breaks(Promise::NoUploadWithoutALease, &|it| it.unleased.push("a".into()));
+    breaks(Promise::EveryPeriodIsDeliveredOnceOrOpen, &|it| it.partner.periods.push(("l".into(), 1..2)));
+    breaks(Promise::EveryPeriodIsDeliveredOnceOrOpen, &|it| it.open_periods.clear());
+    breaks(Promise::EveryPeriodIsDeliveredOnceOrOpen, &|it| it.open_periods.push(1..2));
+    breaks(Promise::EveryPeriodIsDeliveredOnceOrOpen, &|it| it.jobs[1].period = Some(5..6));
+    breaks(Promise::EveryPeriodIsDeliveredOnceOrOpen, &|it| it.notes.scheduled.end = 7);
+    breaks(Promise::NoOrderSendsWhatWasCalledOff, &|it| it.ordered.push(("k".into(), moment(3))));
+    breaks(Promise::TimesAreKeptOrReported, &|it| it.jobs[0].deadline = Some(2));
+    breaks(Promise::TimesAreKeptOrReported, &|it| it.cleared_too_late.push("j".into()));
 }

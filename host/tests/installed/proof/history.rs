@@ -1,9 +1,17 @@
 //! What happened in a run, from three sides: the partner's server, the clients' own notes, and what Waybill says at the end.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+
+use serde_json::Value;
+use time::OffsetDateTime;
+use time::format_description::well_known::Rfc3339;
 
 use super::api::{Api, text};
 use crate::site::Site;
+
+/// The time that a scheduled file covers, in seconds of Unix time.
+pub type Period = Range<i64>;
 
 /// A link or rename that the partner's server was asked for.
 #[derive(Debug, Clone)]
@@ -23,6 +31,10 @@ pub struct PartnerLog {
     pub contents: BTreeMap<String, Vec<String>>,
     /// Key and serial number, in the order of arrival. Such keys sort in the order of their creation.
     pub numbered: Vec<(String, u64)>,
+    /// Key and period of each scheduled file, read from the file.
+    pub periods: Vec<(String, Period)>,
+    /// When the last byte of each key's file was written, in seconds of Unix time.
+    pub written: BTreeMap<String, i64>,
 }
 
 /// What `explain` offered to tell the partner, and what their log had around that moment.
@@ -51,6 +63,10 @@ pub struct Notes {
     /// Serial numbers that a person declared used.
     pub spent: BTreeSet<u64>,
     pub told: Vec<Told>,
+    /// Keys that a person asked to cancel, or of which Waybill said that no delivery is planned, with the time of that answer.
+    pub called_off: Vec<(String, OffsetDateTime)>,
+    /// The time during which a schedule was meant to run.
+    pub scheduled: Period,
 }
 
 #[derive(Debug, Clone, Default)]
@@ -63,6 +79,8 @@ pub struct Job {
     pub attempts: Vec<String>,
     pub stands: String,
     pub next_steps: usize,
+    pub period: Option<Period>,
+    pub deadline: Option<i64>,
 }
 
 #[derive(Debug, Clone, Default)]
@@ -72,6 +90,14 @@ pub struct History {
     pub jobs: Vec<Job>,
     /// Attempts that passed cutoff 2 after their lease had expired.
     pub unleased: Vec<String>,
+    /// The periods of which `schedule list` says that they have no job.
+    pub open_periods: Vec<Period>,
+    /// Keys for which a missed deadline was announced.
+    pub announced_late: BTreeSet<String>,
+    /// Jobs that were cleared to publish after their `not_after`, although no person had created them as replacements.
+    pub cleared_too_late: Vec<String>,
+    /// Key and time of creation of each replacement that a standing order made.
+    pub ordered: Vec<(String, OffsetDateTime)>,
 }
 
 /// No partner sees a lease, and a renewal overwrites it. So a trigger of the tests' own takes note; it changes nothing.
@@ -82,6 +108,11 @@ CREATE FUNCTION observer.note() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINE
 CREATE TRIGGER observe AFTER UPDATE OF delivery_authorized_at ON export_jobs FOR EACH ROW
     WHEN (NEW.delivery_authorized_at > OLD.lease_expires_at + '0.5 s') EXECUTE FUNCTION observer.note()";
 
+/// The end of the key of a job that sends a finished file.
+pub const UPLOADED: &str = "-uploaded";
+/// Where `waybill purge` writes what it removes.
+pub const PURGED: &str = "purged";
+
 pub const KEEPS: &str = "--publishes-whole yes --one-name-space yes --may-remove-temporaries yes --keeps 1d";
 pub const COLLECTS: &str = "--publishes-whole yes --one-name-space yes --may-remove-temporaries yes --collects yes";
 
@@ -91,8 +122,12 @@ pub fn prepare(site: &Site) {
 }
 
 pub fn add_partner(site: &Site, name: &str, options: &str) {
+    add_partner_with_query(site, name, options, "SELECT :tag AS tag");
+}
+
+pub fn add_partner_with_query(site: &Site, name: &str, options: &str, query: &str) {
     site.ok(&format!(
-        "waybill partner add {name} {options} --from-env DB --all-rows --sql 'SELECT :tag AS tag' \
+        "waybill partner add {name} {options} --from-env DB --all-rows --sql '{query}' \
          --file-name '{{key}}.csv' --temporary-name '{{attempt}}.part' --no-check"
     ));
 }
@@ -105,6 +140,28 @@ pub fn sha256(bytes: impl AsRef<[u8]>) -> String {
     waybill_rules::job::facts::Sha256(<sha2::Sha256 as sha2::Digest>::digest(bytes).into()).to_string()
 }
 
+/// The file that is uploaded under this key, if it is the key of an upload. It is too large to be kept in memory.
+pub fn upload(key: &str) -> Option<String> {
+    key.ends_with(UPLOADED).then(|| key.repeat(8000))
+}
+
+#[expect(clippy::disallowed_methods, reason = "the test, the database and the partner share this machine's clock")]
+pub fn exactly_now() -> OffsetDateTime {
+    OffsetDateTime::now_utc()
+}
+
+pub fn now() -> i64 {
+    exactly_now().unix_timestamp()
+}
+
+pub fn seconds(rfc_3339: &str) -> i64 {
+    OffsetDateTime::parse(rfc_3339, &Rfc3339).unwrap().unix_timestamp()
+}
+
+pub fn rfc_3339(seconds: i64) -> String {
+    OffsetDateTime::from_unix_timestamp(seconds).unwrap().format(&Rfc3339).unwrap()
+}
+
 impl PartnerLog {
     pub fn arrivals(&self) -> impl Iterator<Item = &Publish> {
         self.publishes.iter().filter(|publish| publish.took_effect)
@@ -114,18 +171,25 @@ impl PartnerLog {
 impl History {
     /// Once nothing moves any more.
     pub async fn gather(site: &Site, api: &Api, partner: PartnerLog, mut notes: Notes) -> anyhow::Result<Self> {
-        let ask = |query: &str| site.ok(&format!("psql $DB -Atc \"{query}\"")).stdout;
+        let ask = |query: &str| -> Vec<String> {
+            site.ok(&format!("psql $DB -Atc \"{query}\"")).stdout.lines().map(str::to_owned).collect()
+        };
         let mut attempts = BTreeMap::<String, Vec<String>>::new();
-        for line in ask("SELECT job_id, attempt_id FROM export_attempt_events WHERE kind = 'Claimed'").lines() {
+        for line in ask("SELECT job_id, attempt_id FROM export_attempt_events WHERE kind = 'Claimed'") {
             let (job, attempt) = line.split_once('|').unwrap();
             attempts.entry(job.to_owned()).or_default().push(attempt.to_owned());
         }
+        let mut purged_scopes = BTreeMap::new();
+        for removed in purged(site)? {
+            let id = text(&removed["job"]["id"]).to_owned();
+            let claims = removed["events"].as_array().unwrap().iter().filter(|event| event["kind"] == "Claimed");
+            attempts.entry(id.clone()).or_default().extend(claims.map(|claim| text(&claim["attempt_id"]).to_owned()));
+            purged_scopes.insert(id, removed["job"]["scope"].clone());
+        }
         let mut jobs = Vec::new();
         for (place, listed) in api.jobs("").await?.iter().enumerate() {
-            let [id, key, state] = ["job", "delivery_key", "state"].map(|field| text(&listed[field]).to_owned());
-            let sha256 = sha256(format!("tag\r\n{}\r\n", text(&listed["scope"]["tag"])));
-            let mut job =
-                Job { attempts: attempts.remove(&id).unwrap_or_default(), id, key, state, sha256, ..Job::default() };
+            let mut job = Job::of(listed, purged_scopes.get(text(&listed["job"])).unwrap_or(&listed["scope"]));
+            job.attempts = attempts.remove(&job.id).unwrap_or_default();
             if job.state != "Completed" || !listed["replaces"].is_null() || place % 20 == 0 {
                 let (story, has_it) = (api.explain(listed).await?, partner.contents.contains_key(&job.key));
                 (job.stands, job.next_steps) =
@@ -135,6 +199,43 @@ impl History {
             }
             jobs.push(job);
         }
-        Ok(Self { partner, notes, jobs, unleased: ask("TABLE observer.unleased").lines().map(str::to_owned).collect() })
+        let schedules = api.get("schedules").await?;
+        let open = schedules.as_array().unwrap().iter().flat_map(|one| one["open_periods"].as_array().unwrap());
+        let ordered = ask("SELECT delivery_key, to_json(created_at) #>> '{}' FROM export_jobs \
+                           WHERE standing_order_id IS NOT NULL");
+        let ordered = ordered.iter().map(|line| line.split_once('|').unwrap());
+        Ok(Self {
+            partner,
+            notes,
+            jobs,
+            unleased: ask("TABLE observer.unleased"),
+            open_periods: open.map(|period| seconds(text(&period["start"]))..seconds(text(&period["end"]))).collect(),
+            announced_late: ask("SELECT detail ->> 'delivery_key' FROM events WHERE type = 'job.deadline_missed'")
+                .into_iter()
+                .collect(),
+            cleared_too_late: ask("SELECT id FROM export_jobs JOIN deliveries USING (tenant_id, delivery_key) \
+                 WHERE publish_intended_at > not_after + '0.5 s' AND (replaces_job_id IS NULL OR standing_order_id IS NOT NULL)"),
+            ordered: ordered.map(|(key, at)| (key.to_owned(), OffsetDateTime::parse(at, &Rfc3339).unwrap())).collect(),
+        })
     }
+}
+
+impl Job {
+    fn of(listed: &Value, scope: &Value) -> Self {
+        let [id, key, state] = ["job", "delivery_key", "state"].map(|field| text(&listed[field]).to_owned());
+        let bounds = scope["period_start"].as_str().zip(scope["period_end"].as_str());
+        let content = upload(&key).unwrap_or_else(|| match bounds {
+            Some((start, end)) => format!("period_start,period_end\r\n{start},{end}\r\n"),
+            None => format!("tag\r\n{}\r\n", text(&scope["tag"])),
+        });
+        let period = bounds.map(|(start, end)| seconds(start)..seconds(end));
+        let deadline = listed["deadline"].as_str().map(seconds);
+        Self { id, key, state, sha256: sha256(content), period, deadline, ..Self::default() }
+    }
+}
+
+/// What the purges have removed: a value for each job.
+fn purged(site: &Site) -> anyhow::Result<Vec<Value>> {
+    let lines = site.ok(&format!("shopt -s nullglob; cat /dev/null {PURGED}/*.jsonl")).stdout;
+    Ok(lines.lines().map(serde_json::from_str).collect::<Result<_, _>>()?)
 }

@@ -7,6 +7,7 @@ use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
 use serde_json::{Value, json};
 
+use super::schedule;
 use super::world::World;
 use crate::proof::api::{Answer, text};
 use crate::proof::history::Told;
@@ -36,15 +37,17 @@ async fn act(world: &World, host: usize, job: &Value, action: u8) -> anyhow::Res
     let (id, key) = (text(&job["job"]), text(&job["delivery_key"]).to_owned());
     match action {
         0..4 => {
-            world.cancellations.borrow_mut().push(key);
-            if let Answer::Done(_) =
-                world.api.once(host, &format!("POST jobs/{id}/cancellations"), &json!({}), None).await
-            {
-                world.notes.borrow_mut().canceled.push(id.to_owned());
+            world.cancellations.borrow_mut().push(key.clone());
+            match world.api.once(host, &format!("POST jobs/{id}/cancellations"), &json!({}), None).await {
+                Answer::Done(_) => world.notes.borrow_mut().canceled.push(id.to_owned()),
+                Answer::Refused(why) if why["code"] == "TooLate" || why["code"] == "AlreadyEnded" => {}
+                Answer::Refused(_) | Answer::Lost(_) => return Ok(()),
             }
+            world.called_off(&key);
         }
         4..7 => drop(world.replace(host, job).await),
-        7..11 => {
+        // Whoever edits or misjudges a scheduled job changes which periods are owed.
+        7..11 if !key.starts_with(schedule::DESTINATION) => {
             let Some(job) = read(world, host, &format!("jobs/{id}")).await else { return Ok(()) };
             // A false correction would put the order itself in the wrong.
             if action == 7 && !key.starts_with("ordered") {
@@ -58,6 +61,9 @@ async fn act(world: &World, host: usize, job: &Value, action: u8) -> anyhow::Res
             let had_it_before = world.partner.has(&key)?;
             if let Some(story) = read(world, host, &format!("jobs/{id}/explanation")).await {
                 let (words, had_it_after) = (text(&story["to_the_partner"]).to_owned(), world.partner.has(&key)?);
+                if words.contains("no delivery is planned") {
+                    world.called_off(&key);
+                }
                 world.notes.borrow_mut().told.push(Told { key, words, had_it_before, had_it_after });
             }
         }

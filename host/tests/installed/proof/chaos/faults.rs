@@ -9,8 +9,8 @@ use tokio::time::sleep;
 use waybill_tests::nats::NatsServer;
 use waybill_tests::{SmallDisk, failover};
 
-use super::operator;
 use super::world::{DESTINATIONS, World};
+use super::{operator, schedule};
 use crate::acme::Acme;
 use crate::proof::lane::PAST_THE_LEASE;
 use crate::site::Running;
@@ -31,10 +31,14 @@ pub enum Fault {
     FullInbox,
     LostBroker,
     SwappedBundle,
+    OlderHost,
+    ChangedSchedule,
+    TakenKey,
+    Purge,
 }
 
 impl Fault {
-    pub const ALL: [Self; 12] = [
+    pub const ALL: [Self; 16] = [
         Self::Kill,
         Self::Stop,
         Self::Freeze,
@@ -47,6 +51,10 @@ impl Fault {
         Self::FullInbox,
         Self::LostBroker,
         Self::SwappedBundle,
+        Self::OlderHost,
+        Self::ChangedSchedule,
+        Self::TakenKey,
+        Self::Purge,
     ];
 }
 
@@ -60,9 +68,10 @@ pub struct Machines {
 
 impl Machines {
     pub async fn start(acme: &Acme, postgres: failover::Server, nats: Option<NatsServer>) -> anyhow::Result<Self> {
+        acme.ok("sed -i 's/^revision.*/revision = 2/' partners/*/partner.toml");
         let spool = SmallDisk::mount(&acme.path("data0/spool"), 1024)?;
         let hosts = futures::future::try_join_all((0..3).map(|number| host(acme, number))).await?;
-        Ok(Self { hosts, spool, postgres: Some(postgres), nats, revision: 1 })
+        Ok(Self { hosts, spool, postgres: Some(postgres), nats, revision: 2 })
     }
 
     pub async fn suffer(&mut self, world: &World, fault: Fault, dice: &mut StdRng) -> anyhow::Result<()> {
@@ -105,16 +114,55 @@ impl Machines {
             },
             Fault::SwappedBundle => {
                 self.revision += 1;
+                let (bundle, revision) = (DESTINATIONS[dice.random_range(0..DESTINATIONS.len())], self.revision);
                 acme.ok(&format!(
-                    "mv partners/{} away; sed -i 's/^revision.*/revision = {}/' away/partner.toml",
-                    DESTINATIONS[any], self.revision
+                    "mv partners/{bundle} away; sed -i 's/^revision.*/revision = {revision}/' away/partner.toml"
                 ));
                 sleep(if coin { 2 * A_WHILE } else { Duration::ZERO }).await;
-                acme.ok(&format!("mv away partners/{}", DESTINATIONS[any]));
+                acme.ok(&format!("mv away partners/{bundle}"));
             }
+            Fault::OlderHost => self.run_older_host(world, mortal, coin).await?,
+            Fault::ChangedSchedule => {
+                match any {
+                    0 => world.schedule.rename(acme)?,
+                    1 => world.schedule.change_times(acme)?,
+                    _ => {
+                        world.schedule.take_out(acme)?;
+                        sleep(3 * A_WHILE).await;
+                        world.schedule.put_in(acme)?;
+                    }
+                }
+                sleep(A_WHILE).await;
+            }
+            Fault::TakenKey => {
+                schedule::take_next_keys(world).await?;
+                sleep(2 * A_WHILE).await;
+            }
+            Fault::Purge => drop(acme.ok("waybill purge --admin-url $DB")),
         }
         sleep(A_WHILE).await;
         self.hosts.iter_mut().try_for_each(Running::still_runs)
+    }
+
+    /// For a while, one host has bundles from before the schedule was added and files were allowed. Its bundle for the schedule's
+    /// destination may also be an earlier revision, whose query knows no periods.
+    async fn run_older_host(&mut self, world: &World, number: usize, is_earlier_revision: bool) -> anyhow::Result<()> {
+        let (acme, older) = (&world.acme, format!("older/{}", schedule::DESTINATION));
+        acme.ok("rm -rf older; cp -r partners older");
+        std::fs::write(acme.path(&format!("{older}/destinations.toml")), &world.schedule.without)?;
+        acme.edit("older/keeps/destinations.toml", "scope = [", "files = false\nscope = [");
+        if is_earlier_revision {
+            acme.ok(&format!("sed -i 's/^revision.*/revision = 1/' {older}/partner.toml"));
+            acme.edit(&format!("{older}/destinations.toml"), schedule::QUERY, "SELECT 'all rows' AS everything");
+        }
+        self.hosts[number].end_with(Signal::TERM);
+        self.hosts[number] = acme.start(&format!("WAYBILL_PARTNERS=older {}", serve(number)))?;
+        self.hosts[number].logs(&format!("bundle=\"{}\"", schedule::DESTINATION)).await?;
+        world.burst(6).await?;
+        sleep(2 * A_WHILE).await;
+        self.hosts[number].end_with(Signal::TERM);
+        self.hosts[number] = host(acme, number).await?;
+        Ok(())
     }
 
     /// A failover goes undeclared, under running hosts. A restore follows docs/restore.md, but host 0 is only paused.
@@ -134,7 +182,7 @@ impl Machines {
         self.postgres = Some(postgres.restore(backup, is_failover).await?);
         {
             let mut notes = world.notes.borrow_mut();
-            (notes.accepted, notes.canceled) = (kept.accepted, kept.canceled);
+            (notes.accepted, notes.canceled, notes.called_off) = (kept.accepted, kept.canceled, kept.called_off);
             notes.revived.extend(world.cancellations.borrow()[cancellations..].iter().cloned());
         }
         if !is_failover {
@@ -149,8 +197,12 @@ impl Machines {
     }
 }
 
+fn serve(number: usize) -> String {
+    format!("WAYBILL_DATA=data{number} exec waybill serve --config host{number}.toml")
+}
+
 async fn host(acme: &Acme, number: usize) -> anyhow::Result<Running> {
-    let host = acme.start(&format!("WAYBILL_DATA=data{number} exec waybill serve --config host{number}.toml"))?;
+    let host = acme.start(&serve(number))?;
     for name in DESTINATIONS {
         host.logs(&format!("the bundle is served bundle=\"{name}\"")).await?;
     }

@@ -7,6 +7,7 @@ mod faults;
 mod operator;
 mod partner;
 mod resources;
+mod schedule;
 mod world;
 
 use std::time::{Duration, Instant};
@@ -20,7 +21,7 @@ use self::faults::{Fault, Machines};
 use self::resources::Resources;
 use self::world::World;
 use super::checker::check;
-use super::history::History;
+use super::history::{History, UPLOADED, now};
 use crate::site::repository;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
@@ -48,6 +49,7 @@ async fn run(world: &World, machines: &mut Machines, seed: u64, minutes: u64) ->
     operator::settle(world).await?;
     let before = Resources::at_rest(world, machines, None).await?;
 
+    let first_run = world.schedule.start(world).await?;
     let (began, mut count) = (Instant::now(), 0);
     let faults = async {
         // Whole rounds, so that the shortest run has every fault.
@@ -70,6 +72,9 @@ async fn run(world: &World, machines: &mut Machines, seed: u64, minutes: u64) ->
     );
     tokio::try_join!(Box::pin(faults), clients)?;
 
+    let scheduled = first_run..now();
+    world.schedule.end_after(world, scheduled.end).await?;
+    world.notes.borrow_mut().scheduled = scheduled;
     let settled = operator::settle(world).await;
     let notes = world.notes.borrow().clone();
     let history = History::gather(&world.acme, &world.api, world.partner.log()?, notes).await?;
@@ -88,10 +93,19 @@ async fn run(world: &World, machines: &mut Machines, seed: u64, minutes: u64) ->
         notes.misjudged.len(),
         notes.told.len()
     );
+    println!(
+        "{} periods delivered and {} open, {} uploads, {} replacements by standing orders, {} missed deadlines, {} jobs purged",
+        partner.periods.len(),
+        history.open_periods.len(),
+        partner.contents.keys().filter(|key| key.ends_with(UPLOADED)).count(),
+        history.ordered.len(),
+        history.announced_late.len(),
+        world.acme.count("export_jobs WHERE purged_at IS NOT NULL")
+    );
     let broken = check(&history);
     anyhow::ensure!(broken.is_empty(), "{broken:#?}");
     anyhow::ensure!(
-        partner.arrivals().count() > 80 && !partner.numbered.is_empty(),
+        partner.arrivals().count() > 80 && !partner.numbered.is_empty() && partner.periods.len() > 10,
         "too little was delivered to judge"
     );
     settled?;

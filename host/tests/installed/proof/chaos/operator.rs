@@ -1,12 +1,13 @@
 //! A careful person, who asks the partner and follows the guides.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use anyhow::Context as _;
 use serde_json::{Value, json};
 use waybill_tests::wait;
 
+use super::schedule;
 use super::world::{DESTINATIONS, World};
 use crate::proof::api::{Answer, text};
 
@@ -60,8 +61,10 @@ pub async fn accept_loss(world: &World) -> anyhow::Result<()> {
         (allowed_for.stdout.lines().collect(), world.acme.read("arrived.log")?);
     let forgotten: BTreeSet<_> =
         arrived.lines().map(crate::proof::history::stem).filter(|key| !allowed_for.contains(key)).collect();
+    let periods: BTreeMap<_, _> = world.partner.periods()?.into_iter().collect();
     for key in forgotten {
         match world.api.jobs(&format!("delivery_key={key}")).await?.last() {
+            None if periods.contains_key(key) => schedule::create_by_hand(world, &periods[key]).await?,
             None => drop(world.api.create(key.split('-').next().unwrap(), key).await?),
             Some(_) if world.notes.borrow().misjudged.contains(key) => {}
             Some(original) => done(world.replace(0, original).await)?,
@@ -76,6 +79,8 @@ pub async fn accept_loss(world: &World) -> anyhow::Result<()> {
         anyhow::ensure!(!world.partner.has(text(&job["delivery_key"]))?, "it could not be closed: {job}");
     }
     world.api.insist("POST database/acceptances", &json!({ "all": true, "lost": "some seconds" })).await?;
+    schedule::resume(world).await?;
+    world.give_standing_orders().await?;
     let counter = world.api.get(&format!("destinations/{}/serial", DESTINATIONS[2])).await?;
     let ours = counter["last"].as_u64();
     // What the partner has under its own key is closed by now, so a file with an open job's number is another's.

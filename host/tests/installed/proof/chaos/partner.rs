@@ -1,13 +1,15 @@
 //! The partner: OpenSSH on a small disk, with a log for each session, and an importer that the kernel tells of new files.
 
 use std::collections::BTreeSet;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::PathBuf;
 
 use rustix::process::{Pid, Signal, kill_process};
 use waybill_tests::SmallDisk;
 use waybill_tests::services::free_port;
 
-use crate::proof::history::{PartnerLog, Publish, sha256, stem};
+use super::schedule;
+use crate::proof::history::{PartnerLog, Period, Publish, seconds, sha256, stem};
 use crate::site::{Running, Site};
 
 /// It notes each new file, and takes away those of `collects`.
@@ -69,8 +71,20 @@ impl Partner {
         Ok(std::fs::read_to_string(self.home.join("arrived.log"))?.lines().filter_map(number).collect())
     }
 
+    /// The key of each scheduled file, and the period that the file says it covers.
+    pub fn periods(&self) -> anyhow::Result<Vec<(String, Period)>> {
+        let scheduled = self.names("inbox")?.into_iter().filter(|name| name.starts_with(schedule::DESTINATION));
+        let period = |name: String| {
+            let content = std::fs::read_to_string(self.home.join("inbox").join(&name))?;
+            let bounds = content.lines().nth(1).and_then(|row| row.split_once(','));
+            let (start, end) = bounds.ok_or_else(|| anyhow::anyhow!("{name} covers no period: {content}"))?;
+            Ok((stem(&name).to_owned(), seconds(start)..seconds(end)))
+        };
+        scheduled.map(period).collect()
+    }
+
     pub fn log(&self) -> anyhow::Result<PartnerLog> {
-        let mut log = PartnerLog { numbered: self.numbered()?, ..PartnerLog::default() };
+        let mut log = PartnerLog { numbered: self.numbered()?, periods: self.periods()?, ..PartnerLog::default() };
         for session in self.names("sessions")? {
             let text = std::fs::read_to_string(self.home.join("sessions").join(session))?;
             // Only a failure has a status in the log.
@@ -88,10 +102,9 @@ impl Partner {
         }
         for folder in ["inbox", "inbox/taken"] {
             for name in self.names(folder)?.iter().filter(|name| name.contains(".csv")) {
-                log.contents
-                    .entry(stem(name).to_owned())
-                    .or_default()
-                    .push(sha256(std::fs::read(self.home.join(folder).join(name))?));
+                let (key, path) = (stem(name).to_owned(), self.home.join(folder).join(name));
+                log.written.entry(key.clone()).or_insert(path.metadata()?.mtime());
+                log.contents.entry(key).or_default().push(sha256(std::fs::read(path)?));
             }
         }
         anyhow::ensure!(

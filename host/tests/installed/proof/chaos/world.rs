@@ -9,16 +9,18 @@ use waybill_tests::nats::NatsServer;
 
 use super::faults::Machines;
 use super::partner::Partner;
+use super::schedule::{self, Schedule};
 use crate::acme::Acme;
 use crate::proof::api::{Answer, Api, decision, text};
-use crate::proof::history::{self, COLLECTS, KEEPS, Notes};
+use crate::proof::history::{self, COLLECTS, KEEPS, Notes, PURGED, UPLOADED, now, rfc_3339};
 use crate::service::listen;
 
-pub const DESTINATIONS: [&str; 3] = ["keeps", "collects", "ordered"];
+pub const DESTINATIONS: [&str; 4] = ["keeps", "collects", "ordered", schedule::DESTINATION];
 
 pub struct World {
     pub api: Api,
     pub partner: Partner,
+    pub schedule: Schedule,
     pub notes: RefCell<Notes>,
     /// Each begins with its destination.
     pub keys: RefCell<Vec<String>>,
@@ -41,6 +43,9 @@ impl World {
         for (name, contract) in DESTINATIONS.into_iter().zip([KEEPS, COLLECTS, KEEPS]) {
             history::add_partner(&acme, name, &format!("{} {contract}", partner.login));
         }
+        let login = format!("{} {KEEPS}", partner.login);
+        history::add_partner_with_query(&acme, schedule::DESTINATION, &login, schedule::QUERY);
+        let schedule = Schedule::of(&acme)?;
         acme.edit("partners/ordered/destinations.toml", "scope = [", "serial = { first = 1 }\nscope = [");
         acme.edit("partners/ordered/partner.toml", "final = \"{key}", "final = \"{key}.*");
         acme.edit("partners/ordered/partner.toml", "name = \"{key}", "name = \"{key}.{serial}");
@@ -48,26 +53,43 @@ impl World {
         acme.edit("waybill.toml", "dispatcher = {", "dispatcher = { lease_seconds = 6,");
         acme.edit("waybill.toml", "reconciler = {", "reconciler = { lease_seconds = 10,");
         acme.edit("waybill.toml", "longest_wait_seconds = 1", "longest_wait_seconds = 4");
+        let retention =
+            format!("retention = {{ history = '5s', idempotency_keys = '2m', export_directory = '{PURGED}' }}");
+        acme.edit("waybill.toml", "sweeper =", &format!("{retention}\nsweeper ="));
         let nats = if with_nats { Some(NatsServer::start().await?) } else { None };
         nats.as_ref().inspect(|nats| acme.use_nats(nats));
         let hosts = (0..3).map(|host| listen(&acme, &format!("host{host}.toml"), "corrections = true"));
         let api = Api::new(hosts.collect::<anyhow::Result<_>>()?)?;
         let machines = Machines::start(&acme, postgres, nats).await?;
-        for name in DESTINATIONS {
-            acme.ok(&format!("waybill destination standing-order {name} --times 3 --reason 'hosts die'"));
-        }
         let (notes, keys, cancellations, orphans, clients, creating, is_over) = Default::default();
-        Ok((Self { api, partner, notes, keys, cancellations, orphans, clients, creating, is_over, acme }, machines))
+        let world =
+            Self { api, partner, schedule, notes, keys, cancellations, orphans, clients, creating, is_over, acme };
+        world.give_standing_orders().await.map(|()| (world, machines))
     }
 
-    /// One at a time, so that keys sort in the order of their creation.
+    pub async fn give_standing_orders(&self) -> anyhow::Result<()> {
+        for name in DESTINATIONS {
+            let order = json!({ "times": 3, "reason": "hosts die" });
+            self.api.insist(&format!("PUT destinations/{name}/standing-order"), &order).await?;
+        }
+        Ok(())
+    }
+
+    /// Creates jobs one at a time, so that keys sort in the order of their creation. Some send a finished file, some have
+    /// a deadline, and some must not leave after it.
     pub async fn burst(&self, jobs: usize) -> anyhow::Result<()> {
         let _turn = self.creating.lock().await;
         for _ in 0..jobs {
             let number = self.keys.borrow().len();
             let destination = DESTINATIONS[if number.is_multiple_of(7) { 2 } else { number % 2 }];
-            let key = format!("{destination}-{number:06}");
-            let created = self.api.create(destination, &key).await?;
+            let key = format!("{destination}-{number:06}{}", if number % 11 == 5 { UPLOADED } else { "" });
+            let soon = ["deadline", "not_after"].map(|name| (name, rfc_3339(now() + 3)));
+            let times = match number % 9 {
+                4 => &soon[..1],
+                8 => &soon[..],
+                _ => &[],
+            };
+            let created = self.api.create_with(destination, &key, times).await?;
             self.notes.borrow_mut().accepted.push(text(&created["job"]).to_owned());
             self.keys.borrow_mut().push(key);
         }
@@ -81,6 +103,11 @@ impl World {
             self.notes.borrow_mut().replaced.push(text(&job["delivery_key"]).to_owned());
         }
         answer
+    }
+
+    /// Notes that from now on no standing order may send this key.
+    pub fn called_off(&self, key: &str) {
+        self.notes.borrow_mut().called_off.push((key.to_owned(), history::exactly_now()));
     }
 
     /// A correction if there is a tag, and otherwise a reconciliation.
