@@ -9,4 +9,5 @@ mod requirements;
 mod settings;
 mod sources;
 mod statements;
+mod stored_state;
 mod terms;
