@@ -48,10 +48,19 @@ pub(super) async fn authorized(
     let names = Arc::new(mint(context, &expected.name)?);
     let place = place(context, session, &expected.name)?;
     let holder = reused_name::free_after(record, &place).await?;
+    // No file is read at a server that was not shown to leave it there.
+    let early_proof = if name_check::compares_files(context) {
+        Some(server_check::proof(context, record, session, &expected.name).await?)
+    } else {
+        None
+    };
     let seen = list(context, record, session, &expected.name, &place).await;
     let seen = reused_name::unless_overtaken(record, &place, holder.as_ref(), seen).await?;
     // Where the look can tell nothing, the check says why, if it is a word of the contract that is not kept.
-    let proof = server_check::proof(context, record, session, &expected.name).await?;
+    let proof = match early_proof {
+        Some(proof) => proof,
+        None => server_check::proof(context, record, session, &expected.name).await?,
+    };
     if seen.answer == Before::CannotTell {
         return Err(End::Released(seen.release(session)));
     }

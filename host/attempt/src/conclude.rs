@@ -6,6 +6,7 @@ use waybill_remote::{RemoteError, Sending, Writer, upload_result};
 use waybill_rules::job::evidence::{Answer, Evidence, Receipt};
 use waybill_rules::job::facts::Found;
 use waybill_rules::job::on_record::KeyHistory;
+use waybill_rules::job::read_back;
 use waybill_rules::job::verdict::compare::{self, OnRecord};
 use waybill_rules::job::verdict::{Conclusion, WhyUnknown, conclude_own};
 
@@ -37,7 +38,13 @@ pub(super) async fn conclude(
     waited: ElapsedTimes,
 ) -> (End, Option<Leftover>) {
     let same_session = looks.same_session;
-    final_look::add_to(&mut receipt, looks);
+    let set_aside = final_look::add_to(&mut receipt, looks);
+    if sending.publish.is_some() {
+        set_aside.count_reported_refusal(&prepared.names, &mut receipt);
+    }
+    if receipt.look.as_ref().is_some_and(read_back::vanished_on_read) {
+        record.attention(&read_back::attention(&prepared.expected.name)).await;
+    }
     let contract = &context.bundle.manifest.contract;
     let publish = sending.publish.as_ref().map(|(form, answer)| (*form, answer));
     let evidence = [baseline.evidence.as_slice(), &[Evidence::Receipt(receipt.clone())]].concat();
@@ -99,6 +106,9 @@ pub(super) async fn conclude(
     receipt.conclusion = Some(conclusion.code().to_owned());
     for why in receipt.unread.iter().chain(&receipt.not_understood) {
         tracing::warn!(job = %context.job.id, attempt = %context.job.attempt, why, "the partner's answers could not be read");
+    }
+    for said in receipt.acknowledgments.iter().filter(|said| said.says != "accepted") {
+        tracing::warn!(job = %context.job.id, attempt = %context.job.attempt, answer = said.name, says = said.says, "the partner did not accept the file; `waybill job explain` says what to do");
     }
     for difference in &receipt.differences {
         tracing::warn!(job = %context.job.id, attempt = %context.job.attempt, difference, "the plugin's receipt differs from what the host saw");

@@ -8,10 +8,11 @@ use super::record::{End, Release};
 
 /// A session with the partner's server. Nothing is written there.
 pub(super) async fn connect(context: &AttemptContext) -> Result<Session, End> {
+    let account = waybill_plugin::account(&context.destination);
     tokio::select! {
         biased;
         () = context.stop.token().cancelled() => Err(stopped(context, "connecting")),
-        session = waybill_remote::checkout(&context.means.sessions, context.destination.id, &context.destination.endpoint, &context.destination.access) => {
+        session = waybill_remote::checkout(&context.means.sessions, context.destination.id, &account) => {
             session.map_err(|error| End::Released(Release::Partner(error)))
         }
     }

@@ -8,16 +8,19 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
-use waybill_remote::{self as remote, Fence, Journal, Names, PublishPermit, Reader, Sending, Session, WriterParts};
-use waybill_rules::job::evidence::Receipt;
+use waybill_remote::{
+    self as remote, Fence, Journal, Names, PublishPermit, Reader, Sending, Session, WriterParts, WriterTimes,
+};
+use waybill_rules::job::evidence::{Answer, Evidence, Receipt};
 use waybill_rules::job::facts::Found;
+use waybill_rules::job::read_back::is_left_unread;
 
 use super::authorize::Prepared;
 use super::cleanup::Leftover;
 use super::conclude::{ElapsedTimes, conclude};
 use super::context::AttemptContext;
 use super::early_end::never_sent;
-use super::final_look::{self};
+use super::final_look::{self, ReadBack};
 use super::journal::AttemptJournal;
 use super::record::{End, Record};
 use super::{baseline, earlier_attempts};
@@ -85,7 +88,10 @@ pub(super) async fn deliver(
         fence: Arc::clone(record) as Arc<dyn Fence>,
         journal: Arc::clone(&journal) as Arc<dyn Journal>,
     };
-    let writer = remote::waiting_writer(parts, contract.wait_before_publish.unwrap_or_default());
+    // With a temporary file the fence follows the upload, and keeps `not_after` itself.
+    let not_after = if form.has_temporary() { None } else { record.not_after().await };
+    let writer =
+        remote::timed_writer(parts, WriterTimes { wait: contract.wait_before_publish.unwrap_or_default(), not_after });
     let began = Instant::now();
     let called = context
         .bundle
@@ -94,7 +100,7 @@ pub(super) async fn deliver(
             &context.job,
             &prepared.expected,
             &baseline.look,
-            reader,
+            reader.clone(),
             writer.clone(),
             &prepared.handed,
         )
@@ -112,6 +118,7 @@ pub(super) async fn deliver(
         settle(context).await;
     }
     let since_answer = answered.elapsed();
+    let read_back = read_back(context, &sending, &baseline.evidence, &reader);
     let looks = final_look::at_the_end(
         context,
         session,
@@ -119,10 +126,21 @@ pub(super) async fn deliver(
         baseline.acknowledgments.as_deref(),
         baseline.old_answer.as_ref(),
         &sending,
+        read_back,
     )
     .await;
     let waited = ElapsedTimes { since_began: began.elapsed(), since_answer };
     conclude(context, record.as_ref(), &writer, &baseline, prepared, sending, receipt, looks, waited).await
+}
+
+fn read_back(context: &AttemptContext, sending: &Sending, evidence: &[Evidence], reader: &Reader) -> ReadBack {
+    let manifest = &context.bundle.manifest;
+    let acknowledged = sending.publish.as_ref().filter(|(_, answer)| *answer == Answer::Acknowledged);
+    // Test cases and recorded sessions expect the read, and it costs no partner a file there.
+    let is_unread = is_left_unread(&manifest.contract, acknowledged.map(|(form, _)| *form), evidence)
+        && !waybill_plugin::is_rehearsed(&context.destination);
+    let up_to = if is_unread { 0 } else { manifest.limits.read_back_bytes() };
+    ReadBack { up_to, by_plugin: remote::has_read_final_name(reader) }
 }
 
 fn receipt(sending: &Sending) -> Receipt {

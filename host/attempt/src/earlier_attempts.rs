@@ -61,7 +61,10 @@ async fn fence(
     let Some(temporary) = &recorded.temporary else { return Ok(false) };
     let names = Arc::new(names_of(earlier, &recorded, expected));
     let mut observation = Receipt::default();
-    observe_attempt(session, &names, earlier, &recorded, manifest.limits.read_back_bytes(), &mut observation).await;
+    // Only an overwrite needs the checksum. Otherwise any file under the final name forbids the removal.
+    let overwrites = earlier.publish_intended.is_some_and(waybill_rules::job::evidence::PublishForm::overwrites);
+    let read_back = if overwrites { manifest.limits.read_back_bytes() } else { 0 };
+    observe_attempt(session, &names, earlier, &recorded, read_back, &mut observation).await;
     // The history is this replacement's; the earlier attempt is one of its others.
     let mut expected_of_others = history.others.clone();
     if let Some(own) = expected_of_others.iter().position(|other| other.as_ref() == Some(expected)) {

@@ -3,15 +3,18 @@
 //! What the plugin reported is kept beside them, and each difference is put in words. A session that was lost during the
 //! delivery is replaced by a fresh one for looking; where none can be had, nothing is known, and that is what is said.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use tokio_util::sync::CancellationToken;
 use waybill_remote::{self as remote, Names, Reader, Sending, Session};
+use waybill_rules::job::answers::count_reported_refusal;
 use waybill_rules::job::contract::{Acknowledgment, Contract};
 use waybill_rules::job::evidence::{Acknowledged, AuxiliaryPut, Receipt};
 use waybill_rules::job::facts::Listing;
 use waybill_rules::job::names::Parts;
+use waybill_rules::job::verdict::acknowledgment::untied::Untied;
 use waybill_rules::job::verdict::acknowledgment::{Before, Disregarded, File, MAX_BYTES, Reader as Acknowledgments};
 use waybill_rules::job::verdict::differences;
 
@@ -63,6 +66,46 @@ pub struct PartnerAnswers {
     pub perhaps: Vec<Acknowledged>,
     /// New files that are too large or match no expression, each in words.
     pub not_understood: Vec<String>,
+    pub set_aside: SetAside,
+}
+
+/// The answers that a look found and did not count for its attempt.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct SetAside {
+    /// The files that were there before the attempt, and have not changed.
+    old: Vec<String>,
+    /// The files that are not about this delivery.
+    untied: Vec<Untied>,
+}
+
+impl SetAside {
+    /// The other delivery keys that the partner's files name.
+    pub fn other_keys(&self) -> BTreeSet<String> {
+        self.untied.iter().flat_map(Untied::other_keys).map(ToOwned::to_owned).collect()
+    }
+
+    /// Notes in the receipt each file that is about no delivery. `known_keys` has those of [`Self::other_keys`] that exist.
+    pub fn show_untied(&self, known_keys: &BTreeSet<String>, receipt: &mut Receipt) {
+        let mut untied: Vec<String> = self.untied.iter().filter_map(|one| one.sentence(known_keys)).collect();
+        // Servers list in any order, and a look that finds the same again must say the same.
+        untied.sort();
+        receipt.not_understood.extend(untied.into_iter().take(MOST_KEPT));
+    }
+
+    /// Counts a refusal in the plugin's report, unless it is one of the old answers.
+    pub fn count_reported_refusal(&self, names: &Names, receipt: &mut Receipt) {
+        let parts = Parts { key: &names.key, attempt: &names.attempt, final_name: &names.final_name };
+        count_reported_refusal(receipt, parts, &self.old);
+    }
+}
+
+/// How the attempt's own look treats the file under the final name.
+#[derive(Clone, Copy)]
+pub(super) struct ReadBack {
+    /// The largest file that is read.
+    pub up_to: u64,
+    /// The plugin has read the file already.
+    pub by_plugin: bool,
 }
 
 /// Looks at everything that the conclusion rests on.
@@ -73,16 +116,19 @@ pub(super) async fn at_the_end(
     there_before: Option<&[String]>,
     old_answer: Option<&Listing>,
     sending: &Sending,
+    read_back: ReadBack,
 ) -> Looks {
     let fresh = if session.is_usable() { None } else { Some(reconnect(context).await) };
     let same_session = fresh.is_none();
     let session = match &fresh {
         None => session,
         Some(Ok(fresh)) => fresh,
-        Some(Err(why)) => return nothing_known(names, why),
+        Some(Err(why)) => return nothing_known(names, there_before, why),
     };
-    let read_back = context.bundle.manifest.limits.read_back_bytes();
-    let final_name = remote::look(session, &names.final_name, read_back).await;
+    let mut final_name = remote::look(session, &names.final_name, read_back.up_to).await;
+    if read_back.by_plugin {
+        final_name = remote::look_after_read(session, final_name).await;
+    }
     let temporary = match &names.temporary {
         Some(name) => Some(remote::look(session, name, 0).await),
         None => None,
@@ -98,41 +144,44 @@ pub(super) async fn at_the_end(
 }
 
 pub(super) async fn reconnect(context: &AttemptContext) -> Result<Session, String> {
-    let connect = waybill_remote::checkout(
-        &context.means.sessions,
-        context.destination.id,
-        &context.destination.endpoint,
-        &context.destination.access,
-    );
+    let account = waybill_plugin::account(&context.destination);
+    let connect = waybill_remote::checkout(&context.means.sessions, context.destination.id, &account);
     match tokio::time::timeout(RECONNECT_WITHIN, connect).await {
         Ok(session) => session.map_err(|error| error.to_string()),
         Err(_) => Err(format!("no session to look with within {} s", RECONNECT_WITHIN.as_secs())),
     }
 }
 
-fn nothing_known(names: &Arc<Names>, why: &str) -> Looks {
+fn nothing_known(names: &Arc<Names>, there_before: Option<&[String]>, why: &str) -> Looks {
     Looks {
         same_session: false,
         final_name: Listing::unknown(&names.final_name, why),
         temporary: names.temporary.as_deref().map(|name| Listing::unknown(name, why)),
-        answered: PartnerAnswers::default(),
+        answered: PartnerAnswers::after(there_before),
     }
 }
 
 /// Adds the looks to the receipt, with every difference from the plugin's report.
-pub(super) fn add_to(receipt: &mut Receipt, looks: Looks) {
+pub(super) fn add_to(receipt: &mut Receipt, looks: Looks) -> SetAside {
     receipt.look = Some(looks.final_name);
     receipt.temporary = looks.temporary;
-    looks.answered.add_to(receipt);
+    looks.answered.add_to(receipt)
 }
 
 impl PartnerAnswers {
+    /// No answers so far, beside the old ones that were `there_before`.
+    fn after(there_before: Option<&[String]>) -> Self {
+        let old = there_before.unwrap_or_default().to_vec();
+        Self { set_aside: SetAside { old, untied: Vec::new() }, ..Self::default() }
+    }
+
     /// Adds them to a receipt with its report, and names every difference from it.
-    pub fn add_to(self, receipt: &mut Receipt) {
+    pub fn add_to(self, receipt: &mut Receipt) -> SetAside {
         receipt.acknowledgments = self.said;
         receipt.unread = self.unread;
         receipt.not_understood = self.not_understood;
         receipt.differences = differences::of_report(receipt);
+        self.set_aside
     }
 }
 
@@ -191,7 +240,7 @@ pub async fn answered(session: &Session, names: &Arc<Names>, asked: AnswerQuery<
     if names.acknowledgments.is_empty() {
         return PartnerAnswers::default();
     }
-    let mut answered = PartnerAnswers::default();
+    let mut answered = PartnerAnswers::after(asked.there_before);
     let reading = tokio::time::timeout(ANSWERS_WITHIN, read_all(session, names, asked, &mut answered)).await;
     match reading {
         Ok(Ok(())) => {}
@@ -263,7 +312,15 @@ async fn read_all(
             Err(Disregarded::SaysNothing) if expressions.perhaps_accepted(file, parts).is_none() => {
                 answered.not_understood.push(format!("{name:?} is there, but matches no expression of the contract"));
             }
-            Err(_) => answered.perhaps.extend(expressions.perhaps_accepted(file, parts)),
+            Err(_) => match expressions.perhaps_accepted(file, parts) {
+                Some(accepted) => {
+                    answered.perhaps.push(accepted);
+                    answered.not_understood.push(format!(
+                        "{name:?} is there and accepts, but does not count: it may be older than this delivery, or the contract has changed since"
+                    ));
+                }
+                None => answered.set_aside.untied.extend(Untied::of(&expressions, file, parts)),
+            },
         }
     }
     // What speaks against a delivery weighs more than what speaks for it, and one that names the attempt or the content

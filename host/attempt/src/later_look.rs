@@ -14,7 +14,7 @@ use waybill_rules::job::on_record::{AttemptOnRecord, Recorded};
 use waybill_rules::job::verdict::compare::{self, OnRecord};
 use waybill_rules::job::verdict::{Facts, Publish, differences};
 
-use super::final_look::{AnswerQuery, PartnerAnswers, answered};
+use super::final_look::{AnswerQuery, PartnerAnswers, SetAside, answered};
 use super::old_answer;
 
 /// What is recorded of the other attempts of a key, as far as evidence is weighed by it.
@@ -58,6 +58,18 @@ pub async fn observe_attempt(
     read_back_up_to: u64,
     observation: &mut Receipt,
 ) {
+    observe_with_other_answers(session, names, attempt, recorded, read_back_up_to, observation).await;
+}
+
+/// Does [`observe_attempt`], and answers with the partner's files that it did not count.
+pub async fn observe_with_other_answers(
+    session: &Session,
+    names: &Arc<Names>,
+    attempt: &AttemptOnRecord,
+    recorded: &Recorded,
+    read_back_up_to: u64,
+    observation: &mut Receipt,
+) -> SetAside {
     observation.look = Some(remote::look(session, &names.final_name, read_back_up_to).await);
     if let Some(name) = &names.temporary {
         observation.temporary = Some(remote::look(session, name, 0).await);
@@ -69,7 +81,7 @@ pub async fn observe_attempt(
             observation.triggers.push(remote::look(session, &file.name, 0).await);
         }
     }
-    answers_to(session, names, attempt, recorded).await.add_to(observation);
+    answers_to(session, names, attempt, recorded).await.add_to(observation)
 }
 
 /// Sets beside the host's look what the plugin says that it observed, and names every difference.

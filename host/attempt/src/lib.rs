@@ -46,9 +46,11 @@ use std::sync::Arc;
 
 pub use context::{AttemptContext, SharedResources};
 pub use deliver::LONGEST_SETTLE;
+pub use final_look::SetAside;
 use futures::future::BoxFuture;
 pub use later_look::{
-    OtherAttempts, add_plugin_report, facts, names_of, observe_attempt, remove_temporary, remove_unless_published,
+    OtherAttempts, add_plugin_report, facts, names_of, observe_attempt, observe_with_other_answers, remove_temporary,
+    remove_unless_published,
 };
 pub use record::{
     Authorization, Delivered, EarlierAttempt, End, FinalNameLocation, KnownServer, NotRecorded, Record, Release,

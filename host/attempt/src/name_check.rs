@@ -6,6 +6,7 @@ use std::time::Duration;
 use waybill_remote::{self as remote, Session};
 use waybill_rules::job::facts::{FileFacts, Found, Listing};
 use waybill_rules::job::on_record::{AttemptOnRecord, KeyHistory, Recorded};
+use waybill_rules::job::read_back;
 use waybill_rules::job::remedy::Remedy;
 use waybill_rules::job::verdict::compare::OnRecord;
 use waybill_rules::job::verdict::{Acceptance, Before, Intent, Publish, before_sending, compare};
@@ -23,13 +24,19 @@ pub(super) struct FinalNameCheck {
     unclear: Option<String>,
 }
 
-/// What [`check`] needs of other attempts. To an original under a name of its own, any file there is in the way.
+/// True if a file under the final name may be one of ours, so that [`check`] reads it. To an original under a name of its own,
+/// any file there is in the way.
+pub(super) fn compares_files(context: &AttemptContext) -> bool {
+    context.job.replacement.is_some() || context.bundle.manifest.contract.names_reused
+}
+
+/// What [`check`] needs of other attempts.
 pub(super) async fn history(
     context: &AttemptContext,
     record: &dyn Record,
     place: &FinalNameLocation,
 ) -> Result<KeyHistory, NotRecorded> {
-    if context.job.replacement.is_none() && !context.bundle.manifest.contract.names_reused {
+    if !compares_files(context) {
         return Ok(KeyHistory::default());
     }
     record.history(place).await
@@ -43,7 +50,18 @@ pub(super) async fn check(
     final_name: &str,
     history: &KeyHistory,
 ) -> FinalNameCheck {
-    let look = remote::look(session, final_name, context.bundle.manifest.limits.read_back_bytes()).await;
+    let up_to = if compares_files(context) { context.bundle.manifest.limits.read_back_bytes() } else { 0 };
+    let look = remote::look(session, final_name, up_to).await;
+    // The name is free now, but the partner may or may not have the file that was there.
+    if read_back::vanished_on_read(&look) {
+        let why = read_back::attention(final_name);
+        record.attention(&why).await;
+        return FinalNameCheck {
+            answer: Before::CannotTell,
+            look,
+            unclear: Some(format!("Nothing was sent, because {why}.")),
+        };
+    }
     let replacement = context.job.replacement.as_ref();
     let intent = match replacement {
         None => Intent::Original,

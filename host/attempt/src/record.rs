@@ -29,6 +29,12 @@ pub trait Record: Fence + Journal {
         Box::pin(async { Ok(()) })
     }
 
+    /// When the job's `not_after` passes, by this process's clock. None: the job has none.
+    #[doc(hidden)]
+    fn not_after(&self) -> BoxFuture<'_, Option<tokio::time::Instant>> {
+        Box::pin(async { None })
+    }
+
     /// Cutoff 2.
     fn authorize<'a>(&'a self, expected: &'a FileFacts, place: &'a FinalNameLocation) -> BoxFuture<'a, Authorization>;
     /// One renewal now; true if no takeover has been committed.

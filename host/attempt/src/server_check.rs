@@ -29,13 +29,15 @@ pub(super) async fn proof(
         None => in_turn(context, record, session, final_name).await?,
     };
     let manifest = &context.bundle.manifest;
-    let found = findings(&About {
+    let mut found = findings(&About {
         banner: &session.server().banner,
         proof: &known.proof,
         seen: known.seen.as_ref(),
         contract: &manifest.contract,
         one_folder: manifest.names.one_folder(),
     });
+    let read_back_bytes = manifest.limits.read_back_bytes();
+    found.extend(known.seen.as_ref().and_then(|seen| remote::contradicts_read_back(seen, read_back_bytes)));
     let against: Vec<&Finding> = contradictions(&found).collect();
     if against.is_empty() {
         return Ok(known.proof);
@@ -44,7 +46,8 @@ pub(super) async fn proof(
 }
 
 async fn known(record: &dyn Record, session: &Session) -> Result<Option<KnownServer>, End> {
-    record.known(session.server()).await.map_err(|error| End::Nothing { why: error.to_string() })
+    let known = record.known(session.server()).await.map_err(|error| End::Nothing { why: error.to_string() })?;
+    Ok(known.filter(|known| !known.seen.as_ref().is_some_and(|seen| remote::is_outdated_check(&known.proof, seen))))
 }
 
 /// Jobs that meet a new server at once wait for the first one's check.

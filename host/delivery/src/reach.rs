@@ -21,7 +21,7 @@ pub async fn reach(
 ) -> Result<(), (Remedy, String)> {
     let began = tokio::time::Instant::now();
     let destination = &served.destination;
-    match waybill_remote::checkout(sessions, destination.id, &destination.endpoint, &destination.access).await {
+    match waybill_remote::checkout(sessions, destination.id, &waybill_plugin::account(destination)).await {
         Ok(session) => {
             let written = write_scratch(&session, &served.bundle.manifest.names).await;
             sessions.give_back(destination.id, &destination.endpoint, session).await;

@@ -113,6 +113,10 @@ impl Record for JobRecord {
         Box::pin(self.admit_export(size, overwrites))
     }
 
+    fn not_after(&self) -> BoxFuture<'_, Option<tokio::time::Instant>> {
+        Box::pin(self.not_after_here())
+    }
+
     fn authorize<'a>(&'a self, expected: &'a FileFacts, place: &'a FinalNameLocation) -> BoxFuture<'a, Authorization> {
         Box::pin(async move {
             let delivery = store::Delivery {

@@ -130,7 +130,9 @@ impl DestinationStatus {
         };
         let latest = store::latest_check(pool, destination.id, &destination.digests.checked).await?;
         let check = match (latest, &examined.manifest) {
-            (Some(check), Some(manifest)) => Some(summarize(&check, &manifest.contract, &manifest.names)),
+            (Some(check), Some(manifest)) => {
+                Some(summarize(&check, &manifest.contract, &manifest.names, &manifest.limits))
+            }
             _ => None,
         };
         Ok(Self {

@@ -48,12 +48,13 @@ pub async fn read(pool: &Pool, tenant: Uuid, typed: &str) -> Result<DestinationP
     let manifest = |pointer| terms.manifest.pointer(pointer).unwrap_or(&Value::Null);
     let (contract, rules) = (Contract::deserialize(&terms.contract)?, DestinationRules::deserialize(&terms.rules)?);
     let names = NamePatterns::deserialize(manifest("/names"))?;
+    let limits = server_check::limits_of(&terms.manifest)?;
     let check = store::latest_check(pool, id, terms.checked.as_deref().unwrap_or_default()).await?;
     Ok(DestinationProfile {
         summary: destinations::summarize(pool, state).await?,
         revision: terms.revision,
         contract: crate::partners::contract_in_words(&contract),
-        check: check.map(|check| server_check::summarize(&check, &contract, &names)),
+        check: check.map(|check| server_check::summarize(&check, &contract, &names, &limits)),
         server: terms.endpoint,
         final_name: names.final_name.to_string(),
         builder: manifest("/builder/file").as_str().unwrap_or_default().to_owned(),

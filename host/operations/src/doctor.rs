@@ -135,6 +135,10 @@ impl Examination {
                 "small_export",
                 "These exports are empty or much smaller than expected. `waybill job approve` or cancel them.",
             ),
+            (
+                "unclear_answer",
+                "Such a file may be a refusal. Read it, and correct the job's record or [contract.acknowledgment]. The finding ends when a check no longer finds the file, or a week after the last check.",
+            ),
             ("order_blocked", "Later jobs wait for these. Settle or replace them, or `waybill job release` them."),
             ("serial_held", "After a restore, state the last number with `waybill destination serial --last`."),
             (

@@ -2,11 +2,28 @@
 
 use std::path::Path;
 
-use waybill_remote::{Access, BucketOptions, Proxy};
+use waybill_remote::{Access, Account, BucketOptions, PasswordMethods, Proxy};
 
 use crate::destination_entry::{At, WrittenDestination};
+use crate::destinations::Destination;
 use crate::document::DocumentError;
 use crate::ssh_account;
+
+/// What is needed to open a session for a destination.
+pub fn account(destination: &Destination) -> Account {
+    Account {
+        endpoint: destination.endpoint.clone(),
+        access: destination.access.clone(),
+        password_methods: destination.password_methods,
+    }
+}
+
+pub(crate) fn password_methods(written: &WrittenDestination) -> PasswordMethods {
+    PasswordMethods {
+        server: written.password_method,
+        jump: written.jump.as_ref().and_then(|jump| jump.password_method),
+    }
+}
 
 pub(crate) fn access(written: &WrittenDestination, at: &At<'_>, bundle: &Path) -> Result<Access, DocumentError> {
     let in_jump = At { document: at.document, index: at.index.clone(), table: Some("jump") };

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use serde::Deserialize;
 use uuid::Uuid;
-use waybill_remote::SecretRef;
+use waybill_remote::{PasswordMethod, SecretRef};
 use waybill_rules::job::delivery_key::KeyPattern;
 use waybill_rules::policy::DestinationRules;
 use waybill_rules::schedule::Schedule;
@@ -44,6 +44,7 @@ pub(super) struct WrittenDestination {
     pub certificate_file: Option<PathBuf>,
     pub known_hosts_file: Option<PathBuf>,
     pub old_algorithms: Option<Vec<String>>,
+    pub password_method: Option<PasswordMethod>,
     pub fsync: Option<bool>,
     pub jump: Option<WrittenAccount>,
     pub proxy: Option<String>,
@@ -155,6 +156,7 @@ pub(super) struct WrittenAccount {
     pub certificate_file: Option<PathBuf>,
     pub known_hosts_file: Option<PathBuf>,
     pub old_algorithms: Option<Vec<String>>,
+    pub password_method: Option<PasswordMethod>,
 }
 
 impl WrittenDestination {
@@ -173,6 +175,7 @@ impl WrittenDestination {
             certificate_file: self.certificate_file.clone(),
             known_hosts_file: self.known_hosts_file.clone(),
             old_algorithms: self.old_algorithms.clone(),
+            password_method: self.password_method,
         }
     }
 

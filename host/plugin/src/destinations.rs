@@ -41,6 +41,7 @@ pub struct Destination {
     pub tenant_name: Option<String>,
     pub endpoint: Endpoint,
     pub access: waybill_remote::Access,
+    pub(super) password_methods: waybill_remote::PasswordMethods,
     /// Other accounts of its server see the same files under the same paths.
     pub(super) shared_names: bool,
     /// What both plugins see: the manifest's options, overridden by the operator's settings.
@@ -260,6 +261,7 @@ fn destination(one: WrittenDestination, at: &At<'_>, shared: &Shared<'_>) -> Res
     let time_zone = one.time_zone.clone().map(String::from);
     let endpoint = endpoint::endpoint(&one, at, shared.directory)?;
     let access = crate::access::access(&one, at, shared.directory)?;
+    let password_methods = crate::access::password_methods(&one);
     let unfiltered = one.queries.iter().filter(|(_, query)| query.all_rows).map(|(name, _)| name.clone()).collect();
     let mut queries = BTreeMap::new();
     for (name, query) in one.queries {
@@ -298,6 +300,7 @@ fn destination(one: WrittenDestination, at: &At<'_>, shared: &Shared<'_>) -> Res
         tenant_name: one.tenant_name,
         shared_names: one.shared_names,
         access,
+        password_methods,
         endpoint,
         settings: settings.into_iter().collect(),
         rules,

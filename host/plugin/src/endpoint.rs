@@ -91,6 +91,7 @@ fn refuse_foreign_keys(written: &WrittenDestination, kind: Kind, at: &At<'_>) ->
         ("certificate_file", Kind::Host, written.certificate_file.is_some()),
         ("known_hosts_file", Kind::Host, written.known_hosts_file.is_some()),
         ("old_algorithms", Kind::Host, written.old_algorithms.is_some()),
+        ("password_method", Kind::Host, written.password_method.is_some()),
         ("fsync", Kind::Host, written.fsync.is_some()),
         ("jump", Kind::Host, written.jump.is_some()),
         ("marker", Kind::Path, written.marker.is_some()),

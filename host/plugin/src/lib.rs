@@ -61,6 +61,7 @@ mod ssh_account;
 mod versions;
 mod worlds;
 
+pub use access::account;
 pub use bundle::{Built, Bundle, build_content};
 pub use call_error::{CallError, FailureKind, LimitKind};
 pub use component::{ContractVersion, check_component};
@@ -79,7 +80,7 @@ pub use open_query::OpenQuery;
 pub use part::Part;
 pub use pins::repinned;
 pub use registry::{Holder, PluginSettings, Plugins, check_conflicts};
-pub use rehearsed::Address;
+pub use rehearsed::{Address, accounts_in, is_rehearsed};
 pub use reported::{Reported, ReportedAcknowledgment};
 pub use scan::{Contents, Scanner};
 pub use sealing::envelope;

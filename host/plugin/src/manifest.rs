@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use sha2::Digest as _;
+use waybill_rules::job::answers::name_ties_the_key;
 use waybill_rules::job::contract::{Acknowledgment, Contract};
 use waybill_rules::job::delivery_key::KeyPattern;
 use waybill_rules::job::expression::{compile, why_unusable};
@@ -341,11 +342,8 @@ impl Manifest {
                     ),
                 );
             }
-            if *key != "name" && !name.names_the_attempt() && !self.ties(name) {
-                return fault(
-                    key,
-                    "such a file cannot be matched to a delivery: add {key} or {final} to its name, without a `*` right next to it, which could match part of a longer key".to_owned(),
-                );
+            if *key != "name" && !name.names_the_attempt() && !self.ties(name, self.contract.names_reused) {
+                return fault(key, format!("such a file cannot be matched to a delivery: {}", self.how_to_tie()));
             }
         }
         let expressions = [
@@ -376,7 +374,9 @@ impl Manifest {
             }
             (Some(_), true) | (None, false) => {}
         }
-        let tied = acknowledgment.name.as_ref().is_some_and(|name| self.ties(name));
+        let ties = |reused| acknowledgment.name.as_ref().is_some_and(|name| self.ties(name, reused));
+        let (tied, names_our_file) = (ties(self.contract.names_reused), ties(false));
+        let names_the_attempt = acknowledgment.name.as_ref().is_some_and(NamePattern::names_the_attempt);
         for (key, expression) in expressions {
             let Some(expression) = expression else { continue };
             let compiled = match compile(expression) {
@@ -399,10 +399,16 @@ impl Manifest {
                     ),
                 );
             }
-            if !tied && !compiled.capture_names().flatten().any(|name| name == "key") {
+            let captures = |group: &str| compiled.capture_names().flatten().any(|name| name == group);
+            // Among the deliveries that share a reused name, the attempt or the checksum tells which one is meant.
+            let tells_which = names_the_attempt || captures("attempt") || captures("sha256");
+            if !(tied || captures("key") || (names_our_file && tells_which)) {
+                let how = self.how_to_tie();
                 return fault(
                     key,
-                    "such an acknowledgment cannot be matched to a delivery: add {key} or {final} to its name, without a `*` right next to it, which could match part of a longer key; or capture `(?<key>…)` here".to_owned(),
+                    format!(
+                        "such an acknowledgment cannot be matched to a delivery: {how}; or capture `(?<key>…)` here"
+                    ),
                 );
             }
         }
@@ -410,10 +416,19 @@ impl Manifest {
     }
 
     /// True if a file of such a name can be about one delivery key only.
-    fn ties(&self, name: &NamePattern) -> bool {
-        let sample = Parts { key: "the-key", ..Parts::default() };
+    fn ties(&self, name: &NamePattern, names_reused: bool) -> bool {
+        let sample = Parts { key: "the-key", attempt: "the-attempt", ..Parts::default() };
         let final_name = self.names.final_name.example(sample);
-        name.ties_the_key(Parts { final_name: &final_name, ..sample })
+        let parts = Parts { final_name: &final_name, ..sample };
+        name_ties_the_key(name, &name.example(parts), names_reused, parts)
+    }
+
+    const fn how_to_tie(&self) -> &'static str {
+        if self.contract.names_reused {
+            "under `names_reused` the final name is that of many deliveries, so the partner must put {key} into the answer's name, without a `*` right next to it"
+        } else {
+            "add {key} or {final} to its name, without a `*` right next to it, which could match part of a longer key"
+        }
     }
 }
 

@@ -40,6 +40,7 @@ impl Bundle {
         let rehearsed = || "rehearsed".to_owned();
         Destination {
             access: waybill_remote::Access::default(),
+            password_methods: waybill_remote::PasswordMethods::default(),
             id: Uuid::from_u128(0x0e8e_a25e),
             name: self.partner.clone(),
             tenant: Uuid::from_u128(0x7e4a_4700),
@@ -69,6 +70,10 @@ impl Bundle {
     /// Where the destinations of a file lie, with their ids and names. Paths in it start at its own directory. Nothing else of
     /// it is used: no settings, no queries, no rules.
     pub fn addresses_in(&self, file: &Path) -> Result<Vec<Address>, BundleError> {
+        Ok(accounts_in(self, file)?.into_iter().map(|(address, _)| address).collect())
+    }
+
+    fn destinations_in(&self, file: &Path) -> Result<Vec<Destination>, BundleError> {
         let refused = |fault| BundleError { bundle: self.directory.clone(), fault };
         let text = std::fs::File::open(file)
             .and_then(waybill_rules::text::bounded)
@@ -80,11 +85,23 @@ impl Bundle {
         let directory = file.parent().unwrap_or(Path::new("."));
         let shared =
             Shared { spellings: Vec::new(), manifest: &self.manifest, builder: none, destination: none, directory };
-        let destinations = destinations::parse(&text, &shared);
-        let destinations = destinations.map_err(|fault| refused(BundleFault::Document(fault)))?;
-        let address = |Destination { id, name, endpoint, access, .. }| Address { id, name, endpoint, access };
-        Ok(destinations.into_iter().map(address).collect())
+        destinations::parse(&text, &shared).map_err(|fault| refused(BundleFault::Document(fault)))
     }
+}
+
+/// [`Bundle::addresses_in`], each with the account to log in with.
+pub fn accounts_in(bundle: &Bundle, file: &Path) -> Result<Vec<(Address, waybill_remote::Account)>, BundleError> {
+    let with_account = |destination: Destination| {
+        let account = crate::account(&destination);
+        let Destination { id, name, endpoint, access, .. } = destination;
+        (Address { id, name, endpoint, access }, account)
+    };
+    Ok(bundle.destinations_in(file)?.into_iter().map(with_account).collect())
+}
+
+/// True of a destination that [`Bundle::rehearsed_at`] made.
+pub fn is_rehearsed(destination: &Destination) -> bool {
+    destination.meter.is_some()
 }
 
 /// Where a destination lies.

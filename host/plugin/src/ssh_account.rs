@@ -104,6 +104,11 @@ fn login(written: &WrittenAccount, at: &At<'_>, bundle: &Path) -> Result<(Secret
     if key.is_none() && (options.passphrase.is_some() || options.certificate.is_some()) {
         return Err(at.fault(&["user"], "a passphrase or a certificate needs its key: set key_file or key_env"));
     }
+    if written.password_method.is_some() && options.password.is_none() {
+        return Err(
+            at.fault(&["password_method"], "`password_method` needs a password: set password_file or password_env")
+        );
+    }
     if options.old_algorithms.iter().any(|name| !OLD_ALGORITHMS.contains(&name.as_str())) {
         return Err(
             at.fault(&["old_algorithms"], format!("`old_algorithms` can name only {}", OLD_ALGORITHMS.join(", ")))

@@ -9,7 +9,8 @@ use std::time::Duration;
 
 use tokio_util::sync::CancellationToken;
 use waybill_attempt::{
-    AttemptContext, OtherAttempts, add_plugin_report, facts, names_of, observe_attempt, remove_unless_published,
+    AttemptContext, OtherAttempts, add_plugin_report, facts, names_of, observe_with_other_answers,
+    remove_unless_published,
 };
 use waybill_remote::{Names, Reader, Session};
 use waybill_rules::job::contract::Contract;
@@ -140,10 +141,14 @@ impl Looking<'_> {
         let AttemptContext { bundle, destination, job, .. } = self.work;
         let read_back = bundle.manifest.limits.read_back_bytes();
         let mut observation = Receipt::default();
-        observe_attempt(self.session, names, attempt, recorded, read_back, &mut observation).await;
+        let set_aside =
+            observe_with_other_answers(self.session, names, attempt, recorded, read_back, &mut observation).await;
         let reader = Reader::new(self.session.clone(), Arc::clone(names), CancellationToken::new());
         let observed = bundle.observe(destination, job, self.expected, recorded.baseline.as_ref(), reader).await;
         add_plugin_report(&mut observation, observed);
+        if attempt.fenced {
+            set_aside.count_reported_refusal(names, &mut observation);
+        }
         observation
     }
 

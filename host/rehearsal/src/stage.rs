@@ -166,8 +166,7 @@ impl Stage {
             kept.concluded.clone().unwrap_or(Concluded::Nothing { why: "the attempt did not finish".to_owned() });
         let later = match &kept.expected {
             Some(expected) if wants_a_later_look(fault, &concluded) => {
-                let session =
-                    waybill_remote::connect(&work.destination.endpoint, &work.destination.access, &limits).await?;
+                let session = waybill_remote::connect(&waybill_plugin::account(&work.destination), &limits).await?;
                 let later = later::look(&work, &record, expected, &session).await;
                 session.close().await;
                 Some(later)
@@ -211,7 +210,7 @@ impl Stage {
         placed::hide(&server, &self.case);
         let destination = self.destination(server.port(), server.host_key(), Meter::default());
         let session =
-            waybill_remote::connect(&destination.endpoint, &destination.access, &SessionLimits::default()).await?;
+            waybill_remote::connect(&waybill_plugin::account(&destination), &SessionLimits::default()).await?;
         let scratch = ScratchNames::mint(&self.bundle.manifest.names.temporary, &expected.name)
             .map_err(|error| RehearsalError::Names { why: error.to_string() })?;
         let proof = remote::prove(&session, &scratch).await?;

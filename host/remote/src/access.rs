@@ -4,7 +4,47 @@ use std::path::PathBuf;
 
 use serde::Deserialize;
 
-use crate::endpoint::{SecretRef, SftpEndpoint};
+use crate::endpoint::{Endpoint, SecretRef, SftpEndpoint};
+
+/// Everything that is needed to open a session for one destination.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Account {
+    pub endpoint: Endpoint,
+    pub access: Access,
+    pub password_methods: PasswordMethods,
+}
+
+impl Account {
+    /// The account at an endpoint that needs nothing but its address and its first secret.
+    pub fn plain(endpoint: &Endpoint) -> Self {
+        Self { endpoint: endpoint.clone(), access: Access::default(), password_methods: PasswordMethods::default() }
+    }
+
+    /// What decides whether a login succeeds: two accounts that are equal in this present the same credentials.
+    #[must_use]
+    pub fn without_directory(&self) -> Self {
+        let mut login = self.clone();
+        if let Endpoint::Sftp(endpoint) = &mut login.endpoint {
+            endpoint.directory.clear();
+        }
+        login
+    }
+}
+
+/// The setting `password_method` of a destination and of its jump host. `None`: the host chooses.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct PasswordMethods {
+    pub server: Option<PasswordMethod>,
+    pub jump: Option<PasswordMethod>,
+}
+
+/// The SSH method that carries a password.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum PasswordMethod {
+    Password,
+    KeyboardInteractive,
+}
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Access {

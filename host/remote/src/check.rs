@@ -12,10 +12,11 @@ use tokio_util::sync::CancellationToken;
 use waybill_rules::job::facts::{Entry, Found};
 
 use super::error::RemoteError;
-use super::prove::{Proof, ScratchNames, Shown, go_on, prove_until};
+use super::prove::{Compare, Proof, ScratchNames, Shown, go_on, prove_until};
 use super::session::Session;
 use crate::folders::Folders;
 use crate::prove::clear;
+use crate::read_back_check::{STAYS_AFTER_READING, TAKEN_BY_READING};
 
 /// More entries than this are not counted.
 const MOST_ENTRIES: usize = 10_000;
@@ -108,9 +109,10 @@ async fn look_and_prove(
         return Err(while_creating(session, failed.error));
     }
     let tried = async {
-        let seen = look(session, name).await?;
+        let (shows, entry, reads_back) = look(session, name).await?;
         go_on(stop)?;
-        Ok::<_, RemoteError>((seen, prove_until(session, scratch, plan.wait_before_publish, stop).await?))
+        let (reads_back, proof) = prove_after_read(session, scratch, plan, shows.shown, reads_back, stop).await?;
+        Ok::<_, RemoteError>(((shows, entry, reads_back), proof))
     };
     let (tried, left) = (tried.await, clear(session, name).await);
     let ((shows, entry, reads_back), mut proof) = tried?;
@@ -119,6 +121,40 @@ async fn look_and_prove(
     let tells_time = entry.as_ref().is_some_and(|entry| entry.modified.is_some());
     let seen = ServerVisibility { lists, lists_answers, shows, tells_size, tells_time, reads_back, free_bytes };
     Ok(Check { proof, seen })
+}
+
+/// Makes the proof after the first scratch file has been read. If that file vanishes, a trial that reads would take its own
+/// effects for the server's way of linking and renaming, so the trial goes by sizes. Answers with what reading back turned out to do.
+async fn prove_after_read(
+    session: &Session,
+    scratch: &ScratchNames,
+    plan: &CheckPlan,
+    was_shown: bool,
+    reads_back: Shown,
+    stop: &CancellationToken,
+) -> Result<(Shown, Proof), RemoteError> {
+    let prove = |compare| prove_until(session, scratch, plan.wait_before_publish, compare, stop);
+    if !(was_shown && reads_back.shown) {
+        return Ok((reads_back, prove(Compare::Contents).await?));
+    }
+    if is_shown(session, &scratch.look).await? {
+        let proof = prove(Compare::Contents).await;
+        // A server may remove the file a moment after the read, so the name is looked at once more.
+        if proof.as_ref().is_err_and(|error| !error.is_refusal()) || is_shown(session, &scratch.look).await? {
+            return Ok((reads_back, proof?));
+        }
+    }
+    let proof = prove(Compare::Sizes).await?;
+    // Where files vanish that nobody has read, the partner takes them, and our read was not the cause.
+    let unread_files_stay = proof.size_after_close.shown && proof.rename_moves.code != Some(crate::error::NO_SUCH_FILE);
+    Ok((if unread_files_stay { shown(false, TAKEN_BY_READING) } else { reads_back }, proof))
+}
+
+async fn is_shown(session: &Session, name: &str) -> Result<bool, RemoteError> {
+    match session.stat(name).await {
+        Ok(found) => Ok(matches!(found, Found::Present(_))),
+        Err(error) => refused(error).map(|refusal| refusal.shown),
+    }
 }
 
 /// The first folder that cannot be listed, or what the last one showed.
@@ -150,7 +186,7 @@ async fn look(session: &Session, name: &str) -> Result<(Shown, Option<Entry>, Sh
         Err(error) => (refused(error)?, None),
     };
     let reads_back = match session.read(name, 0, 1024).await {
-        Ok(read) if read == CONTENT => shown(true, "the bytes are those that were written"),
+        Ok(read) if read == CONTENT => shown(true, STAYS_AFTER_READING),
         Ok(read) => shown(false, format!("{} bytes came back of {} that were written", read.len(), CONTENT.len())),
         Err(error) => refused(error)?,
     };

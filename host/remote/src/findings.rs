@@ -12,6 +12,7 @@ use waybill_rules::job::evidence::PublishForm;
 use super::check::ServerVisibility;
 use super::prove::Proof;
 use crate::form::{choose_form, choose_form_in, missing_terms};
+use crate::read_back_check::{is_outdated_check, reading_takes_files};
 
 /// How one point stands.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -109,6 +110,11 @@ fn method(about: &About<'_>, form: Option<PublishForm>) -> Finding {
         Some(PublishForm::CreateWhole) => agrees(
             "publish",
             "one request creates the complete file under its final name; it refused an existing name and left that file unchanged",
+        ),
+        None if about.seen.is_some_and(|seen| is_outdated_check(about.proof, seen)) => contradicts(
+            "publish",
+            "an earlier version found no safe way to publish here, but its own reads may have removed its scratch files",
+            "check the server again",
         ),
         Some(PublishForm::PosixRename | PublishForm::RenameOver) | None => contradicts(
             "publish",
@@ -364,7 +370,15 @@ fn looking(about: &About<'_>, seen: &ServerVisibility) -> Vec<Finding> {
         || contract.name_and_size_identify;
     found.push(match (seen.reads_back.shown, other_evidence) {
         (true, _) if hidden_elsewhere => not_shown("reading back", "files can be read back in the folder of the temporary names; nothing was tried in the hidden folder of the final names"),
+        (true, _) if contract.collects => noted("reading back", "our files can be read back, but a partner that `collects` may take a file at any moment, so one is read only where the server's answer does not prove the delivery"),
+        (true, _) if !about.one_folder => not_shown("reading back", "files can be read back in the folder of the temporary names; if the server removes a file from the folder of the final names once it is read, set `read_back_mib = 0`"),
         (true, _) => agrees("reading back", "our files can be read back, so the checksum proves a delivery up to the size of `read_back_mib`"),
+        (false, false) if reading_takes_files(seen) && contract.collects => noted("reading back", format!("our files cannot be read back ({}), so a delivery is proven by `collects` instead", seen.reads_back.seen)),
+        (false, false) if reading_takes_files(seen) => contradicts(
+            "reading back",
+            format!("our files cannot be read back ({}), and the contract has nothing else that proves a delivery", seen.reads_back.seen),
+            "agree on an acknowledgment, `publishes_whole` or `name_and_size_identify`",
+        ),
         (false, true) => noted("reading back", format!("our files cannot be read back ({}), so a delivery is proven by what the contract says instead", seen.reads_back.seen)),
         (false, false) => contradicts(
             "reading back",

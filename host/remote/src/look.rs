@@ -2,37 +2,53 @@
 
 use tracing::debug;
 use waybill_rules::job::facts::{Entry, Found, Listing};
+use waybill_rules::job::read_back::NOT_SEEN_AFTER_READ;
 
 use super::session::Session;
 
-/// Looks at a name, and hashes its content by reading it back if it is at most `read_back_up_to` bytes long. Absent
-/// only if the server said that there is no such file; a look that fails is unknown.
+/// Looks at a name, and hashes its content by reading it back if it is at most `read_back_up_to` bytes long; with 0 no file
+/// is opened. Absent only if the server said that there is no such file; a look that fails is unknown.
+///
+/// Some servers remove a file once it is read, so a second look follows the read, and the answer is what that one found.
 pub async fn look(session: &Session, name: &str, read_back_up_to: u64) -> Listing {
-    let found = match session.stat(name).await {
-        Ok(found) => found,
-        Err(error) => Found::Unknown { why: error.to_string() },
-    };
-    let sha256 = match &found {
-        Found::Present(Entry { kind, bytes: Some(bytes), .. })
-            if matches!(kind.as_str(), "file" | "unknown") && *bytes <= read_back_up_to =>
-        {
-            match session.read_digest(name, *bytes).await {
-                Ok((sha256, read)) if read == *bytes => Some(sha256),
-                Ok((_, read)) => {
-                    debug!(
-                        shown = bytes,
-                        read, "the file's length differs from what the server reports, so it is not hashed"
-                    );
-                    None
-                }
-                Err(error) => {
-                    debug!(%error, "the file could not be read back");
-                    None
-                }
-            }
+    let first = Listing { at: name.to_owned(), found: stat(session, name).await, sha256: None, hashed_by: None };
+    let Found::Present(Entry { kind, bytes: Some(bytes), .. }) = &first.found else { return first };
+    // A recorded session expects the requests that it has recorded, which include the read of an empty file.
+    let is_off = read_back_up_to == 0 && !matches!(session, Session::Recorded(_));
+    if is_off || *bytes > read_back_up_to || !matches!(kind.as_str(), "file" | "unknown") {
+        return first;
+    }
+    let sha256 = match session.read_digest(name, *bytes).await {
+        Ok((sha256, read)) if read == *bytes => Some(sha256),
+        Ok((_, read)) => {
+            debug!(shown = bytes, read, "the file's length differs from what the server reports, so it is not hashed");
+            None
         }
-        Found::Present(_) | Found::Absent | Found::NotVisible { .. } | Found::Unknown { .. } => None,
+        // It was gone before we could open it.
+        Err(error) if error.says_absent() => return first,
+        Err(error) => {
+            debug!(%error, "the file could not be read back");
+            None
+        }
     };
-    let hashed_by = sha256.map(|_| "read_back".to_owned());
-    Listing { at: name.to_owned(), found, sha256, hashed_by }
+    look_after_read(session, Listing { sha256, hashed_by: sha256.map(|_| "read_back".to_owned()), ..first }).await
+}
+
+/// Looks again at a file that has been read. The answer is `before` if the file is still there as it was.
+pub async fn look_after_read(session: &Session, before: Listing) -> Listing {
+    // A recorded session expects the requests that it has recorded.
+    if matches!(session, Session::Recorded(_)) {
+        return before;
+    }
+    let found = stat(session, &before.at).await;
+    let hashed_by = match (&before.found, &found) {
+        (Found::Present(then), Found::Present(now)) if then.bytes == now.bytes => return before,
+        (_, Found::Present(_)) => None,
+        (_, Found::Absent | Found::NotVisible { .. } | Found::Unknown { .. }) => Some(NOT_SEEN_AFTER_READ.to_owned()),
+    };
+    Listing { at: before.at, found, sha256: None, hashed_by }
+}
+
+async fn stat(session: &Session, name: &str) -> Found {
+    session.stat(name).await.unwrap_or_else(|error| Found::Unknown { why: error.to_string() })
 }

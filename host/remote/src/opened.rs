@@ -8,6 +8,7 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
+use tokio::time::Instant;
 use tokio_util::task::TaskTracker;
 
 use super::error::RemoteError;
@@ -26,6 +27,7 @@ pub struct Inner<Kind> {
     pub(super) line: Arc<Line>,
     pub(super) facts: ServerFacts,
     pub(super) limits: SessionLimits,
+    opened_at: Instant,
     tasks: TaskTracker,
 }
 
@@ -51,7 +53,9 @@ const CLOSED: &str = "the session was closed";
 
 impl<Kind> Opened<Kind> {
     pub(super) fn new(own: Kind, line: Arc<Line>, facts: ServerFacts, limits: SessionLimits) -> Self {
-        Self { inner: Arc::new(Inner { own, line, facts, limits, tasks: TaskTracker::new() }) }
+        Self {
+            inner: Arc::new(Inner { own, line, facts, limits, opened_at: Instant::now(), tasks: TaskTracker::new() }),
+        }
     }
 
     pub fn server(&self) -> &ServerFacts {
@@ -61,6 +65,10 @@ impl<Kind> Opened<Kind> {
     /// False from the first lost, late or unreadable answer on.
     pub fn is_usable(&self) -> bool {
         self.inner.line.is_up()
+    }
+
+    pub(super) fn age(&self) -> Duration {
+        self.inner.opened_at.elapsed()
     }
 
     /// True if no clone and no request of this session is alive elsewhere.

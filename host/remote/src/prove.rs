@@ -117,7 +117,15 @@ impl ScratchNames {
 /// Tries what a delivery may need. An error means that the session was lost or a basic request refused; scratch files
 /// may then be left, under names that only temporary files have.
 pub async fn prove(session: &Session, scratch: &ScratchNames) -> Result<Proof, RemoteError> {
-    prove_until(session, scratch, Duration::ZERO, &CancellationToken::new()).await
+    prove_until(session, scratch, Duration::ZERO, Compare::Contents, &CancellationToken::new()).await
+}
+
+/// How a trial tells its scratch files apart.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Compare {
+    Contents,
+    /// For a server that removes a file once it is read.
+    Sizes,
 }
 
 /// The same, ended by a stop between two requests; the scratch files are removed then too.
@@ -125,9 +133,10 @@ pub(super) async fn prove_until(
     session: &Session,
     scratch: &ScratchNames,
     wait: Duration,
+    compare: Compare,
     stop: &CancellationToken,
 ) -> Result<Proof, RemoteError> {
-    let mut trial = Trial { session, scratch, wait, stop, used_spare: false };
+    let mut trial = Trial { session, scratch, wait, compare, stop, used_spare: false };
     let (tried, mut left_behind) = (trial.run().await, Vec::new());
     for name in scratch.trial.iter().take(5 + usize::from(trial.used_spare)) {
         left_behind.extend(clear(session, name).await);
@@ -157,6 +166,7 @@ struct Trial<'a> {
     scratch: &'a ScratchNames,
     /// Between writing files and naming them.
     wait: Duration,
+    compare: Compare,
     stop: &'a CancellationToken,
     used_spare: bool,
 }
@@ -266,6 +276,9 @@ impl Trial<'_> {
         match self.stat(name).await? {
             Found::Present(Entry { bytes, .. }) if bytes.is_none_or(|bytes| bytes == length) => {}
             Found::Present(_) | Found::Absent | Found::NotVisible { .. } | Found::Unknown { .. } => return Ok(false),
+        }
+        if self.compare == Compare::Sizes {
+            return Ok(true);
         }
         match self.session.read(name, 0, 64).await {
             Ok(read) => Ok(read == content),

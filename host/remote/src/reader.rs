@@ -26,12 +26,21 @@ pub struct Reader {
     let_down: Arc<AtomicBool>,
     /// The host has just seen that the final name is free.
     seen_free: Arc<AtomicBool>,
+    /// The plugin has read the delivered file, which some servers count as its download.
+    read_final_name: Arc<AtomicBool>,
 }
 
 impl Reader {
     /// `stop` ends waiting with [`RemoteError::Stopped`]; the request itself still runs to its end.
     pub fn new(session: Session, names: Arc<Names>, stop: CancellationToken) -> Self {
-        Self { session, names, stop, let_down: Arc::default(), seen_free: Arc::default() }
+        Self {
+            session,
+            names,
+            stop,
+            let_down: Arc::default(),
+            seen_free: Arc::default(),
+            read_final_name: Arc::default(),
+        }
     }
 
     /// Host only: the last look was refused or failed, or is still waited for. What a plugin makes of that is no fault of its own.
@@ -73,7 +82,14 @@ impl Reader {
         if offset.checked_add(u64::from(most)).is_none() {
             return Err(RemoteError::Invalid { why: format!("the offset {offset} is past the end of any file") });
         }
-        self.unless_stopped(self.session.read(name, offset, most.min(MOST_BYTES))).await
+        let is_final_name = name == self.names.final_name;
+        // Set first, because the request runs to its end even if this call is dropped.
+        let read_before = self.read_final_name.fetch_or(is_final_name, Ordering::Relaxed);
+        let read = self.unless_stopped(self.session.read(name, offset, most.min(MOST_BYTES))).await;
+        if read.as_ref().is_err_and(RemoteError::is_refusal) {
+            self.read_final_name.store(read_before, Ordering::Relaxed);
+        }
+        read
     }
 
     /// Host only: the beginning of one of the partner's answers, longer than any that counts.
@@ -121,6 +137,11 @@ impl Reader {
         self.let_down.store(let_down, Ordering::Relaxed);
         answer
     }
+}
+
+/// True if the plugin may have read the file under the final name through this reader.
+pub fn has_read_final_name(reader: &Reader) -> bool {
+    reader.read_final_name.load(Ordering::Relaxed)
 }
 
 /// A reader whose first look at a free final name is answered by the one that the host has just taken.

@@ -5,10 +5,13 @@
 //! its effect, and a refusal's code is one of SFTP's, in which the other kinds answer too; whatever is not a clear answer
 //! ends the session; a request that nobody waits for any more still runs to its end.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::{StreamExt, stream};
 use sha2::{Digest, Sha256 as Hasher};
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use waybill_rules::job::facts::{Entry, Found, Sha256};
 use waybill_spool::SpoolFile;
@@ -18,7 +21,7 @@ use super::error::{ConnectError, CreateError, NO_LINKS, RemoteError};
 use super::limits::SessionLimits;
 use super::server_facts::ServerFacts;
 use super::{directory, objects, recorded, sftp};
-use crate::access::Access;
+use crate::access::Account;
 
 /// A session. Clones share the connection, which ends with the last of them.
 #[derive(Debug, Clone)]
@@ -29,13 +32,29 @@ pub enum Session {
     Recorded(recorded::Session),
 }
 
+/// When the partner gets a file that is being uploaded.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Appears {
+    /// The name is there from the first request on.
+    AtOnce,
+    /// Only the end of the upload gives the partner the file. That end is withheld after a failure, and after `not_after`.
+    AtTheEnd { not_after: Option<Instant> },
+}
+
+impl Appears {
+    /// True if the upload must not be ended any more.
+    pub(crate) fn is_too_late(self) -> bool {
+        matches!(self, Self::AtTheEnd { not_after: Some(latest) } if latest < Instant::now())
+    }
+}
+
 /// Bytes taken from the spool at once.
 const SPOOL_BLOCK: usize = 128 * 1024;
 
 impl Session {
     /// Opens a session at the endpoint's directory. Nothing is written there.
     pub async fn connect(endpoint: &Endpoint, limits: &SessionLimits) -> Result<Self, ConnectError> {
-        connect(endpoint, &Access::default(), limits).await
+        connect(&Account::plain(endpoint), limits).await
     }
 
     pub fn server(&self) -> &ServerFacts {
@@ -79,15 +98,26 @@ impl Session {
         }
     }
 
-    pub(super) fn was_opened_with(&self, access: &Access) -> bool {
+    /// True if the session was opened in the way that the account says, with servers whose keys are still trusted.
+    pub(super) fn still_fits(&self, account: &Account) -> bool {
         match self {
-            Self::Sftp(session) => session.inner.own.access == *access,
-            Self::Objects(session) => session.inner.own.access == *access,
+            Self::Sftp(session) => session.inner.own.access == account.access && session.trusts_its_host_keys(),
+            Self::Objects(session) => session.inner.own.access == account.access,
             Self::Directory(_) | Self::Recorded(_) => true,
         }
     }
 
-    /// Asks for any answer at all.
+    /// How long ago the session was opened.
+    pub(super) fn age(&self) -> Duration {
+        match self {
+            Self::Sftp(session) => session.age(),
+            Self::Directory(session) => session.age(),
+            Self::Objects(session) => session.age(),
+            Self::Recorded(_) => Duration::ZERO,
+        }
+    }
+
+    /// Fails unless the server answers, and the destination's directory is still the folder that the session works in.
     pub(super) async fn ping(&self) -> Result<(), RemoteError> {
         match self {
             Self::Sftp(session) => session.ping().await,
@@ -240,22 +270,22 @@ impl Session {
             return session.create(name, content).await;
         }
         let known = (content.len() as u64, Sha256(Hasher::digest(&content).into()));
-        self.create_from(name, known, stream::iter([Ok(Bytes::from(content))]), false).await
+        self.create_from(name, known, stream::iter([Ok(Bytes::from(content))]), Appears::AtOnce).await
     }
 
     /// Creates a file that must not exist yet from a built file, and brings it to the disk where that can be asked for. A yes
     /// proves nothing on a full disk: read the size back. When `lost` fires, no further block is sent.
     pub async fn upload(&self, name: &str, file: &SpoolFile, lost: &CancellationToken) -> Result<(), CreateError> {
-        self.upload_as(name, file, lost, false).await
+        self.upload_as(name, file, lost, Appears::AtOnce).await
     }
 
-    /// `close_publishes`: after a failure the connection is ended, and the file never closed.
+    /// The same, knowing when the partner gets the file.
     pub(crate) async fn upload_as(
         &self,
         name: &str,
         file: &SpoolFile,
         lost: &CancellationToken,
-        close_publishes: bool,
+        appears: Appears,
     ) -> Result<(), CreateError> {
         if let Self::Recorded(session) = self {
             return session.upload(name, file, lost).await;
@@ -277,7 +307,7 @@ impl Session {
                 }
             })
             .buffered(2);
-        self.create_from(name, known, blocks, close_publishes).await
+        self.create_from(name, known, blocks, appears).await
     }
 
     /// `known`: how many bytes come, and their digest. Only an object store asks for it.
@@ -286,14 +316,14 @@ impl Session {
         name: &str,
         known: (u64, Sha256),
         blocks: impl stream::Stream<Item = Result<Bytes, RemoteError>> + Send + 'static,
-        close_publishes: bool,
+        appears: Appears,
     ) -> Result<(), CreateError> {
         match self {
-            Self::Sftp(session) => session.create_from(name, blocks, close_publishes).await,
+            Self::Sftp(session) => session.create_from(name, blocks, appears).await,
             Self::Directory(session) => session.create_from(name, blocks).await,
             Self::Objects(session) => {
                 let (bytes, sha256) = known;
-                session.create_from(name, bytes, sha256, blocks).await
+                session.create_from(name, bytes, sha256, blocks, appears).await
             }
             Self::Recorded(_) => Err(CreateError {
                 may_exist: false,
@@ -324,14 +354,15 @@ impl Session {
 }
 
 /// Opens a session. Boxed, so that the handshakes are compiled once, and are no part of each caller's future.
-pub fn connect<'a>(
-    endpoint: &'a Endpoint,
-    access: &'a Access,
-    limits: &'a SessionLimits,
-) -> BoxFuture<'a, Result<Session, ConnectError>> {
+///
+/// This login is not rationed, so it is for a person's command. What a host does by itself goes through [`crate::Logins`].
+pub fn connect<'a>(account: &'a Account, limits: &'a SessionLimits) -> BoxFuture<'a, Result<Session, ConnectError>> {
     Box::pin(async move {
+        let Account { endpoint, access, password_methods } = account;
         match endpoint {
-            Endpoint::Sftp(endpoint) => sftp::Session::open(endpoint, access, limits).await.map(Session::Sftp),
+            Endpoint::Sftp(endpoint) => {
+                sftp::Session::open(endpoint, access, *password_methods, limits).await.map(Session::Sftp)
+            }
             Endpoint::Directory(endpoint) => directory::Session::open(endpoint, limits).await.map(Session::Directory),
             Endpoint::Objects(endpoint) => objects::Session::open(endpoint, access, limits).await.map(Session::Objects),
         }

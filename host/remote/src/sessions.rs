@@ -1,7 +1,9 @@
 //! Keeps a destination's sessions open for its next jobs, so that logins follow concurrency and not jobs.
 //!
 //! A kept session belongs to nobody: taking it out removes it, so that two attempts never share one. It is kept only
-//! if it is usable and no clone or request of it is alive, and is used again only after it answered a request.
+//! if it is usable and no clone or request of it is alive. It is used again only while a new session would be the same: the
+//! account is unchanged, the server's key is still trusted, and the directory still leads to the same folder. What else may
+//! have changed, such as a password or a right, shows when the session reaches its greatest age.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
@@ -16,12 +18,15 @@ use super::endpoint::Endpoint;
 use super::error::ConnectError;
 use super::limits::SessionLimits;
 use super::session::Session;
-use crate::access::Access;
+use crate::access::Account;
+use crate::logins::Logins;
 
 /// How long a kept session may take to show that it lives; a new one costs about as much.
 const PROOF_OF_LIFE: Duration = Duration::from_secs(5);
 /// For all but a destination's latest session. Servers allow an account only so many, which other hosts need too.
 const SPARE_FOR: Duration = Duration::from_secs(3);
+/// A session gets no further job once it is this many idle times old: ten minutes by default.
+const GREATEST_AGE_IN_IDLE_TIMES: u32 = 10;
 
 #[derive(Clone)]
 pub struct Sessions {
@@ -31,6 +36,7 @@ pub struct Sessions {
 struct Shared {
     limits: SessionLimits,
     idle: Duration,
+    logins: Logins,
     kept: Mutex<HashMap<Uuid, Vec<Kept>>>,
     /// Whose server is being checked.
     checking: Mutex<HashMap<Uuid, Arc<tokio::sync::Mutex<()>>>>,
@@ -46,12 +52,12 @@ struct Kept {
 impl Sessions {
     /// `idle` is how long an unused session is kept.
     pub fn new(limits: SessionLimits, idle: Duration) -> Self {
-        Self { shared: Arc::new(Shared { limits, idle, kept: Mutex::default(), checking: Mutex::default() }) }
+        sessions_with_logins(limits, idle, Logins::default())
     }
 
     /// A session that nobody else has: the kept one if it lives and the endpoint has not changed, else a new one.
     pub async fn checkout(&self, destination: Uuid, endpoint: &Endpoint) -> Result<Session, ConnectError> {
-        checkout(self, destination, endpoint, &Access::default()).await
+        checkout(self, destination, &Account::plain(endpoint)).await
     }
 
     /// A turn to check a destination's server. Whoever waits for it finds what the one before kept.
@@ -97,6 +103,11 @@ impl Shared {
     }
 }
 
+/// Sessions that are opened through these logins.
+pub fn sessions_with_logins(limits: SessionLimits, idle: Duration, logins: Logins) -> Sessions {
+    Sessions { shared: Arc::new(Shared { limits, idle, logins, kept: Mutex::default(), checking: Mutex::default() }) }
+}
+
 /// Closes the session that is kept for a destination, if there is one.
 pub async fn close_kept_session(sessions: &Sessions, destination: Uuid) {
     let kept = sessions.kept().remove(&destination);
@@ -111,16 +122,12 @@ pub fn session_idle_time(sessions: &Sessions) -> Duration {
 }
 
 /// The kept session if it still answers, or a new one.
-pub async fn checkout(
-    sessions: &Sessions,
-    destination: Uuid,
-    endpoint: &Endpoint,
-    access: &Access,
-) -> Result<Session, ConnectError> {
+pub async fn checkout(sessions: &Sessions, destination: Uuid, account: &Account) -> Result<Session, ConnectError> {
     let kept = sessions.kept().get_mut(&destination).and_then(Vec::pop);
     if let Some(kept) = kept {
-        let fits = kept.endpoint == *endpoint
-            && kept.session.was_opened_with(access)
+        let fits = kept.endpoint == account.endpoint
+            && kept.session.still_fits(account)
+            && kept.session.age() < sessions.shared.idle.saturating_mul(GREATEST_AGE_IN_IDLE_TIMES)
             && kept.since.elapsed() < sessions.shared.idle
             && kept.session.is_usable();
         if fits && tokio::time::timeout(PROOF_OF_LIFE, kept.session.ping()).await.is_ok_and(|answer| answer.is_ok()) {
@@ -130,7 +137,7 @@ pub async fn checkout(
         // The others are older.
         close_kept_session(sessions, destination).await;
     }
-    crate::session::connect(endpoint, access, &sessions.shared.limits).await
+    sessions.shared.logins.connect(destination, account, &sessions.shared.limits).await
 }
 
 /// Closes the session that was given back at `since`, once it is spare or has been idle for too long.

@@ -9,6 +9,7 @@ use std::future::Future;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tracing::{Instrument, info, warn};
@@ -20,7 +21,7 @@ use super::error::{CreateError, RemoteError};
 use super::gate::{Call, Gate, Grant, PublishPermit, Step};
 use super::journal::{Fence, Journal};
 use super::names::Names;
-use super::session::Session;
+use super::session::{Appears, Session};
 
 /// The largest auxiliary file, as the contract says: done-files and checksums are small.
 const MOST_AUXILIARY_BYTES: usize = 64 * 1024;
@@ -61,6 +62,15 @@ pub struct WriterParts {
     pub journal: Arc<dyn Journal>,
 }
 
+/// The times that a [`Writer`] keeps.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct WriterTimes {
+    /// How long the temporary file rests before it is published, for a partner who scans it.
+    pub wait: Duration,
+    /// After this, an upload whose end would give the partner the file is not ended.
+    pub not_after: Option<Instant>,
+}
+
 /// A plugin's hand. Clones are the same hand.
 #[derive(Clone)]
 pub struct Writer {
@@ -69,7 +79,7 @@ pub struct Writer {
 
 struct Inner {
     parts: WriterParts,
-    wait: Duration,
+    times: WriterTimes,
     gate: Mutex<Gate>,
     sending: Mutex<Sending>,
     upload: OnceLock<Result<(), RemoteError>>,
@@ -78,7 +88,7 @@ struct Inner {
 
 impl Writer {
     pub fn new(parts: WriterParts) -> Self {
-        waiting_writer(parts, Duration::ZERO)
+        timed_writer(parts, WriterTimes::default())
     }
 
     /// Creates a directory of a declared name.
@@ -189,15 +199,15 @@ impl Writer {
     }
 }
 
-/// A writer that lets the temporary file rest before it is published, for a partner who scans it.
-pub fn waiting_writer(parts: WriterParts, wait: Duration) -> Writer {
+/// A writer that keeps these times.
+pub fn timed_writer(parts: WriterParts, times: WriterTimes) -> Writer {
     let gate = Mutex::new(Gate::new(Arc::clone(&parts.names), parts.licence));
     // One of its own, which fires at its end too.
     let parts = WriterParts { lost: parts.lost.child_token(), ..parts };
     Writer {
         inner: Arc::new(Inner {
             parts,
-            wait,
+            times,
             gate,
             sending: Mutex::default(),
             upload: OnceLock::new(),
@@ -244,8 +254,8 @@ impl Inner {
         let uploaded = uploaded.map_err(|failed| failed.error);
         self.upload.get_or_init(|| uploaded.clone());
         uploaded?;
-        if !self.wait.is_zero() {
-            self.parts.lost.run_until_cancelled(tokio::time::sleep(self.wait)).await;
+        if !self.times.wait.is_zero() {
+            self.parts.lost.run_until_cancelled(tokio::time::sleep(self.times.wait)).await;
         }
         self.still_ours()?;
         let read_back = self.read_back(&temporary, bytes).await?;
@@ -312,8 +322,9 @@ impl Inner {
     async fn create_final(&self) -> Result<(), RemoteError> {
         let name = &self.parts.names.final_name;
         let is_whole = self.parts.licence.form != PublishForm::ExclusiveCreate;
-        // Past the fence nothing ends it early: the name is there.
-        match self.parts.session.upload_as(name, &self.parts.file, &CancellationToken::new(), is_whole).await {
+        let appears = if is_whole { Appears::AtTheEnd { not_after: self.times.not_after } } else { Appears::AtOnce };
+        // Past the fence a lost job does not end it early: the name is there.
+        match self.parts.session.upload_as(name, &self.parts.file, &CancellationToken::new(), appears).await {
             Ok(()) => {
                 let seen = match self.read_back(name, self.parts.file.bytes()).await {
                     // A store's yes means the whole object, whatever became of it since; the final look tells that.

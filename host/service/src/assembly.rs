@@ -15,7 +15,7 @@ use waybill_broker::{Nats, Receiver, publisher_over, receiver_over};
 use waybill_delivery::{Bounds, Worker, WorkerParts};
 use waybill_outbox::{DispatcherSettings, DrainPolicy};
 use waybill_plugin::Registry;
-use waybill_remote::{SessionLimits, Sessions};
+use waybill_remote::{SessionLimits, sessions_with_logins};
 use waybill_rules::job::status::Role;
 use waybill_spool::Spool;
 use waybill_store::hosts::{HostReport, HostRole};
@@ -26,9 +26,9 @@ use waybill_upkeep::{
 use waybill_web::{Server, webhooks};
 
 use crate::config::{self, Config};
-use crate::database;
 use crate::expiries::Expiries;
 use crate::heartbeat::Heartbeat;
+use crate::{database, logins};
 
 /// How long a received wake-up is kept from other workers; policy and claim fit into it many times.
 const HOLD: Duration = Duration::from_secs(30);
@@ -76,6 +76,8 @@ impl Assembly<'_> {
         let data = &self.config.directories.data;
         std::fs::create_dir_all(data)
             .with_context(|| format!("the data directory {} cannot be created", data.display()))?;
+        let idle = Duration::from_secs(settings.session_idle_seconds);
+        let sessions = sessions_with_logins(SessionLimits::default(), idle, logins::across_hosts(&pool));
         let parts = WorkerParts {
             keeper_pool: self.open(Role::Worker, 4).await?,
             receiver: receiver_over(Receiver::new(pool.clone(), &self.name, HOLD), self.nats.clone()),
@@ -83,10 +85,7 @@ impl Assembly<'_> {
             name: self.name.clone(),
             pool,
             registry: self.registry.clone(),
-            means: SharedResources {
-                spool: Spool::open(&data.join("spool"))?,
-                sessions: Sessions::new(SessionLimits::default(), Duration::from_secs(settings.session_idle_seconds)),
-            },
+            means: SharedResources { spool: Spool::open(&data.join("spool"))?, sessions },
             lease: settings.lease(),
             renew_every: settings.renew(),
             watch_stop_every: Duration::from_millis(settings.stop_poll_milliseconds),
@@ -105,8 +104,11 @@ impl Assembly<'_> {
         let (config, seconds) = (self.config, Duration::from_secs);
         self.drains().await?;
         let pool = self.open(Role::Recovery, 4).await?;
-        let inspector =
-            upkeep::inspector_beside_workers(self.registry.clone(), seconds(config.worker.session_idle_seconds));
+        let inspector = upkeep::inspector_beside_workers(
+            self.registry.clone(),
+            seconds(config.worker.session_idle_seconds),
+            logins::across_hosts(&pool),
+        );
         let first_wait = seconds(config.reconciler.first_wait_seconds);
 
         let settings = RecoverySettings {

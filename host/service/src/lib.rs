@@ -6,5 +6,6 @@ pub mod config;
 mod database;
 mod expiries;
 mod heartbeat;
+mod logins;
 pub mod reference;
 mod tables;

@@ -86,7 +86,7 @@ pub struct Worker {
     pub longest_backoff_seconds: u64,
     /// How long a shutdown waits for work in progress.
     pub shutdown_seconds: u64,
-    /// How long an idle connection to a partner stays open.
+    /// How long an idle connection to a partner stays open. A busy one gets no further job after ten times as long.
     pub session_idle_seconds: u64,
 }
 

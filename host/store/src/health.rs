@@ -91,5 +91,21 @@ pub async fn concerns(pool: &Pool, tenants: Option<&[Uuid]>) -> Result<Vec<Conce
            WHERE place <= 50"#,
         tenants
     );
-    run!(pool, "concerns", query.fetch_all)
+    let mut concerns = run!(pool, "concerns", query.fetch_all)?;
+    concerns.extend(unclear_answers(pool, tenants).await?);
+    Ok(concerns)
+}
+
+/// Files of partners that count for no delivery. The subject of each is a sentence about the file.
+async fn unclear_answers(pool: &Pool, tenants: Option<&[Uuid]>) -> Result<Vec<Concern>, StoreError> {
+    let query = sqlx::query_as!(
+        Concern,
+        r#"-- store::unclear_answers
+           SELECT kind AS "kind!", tenant_id AS tenant, id AS destination, name AS destination_name, job_id AS job, subject AS "subject!"
+           FROM unclear_answers JOIN destinations ON id = destination_id
+           WHERE coalesce(tenant_id = ANY ($1), true)
+           ORDER BY job_id DESC LIMIT 50"#,
+        tenants
+    );
+    run!(pool, "unclear_answers", query.fetch_all)
 }

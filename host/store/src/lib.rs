@@ -75,6 +75,7 @@ pub use destinations::halted_destinations::halted_destinations;
 pub use destinations::keep_check::{CheckedServer, FinishedCheck, Showed, keep_check};
 pub use destinations::latest_check::{RecordedCheck, latest_check};
 pub use destinations::list_tenants::{Tenant, list_tenants};
+pub use destinations::login_turns::{LoginAdmission, LoginTurn};
 pub use destinations::mark_attention::mark_attention;
 pub use destinations::pause_destination::{PAUSE_CAP, PAUSE_FIRST, Pausing, pause_destination};
 pub use destinations::resume_destination::{Resumed, resume_destination};
@@ -87,6 +88,7 @@ pub use destinations::upsert_destination::{
 pub use history::attempt_on_record::attempt_on_record;
 pub use history::events_of::{AttemptEvent, RecordedCancellation, RecordedEdit, cancellations_of, edits_of, events_of};
 pub use history::key_history::{FinalPlace, key_history, key_history_at};
+pub use history::known_keys::known_keys;
 pub use history::name_holder::name_holder;
 pub use jobs::create::{Creation, CreationDetails, NewJob, create, create_from};
 pub use jobs::create_once::{

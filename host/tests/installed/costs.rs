@@ -66,7 +66,7 @@ async fn a_job_costs_a_known_number_of_logins_connections_requests_statements_an
     assert!(logins <= 2 * 8, "{logins} logins");
     let stats = requests.iter().filter(|(_, action)| *action == Action::Stat).count();
     // A login looks at the directory.
-    assert_eq!((requests.len() - logins, stats - logins), (19 * JOBS, 8 * JOBS));
+    assert_eq!((requests.len() - logins, stats - logins), (20 * JOBS, 9 * JOBS));
 
     // A plan that was made for empty tables must not read the whole backlog for each job. A session reports when it ends.
     host.stop();

@@ -6,6 +6,7 @@
 mod access;
 mod acme;
 mod adoption;
+mod answers;
 mod api;
 mod buckets;
 mod builtins;
@@ -17,6 +18,7 @@ mod costs;
 mod doors;
 mod evidence;
 mod formats;
+mod harm;
 mod holds;
 mod lab;
 mod limits;

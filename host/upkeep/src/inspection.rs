@@ -11,15 +11,16 @@ use std::time::Duration;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
-use waybill_attempt::{OtherAttempts, add_plugin_report, facts, names_of, observe_attempt};
-use waybill_plugin::{Bundle, CallError, Destination, Registry, Reported, Served};
-use waybill_remote::{Names, Reader, Session, SessionLimits};
+use waybill_attempt::{OtherAttempts, SetAside, add_plugin_report, facts, names_of, observe_with_other_answers};
+use waybill_plugin::{Bundle, Destination, Registry, Served};
+use waybill_remote::{self as remote, Logins, Names, Reader, Session, SessionLimits};
 use waybill_rules::job::contract::Contract;
 use waybill_rules::job::evidence::{PublishForm, Receipt};
 use waybill_rules::job::facts::{FileFacts, Found, Listing};
 use waybill_rules::job::on_record::{AttemptOnRecord, Folder, Recorded};
+use waybill_rules::job::read_back;
 use waybill_rules::job::status::Status;
-use waybill_rules::job::verdict::{Facts, Removal, compare};
+use waybill_rules::job::verdict::{Facts, Publish, Removal, compare};
 use waybill_store::{self as store, Pool, StoreError};
 
 use super::against_record::against_record;
@@ -33,11 +34,12 @@ pub struct Inspector {
     registry: Registry,
     limits: SessionLimits,
     session_idle: Duration,
+    logins: Logins,
 }
 
 /// An inspector that knows how long workers keep an unused session, which may be why a server refuses its own.
-pub fn inspector_beside_workers(registry: Registry, session_idle: Duration) -> Inspector {
-    Inspector { registry, limits: SessionLimits::default(), session_idle }
+pub fn inspector_beside_workers(registry: Registry, session_idle: Duration, logins: Logins) -> Inspector {
+    Inspector { registry, limits: SessionLimits::default(), session_idle, logins }
 }
 
 /// What is known of an attempt after a look.
@@ -75,7 +77,7 @@ pub(super) enum Uninspected {
 
 impl Inspector {
     pub fn new(registry: Registry, limits: SessionLimits) -> Self {
-        Self { registry, limits, session_idle: Duration::ZERO }
+        Self { registry, limits, session_idle: Duration::ZERO, logins: Logins::default() }
     }
 
     /// The destinations that are served at this moment, each with its partner.
@@ -113,17 +115,29 @@ impl Inspector {
         let too_long = format!("looking at the partner took longer than {} s", within.as_secs());
         let (session, observation) = match self.open(pool, &served.destination, &attempt, &expected.name).await {
             Ok(session) => {
-                let mut observation = nothing_known(&names, &too_long);
+                let (mut observation, mut set_aside) = (nothing_known(&names, &too_long), SetAside::default());
+                let read_back = read_back_bytes(pool, &served, &session, &attempt, &recorded).await?;
                 let looking = async {
-                    // Of a delivery that is settled only the partner's answers are news; another size would still tell.
-                    let settled = attempt.status == Status::Completed;
-                    let read_back = if settled { 0 } else { served.bundle.manifest.limits.read_back_bytes() };
-                    observe_attempt(&session, &names, &attempt, &recorded, read_back, &mut observation).await;
-                    let observed = ask(&served, &session, &names, &attempt, &expected, &recorded).await;
-                    add_plugin_report(&mut observation, observed);
+                    set_aside =
+                        observe_with_other_answers(&session, &names, &attempt, &recorded, read_back, &mut observation)
+                            .await;
+                    ask(&served, &session, &names, &attempt, &expected, &recorded, &mut observation).await;
                 };
                 if tokio::time::timeout_at(began + within, looking).await.is_err() {
                     observation.call = Some(too_long);
+                }
+                if attempt.fenced {
+                    set_aside.count_reported_refusal(&names, &mut observation);
+                }
+                let destination = served.destination.id;
+                set_aside.show_untied(
+                    &store::known_keys(pool, destination, set_aside.other_keys()).await?,
+                    &mut observation,
+                );
+                if observation.look.as_ref().is_some_and(read_back::vanished_on_read) {
+                    let why = read_back::attention(&expected.name);
+                    tracing::error!(%destination, why, "the destination needs attention; its jobs and looks wait");
+                    store::mark_attention(pool, destination, &why).await?;
                 }
                 (Some(session), observation)
             }
@@ -163,7 +177,7 @@ impl Inspector {
         };
         let session = match tokio::time::timeout(
             CONNECT_WITHIN,
-            waybill_remote::connect(&destination.endpoint, &destination.access, &self.limits),
+            self.logins.connect(destination.id, &waybill_plugin::account(destination), &self.limits),
         )
         .await
         {
@@ -192,6 +206,34 @@ impl Inspector {
     }
 }
 
+/// The largest file that this look reads back; 0 where reading would tell nothing, or could cost the partner its file.
+async fn read_back_bytes(
+    pool: &Pool,
+    served: &Served,
+    session: &Session,
+    attempt: &AttemptOnRecord,
+    recorded: &Recorded,
+) -> Result<u64, StoreError> {
+    let publish = compare::publish_on_record(attempt.publish_intended, &attempt.evidence, &recorded.contract);
+    let acknowledged = attempt.publish_intended.filter(|_| matches!(publish, Some(Publish::Acknowledged(_))));
+    // Of a delivery that is settled only the partner's answers are news; another size would still tell.
+    if attempt.status == Status::Completed
+        || read_back::is_left_unread(&recorded.contract, acknowledged, &attempt.evidence)
+    {
+        return Ok(0);
+    }
+    let Served { bundle, destination } = served;
+    let fingerprint = session.server().fingerprint();
+    let check = store::find_check(pool, destination.id, &destination.digests.checked, &fingerprint).await?;
+    let seen = check.and_then(|check| serde_json::from_value(check.seen).ok());
+    Ok(if seen.as_ref().is_some_and(remote::reading_takes_files) {
+        0
+    } else {
+        bundle.manifest.limits.read_back_bytes()
+    })
+}
+
+/// Adds the plugin's report to the observation.
 async fn ask(
     served: &Served,
     session: &Session,
@@ -199,10 +241,16 @@ async fn ask(
     attempt: &AttemptOnRecord,
     expected: &FileFacts,
     recorded: &Recorded,
-) -> Result<Reported, CallError> {
+    observation: &mut Receipt,
+) {
     let Served { bundle, destination } = served;
     let reader = Reader::new(session.clone(), Arc::clone(names), CancellationToken::new());
-    bundle.observe(destination, &attempt.job, expected, recorded.baseline.as_ref(), reader).await
+    let observed =
+        bundle.observe(destination, &attempt.job, expected, recorded.baseline.as_ref(), reader.clone()).await;
+    if let Some(look) = observation.look.clone().filter(|_| remote::has_read_final_name(&reader)) {
+        observation.look = Some(remote::look_after_read(session, look).await);
+    }
+    add_plugin_report(observation, observed);
 }
 
 fn nothing_known(names: &Names, why: &str) -> Receipt {

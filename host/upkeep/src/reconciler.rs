@@ -338,7 +338,7 @@ impl Reconciler {
         let mut observation = inspection.observation.clone();
         observation.differences.extend(against.map(ToOwned::to_owned));
         for why in observation.unread.iter().chain(&observation.not_understood) {
-            tracing::warn!(job = %look.job, attempt = %look.attempt, why, "the partner's answer files could not be read");
+            tracing::warn!(job = %look.job, attempt = %look.attempt, why, "the partner's answer files could not be read or understood");
         }
         for said in observation.acknowledgments.iter().filter(|said| said.says != "accepted") {
             tracing::warn!(job = %look.job, attempt = %look.attempt, answer = said.name, says = said.says, "the partner did not accept the file; `waybill job explain` says what to do");

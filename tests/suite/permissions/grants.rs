@@ -13,7 +13,8 @@ const INSUFFICIENT_PRIVILEGE: &str = "42501";
 use Role::{Api, Corrector, Dispatcher, Reader, Reconciler, Recovery, Worker};
 
 /// They can only be read.
-const VIEWS: [&str; 4] = ["awaited_statements", "concerns", "destination_limits", "waiting_for_people"];
+const VIEWS: [&str; 5] =
+    ["awaited_statements", "concerns", "destination_limits", "unclear_answers", "waiting_for_people"];
 const ALL: &[Role] = &[Api, Worker, Dispatcher, Recovery, Reconciler, Corrector, Reader];
 const BUT_DISPATCHER: &[Role] = &[Api, Worker, Recovery, Reconciler, Corrector, Reader];
 
@@ -28,6 +29,7 @@ const SELECT: &[(&str, &[Role], &str)] = &[
     ("small_exports", BUT_DISPATCHER, ""),
     ("concerns", BUT_DISPATCHER, ""),
     ("waiting_for_people", BUT_DISPATCHER, ""),
+    ("unclear_answers", BUT_DISPATCHER, ""),
     ("upload_chunks", &[Worker], ""),
     ("_sqlx_migrations", ALL, ""),
     ("hosts", ALL, ""),

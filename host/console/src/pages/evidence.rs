@@ -4,6 +4,7 @@ use maud::{Markup, html};
 use waybill_api::requests::job_reads::{JobHistory, RecordedEvent};
 use waybill_rules::job::evidence::{Answer, Evidence};
 use waybill_rules::job::facts::{Found, Listing};
+use waybill_rules::job::read_back::vanished_on_read;
 use waybill_rules::zone::Zone;
 
 use crate::visit::Visit;
@@ -69,13 +70,14 @@ fn listing(look: &Listing, history: &JobHistory) -> Markup {
         |same: bool| html! { " " @if same { span.badge.good { "same" } } @else { span.badge.bad { "differs" } } };
     html! {
         @match &look.found {
+            Found::Absent if vanished_on_read(look) => { p { "The file was there, and vanished when Waybill read it back." } }
             Found::Absent => { p { "No file." } }
             Found::NotVisible { why } => { p { "The server does not show it: " (why) } }
             Found::Unknown { why } => { p { "It could not be seen: " (why) } }
             Found::Present(entry) => { dl {
                 dt { "Name" } dd { code { (look.at) } }
                 dt { "Bytes" } dd { @if let Some(bytes) = entry.bytes { (number(bytes)) (mark(entry.bytes == history.job.bytes)) } @else { "not shown" } }
-                dt { "SHA-256" } dd { @if let Some(digest) = look.sha256 { code { (digest) } (mark(Some(digest.to_string()) == history.job.sha256)) } @else { span.badge.idle { "not read" } small { "It is over the read-back limit, or we may not read it." } } }
+                dt { "SHA-256" } dd { @if let Some(digest) = look.sha256 { code { (digest) } (mark(Some(digest.to_string()) == history.job.sha256)) } @else { span.badge.idle { "not read" } small { "It is over the read-back limit, the partner collects files at once, or it was not needed or allowed." } } }
             } }
         }
     }

@@ -15,9 +15,10 @@ use crate::widgets::text::{duration, number, prose};
 use crate::widgets::{badge, card};
 
 /// The most urgent first: the kind, its heading, and what it means.
-const CONCERNS: [(&str, &str, &str); 10] = [
+const CONCERNS: [(&str, &str, &str); 11] = [
     ("contradiction", "Contradiction", "A later look speaks against what is recorded."),
     ("unknown_outcomes", "Outcome unknown", "The partner may or may not have this file."),
+    ("unclear_answer", "Unclear answer", "This file of the partner counts for no delivery. It may be a refusal."),
     ("needs_attention", "Needs attention", "Its jobs wait until somebody fixes it."),
     ("deadline_missed", "Deadline missed", "The file should be there by now."),
     ("order_blocked", "Holds up others", "Later jobs wait until it is settled, replaced or released."),

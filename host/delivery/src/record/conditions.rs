@@ -1,5 +1,6 @@
 //! A job's conditions during its attempt: its number and file before the build, its size and time after it.
 
+use tokio::time::Instant;
 use waybill_attempt::{End, Release};
 use waybill_plugin::JobInputs;
 use waybill_rules::export_size::{self, Size};
@@ -52,6 +53,19 @@ impl JobRecord {
         let Some(small) = export_size::judge(&self.contract, size, last, overwrites) else { return Ok(()) };
         store::export_sizes::hold(&self.pool, self.job, self.attempt, &small).await.map_err(again)?;
         Err(End::Released(Release::Withheld { why: small.why }))
+    }
+
+    /// Measures the time left by the database's clock, and counts it down by this process's.
+    pub(super) async fn not_after_here(&self) -> Option<Instant> {
+        let (not_after, asked) = (self.conditions.not_after?, Instant::now());
+        let (now, here) = match store::clock(&self.pool).await {
+            Ok(now) => (now, asked),
+            Err(error) => {
+                tracing::debug!(job = %self.job, error = chain(&error), "the time left is counted from the claim");
+                (self.conditions.now, self.began)
+            }
+        };
+        here.checked_add((not_after - now).try_into().unwrap_or_default())
     }
 
     pub(crate) async fn too_late(&self) -> Result<Option<String>, StoreError> {

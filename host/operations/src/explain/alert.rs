@@ -1,6 +1,7 @@
 //! What the latest look found that a person should hear first. It leads the status and the advice.
 
 use waybill_rules::job::model::Job;
+use waybill_rules::job::read_back::{REMEDY, unconfirmed_read, vanished_on_read};
 use waybill_rules::job::status::Status;
 use waybill_rules::job::verdict::{ANOTHER_FILE, GONE_EARLY};
 use waybill_store::AttemptEvent;
@@ -11,11 +12,15 @@ use crate::words::{bounded, stopped};
 
 /// Most characters of a server's words.
 const WORDS: usize = 400;
+/// In place of [`GONE_EARLY`] for a file that we read: a server may remove it some time after that.
+const GONE_AFTER_READ_BACK: &str = "The delivered file is gone, although the partner agreed to keep it for longer. Waybill had read it back: if their server removes a file some time after its download, that is the cause, and `read_back_mib = 0` prevents it.";
 
 #[derive(Debug, Clone)]
 pub enum Alert {
     /// The file of a Completed job is not as it was delivered.
     FileChanged(&'static str),
+    /// The file was there until we read it back.
+    VanishedOnRead,
     /// The partner may have answered; why we do not know.
     AnswerUnknown(String),
 }
@@ -23,12 +28,22 @@ pub enum Alert {
 impl Alert {
     /// `overdue`: whether the last check for an answer is still due after its time; none where no answer is awaited.
     pub(crate) fn of(job: &Job, events: &[AttemptEvent], overdue: Option<bool>) -> Option<Self> {
-        let mut own = events.iter().rev().filter(|event| Some(event.attempt) == job.attempt);
-        let latest = own.find_map(|event| evidence(event)?.look().cloned())?;
+        let own = events.iter().filter(|event| Some(event.attempt) == job.attempt);
+        let mut receipts: Vec<_> = own.filter_map(|event| evidence(event)?.look().cloned()).collect();
+        let looks = || receipts.iter().filter_map(|receipt| receipt.look.as_ref());
+        if job.status == Status::OutcomeUnknown && unconfirmed_read(looks()).is_some_and(vanished_on_read) {
+            return Some(Self::VanishedOnRead);
+        }
+        let was_read_back = looks().any(|look| look.sha256.is_some());
+        let latest = receipts.pop()?;
         let changed =
             [ANOTHER_FILE, GONE_EARLY].into_iter().find(|text| latest.differences.iter().any(|one| one == text));
         if let Some(text) = changed.filter(|_| job.status == Status::Completed) {
-            return Some(Self::FileChanged(text));
+            return Some(Self::FileChanged(if text == GONE_EARLY && was_read_back {
+                GONE_AFTER_READ_BACK
+            } else {
+                text
+            }));
         }
         let overdue = overdue?;
         let why = latest.unread.or(latest.not_understood.into_iter().next());
@@ -39,16 +54,22 @@ impl Alert {
     pub(crate) fn sentence(&self) -> String {
         match self {
             Self::FileChanged(text) => format!("ALERT: {text}"),
+            Self::VanishedOnRead => "ALERT: The file was there, and vanished when Waybill read it back. The server may have counted our read as the partner's download.".to_owned(),
             Self::AnswerUnknown(why) => format!("ALERT: The partner's answer is not known: {why}"),
         }
     }
 
     pub(super) fn step(&self) -> Step {
-        Step::elsewhere(match self {
+        match self {
             Self::FileChanged(_) => {
-                "Ask the partner whether they received the whole file, and what happened to it since."
+                Step::elsewhere("Ask the partner whether they received the whole file, and what happened to it since.")
             }
-            Self::AnswerUnknown(_) => "Read their answer yourself, or ask them for it: it may be a refusal.",
-        })
+            Self::VanishedOnRead => Step::elsewhere(&format!(
+                "If their server removes a file once it is downloaded, {REMEDY}, before anything else is sent."
+            )),
+            Self::AnswerUnknown(_) => {
+                Step::elsewhere("Read their answer yourself, or ask them for it: it may be a refusal.")
+            }
+        }
     }
 }

@@ -3,10 +3,12 @@
 //! A new kind of evidence is one more arm in [`of_evidence`]. A document that this version cannot read is shown as it
 //! is, up to a limit.
 
+use waybill_rules::job::answers::{ReportedAnswer, read_by_plugin};
 use waybill_rules::job::contract::Contract;
 use waybill_rules::job::evidence::{Answer, Evidence, PublishForm, Receipt};
 use waybill_rules::job::facts::{Found, Listing};
 use waybill_rules::job::model::Job;
+use waybill_rules::job::read_back::not_seen_after_read;
 use waybill_rules::job::status::EventKind;
 use waybill_store::AttemptEvent;
 
@@ -83,7 +85,7 @@ fn receipt_in_words(receipt: &Receipt) -> String {
         let kind = if put.trigger { "trigger" } else { "auxiliary" };
         said.push(format!("the upload of the {kind} file {} was {}", put.name, answered(&put.answer)));
     }
-    for acknowledged in &receipt.acknowledgments {
+    for acknowledged in receipt.acknowledgments.iter().filter(|one| read_by_plugin(one).is_none()) {
         let reason = acknowledged.reason.as_ref().map(|reason| format!(" ({})", bounded(reason, WORDS)));
         said.push(format!(
             "the partner's answer {} says {}{}",
@@ -91,6 +93,12 @@ fn receipt_in_words(receipt: &Receipt) -> String {
             bounded(&acknowledged.says, WORDS),
             reason.unwrap_or_default()
         ));
+    }
+    if let Some(reported) = ReportedAnswer::of(receipt) {
+        let remarks: Vec<String> = reported.remarks().iter().map(|remark| bounded(remark, WORDS)).collect();
+        let remarks = if remarks.is_empty() { String::new() } else { format!(" ({})", remarks.join("; ")) };
+        let (name, says) = (bounded(&reported.name, WORDS), bounded(&reported.says, WORDS));
+        said.push(format!("the plugin reports that the answer {name} says {says}{remarks}"));
     }
     said.extend(receipt.triggers.iter().map(seen));
     said.extend(receipt.not_understood.iter().map(|why| format!("ALERT: the answer {}", bounded(why, WORDS))));
@@ -115,6 +123,9 @@ fn receipt_in_words(receipt: &Receipt) -> String {
 
 fn seen(look: &Listing) -> String {
     match &look.found {
+        Found::Absent | Found::NotVisible { .. } if not_seen_after_read(look) => {
+            format!("the file at {} was read back, and was gone right after that", look.at)
+        }
         Found::Absent => format!("the host found no file at {}", look.at),
         Found::Present(entry) => {
             let bytes = entry.bytes.map_or_else(|| "of unknown size".to_owned(), |bytes| format!("of {bytes} bytes"));

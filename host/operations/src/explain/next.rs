@@ -143,6 +143,7 @@ fn unknown(job: &Job, family: &Family, partner: &PartnerSide) -> Vec<Step> {
             })],
         },
     };
+    steps.extend(partner.alert.as_ref().map(Alert::step));
     steps.extend(
         look(job, partner.later_looks, "Have a host check the partner's server now.")
             .map(|step| step.then(Consequence::SettledIfProven)),

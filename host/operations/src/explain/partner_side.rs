@@ -9,6 +9,7 @@ use std::time::Duration;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use time::OffsetDateTime;
+use waybill_rules::job::answers::read_by_plugin;
 use waybill_rules::job::evidence::{Acknowledged, Evidence};
 use waybill_rules::job::facts::{FileFacts, Found, Listing};
 use waybill_rules::job::model::Job;
@@ -59,6 +60,9 @@ pub struct PartnerAnswer {
     /// Why, in their words, where the contract's expression captures them.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
+    /// True if only the destination plugin read the file in this way. `reason` then has the plugin's words.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub read_by_plugin: bool,
     /// When a host recorded it.
     pub seen_at: Timestamp,
     /// True if what is recorded of the job says otherwise.
@@ -149,11 +153,18 @@ impl PartnerAnswer {
             let Some(evidence) = evidence(event) else { continue };
             for acknowledged in evidence.look().into_iter().flat_map(|receipt| &receipt.acknowledgments) {
                 let Some(kind) = AnswerKind::of(acknowledged, job) else { continue };
-                if weightiest.as_ref().is_none_or(|answer| kind > answer.kind) {
+                let remarks = read_by_plugin(acknowledged);
+                // Of two answers that say the same, the one that the host read itself weighs more.
+                if weightiest
+                    .as_ref()
+                    .is_none_or(|answer| (kind, remarks.is_none()) > (answer.kind, !answer.read_by_plugin))
+                {
+                    let reason = remarks.or(acknowledged.reason.as_deref()).filter(|reason| !reason.is_empty());
                     weightiest = Some(Self {
                         kind,
                         file: bounded(&acknowledged.name, NAME),
-                        reason: acknowledged.reason.as_ref().map(|reason| bounded(reason, NAME)),
+                        reason: reason.map(|reason| bounded(reason, NAME)),
+                        read_by_plugin: remarks.is_some(),
                         seen_at: Timestamp(event.recorded_at),
                         contradicts_the_record: kind.contradicts(job.status),
                     });
@@ -165,7 +176,12 @@ impl PartnerAnswer {
 
     /// Where it was said, in parentheses.
     pub fn source(&self) -> String {
-        let reason = self.reason.as_ref().map(|reason| format!("; their reason: {reason}")).unwrap_or_default();
+        let reason = match (&self.reason, self.read_by_plugin) {
+            (Some(reason), true) => format!("; as the plugin reads it: {reason}"),
+            (None, true) => "; as the plugin reads it".to_owned(),
+            (Some(reason), false) => format!("; their reason: {reason}"),
+            (None, false) => String::new(),
+        };
         format!("({}, seen {}{reason})", self.file, self.seen_at)
     }
 

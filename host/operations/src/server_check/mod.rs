@@ -7,6 +7,6 @@ mod run;
 mod text;
 
 pub use recorded::{CheckSummary, findings_text};
-pub(crate) use recorded::{agreeing_check, cannot_overwrite, summarize};
+pub(crate) use recorded::{agreeing_check, cannot_overwrite, limits_of, summarize};
 pub use run::{CheckReport, check, check_unrecorded};
 pub use text::in_words;

@@ -3,8 +3,10 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
-use waybill_plugin::NamePatterns;
-use waybill_remote::{About, Finding, Proof, ServerVisibility, Standing, choose_form, contradictions, findings};
+use waybill_plugin::{Limits, NamePatterns};
+use waybill_remote::{
+    About, Finding, Proof, ServerVisibility, Standing, choose_form, contradictions, contradicts_read_back, findings,
+};
 use waybill_rules::job::contract::Contract;
 use waybill_store::{self as store, Pool, RecordedCheck};
 
@@ -43,7 +45,7 @@ impl CheckSummary {
 }
 
 /// Reads a recorded check under a contract. A proof that this version cannot read is a problem: it has to be checked again.
-pub fn summarize(check: &RecordedCheck, contract: &Contract, names: &NamePatterns) -> CheckSummary {
+pub fn summarize(check: &RecordedCheck, contract: &Contract, names: &NamePatterns, limits: &Limits) -> CheckSummary {
     let banner = check.server.as_ref().and_then(|server| server.get("banner")).and_then(|banner| banner.as_str());
     let seen: Option<ServerVisibility> = check.seen.clone().and_then(|seen| serde_json::from_value(seen).ok());
     let proof: Option<Proof> = check.proof.clone().and_then(|proof| serde_json::from_value(proof).ok());
@@ -59,7 +61,7 @@ pub fn summarize(check: &RecordedCheck, contract: &Contract, names: &NamePattern
                 contract,
                 one_folder: names.one_folder(),
             };
-            (None, findings(&about))
+            (None, findings(&about).into_iter().chain(contradicts_read_back(&seen, limits.read_back_bytes())).collect())
         }
     };
     CheckSummary {
@@ -69,6 +71,11 @@ pub fn summarize(check: &RecordedCheck, contract: &Contract, names: &NamePattern
         problem,
         findings,
     }
+}
+
+/// The `[limits]` of a manifest as the database keeps it.
+pub fn limits_of(manifest: &serde_json::Value) -> serde_json::Result<Limits> {
+    manifest.get("limits").map_or_else(|| Ok(Limits::default()), Limits::deserialize)
 }
 
 /// When the destination's server was shown to have no way to replace a file in one step; none if it has one, or if that is not known.
@@ -118,7 +125,7 @@ pub async fn agreeing_check(
         None => None,
     };
     let check = latest.ok_or_else(|| check_first("the server in destinations.toml has not been checked yet; run: "))?;
-    let found = summarize(&check, &contract, &names);
+    let found = summarize(&check, &contract, &names, &limits_of(&agreement.manifest)?);
     if let Some(problem) = &found.problem {
         return Err(check_first(&format!(
             "the last check ({}) failed: {problem}; fix that, then run: ",

@@ -11,6 +11,7 @@ use waybill_remote::{
     contradictions, findings,
 };
 use waybill_rules::job::names::{NamePattern, Parts};
+use waybill_rules::job::read_back;
 use waybill_store::{self as store, CheckedServer, DestinationState, FinishedCheck, Pool, Showed};
 
 use super::queries;
@@ -109,13 +110,13 @@ async fn reach(destination: &Destination, manifest: &Manifest) -> Reached {
         Ok(scratch) => scratch,
         Err(error) => return Reached::Nothing { problem: error.to_string(), again: false },
     };
-    let session =
-        match waybill_remote::connect(&destination.endpoint, &destination.access, &SessionLimits::default()).await {
-            Ok(session) => session,
-            Err(error) => {
-                return Reached::Nothing { problem: error.to_string(), again: !error.needs_attention() };
-            }
-        };
+    let session = match waybill_remote::connect(&waybill_plugin::account(destination), &SessionLimits::default()).await
+    {
+        Ok(session) => session,
+        Err(error) => {
+            return Reached::Nothing { problem: error.to_string(), again: !error.needs_attention() };
+        }
+    };
     let facts = session.server().clone();
     let plan = waybill_plugin::check_plan(manifest, destination);
     let checked = remote::check_as_planned(&session, &scratch, &plan, &CancellationToken::new()).await;
@@ -190,6 +191,8 @@ fn report(
                 contract: &manifest.contract,
                 one_folder: manifest.names.one_folder(),
             });
+            found.extend(remote::contradicts_read_back(&check.seen, manifest.limits.read_back_bytes()));
+            found.extend(state.as_ref().and_then(|state| vanished_delivery(state, manifest)));
             found.extend(manifest.notes().into_iter().map(|sentence| Finding {
                 about: "acknowledgment".to_owned(),
                 stands: Standing::Noted,
@@ -222,6 +225,20 @@ fn report(
         refusal,
         state,
     }
+}
+
+/// Scratch files cannot show what a server does to final names only. A delivery that vanished when it was read has shown it.
+fn vanished_delivery(state: &DestinationState, manifest: &Manifest) -> Option<Finding> {
+    let attention = state.attention.as_ref().filter(|attention| attention.why.starts_with(read_back::VANISHED))?;
+    (manifest.limits.read_back_mib > 0 && !manifest.contract.collects).then(|| Finding {
+        about: "read_back_mib".to_owned(),
+        stands: Standing::Contradicts,
+        sentence: format!("at {}, {}", crate::words::at(attention.since), read_back::VANISHED),
+        next: Some(format!(
+            "if the server removes a file once it is downloaded, {}; if the partner itself took the file, resume the destination",
+            read_back::REMEDY
+        )),
+    })
 }
 
 /// Why its jobs wait, whatever the check finds.

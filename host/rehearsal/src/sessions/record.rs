@@ -96,16 +96,14 @@ pub async fn record(
         return Err(RehearsalError::ReplacesAFile { case: case.name });
     }
     let bundle = &opened.bundle;
-    let address = address(bundle, &opened.directory, against)?;
+    let (address, account) = address(bundle, &opened.directory, against)?;
     let stage = opened.stage(case)?;
     let meter = Meter::default();
     let checked = checks::check(&stage, &stage.destination(0, "", meter.clone()), options.bless).await?;
     let mut measured = meter.calls();
     let (mut sessions, mut final_name) = (Vec::new(), None);
     if let Some(expected) = checked.expected.filter(|_| checked.checks.iter().all(|check| check.passed)) {
-        let server = remote::connect(&address.endpoint, &address.access, &SessionLimits::default())
-            .await
-            .map_err(RehearsalError::NotReached)?;
+        let server = remote::connect(&account, &SessionLimits::default()).await.map_err(RehearsalError::NotReached)?;
         let held = hold(&stage, &server, &address, &expected, options, against).await;
         server.close().await;
         match held? {
@@ -235,16 +233,21 @@ async fn must_be_free(server: &remote::Session, stage: &Stage, name: &str) -> Re
     Err(RehearsalError::NameNotFree { name: name.to_owned(), why })
 }
 
-fn address(bundle: &Arc<Bundle>, directory: &Path, against: &Against) -> Result<Address, RehearsalError> {
+fn address(
+    bundle: &Arc<Bundle>,
+    directory: &Path,
+    against: &Against,
+) -> Result<(Address, remote::Account), RehearsalError> {
     let file = against.destinations.clone().unwrap_or_else(|| directory.join("destinations.toml"));
-    let addresses = bundle.addresses_in(&file).map_err(RehearsalError::Bundle)?;
+    let addresses = waybill_plugin::accounts_in(bundle, &file).map_err(RehearsalError::Bundle)?;
     let wanted = &against.destination;
-    let is_it = |address: &&Address| address.name == *wanted || address.id.to_string() == *wanted;
+    let is_it =
+        |(address, _): &&(Address, remote::Account)| address.name == *wanted || address.id.to_string() == *wanted;
     let mut found = addresses.iter().filter(is_it);
     match (found.next(), found.next()) {
         (Some(address), None) => Ok(address.clone()),
         (None, _) => {
-            let known = addresses.iter().map(|address| address.name.as_str()).collect::<Vec<_>>().join(", ");
+            let known = addresses.iter().map(|(address, _)| address.name.as_str()).collect::<Vec<_>>().join(", ");
             Err(RehearsalError::NoSuchDestination { name: wanted.clone(), file, known })
         }
         (Some(_), Some(_)) => Err(RehearsalError::SeveralDestinations { name: wanted.clone(), file }),

@@ -59,6 +59,18 @@ const STORE: &[&str] = &["size", "create refuses", "creates whole"];
 const REPLACES: &[&str] = &["size", "create refuses", "rename", "rename replaces"];
 
 #[test]
+fn a_check_of_0_2_0_is_repeated_only_if_its_own_reads_may_have_falsified_it() {
+    let reads_back = Shown { shown: true, seen: "the bytes are those that were written".to_owned(), code: None };
+    let (old, falsified) = (ServerVisibility { reads_back, ..seen(true, true) }, proof(&["size"]));
+    assert!(is_outdated_check(&falsified, &old));
+    assert!(!is_outdated_check(&proof(LINKS), &old) && !is_outdated_check(&falsified, &seen(true, true)));
+    let contract = Contract::default();
+    let found =
+        findings(&About { banner: OTHER, proof: &falsified, seen: Some(&old), contract: &contract, one_folder: true });
+    assert_eq!(found[0].next.as_deref(), Some("check the server again"));
+}
+
+#[test]
 fn del_05_what_contradicts_a_contract_is_named_by_its_word() {
     let whole = seen(true, true);
     type Case<'a> = (&'a str, &'a [&'a str], &'a ServerVisibility, &'a str, &'a [&'a str]);

@@ -162,6 +162,7 @@ impl Session {
         bytes: u64,
         sha256: Sha256,
         blocks: impl Stream<Item = Result<Bytes, RemoteError>> + Send + 'static,
+        appears: crate::session::Appears,
     ) -> Result<(), CreateError> {
         let nothing = |error| CreateError { may_exist: false, error };
         let path = self.path(name).map_err(nothing)?;
@@ -169,6 +170,15 @@ impl Session {
         if bytes > largest {
             return Err(nothing(RemoteError::too_large(bytes, largest)));
         }
+        let too_late = || RemoteError::NotSent { why: "the job's `not_after` passed during the upload".to_owned() };
+        if appears.is_too_late() {
+            return Err(nothing(too_late()));
+        }
+        let withheld = Arc::new(std::sync::OnceLock::new());
+        let blocks = blocks.map({
+            let withheld = Arc::clone(&withheld);
+            move |block| if appears.is_too_late() { Err(withheld.get_or_init(too_late).clone()) } else { block }
+        });
         let content = Content::new(bytes, sha256, blocks.boxed());
         // It may take as long as its bytes move; each step has its own bound inside.
         let created = self
@@ -180,7 +190,11 @@ impl Session {
                 put.map(drop).map_err(|error| sorted(&error))
             })
             .await;
-        created.map_err(|error| CreateError { may_exist: matches!(error, RemoteError::Unknown { .. }), error })
+        created.map_err(|error| match withheld.get() {
+            // The request announced its length and its digest, so no store makes an object of a part of it.
+            Some(too_late) => nothing(too_late.clone()),
+            None => CreateError { may_exist: matches!(error, RemoteError::Unknown { .. }), error },
+        })
     }
 
     pub async fn read(&self, name: &str, offset: u64, most: u32) -> Result<Vec<u8>, RemoteError> {

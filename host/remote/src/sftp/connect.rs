@@ -16,12 +16,12 @@ use super::cancel::Cancellable;
 use super::credentials::Credentials;
 use super::handshake::{Connection, Route, disconnect_when_down, handshake};
 use super::listener::{Listener, Observed};
-use super::login::log_in;
+use super::login::{LoggedIn, log_in};
 use super::normalise::{ESCAPED, Normalised};
 use super::opening::Opening;
-use super::pins::Pins;
+use super::pins::{Pins, PresentedKey};
 use super::session::{Session, Sftp};
-use crate::access::{Access, SshOptions};
+use crate::access::{Access, PasswordMethod, PasswordMethods, SshOptions};
 use crate::endpoint::{SecretRef, SftpEndpoint};
 use crate::error::{ConnectError, RemoteError};
 use crate::limits::SessionLimits;
@@ -35,20 +35,27 @@ const LIBRARY_TIMER_SECONDS: u64 = 24 * 60 * 60;
 impl Session {
     /// Opens a session at the endpoint's directory.
     pub async fn connect(endpoint: &SftpEndpoint, limits: &SessionLimits) -> Result<Self, ConnectError> {
-        Self::open(endpoint, &Access::default(), limits).await
+        Self::open(endpoint, &Access::default(), PasswordMethods::default(), limits).await
     }
 
     pub(crate) async fn open(
         endpoint: &SftpEndpoint,
         access: &Access,
+        methods: PasswordMethods,
         limits: &SessionLimits,
     ) -> Result<Self, ConnectError> {
         let mut route = Route::Tcp(access.proxy.as_ref());
+        let mut host_keys = Vec::new();
         if let Some((endpoint, options)) = &access.jump {
-            route = Route::Jump(Opening { endpoint, options, limits, is_jump: true }.enter(&route).await?);
+            let opening = Opening { endpoint, options, password_method: methods.jump, limits, is_jump: true };
+            let connection = opening.enter(&route).await?;
+            host_keys.push(opening.presented_key(&connection));
+            route = Route::Jump(connection);
         }
-        let opening = Opening { endpoint, options: &access.ssh, limits, is_jump: false };
+        let opening =
+            Opening { endpoint, options: &access.ssh, password_method: methods.server, limits, is_jump: false };
         let connection = opening.enter(&route).await?;
+        host_keys.push(opening.presented_key(&connection));
         let (line, seen) = (Arc::clone(&connection.line), Arc::clone(&connection.seen));
         let stream = match opening.subsystem(&connection.handle).await {
             Err(error) if !error.needs_attention() => return Err(opening.without_sftp(&line, &seen, error).await),
@@ -77,7 +84,9 @@ impl Session {
         let directory = opening.directory(&raw).await?;
         let facts = ServerFacts { banner: seen.banner.get().cloned().unwrap_or_default(), extensions, directory };
         ended_early.disarm();
-        Ok(Self::new(Sftp { access: access.clone(), raw, write_length, read_length }, line, facts, *limits))
+        let directory = opening.configured_directory().to_owned();
+        let sftp = Sftp { access: access.clone(), directory, host_keys, raw, write_length, read_length };
+        Ok(Self::new(sftp, line, facts, *limits))
     }
 }
 
@@ -87,10 +96,28 @@ impl Opening<'_> {
             let credentials = Credentials::read(&self.endpoint.secret, self.options).await?;
             let pins =
                 Pins::of(self.endpoint, self.options.known_hosts.as_deref()).map_err(|why| self.protocol(why))?;
-            let mut connection = handshake(self, route, &pins).await?;
-            log_in(self, &mut connection, &credentials).await?;
-            Ok(connection)
+            let mut method = self.password_method;
+            loop {
+                let mut connection = handshake(self, route, &pins).await?;
+                match log_in(self, &mut connection, &credentials, method).await? {
+                    LoggedIn::Yes => return Ok(connection),
+                    // Our SSH library cannot leave a question unanswered, so the other method needs a new connection.
+                    LoggedIn::NotByDialog => method = Some(PasswordMethod::Password),
+                }
+            }
         })
+    }
+
+    fn presented_key(&self, connection: &Connection) -> PresentedKey {
+        PresentedKey {
+            key: connection.seen.host_key.get().cloned(),
+            endpoint: self.endpoint.clone(),
+            known_hosts: self.options.known_hosts.clone(),
+        }
+    }
+
+    fn configured_directory(&self) -> &str {
+        if self.endpoint.directory.is_empty() { "." } else { &self.endpoint.directory }
     }
 
     /// Why SFTP did not begin after the login, if the server showed more than that.
@@ -140,8 +167,7 @@ _ => self.unreachable(format!("SFTP did not begin after the login: {}{}", line.c
                 "the directory {wanted:?} {why}; create it at the partner or correct `directory` in destinations.toml"
             ))
         };
-        let asked = if wanted.is_empty() { "." } else { wanted.as_str() };
-        let resolved = match self.answered("REALPATH", raw.realpath(asked)).await? {
+        let resolved = match self.answered("REALPATH", raw.realpath(self.configured_directory())).await? {
             Ok(names) => names.files.into_iter().next().ok_or_else(|| missing("cannot be resolved".to_owned()))?,
             Err(refusal) => return Err(missing(format!("cannot be resolved: {refusal}"))),
         };
@@ -212,7 +238,8 @@ pub fn presented_host_key<'a>(
             host_keys: Vec::new(),
             secret: SecretRef::KeyEnv(String::new()),
         };
-        let opening = Opening { endpoint: &endpoint, options: &SshOptions::default(), limits, is_jump: false };
+        let options = SshOptions::default();
+        let opening = Opening { endpoint: &endpoint, options: &options, password_method: None, limits, is_jump: false };
         match handshake(&opening, &Route::Tcp(None), &Pins::default()).await {
             Err(ConnectError::HostKey { fingerprint, line, .. }) => Ok((fingerprint, line)),
             Err(error) => Err(error),

@@ -57,6 +57,10 @@ pub(super) async fn handshake(
             }
         }
         return Err(match (error, first_refused) {
+            (_, Some(key)) if pins.revokes(&key) => opening.protocol(format!(
+                "it presented the host key {}, which `known_hosts_file` marks as revoked; ask the partner for its new key",
+                pins::fingerprint(&key)
+            )),
             (_, Some(key)) => ConnectError::HostKey {
                 server: opening.server(),
                 fingerprint: pins::fingerprint(&key),

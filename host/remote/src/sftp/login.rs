@@ -1,4 +1,8 @@
-//! Logs in with a key, a password or both, in the order that the server asks for. Each method is tried once.
+//! Logs in with a key, a password or both, as the server asks for them. The key and the password are each sent once.
+//!
+//! Servers count a wrong password under each method that carries it, so a password that was rejected by one method is not tried
+//! by the other. Where both are offered and `password_method` is not set, keyboard-interactive comes first, as in OpenSSH's
+//! client, with which partners test their accounts.
 
 use std::sync::Arc;
 
@@ -10,46 +14,78 @@ use super::credentials::{Credentials, KeySigner};
 use super::handshake::Connection;
 use super::listener::excerpt;
 use super::opening::Opening;
+use crate::access::PasswordMethod;
 use crate::error::ConnectError;
 
 const ANSWER: &str = "an answer to the login";
 /// Some servers send rounds without a question.
 const MOST_ROUNDS: usize = 5;
 
+/// How a login ended that the server did not reject.
+pub(super) enum LoggedIn {
+    Yes,
+    /// The dialog asks for something else than the password, which has not been sent. The method `password` is offered too.
+    NotByDialog,
+}
+
 struct Login<'a> {
     opening: &'a Opening<'a>,
     connection: &'a mut Connection,
     /// What may explain a rejection.
     hint: &'static str,
+    /// The method that has carried the password.
+    password_sent_by: Option<MethodKind>,
 }
 
 pub(super) async fn log_in(
     opening: &Opening<'_>,
     connection: &mut Connection,
     credentials: &Credentials,
-) -> Result<(), ConnectError> {
-    let mut login = Login { opening, connection, hint: "" };
+    chosen: Option<PasswordMethod>,
+) -> Result<LoggedIn, ConnectError> {
+    let mut login = Login { opening, connection, hint: "", password_sent_by: None };
     let mut left = Vec::from_iter(credentials.key.is_some().then_some(MethodKind::PublicKey));
-    left.extend(credentials.password.iter().flat_map(|_| [MethodKind::Password, MethodKind::KeyboardInteractive]));
-    let mut method = match (&credentials.key, &credentials.password) {
-        (Some(_), Some(_)) => MethodKind::None,
-        (Some(_), None) => MethodKind::PublicKey,
-        (None, _) => MethodKind::Password,
-    };
+    if credentials.password.is_some() {
+        left.extend_from_slice(match chosen {
+            None => &[MethodKind::KeyboardInteractive, MethodKind::Password],
+            Some(PasswordMethod::KeyboardInteractive) => &[MethodKind::KeyboardInteractive],
+            Some(PasswordMethod::Password) => &[MethodKind::Password],
+        });
+    }
+    // The request `none` costs no try, and its answer lists the methods.
+    let mut method = if credentials.password.is_some() { MethodKind::None } else { MethodKind::PublicKey };
+    let mut offered = MethodSet::empty();
     loop {
         left.retain(|one| *one != method);
         let result = match (method, &credentials.key, &credentials.password) {
-            (MethodKind::PublicKey, Some(key), _) => login.by_key(key, credentials).await,
-            (MethodKind::Password, _, Some(password)) => login.by_password(password).await,
-            (MethodKind::KeyboardInteractive, _, Some(password)) => login.by_dialog(password).await,
-            _ => opening.within(ANSWER, login.connection.handle.authenticate_none(&opening.endpoint.user)).await,
+            (MethodKind::PublicKey, Some(key), _) => login.by_key(key, credentials).await?,
+            (MethodKind::Password, _, Some(password)) => login.by_password(password).await?,
+            (MethodKind::KeyboardInteractive, _, Some(password)) => {
+                let has_other_way = left.contains(&MethodKind::Password) && offered.contains(&MethodKind::Password);
+                match login.by_dialog(password, has_other_way, &offered).await? {
+                    Some(result) => result,
+                    None => return Ok(LoggedIn::NotByDialog),
+                }
+            }
+            _ => opening.within(ANSWER, login.connection.handle.authenticate_none(&opening.endpoint.user)).await?,
         };
-        let AuthResult::Failure { remaining_methods, partial_success } = result? else { return Ok(()) };
+        let AuthResult::Failure { remaining_methods, partial_success } = result else { return Ok(LoggedIn::Yes) };
+        if login.password_sent_by == Some(method) && !partial_success {
+            left.retain(|one| *one == MethodKind::PublicKey);
+        }
         match left.iter().find(|one| remaining_methods.contains(one)) {
             Some(next) => method = *next,
-            None => return Err(login.rejection(&remaining_methods, partial_success).await),
+            None => return Err(login.rejection(&remaining_methods, partial_success, &offered).await),
         }
+        offered = remaining_methods;
     }
+}
+
+/// True if a question of a dialog asks for the account's own password.
+fn asks_for_password(prompt: &str) -> bool {
+    let prompt = prompt.to_lowercase();
+    let says = |words: &[&str]| words.iter().any(|word| prompt.contains(word));
+    says(&["passw", "kennwort", "mot de passe", "contraseña"]) && !says(&["one-time", "one time", "new passw"])
 }
 
 impl Login<'_> {
@@ -81,6 +117,7 @@ impl Login<'_> {
     }
 
     async fn by_password(&mut self, password: &str) -> Result<AuthResult, ConnectError> {
+        self.password_sent_by = Some(MethodKind::Password);
         let (opening, handle) = (self.opening, &mut self.connection.handle);
         let silence = match opening.within(ANSWER, handle.authenticate_password(&opening.endpoint.user, password)).await
         {
@@ -98,35 +135,74 @@ impl Login<'_> {
         }
     }
 
-    /// The password answers one hidden question, and nothing else.
-    async fn by_dialog(&mut self, password: &str) -> Result<AuthResult, ConnectError> {
-        let (opening, handle, mut is_given) = (self.opening, &mut self.connection.handle, false);
+    /// The password answers one question, and nothing else. `None`: the first question is not for the password, and the caller
+    /// `has_other_way`.
+    async fn by_dialog(
+        &mut self,
+        password: &str,
+        has_other_way: bool,
+        offered: &MethodSet,
+    ) -> Result<Option<AuthResult>, ConnectError> {
+        let (opening, handle) = (self.opening, &mut self.connection.handle);
+        let is_chosen = opening.password_method == Some(PasswordMethod::KeyboardInteractive);
+        let mut answered: Option<String> = None;
         let mut step = opening
             .within(ANSWER, handle.authenticate_keyboard_interactive_start(&opening.endpoint.user, None))
             .await?;
         for _ in 0..MOST_ROUNDS {
-            let answers = match step {
-                Dialog::Success => return Ok(AuthResult::Success),
+            let (prompts, instructions) = match step {
+                Dialog::Success => return Ok(Some(AuthResult::Success)),
                 Dialog::Failure { remaining_methods, partial_success } => {
-                    return Ok(AuthResult::Failure { remaining_methods, partial_success });
+                    return Ok(Some(AuthResult::Failure { remaining_methods, partial_success }));
                 }
-                Dialog::InfoRequest { prompts, instructions, .. } => match prompts.as_slice() {
-                    [] => Vec::new(),
-                    [only] if !only.echo && !is_given => vec![password.to_owned()],
-                    more => {
-                        let asked =
-                            excerpt(more.iter().fold(instructions, |all, one| all + " " + &one.prompt).as_bytes());
-                        return Err(opening.protocol(format!("its login asks {asked:?}, which the password does not answer; change an expired password with `sftp`, or ask the partner for a login by key")));
-                    }
-                },
+                Dialog::InfoRequest { prompts, instructions, .. } => (prompts, instructions),
             };
-            is_given |= !answers.is_empty();
+            let answers = match (prompts.as_slice(), &answered) {
+                ([], _) => Vec::new(),
+                ([only], None) if asks_for_password(&only.prompt) || is_chosen || !(only.echo || has_other_way) => {
+                    answered = Some(only.prompt.clone());
+                    self.password_sent_by = Some(MethodKind::KeyboardInteractive);
+                    vec![password.to_owned()]
+                }
+                (_, None) if has_other_way => return Ok(None),
+                // A server that asks the same again has rejected the answer.
+                ([only], Some(before)) if only.prompt == *before => {
+                    return Ok(Some(AuthResult::Failure {
+                        remaining_methods: offered.clone(),
+                        partial_success: false,
+                    }));
+                }
+                (more, _) => {
+                    let asked = excerpt(more.iter().fold(instructions, |all, one| all + " " + &one.prompt).as_bytes());
+                    let advice = match (more, &answered) {
+                        ([_], None) => "if it does, set `password_method = \"keyboard-interactive\"`; otherwise",
+                        (_, None) => "it is given only to a single question, so",
+                        (_, Some(_)) => "change an expired password with `sftp`, or",
+                    };
+                    return Err(opening.protocol(format!("its login asks {asked:?}, which the password does not answer; {advice} ask the partner for a login by key")));
+                }
+            };
             step = opening.within(ANSWER, handle.authenticate_keyboard_interactive_respond(answers)).await?;
         }
         Err(opening.protocol("its login's questions do not end; ask the partner for a login by key"))
     }
 
-    async fn rejection(&self, methods: &MethodSet, is_partial: bool) -> ConnectError {
+    /// What to set where the server offers a method for the password that was not used.
+    fn other_method(&self, methods: &MethodSet, offered_before: &MethodSet) -> Option<String> {
+        let (used, other) = match (self.password_sent_by, self.opening.password_method) {
+            (Some(MethodKind::KeyboardInteractive), _) | (None, Some(PasswordMethod::KeyboardInteractive)) => {
+                ("keyboard-interactive", MethodKind::Password)
+            }
+            (_, Some(PasswordMethod::Password)) => ("password", MethodKind::KeyboardInteractive),
+            _ => return None,
+        };
+        let name: &'static str = (&other).into();
+        (methods.contains(&other) || offered_before.contains(&other)).then(|| {
+            format!(" (only the method {used} was used; if the password is right, set `password_method = \"{name}\"`)")
+        })
+    }
+
+    async fn rejection(&self, methods: &MethodSet, is_partial: bool, offered_before: &MethodSet) -> ConnectError {
         let (Connection { line, seen, .. }, endpoint) = (&*self.connection, self.opening.endpoint);
         let mut accepts = methods.iter().map(Into::into).collect::<Vec<&'static str>>().join(", ");
         // The library reports the end of the connection as a rejection without methods.
@@ -140,11 +216,12 @@ impl Login<'_> {
             accepts = format!("nothing else ({cause})");
         }
         let hint = if is_partial { " in addition (a key and a password can be set together)" } else { self.hint };
+        let other_method = self.other_method(methods, offered_before).filter(|_| !is_partial).unwrap_or_default();
         ConnectError::Credential {
             server: self.opening.server(),
             user: endpoint.user.clone(),
             secret: endpoint.secret.clone(),
-            accepts: accepts + hint + &seen.notice(),
+            accepts: accepts + hint + &other_method + &seen.notice(),
         }
     }
 }

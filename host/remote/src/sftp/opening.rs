@@ -3,7 +3,7 @@
 use std::fmt::Display;
 use std::future::Future;
 
-use crate::access::SshOptions;
+use crate::access::{PasswordMethod, SshOptions};
 use crate::endpoint::SftpEndpoint;
 use crate::error::ConnectError;
 use crate::limits::SessionLimits;
@@ -11,6 +11,7 @@ use crate::limits::SessionLimits;
 pub(super) struct Opening<'a> {
     pub endpoint: &'a SftpEndpoint,
     pub options: &'a SshOptions,
+    pub password_method: Option<PasswordMethod>,
     pub limits: &'a SessionLimits,
     pub is_jump: bool,
 }

@@ -1,7 +1,7 @@
 //! The host keys that a destination's server may present.
 
 use std::collections::BTreeMap;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use russh::keys::{Algorithm, HashAlg, PublicKey};
@@ -16,7 +16,26 @@ enum Pin {
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(super) struct Pins(Vec<Pin>);
+pub(super) struct Pins {
+    trusted: Vec<Pin>,
+    /// What `known_hosts_file` marks as revoked. It outweighs `host_keys` too.
+    revoked: Vec<PublicKey>,
+}
+
+/// A key that a server presented, with the settings that made it trusted.
+pub(super) struct PresentedKey {
+    pub key: Option<PublicKey>,
+    pub endpoint: SftpEndpoint,
+    pub known_hosts: Option<PathBuf>,
+}
+
+impl PresentedKey {
+    /// True if a new connection would accept the key.
+    pub(super) fn is_trusted(&self) -> bool {
+        let pins = Pins::of(&self.endpoint, self.known_hosts.as_deref());
+        pins.is_ok_and(|pins| self.key.as_ref().is_some_and(|key| pins.hold(key)))
+    }
+}
 
 /// The types of the keys that fingerprints turned out to name, so that later connections ask for them first.
 static TYPES: Mutex<BTreeMap<String, Algorithm>> = Mutex::new(BTreeMap::new());
@@ -35,23 +54,31 @@ impl Pins {
             .and_then(waybill_rules::text::bounded)
             .map(|bytes| String::from_utf8_lossy(&bytes).into_owned())
             .map_err(|error| unreadable(error.to_string()))?;
-        let is_revoked = |key: &str| {
-            text.lines().any(|line| line.contains("@revoked") && key.split(' ').all(|word| line.contains(word)))
-        };
+        let revoked: Vec<PublicKey> = text
+            .lines()
+            .filter(|line| line.contains("@revoked") && !line.trim_start().starts_with('#'))
+            .filter_map(|line| line.split_whitespace().find_map(|word| russh::keys::parse_public_key_base64(word).ok()))
+            .collect();
         let known = russh::keys::known_hosts::known_host_keys_path(&host.to_lowercase(), *port, path)
             .map_err(|error| unreadable(error.to_string()))?;
-        lines.extend(known.iter().filter_map(|(_, key)| key.to_openssh().ok()).filter(|key| !is_revoked(key)));
+        let revocations = Self { trusted: Vec::new(), revoked };
+        let valid = known.iter().filter(|(_, key)| !revocations.revokes(key));
+        lines.extend(valid.filter_map(|(_, key)| key.to_openssh().ok()));
         if lines.is_empty() {
             return Err(format!(
                 "{} has no valid key for it; add the line of `ssh-keyscan -p {port} {host}` that the partner confirms. Lines with wildcards, @cert-authority, tabs or a byte order mark are not read",
                 path.display()
             ));
         }
-        Self::parse(&lines)
+        Ok(Self { revoked: revocations.revoked, ..Self::parse(&lines)? })
+    }
+
+    pub(super) fn revokes(&self, presented: &PublicKey) -> bool {
+        self.revoked.iter().any(|key| key.key_data() == presented.key_data())
     }
 
     pub(super) fn has_fingerprints(&self) -> bool {
-        self.0.iter().any(|pin| matches!(pin, Pin::Fingerprint(_)))
+        self.trusted.iter().any(|pin| matches!(pin, Pin::Fingerprint(_)))
     }
 
     /// Reads `host_keys`; the error is a sentence about the first line that cannot be read.
@@ -60,11 +87,14 @@ impl Pins {
             return Err("`host_keys` is empty, so no server can be trusted; add the partner's host key".to_owned());
         }
         let pin = |line: &String| parse(line.trim()).map_err(|why| format!("the host key {line:?} {why}"));
-        lines.iter().map(pin).collect::<Result<_, _>>().map(Self)
+        Ok(Self { trusted: lines.iter().map(pin).collect::<Result<_, _>>()?, revoked: Vec::new() })
     }
 
     pub(super) fn hold(&self, presented: &PublicKey) -> bool {
-        self.0.iter().any(|pin| match pin {
+        if self.revokes(presented) {
+            return false;
+        }
+        self.trusted.iter().any(|pin| match pin {
             Pin::Key(key) => key.key_data() == presented.key_data(),
             Pin::Fingerprint(text) if *text == fingerprint(presented) => {
                 types().insert(text.clone(), family(&presented.algorithm()));
@@ -78,7 +108,7 @@ impl Pins {
     /// keys then presents the one that is pinned.
     pub(super) fn order(&self, all: &[Algorithm]) -> Vec<Algorithm> {
         let pinned = |algorithm: &Algorithm| {
-            self.0.iter().any(|pin| match pin {
+            self.trusted.iter().any(|pin| match pin {
                 Pin::Key(key) => family(&key.algorithm()) == family(algorithm),
                 Pin::Fingerprint(text) => types().get(text) == Some(&family(algorithm)),
             })

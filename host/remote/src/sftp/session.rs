@@ -22,6 +22,10 @@ pub(super) type Inner = opened::Inner<Sftp>;
 
 pub struct Sftp {
     pub(crate) access: crate::access::Access,
+    /// The destination's directory as it is configured, before the server resolved it.
+    pub(super) directory: String,
+    /// The keys that the server and its jump host presented.
+    pub(super) host_keys: Vec<super::pins::PresentedKey>,
     pub(super) raw: RawSftpSession,
     /// The most data that the server takes in one write, where it tells.
     pub(super) write_length: Option<u64>,
@@ -30,11 +34,21 @@ pub struct Sftp {
 }
 
 impl Session {
-    /// Asks the server for any answer at all.
+    /// Fails unless the server still resolves the destination's directory to the folder that this session works in.
     pub(crate) async fn ping(&self) -> Result<(), RemoteError> {
-        let directory = self.inner.facts.directory.clone();
-        self.request("REALPATH", |inner| async move { inner.ask(inner.own.raw.realpath(directory)).await.map(drop) })
-            .await
+        self.request("REALPATH", |inner| async move {
+            let resolved = inner.ask(inner.own.raw.realpath(inner.own.directory.clone())).await?;
+            if resolved.files.first().is_some_and(|folder| folder.filename == inner.facts.directory) {
+                return Ok(());
+            }
+            Err(RemoteError::Refused { code: None, text: "the directory leads to another folder now".to_owned() })
+        })
+        .await
+    }
+
+    /// False once `known_hosts_file` has lost or revoked a key that was presented for this session.
+    pub(crate) fn trusts_its_host_keys(&self) -> bool {
+        self.inner.own.host_keys.iter().all(super::pins::PresentedKey::is_trusted)
     }
 
     /// Looks at a name, and changes nothing. Absent only if the server said so.

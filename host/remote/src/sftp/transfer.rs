@@ -17,6 +17,7 @@ use super::normalise::handle_length;
 use super::session::{END, Inner, Session};
 use super::window::Window;
 use crate::error::{CreateError, FAILURE, NO_SPACE, OP_UNSUPPORTED, QUOTA_EXCEEDED, RemoteError};
+use crate::session::Appears;
 
 /// Bytes of a WRITE packet beside its handle and data; with them it is 32 KiB, one SSH packet of OpenSSH's.
 const WRITE_OVERHEAD: usize = 25;
@@ -32,13 +33,13 @@ impl Session {
         &self,
         name: &str,
         blocks: impl stream::Stream<Item = Result<Bytes, RemoteError>> + Send + 'static,
-        close_publishes: bool,
+        appears: Appears,
     ) -> Result<(), CreateError> {
         let path = self.path(name);
         // An upload may take as long as it makes progress; each answer has its own bound inside.
-        let ran = self
-            .run("an upload", Duration::MAX, |inner| async move {
-                Ok(inner.create_and_write(path, blocks, close_publishes).await)
+        let ran =
+            self.run("an upload", Duration::MAX, |inner| async move {
+                Ok(inner.create_and_write(path, blocks, appears).await)
             })
             .await;
         match ran {
@@ -91,7 +92,7 @@ impl Inner {
         self: Arc<Self>,
         path: String,
         blocks: impl stream::Stream<Item = Result<Bytes, RemoteError>> + Send,
-        close_publishes: bool,
+        appears: Appears,
     ) -> Result<(), CreateError> {
         let flags = OpenFlags::WRITE | OpenFlags::CREATE | OpenFlags::EXCLUDE;
         let open = self.own.raw.open(path, flags, FileAttributes::empty());
@@ -109,7 +110,16 @@ impl Inner {
             Ok(()) => self.flush(&handle).await,
             Err(error) => Err(error),
         };
-        if flushed.is_err() && close_publishes {
+        // Only now, when every byte is there: a server that takes the end of a connection for a close gets no half file.
+        let flushed = flushed.and_then(|()| {
+            if !appears.is_too_late() {
+                return Ok(());
+            }
+            let why =
+                "the job's `not_after` passed during the upload, so the connection was ended without closing the file";
+            Err(RemoteError::Unknown { why: why.to_owned() })
+        });
+        if flushed.is_err() && appears != Appears::AtOnce {
             self.line.fail("the connection was ended, so that the partner does not take an unfinished file");
         }
         // On a line that is down nothing can be closed, and an answer would be waited for in vain.

@@ -3,6 +3,7 @@
 //! Pure: no input or output, no clock, no runtime, and nothing of the host is imported. The store repeats the
 //! states and edges as constraints and triggers, and a test compares the two.
 
+pub mod answers;
 pub mod contract;
 pub mod delivery_key;
 pub mod evidence;
@@ -12,6 +13,7 @@ pub mod model;
 pub mod names;
 pub mod on_record;
 pub mod portable_name;
+pub mod read_back;
 pub mod remedy;
 pub mod status;
 pub mod verdict;

@@ -10,6 +10,7 @@ pub mod halted_destinations;
 pub mod keep_check;
 pub mod latest_check;
 pub mod list_tenants;
+pub mod login_turns;
 pub mod mark_attention;
 pub mod pause_destination;
 pub mod resume_destination;

@@ -3,5 +3,6 @@
 pub mod attempt_on_record;
 pub mod events_of;
 pub mod key_history;
+pub mod known_keys;
 pub mod name_holder;
 pub mod recorded;

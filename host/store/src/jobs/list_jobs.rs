@@ -116,7 +116,8 @@ pub async fn noteworthy_jobs(pool: &Pool, jobs: &[Uuid]) -> Result<Vec<Uuid>, St
          SELECT id FROM export_jobs AS job
          WHERE id = ANY ($1)
            AND (status IN ('Queued', 'Running', 'Delivering', 'OutcomeUnknown') AND NOT history_is_known(id, known_system, known_timeline, false)
-                OR (SELECT bool_or(detail ?| '{acknowledgments,unread,not_understood,differences}')
+                OR (SELECT bool_or(detail ?| '{acknowledgments,unread,not_understood,differences}'
+                                   OR detail #>> '{look,hashed_by}' = 'not_seen_after_read')
                     FROM export_attempt_events WHERE job_id = job.id))",
         jobs
     );

@@ -31,6 +31,7 @@ fn answer(job: &Job, kind: AnswerKind) -> PartnerSide {
         kind,
         file: "ANSWER".to_owned(),
         reason: None,
+        read_by_plugin: false,
         seen_at: OffsetDateTime::UNIX_EPOCH.into(),
         contradicts_the_record: contradicts,
     };

@@ -6,11 +6,14 @@
 //! Where the contract changed since the claim, both descriptions are read: each must say accepted, and one that says
 //! refused is enough. A file for which no baseline looked can only speak against a delivery, too.
 
+pub mod untied;
+
 use std::cmp::Reverse;
 
 use regex::bytes::Regex;
 
 use super::answer::{captured, is_garbled, reason, without_mark};
+use crate::job::answers::name_ties_the_key;
 use crate::job::contract::{Acknowledgment, Contract};
 use crate::job::evidence::Acknowledged;
 use crate::job::expression::compile;
@@ -240,13 +243,8 @@ impl Described {
         })
     }
 
-    /// True if the file's name can be about this key only. Under a reused name, the final name alone is not enough.
     fn key_in_name(&self, pattern: &NamePattern, name: &str, parts: Parts<'_>) -> bool {
-        if !pattern.ties_the_key(parts) {
-            return false;
-        }
-        // A control character is in no key and in no name, so only a pattern with the key in it stops matching.
-        !self.names_reused || !pattern.matches(name, Parts { key: "\u{1}", ..parts })
+        name_ties_the_key(pattern, name, self.names_reused, parts)
     }
 }
 

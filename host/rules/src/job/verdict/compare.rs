@@ -15,6 +15,7 @@ use crate::job::contract::Contract;
 use crate::job::evidence::{Acknowledged, Answer, AuxiliaryPut, Evidence, PublishForm, Receipt};
 use crate::job::facts::{Entry, FileFacts, Found, Listing, Sha256};
 use crate::job::names::Parts;
+use crate::job::read_back::unconfirmed_read;
 
 /// The status of SFTP, which other protocols are translated to.
 const ALREADY_EXISTS: u32 = 11;
@@ -58,6 +59,13 @@ pub fn facts(record: &OnRecord<'_>) -> Facts {
     let settled = record.contract.settle.is_none_or(|settle| record.looked_since_answer >= settle);
     let looks: Vec<&Listing> = receipts.iter().filter_map(|receipt| receipt.look.as_ref()).collect();
     let (final_name, baseline) = names(record.expected, recorded.map(|(look, _)| look), &looks, settled);
+    // Our own read may have removed the file. Then neither an earlier sighting nor a promise of the contract counts.
+    let may_be_taken_by_us = unconfirmed_read(looks.iter().copied());
+    let final_name = match (may_be_taken_by_us.map(|look| &look.found), record.publish) {
+        (None, _) => final_name,
+        (Some(Found::Absent), Publish::Acknowledged(form)) if form != Form::Dropped => FinalName::Absent,
+        (Some(_), _) => FinalName::Unknown,
+    };
     let acknowledged: Vec<&Acknowledged> = receipts.iter().flat_map(|receipt| &receipt.acknowledgments).collect();
     let contract = record.contract;
     Facts {
@@ -72,8 +80,10 @@ pub fn facts(record: &OnRecord<'_>) -> Facts {
             publishes_whole: contract.publishes_whole,
             name_and_size_identify: contract.name_and_size_identify,
             time_proves_overwrite: contract.time_proves_overwrite,
-            collects: contract.collects,
-            keeps_covers: !contract.collects && contract.keeps.is_some_and(|keeps| record.looked_after <= keeps),
+            collects: contract.collects && may_be_taken_by_us.is_none(),
+            keeps_covers: !contract.collects
+                && may_be_taken_by_us.is_none()
+                && contract.keeps.is_some_and(|keeps| record.looked_after <= keeps),
         },
     }
 }

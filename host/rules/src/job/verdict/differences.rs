@@ -1,4 +1,5 @@
-//! Where what a plugin reported and what the host itself saw differ, in words. Each difference alerts and changes nothing else.
+//! Where what a plugin reported and what the host itself saw differ, in words. Each difference alerts. A reported refusal
+//! also counts against the delivery ([`crate::job::answers`]).
 //!
 //! The sentences hold no text of the guest's but names and digests: they go into logs too. A plugin that reports less than
 //! the host saw differs in nothing.
@@ -7,6 +8,7 @@ use serde::Deserialize;
 
 use crate::job::evidence::{A_VALUE, Acknowledged, Answer, Receipt};
 use crate::job::facts::{Found, Listing};
+use crate::job::read_back::not_seen_after_read;
 
 /// A plugin's report, as receipts and observations keep it.
 #[derive(Deserialize)]
@@ -28,7 +30,8 @@ pub fn of_report(receipt: &Receipt) -> Vec<String> {
     let report = receipt.reported.as_ref().and_then(|reported| Report::deserialize(reported).ok());
     let Some(Report { listing, acknowledgment, auxiliary }) = report else { return Vec::new() };
     let mut found = match (&receipt.look, &listing) {
-        (Some(look), Some(reported)) => of_listing(look, reported),
+        // If our read removed the file, the plugin was right when it looked.
+        (Some(look), Some(reported)) if !not_seen_after_read(look) => of_listing(look, reported),
         (Some(_) | None, _) => Vec::new(),
     };
     match (receipt.acknowledgments.as_slice(), acknowledgment) {

@@ -7,7 +7,8 @@
 //! a partner's words, [`stricter`] weighs two versions of a contract, [`differences`] names where a plugin's report is not what the host saw.
 //!
 //! The rule it keeps: `Completed` needs evidence of a kind named in [`Proof`], `NotDelivered` needs a proof named in
-//! [`NotDeliveredProof`], and everything else is `Unknown` with its reason. What a plugin reports is no fact here.
+//! [`NotDeliveredProof`], and everything else is `Unknown` with its reason. What a plugin reports is no fact here, except a
+//! refusal, which [`crate::job::answers`] has added to the answers before.
 //!
 //! It does not promise that a look is recent, that an acknowledgment was read by the host, or that the database
 //! still says what it said: callers repeat those conditions in the statement that records the conclusion.

@@ -25,6 +25,9 @@ pub(super) struct AccessOptions {
     /// Old algorithms to allow for this server, separated by commas.
     #[arg(long, value_name = "NAMES", value_delimiter = ',')]
     old_algorithms: Vec<String>,
+    /// The SSH method that carries the password, for a server that offers both and accepts only one.
+    #[arg(long, value_name = "METHOD", value_parser = ["password", "keyboard-interactive"])]
+    password_method: Option<String>,
     /// Do not ask the server to bring files to its disk.
     #[arg(long)]
     no_fsync: bool,
@@ -99,6 +102,7 @@ impl AccessOptions {
         }
         entries.extend(self.jump_host_key.map(|key| ("jump.host_keys", vec![key].into())));
         for (key, text) in [
+            ("password_method", self.password_method),
             ("proxy", self.proxy),
             ("role", self.role),
             ("acl", self.acl),

@@ -44,6 +44,9 @@ pub(super) struct Answers {
     /// How long their scanner may hold an uploaded file, such as 10s.
     #[arg(long, value_name = "TIME", value_parser = seconds)]
     wait_before_publish: Option<u32>,
+    /// Never read a delivered file back, for a server that removes a file once it is downloaded.
+    #[arg(long)]
+    no_read_back: bool,
 }
 
 impl Answers {
@@ -139,6 +142,9 @@ impl Answers {
         text.extend(self.rare_terms().map(|(key, answer)| format!("{key} = {answer}\n")));
         if let Some(name) = &self.done_file {
             text += &format!("\n[[contract.auxiliary]]\nname = {}\ntrigger = true\n", Value::from(name.as_str()));
+        }
+        if self.no_read_back {
+            text += "\n[limits]\n# Delivered files are never read back.\nread_back_mib = 0\n";
         }
         text
     }

@@ -160,6 +160,8 @@ async fn confirmed_host_key(host: &str, port: u16, prompt: Prompt) -> anyhow::Re
 /// A host's advice names keys of files that do not exist yet. This says which options make them.
 pub(super) fn in_terms_of_options(problem: &str) -> String {
     let option = [
+        ("`read_back_mib = 0` under", "--no-read-back"),
+        ("`password_method", "--password-method"),
         ("`old_algorithms`", "--old-algorithms"),
         ("`passphrase_file`", "--passphrase-file, or --jump-passphrase-file for the jump host"),
         ("a staging folder", "--temporary-name 'FOLDER/{attempt}.part'"),

@@ -1,0 +1,115 @@
+//! Rations logins, so that a wrong password does not get an account locked.
+//!
+//! An SFTP account gets one login at a time, and everybody who waited for that login learns its result. After a refusal they
+//! give up without asking the server. After a success they log in side by side, because the password is known to work at that
+//! moment. An older success counts for nothing: the partner may have changed the password since.
+//!
+//! This module keeps the rule within one process. [`LoginTurns`] extends it to all hosts.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use futures::future::BoxFuture;
+use tokio::time::Instant;
+use uuid::Uuid;
+
+use crate::access::Account;
+use crate::endpoint::Endpoint;
+use crate::error::ConnectError;
+use crate::limits::SessionLimits;
+use crate::session::{Session, connect};
+
+/// Gives all hosts their turns to log in.
+pub trait LoginTurns: Send + Sync {
+    /// Waits until nobody else is logging in to the account. The error is the result that a login would have had.
+    fn take<'a>(
+        &'a self,
+        destination: Uuid,
+        account: &'a Account,
+    ) -> BoxFuture<'a, Result<Box<dyn LoginTurn>, ConnectError>>;
+}
+
+/// The right to try one login. Dropping it gives it back without a result.
+pub trait LoginTurn: Send {
+    /// Gives the turn back, and tells the other hosts why the login failed, if it did.
+    fn end(self: Box<Self>, failure: Option<ConnectError>) -> BoxFuture<'static, ()>;
+}
+
+/// Opens sessions, one login at a time for each account. Clones share their state.
+#[derive(Clone, Default)]
+pub struct Logins {
+    /// `None`: logins are rationed within this process only.
+    turns: Option<Arc<dyn LoginTurns>>,
+    /// The latest login to each account, by user and server. Whoever holds its lock is logging in.
+    latest: Arc<Mutex<HashMap<String, Arc<tokio::sync::Mutex<Option<Tried>>>>>>,
+}
+
+/// A login that has ended.
+struct Tried {
+    account: Account,
+    ended: Instant,
+    failure: Option<ConnectError>,
+}
+
+impl Logins {
+    pub fn across_hosts(turns: Arc<dyn LoginTurns>) -> Self {
+        Self { turns: Some(turns), ..Self::default() }
+    }
+
+    /// Opens a new session for a destination.
+    pub async fn connect(
+        &self,
+        destination: Uuid,
+        account: &Account,
+        limits: &SessionLimits,
+    ) -> Result<Session, ConnectError> {
+        // Directories and buckets have no account that failures could lock.
+        let Endpoint::Sftp(endpoint) = &account.endpoint else { return connect(account, limits).await };
+        let asked = Instant::now();
+        let latest = {
+            let mut all = self.latest.lock().unwrap_or_else(PoisonError::into_inner);
+            Arc::clone(all.entry(format!("{}@{}", endpoint.user, endpoint.server())).or_default())
+        };
+        let mut latest = latest.lock().await;
+        if let Some(tried) = latest.as_ref().filter(|tried| tried.ended > asked && tried.holds_for(account)) {
+            let failure = tried.failure.clone();
+            drop(latest);
+            return match failure {
+                Some(error) => Err(error),
+                None => connect(account, limits).await,
+            };
+        }
+        let result = self.connect_in_turn(destination, account, limits).await;
+        *latest =
+            Some(Tried { account: account.clone(), ended: Instant::now(), failure: result.as_ref().err().cloned() });
+        result
+    }
+
+    async fn connect_in_turn(
+        &self,
+        destination: Uuid,
+        account: &Account,
+        limits: &SessionLimits,
+    ) -> Result<Session, ConnectError> {
+        let Some(turns) = &self.turns else { return connect(account, limits).await };
+        let turn = turns.take(destination, account).await?;
+        let result = connect(account, limits).await;
+        turn.end(result.as_ref().err().cloned()).await;
+        result
+    }
+}
+
+impl Tried {
+    /// True if a login with `account` would have ended in the same way. Destinations in different directories share a login,
+    /// but not a failure that may be the directory's.
+    fn holds_for(&self, account: &Account) -> bool {
+        match self.failure {
+            None | Some(ConnectError::Credential { .. } | ConnectError::Unreachable { .. }) => {
+                self.account.without_directory() == account.without_directory()
+            }
+            Some(ConnectError::HostKey { .. } | ConnectError::SecretMissing { .. } | ConnectError::Protocol { .. }) => {
+                self.account == *account
+            }
+        }
+    }
+}

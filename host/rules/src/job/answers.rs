@@ -1,0 +1,106 @@
+//! Rules for the partner's answers that several parts share: when a file's name ties it to a delivery, and what follows from a
+//! refusal that only a plugin has read.
+
+use serde::Deserialize;
+
+use super::evidence::{A_VALUE, Acknowledged, Receipt};
+use super::names::{NamePattern, Parts};
+
+/// Begins [`Acknowledged::reason`] of an answer that a plugin read, and not the host.
+const READ_BY_PLUGIN: &str = "[read by the plugin]";
+
+/// True if the file `name`, which fits `pattern`, can be about this delivery key only. Under a reused name, the final name alone
+/// is not enough. A bundle is judged by this when it is loaded, and each answer when it is read.
+pub fn name_ties_the_key(pattern: &NamePattern, name: &str, names_reused: bool, parts: Parts<'_>) -> bool {
+    // A control character is in no key and in no name, so only a pattern with the key in it stops matching.
+    pattern.ties_the_key(parts) && !(names_reused && pattern.matches(name, Parts { key: "\u{1}", ..parts }))
+}
+
+/// An answer as a plugin reported it.
+#[derive(Debug, Deserialize)]
+pub struct ReportedAnswer {
+    pub name: String,
+    pub says: String,
+    #[serde(default)]
+    delivery_key: String,
+    attempt: Option<String>,
+    #[serde(default)]
+    extra: Vec<(String, String)>,
+}
+
+impl ReportedAnswer {
+    /// The one in the report that a receipt holds.
+    pub fn of(receipt: &Receipt) -> Option<Self> {
+        Self::deserialize(receipt.reported.as_ref()?.get("acknowledgment")?).ok()
+    }
+
+    /// The plugin's remarks on the answer, each as `name: value`.
+    pub fn remarks(&self) -> Vec<String> {
+        self.extra.iter().map(|(name, value)| format!("{name}: {value}")).collect()
+    }
+
+    /// False only if it clearly names another delivery or another attempt.
+    fn may_be_about(&self, parts: Parts<'_>) -> bool {
+        let is_another_attempt = |named: &str| {
+            uuid::Uuid::try_parse(named).is_ok_and(|named| uuid::Uuid::try_parse(parts.attempt) != Ok(named))
+        };
+        (self.delivery_key == parts.key || self.delivery_key.contains(A_VALUE))
+            && !self.attempt.as_deref().is_some_and(is_another_attempt)
+    }
+}
+
+/// Adds a refusal that the plugin reported to the receipt's answers, so that it holds back Completed like one that the host read.
+/// A plugin's word can only speak against a delivery. `old_answers` are the files from before the attempt, which a plugin cannot
+/// tell from new ones.
+pub fn count_reported_refusal(receipt: &mut Receipt, parts: Parts<'_>, old_answers: &[String]) {
+    let Some(reported) = ReportedAnswer::of(receipt) else { return };
+    let is_known = |read: &Acknowledged| read.name == reported.name && read.says == reported.says;
+    if !matches!(reported.says.as_str(), "refused" | "duplicate")
+        || !reported.may_be_about(parts)
+        || old_answers.contains(&reported.name)
+        || receipt.acknowledgments.iter().any(is_known)
+    {
+        return;
+    }
+    let reason = Some(format!("{READ_BY_PLUGIN} {}", reported.remarks().join("; ")).trim_end().to_owned());
+    let ReportedAnswer { name, says, .. } = reported;
+    // What speaks against the delivery stands first.
+    let key = Some(parts.key.to_owned());
+    receipt.acknowledgments.insert(0, Acknowledged { name, says, key, attempt: None, sha256: None, reason });
+}
+
+/// The plugin's remarks, which may be empty, if [`count_reported_refusal`] added this answer.
+pub fn read_by_plugin(answer: &Acknowledged) -> Option<&str> {
+    answer.reason.as_deref()?.strip_prefix(READ_BY_PLUGIN).map(str::trim_start)
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn only_a_new_refusal_of_this_attempt_counts() {
+        let (ours, another) = (uuid::Uuid::from_u128(1).to_string(), uuid::Uuid::from_u128(2).to_string());
+        for (name, says, key, attempt, counts) in [
+            ("new", "refused", "k", None, true),
+            ("new", "duplicate", "k", Some(&ours), true),
+            ("new", "accepted", "k", None, false),
+            ("new", "pending", "k", None, false),
+            ("new", "refused", "other", None, false),
+            ("new", "refused", "k", Some(&another), false),
+            ("old", "refused", "k", None, false),
+        ] {
+            let told = json!({ "name": name, "says": says, "delivery_key": key, "attempt": attempt, "extra": [["row 7", "no IBAN"]] });
+            let mut receipt = Receipt { reported: Some(json!({ "acknowledgment": told })), ..Receipt::default() };
+            count_reported_refusal(
+                &mut receipt,
+                Parts { key: "k", attempt: &ours, final_name: "f" },
+                &["old".to_owned()],
+            );
+            let counted: Vec<_> = receipt.acknowledgments.iter().map(read_by_plugin).collect();
+            assert_eq!(counted, Vec::from_iter(counts.then_some(Some("row 7: no IBAN"))), "{told}");
+        }
+    }
+}

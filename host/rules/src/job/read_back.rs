@@ -1,0 +1,50 @@
+//! What it means that reading a file back can change the partner's server.
+//!
+//! Some servers remove or move a file once it has been downloaded, and they count our read as that download. So the host looks
+//! at the name again after each read, and the [`Listing`] keeps what that last look found. A file that was not seen after our
+//! read proves nothing: no promise of the contract explains its absence, because we may have caused it.
+
+use super::contract::Contract;
+use super::evidence::{Evidence, PublishForm};
+use super::facts::{Found, Listing};
+
+/// Stands in [`Listing::hashed_by`], without a checksum, where the file was read and the next look did not show it.
+pub const NOT_SEEN_AFTER_READ: &str = "not_seen_after_read";
+
+/// Begins the reason for which a destination needs attention after such a file.
+pub const VANISHED: &str = "a file vanished when Waybill read it back";
+
+/// The setting that serves a server which removes files once they are read.
+pub const REMEDY: &str = "set `read_back_mib = 0` under [limits] in partner.toml, agree on another proof such as `publishes_whole`, and raise `revision`";
+
+/// True if we read the file, and the look after that did not show it or failed.
+pub fn not_seen_after_read(look: &Listing) -> bool {
+    look.hashed_by.as_deref() == Some(NOT_SEEN_AFTER_READ)
+}
+
+/// True if we read the file, and the server then answered that it has none to show.
+pub fn vanished_on_read(look: &Listing) -> bool {
+    not_seen_after_read(look) && matches!(look.found, Found::Absent | Found::NotVisible { .. })
+}
+
+/// The look at which we last read the file, unless a look since has shown it. `looks` are in the order of their recording.
+pub fn unconfirmed_read<'a>(looks: impl DoubleEndedIterator<Item = &'a Listing>) -> Option<&'a Listing> {
+    let mut latest_first = looks.rev();
+    let decisive = latest_first.find(|look| not_seen_after_read(look) || matches!(look.found, Found::Present(_)));
+    decisive.filter(|look| not_seen_after_read(look))
+}
+
+/// Why a destination needs attention after [`vanished_on_read`].
+pub fn attention(name: &str) -> String {
+    format!(
+        "{VANISHED}: {name:?}. The server may remove a file once it is downloaded, and then the partner does not have this one: ask them. If the server does that, {REMEDY}. If the partner takes files at once, set `collects`"
+    )
+}
+
+/// True if a delivery is not read back, because the partner may take it at any moment and the server's answer proves it.
+/// If such a file vanished during our read, nobody could tell whether the partner has it.
+pub fn is_left_unread(contract: &Contract, acknowledged: Option<PublishForm>, evidence: &[Evidence]) -> bool {
+    let was_free = |one: &Evidence| matches!(one, Evidence::Baseline { look, .. } if look.found == Found::Absent);
+    let appears_whole = |form: PublishForm| !form.overwrites() && form != PublishForm::ExclusiveCreate;
+    contract.collects && acknowledged.is_some_and(appears_whole) && evidence.iter().any(was_free)
+}

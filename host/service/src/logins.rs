@@ -1,0 +1,91 @@
+//! Joins the logins of `remote` with the turns in the database, so that all hosts together try a wrong password once.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+use waybill_remote::{Account, ConnectError, LoginTurn, LoginTurns, Logins, SecretRef};
+use waybill_store::{self as store, LoginAdmission, Pool};
+
+/// Longer than one step of another host's login can take.
+const TURN_WITHIN: Duration = Duration::from_secs(45);
+
+/// Logins that take turns with those of all other hosts.
+pub(crate) fn across_hosts(pool: &Pool) -> Logins {
+    Logins::across_hosts(Arc::new(StoredTurns(pool.clone())))
+}
+
+struct StoredTurns(Pool);
+
+/// `None`: the database could not be asked.
+struct StoredTurn(Option<store::LoginTurn>);
+
+/// [`ConnectError::Credential`] as the database keeps it.
+#[derive(Serialize, Deserialize)]
+struct Refusal {
+    server: String,
+    user: String,
+    secret: SecretRef,
+    accepts: String,
+}
+
+impl LoginTurns for StoredTurns {
+    fn take<'a>(
+        &'a self,
+        destination: Uuid,
+        account: &'a Account,
+    ) -> BoxFuture<'a, Result<Box<dyn LoginTurn>, ConnectError>> {
+        Box::pin(async move {
+            let (server, credentials) = (account.endpoint.server(), format!("{:?}", account.without_directory()));
+            let turn = match store::LoginTurn::wait(&self.0, destination, credentials, TURN_WITHIN).await {
+                Ok(LoginAdmission::Admitted(turn)) => Some(turn),
+                Ok(LoginAdmission::Refused { refusal, other_destination }) => {
+                    return Err(refused(server, refusal, other_destination));
+                }
+                Ok(LoginAdmission::TimedOut) => {
+                    let why = format!("other logins to this account took more than {} s", TURN_WITHIN.as_secs());
+                    return Err(ConnectError::Unreachable { server, why });
+                }
+                // A delivery that is under way must be able to look at its file while the database is away.
+                Err(error) => {
+                    tracing::warn!(%destination, %error, "this host logs in without taking turns with the others");
+                    None
+                }
+            };
+            Ok(Box::new(StoredTurn(turn)) as Box<dyn LoginTurn>)
+        })
+    }
+}
+
+impl LoginTurn for StoredTurn {
+    fn end(self: Box<Self>, failure: Option<ConnectError>) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            let Some(turn) = self.0 else { return };
+            let refusal = match failure {
+                Some(ConnectError::Credential { server, user, secret, accepts }) => {
+                    serde_json::to_value(Refusal { server, user, secret, accepts }).ok()
+                }
+                Some(_) | None => None,
+            };
+            turn.end(refusal).await;
+        })
+    }
+}
+
+/// The error of the login that the server refused, for a login that was therefore not tried.
+fn refused(server: String, refusal: serde_json::Value, other_destination: Option<String>) -> ConnectError {
+    match serde_json::from_value(refusal) {
+        Ok(Refusal { server, user, secret, mut accepts }) => {
+            accepts.extend(other_destination.map(|other| {
+                format!(" (the destination {other} has the same login and was refused; resume that one first)")
+            }));
+            ConnectError::Credential { server, user, secret, accepts }
+        }
+        Err(error) => ConnectError::Protocol {
+            server,
+            why: format!("it refused an earlier login, whose record cannot be read ({error}); check the account"),
+        },
+    }
+}

@@ -1,0 +1,129 @@
+//! Turns to log in. All hosts together make one login at a time to an account, and none after a refusal.
+
+use std::time::Duration;
+
+use tokio::time::Instant;
+use tokio_util::task::AbortOnDropHandle;
+use uuid::Uuid;
+
+use crate::database::error::StoreError;
+use crate::database::pools::Pool;
+use crate::database::statement::run;
+use crate::database::storable;
+
+/// Others wait this long for a host that died during its login.
+const LEASE: Duration = Duration::from_secs(6);
+const ASK_AGAIN: Duration = Duration::from_millis(100);
+
+/// The right to try one login. It is renewed while this lives, and given back when this is dropped.
+pub struct LoginTurn {
+    ticket: Ticket,
+    renewals: Option<AbortOnDropHandle<()>>,
+}
+
+/// What waiting for a turn ended with.
+pub enum LoginAdmission {
+    Admitted(LoginTurn),
+    /// The server has refused this login, and nobody has resumed the destination since.
+    Refused {
+        /// What [`LoginTurn::end`] was given.
+        refusal: serde_json::Value,
+        /// The id of the destination that must be resumed first, if that is another one with the same credentials.
+        other_destination: Option<String>,
+    },
+    /// Other logins took all the time.
+    TimedOut,
+}
+
+#[derive(Clone)]
+struct Ticket {
+    pool: Pool,
+    destination: Uuid,
+    holder: Uuid,
+    credentials: String,
+}
+
+struct TurnAnswer {
+    admitted: bool,
+    refused: Option<serde_json::Value>,
+    refused_for: Option<String>,
+}
+
+impl LoginTurn {
+    /// Waits for the turn. `credentials` is equal for logins that present the same secret, and does not contain that secret.
+    pub async fn wait(
+        pool: &Pool,
+        destination: Uuid,
+        credentials: String,
+        within: Duration,
+    ) -> Result<LoginAdmission, StoreError> {
+        let (ticket, began) =
+            (Ticket { pool: pool.clone(), destination, holder: Uuid::new_v4(), credentials }, Instant::now());
+        loop {
+            match ticket.take().await? {
+                TurnAnswer { refused: Some(refusal), refused_for, .. } => {
+                    return Ok(LoginAdmission::Refused { refusal, other_destination: refused_for });
+                }
+                TurnAnswer { admitted: true, .. } => {
+                    let renewals = Some(AbortOnDropHandle::new(tokio::spawn(ticket.clone().keep())));
+                    return Ok(LoginAdmission::Admitted(Self { ticket, renewals }));
+                }
+                TurnAnswer { .. } if began.elapsed() >= within => return Ok(LoginAdmission::TimedOut),
+                TurnAnswer { .. } => tokio::time::sleep(ASK_AGAIN).await,
+            }
+        }
+    }
+
+    /// Gives the turn back. After a `refusal`, others get that document in place of a turn.
+    pub async fn end(mut self, refusal: Option<serde_json::Value>) {
+        self.renewals = None;
+        self.ticket.clone().give_back(refusal).await;
+    }
+}
+
+impl Drop for LoginTurn {
+    fn drop(&mut self) {
+        if self.renewals.take().is_some() {
+            self.ticket.pool.writes().spawn(self.ticket.clone().give_back(None));
+        }
+    }
+}
+
+impl Ticket {
+    async fn take(&self) -> Result<TurnAnswer, StoreError> {
+        let query = sqlx::query_as!(
+            TurnAnswer,
+            r#"-- store::take_login_turn
+               SELECT admitted AS "admitted!", refused, refused_for
+               FROM take_login_turn($1, $2, sha256(convert_to($3, 'UTF8')), $4)"#,
+            self.destination,
+            self.holder,
+            self.credentials,
+            LEASE.as_secs_f64()
+        );
+        run!(self.pool, "take_login_turn", query.fetch_one)
+    }
+
+    async fn keep(self) {
+        loop {
+            tokio::time::sleep(LEASE / 4).await;
+            if let Err(error) = self.take().await {
+                tracing::warn!(destination = %self.destination, %error, "the turn to log in was not renewed");
+            }
+        }
+    }
+
+    async fn give_back(self, refusal: Option<serde_json::Value>) {
+        let query = sqlx::query!(
+            "-- store::end_login_turn
+             SELECT FROM end_login_turn($1, $2, sha256(convert_to($3, 'UTF8')), $4)",
+            self.destination,
+            self.holder,
+            self.credentials,
+            refusal.map(storable::document)
+        );
+        if let Err(error) = async { run!(self.pool, "end_login_turn", query.execute) }.await {
+            tracing::warn!(destination = %self.destination, %error, "the turn to log in stays taken until it expires");
+        }
+    }
+}
