@@ -91,7 +91,7 @@ javascript() {
     local tool
     tool=$(tools_of javascript plugins/javascript/package-lock.json)
     quietly "$tool/node_modules/.bin/componentize-js" "$1" --wit "$contract" --world-name "$2" \
-        --disable http fetch-event stdio random clocks --out "$3"
+        --disable http fetch-event stdio --out "$3"
 }
 
 # shellcheck disable=SC2317 # Called by the name of its language.

@@ -13,13 +13,18 @@ fn answer(output: &Output) -> anyhow::Result<Value> {
     serde_json::from_slice(&output.stdout).map_err(|error| anyhow::anyhow!("no answer ({error}): {said}"))
 }
 
-/// new → build → test → dropped into the partners directory of a host that runs, without a change in between.
+/// new → build → test → dropped into the partners directory of a host that runs. Only JavaScript gets a probe in between.
 async fn begin(language: &str) -> anyhow::Result<()> {
     let bench = Bench::empty()?;
     let made = bench.author("new", &["--language", language, "--json"])?;
     let document = answer(&made)?;
     assert_eq!((made.status.code(), document.get("outcome")), (Some(0), Some(&"Created".into())), "{document}");
 
+    if language == "javascript" {
+        let (source, start) =
+            (String::from_utf8(bench.read("builder/builder.js")?)?, "export function build(job, output) {");
+        bench.write("builder/builder.js", &source.replace(start, &format!("{start}{PROBE}")))?;
+    }
     let manifest = String::from_utf8(bench.read("partner.toml")?)?;
     let pinned = |pin: &str| format!("{manifest}\n[builder]\nfile = 'builder.wasm'\nsha256 = '{pin}' # ours\n");
     bench.write("partner.toml", &pinned(&"0".repeat(64)))?;
@@ -42,7 +47,34 @@ async fn begin(language: &str) -> anyhow::Result<()> {
     let report = answer(&tested)?;
     assert_eq!((wrong(&report), tested.status.code()), (Vec::new(), Some(0)), "{language}");
     assert_eq!(report.get("passed"), Some(&true.into()));
-    Box::pin(delivers(&bench)).await
+    Box::pin(delivers(&bench)).await?;
+    if language == "javascript" { has_randomness_and_the_jobs_clock(&bench) } else { Ok(()) }
+}
+
+/// What the JavaScript builder writes for one key. It is part of the new bundle, because a second component would take a
+/// minute to build and compile.
+const PROBE: &str = "
+  if (job.deliveryKey === 'probe') {
+    const random = [Math.random(), crypto.randomUUID(), crypto.getRandomValues(new Uint32Array(16384)).slice(-4)];
+    output.write(new TextEncoder().encode([new Date().toISOString(), ...random].join('\\n')));
+    return { rows: 0n };
+  }";
+
+fn has_randomness_and_the_jobs_clock(bench: &Bench) -> anyhow::Result<()> {
+    let case = "key = 'probe'\ncreated_at = 2026-03-02T08:15:00Z\nrepeatable = false\ngolden = 'golden/probe'";
+    bench.write("tests/contacts.toml", case)?;
+    let build = || {
+        let tested = bench.author("test", &["--fault", "plain", "--bless"])?;
+        assert!(tested.status.success(), "{}", String::from_utf8_lossy(&tested.stdout));
+        anyhow::Ok(String::from_utf8(bench.read("tests/golden/probe")?)?)
+    };
+    let (first, second) = (build()?, build()?);
+    assert_eq!(first.lines().next(), Some("2026-03-02T08:15:00.000Z"));
+    let differing = first.lines().zip(second.lines()).filter(|(one, other)| one != other);
+    assert_eq!(differing.count(), 3, "{first}\n{second}");
+    let inspected = bench.author("inspect", &[])?;
+    assert!(!String::from_utf8_lossy(&inspected.stderr).contains("without randomness"));
+    Ok(())
 }
 
 #[tokio::test]

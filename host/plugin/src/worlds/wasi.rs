@@ -25,8 +25,10 @@ use crate::part::Part;
 /// Packages of WASI that are answered, in every version with synchronous functions.
 const PACKAGES: [&str; 6] = ["cli", "clocks", "filesystem", "io", "random", "sockets"];
 const VERSIONS: &str = "0.2.";
-/// Bytes of one write to a standard stream, and of one request for randomness.
+/// Bytes of one write to a standard stream.
 const MOST_BYTES: u64 = 4096;
+/// Bytes of one request for randomness: the most that JavaScript's `getRandomValues` asks for.
+const MOST_RANDOM_BYTES: u64 = 65_536;
 
 /// The standard streams by the number that their handles carry.
 const STDIN: u32 = 0;
@@ -164,8 +166,8 @@ fn datetime(seconds: u64, nanoseconds: u32) -> Val {
 }
 
 fn random(world: Part, most: u64) -> wasmtime::Result<Vec<u8>> {
-    if most > MOST_BYTES {
-        let detail = format!("{most} random bytes were requested in one call, and the limit is {MOST_BYTES}");
+    if most > MOST_RANDOM_BYTES {
+        let detail = format!("{most} random bytes were requested in one call, and the limit is {MOST_RANDOM_BYTES}");
         return Err(HostTrap::Limit { limit: LimitKind::HostCall, detail }.into());
     }
     let mut bytes = vec![0; usize::try_from(most)?];
@@ -204,6 +206,6 @@ mod tests {
     fn a_destinations_randomness_is_none() {
         assert_eq!(random(Part::Destination, 4).unwrap(), [0; 4]);
         assert_ne!(random(Part::Builder, 32).unwrap(), [0; 32]);
-        assert!(random(Part::Builder, MOST_BYTES + 1).is_err());
+        assert!(random(Part::Builder, MOST_RANDOM_BYTES + 1).is_err());
     }
 }

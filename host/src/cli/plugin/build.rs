@@ -92,7 +92,11 @@ impl Build {
         let mut built = Vec::new();
         let mut files = Vec::new();
         for (part, language) in parts {
-            let made = if language == Language::Rust { None } else { Made::of(&tools, &directory, part) };
+            let made = match language {
+                Language::Rust => None,
+                Language::Javascript => Made::of(&tools, &directory, part, &javascript::OPTIONS),
+                Language::Python => Made::of(&tools, &directory, part, &[]),
+            };
             let file = PathBuf::from(part.component());
             if let Some((bytes, sha256)) = made.as_ref().and_then(|made| made.is_there(&directory.join(&file))) {
                 built.push(Built { part, language, file, bytes, sha256, seconds: 0.0, unchanged: true });

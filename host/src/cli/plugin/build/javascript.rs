@@ -1,4 +1,5 @@
-//! JavaScript: `ComponentizeJS`, in the version of the part's lock file, with every feature off that would import WASI.
+//! JavaScript: `ComponentizeJS`, in the version of the part's lock file. Of WASI it keeps randomness and the clock,
+//! which the host answers as it does for Python. Without them the compiler would put constants in their place.
 
 use std::path::Path;
 
@@ -12,6 +13,9 @@ use super::{node, tools};
 
 /// Debian 12's npm does the second; its package of Node.js is too old for what `plugin new` writes.
 const INSTALL: &str = "install it from nodejs.org, or run `npm install --prefix ~/node node@22` and put ~/node/node_modules/node/bin first in PATH (Debian 12's own package is version 18)";
+
+/// A component that was made with other options is built again.
+pub(super) const OPTIONS: [&str; 4] = ["--disable", "http", "fetch-event", "stdio"];
 
 pub(super) async fn build(steps: &Steps, bundle: &Path, part: Part, tools: &Path, into: &Path) -> Result<(), Fault> {
     let Some(version) = says("node", &["--version"]).await else {
@@ -60,7 +64,7 @@ pub(super) async fn build(steps: &Steps, bundle: &Path, part: Part, tools: &Path
         .arg("--wit")
         .arg(bundle.join("wit"))
         .args(["--world-name", part.name()])
-        .args(["--disable", "http", "fetch-event", "stdio", "random", "clocks"])
+        .args(OPTIONS)
         .arg("--out")
         .arg(into);
     let Some(mut said) = steps.run(&format!("building the {} from JavaScript", part.name()), &mut componentize).await?

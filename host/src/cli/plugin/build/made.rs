@@ -20,8 +20,8 @@ pub(super) struct Made {
 }
 
 impl Made {
-    /// `None` where the sources cannot be read: the build says what is wrong with them.
-    pub fn of(tools: &Path, bundle: &Path, part: Part) -> Option<Self> {
+    /// `options` are the compiler's. `None` where the sources cannot be read: the build says what is wrong with them.
+    pub fn of(tools: &Path, bundle: &Path, part: Part, options: &[&str]) -> Option<Self> {
         let apart = Part::ALL.into_iter().filter(|other| *other != part).map(Part::name).chain(["tests"]);
         let apart: Vec<PathBuf> = apart.map(|name| bundle.join(name)).collect();
         let mut sources = files(bundle);
@@ -30,6 +30,7 @@ impl Made {
         let newest = sources.iter().filter_map(|path| modified(path)).max();
         let mut digest = sha2::Sha256::new();
         digest.update(part.name());
+        digest.update(options.join(" "));
         for path in sources {
             let of_file = sha2::Sha256::digest(std::fs::read(&path).ok()?);
             digest.update(path.strip_prefix(bundle).ok()?.as_os_str().as_encoded_bytes());

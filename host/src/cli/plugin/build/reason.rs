@@ -32,6 +32,9 @@ fn of_python(said: &str) -> String {
 
 /// Up to the first error, without the place in the compiler that threw it.
 fn of_javascript(said: &str) -> String {
+    if said.contains("unknown imported function: 'wasi:random/") {
+        return "The module asks for a random value at its top level. That code runs once, during the build, so every job would get the same value: move the call into a function.".to_owned();
+    }
     let ours = |line: &&str| {
         let line = line.trim_start();
         !line.starts_with("at ") && !line.starts_with("Node.js v")
