@@ -49,7 +49,7 @@ pub(crate) fn row_of(record: &csv::StringRecord, columns: &[Column]) -> Result<O
     }
     let values =
         record.iter().take(MOST_COLUMNS + 1).enumerate().map(|(index, field)| value(field, columns.get(index)));
-    typed_row(values.collect(), columns).map(Some)
+    typed_row(values.collect(), columns, "leave the field empty").map(Some)
 }
 
 /// A record's position lies before the line ends that the reader skips.

@@ -109,7 +109,7 @@ fn row(line: &str, columns: &[Column]) -> Result<Vec<Value>, String> {
     let values: Vec<Json> = serde_json::from_str(line).map_err(|error| {
         format!("a row must be a JSON array: {error}{}", waybill_rules::text::look_alike_hint(line, 0))
     })?;
-    typed_row(values, columns)
+    typed_row(values, columns, "null")
 }
 
 #[cfg(test)]

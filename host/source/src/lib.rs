@@ -54,6 +54,12 @@ pub trait Rows: Send {
     /// At most `most` rows; none at the end, and none again after that.
     fn next(&mut self, most: u32) -> BoxFuture<'_, Result<Vec<Vec<Value>>, SourceError>>;
 
+    /// Whether the column at this index, which arrives as text, is a `numeric` in the database. None if nobody can tell.
+    #[doc(hidden)]
+    fn is_numeric(&self, _column: usize) -> Option<bool> {
+        None
+    }
+
     /// The next rows, packed. Empty at the end.
     #[doc(hidden)]
     fn next_batch(&mut self) -> BoxFuture<'_, Result<Batch, SourceError>> {

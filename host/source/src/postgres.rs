@@ -32,6 +32,7 @@ const QUEUED_BATCHES: usize = 1;
 
 pub(super) struct PostgresRows {
     columns: Vec<Column>,
+    readings: Vec<Reading>,
     query: String,
     /// Ends with an empty batch. A queue that closes without one is no end: a reader that died must not make a short file.
     batches: mpsc::Receiver<Result<Batch, SourceError>>,
@@ -51,6 +52,10 @@ impl Drop for PostgresRows {
 impl Rows for PostgresRows {
     fn columns(&self) -> &[Column] {
         &self.columns
+    }
+
+    fn is_numeric(&self, column: usize) -> Option<bool> {
+        self.readings.get(column).map(|reading| *reading == Reading::Numeric)
     }
 
     fn next(&mut self, most: u32) -> BoxFuture<'_, Result<Vec<Vec<Value>>, SourceError>> {
@@ -87,8 +92,17 @@ pub(super) async fn open(
     let (statement, query) = (prepare(query, &transaction, &bound).await?, query.to_owned());
     let (columns, readings) = described(&query, &statement)?;
     let (sender, batches) = mpsc::channel(QUEUED_BATCHES);
-    let reader = tokio::spawn(read(query.clone(), transaction, statement, bound.values, readings, sender));
-    Ok(PostgresRows { columns, query, batches, ended: false, handed_over: 0, rest: Vec::new().into_iter(), reader })
+    let reader = tokio::spawn(read(query.clone(), transaction, statement, bound.values, readings.clone(), sender));
+    Ok(PostgresRows {
+        columns,
+        readings,
+        query,
+        batches,
+        ended: false,
+        handed_over: 0,
+        rest: Vec::new().into_iter(),
+        reader,
+    })
 }
 
 /// Describes the result. The query is not run.

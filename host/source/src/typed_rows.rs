@@ -6,7 +6,7 @@ use crate::{Column, Value};
 
 pub(crate) type Table = (Vec<Column>, Vec<Vec<Value>>);
 
-const TYPES: [&str; 7] = ["boolean", "integer", "float", "text", "bytes", "timestamp", "json"];
+const TYPES: [&str; 8] = ["boolean", "integer", "float", "decimal", "text", "bytes", "timestamp", "json"];
 
 /// What is wrong with a file of rows.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -34,22 +34,26 @@ pub(crate) fn checked_columns(written: Vec<Column>) -> Result<Vec<Column>, Strin
     Ok(columns)
 }
 
-pub(crate) fn typed_row(values: Vec<Json>, columns: &[Column]) -> Result<Vec<Value>, String> {
+/// `missing` says how the file writes a missing value, as the end of an advice.
+pub(crate) fn typed_row(values: Vec<Json>, columns: &[Column], missing: &str) -> Result<Vec<Value>, String> {
     if values.len() != columns.len() {
         return Err(format!("the row has {} values, but there are {} columns", values.len(), columns.len()));
     }
-    values.into_iter().zip(columns).map(|(value, column)| read(value, column)).collect()
+    values.into_iter().zip(columns).map(|(value, column)| read(value, column, missing)).collect()
 }
 
-fn read(value: Json, column: &Column) -> Result<Value, String> {
+fn read(value: Json, column: &Column, missing: &str) -> Result<Value, String> {
     let Column { name, of } = column;
-    let wrong = |wanted: &str| format!("column {name:?} has the type {of}: write {wanted}, or null");
+    let wrong = |wanted: &str| format!("column {name:?} has the type {of}: write {wanted}, or {missing}");
     Ok(match (of.as_str(), value) {
         (_, Json::Null) => Value::Null,
         ("boolean", Json::Bool(value)) => Value::Boolean(value),
         ("boolean", _) => return Err(wrong("true or false")),
         ("integer", value) => Value::Integer(value.as_i64().ok_or_else(|| wrong("a whole number of 64 bits"))?),
         ("float", value) => Value::Float(value.as_f64().ok_or_else(|| wrong("a number"))?),
+        ("decimal", Json::String(text)) if is_decimal(text.trim()) => Value::Text(text.trim().to_owned()),
+        ("decimal", Json::Number(_)) => return Err(wrong("the number in quotes, so that it keeps its digits")),
+        ("decimal", _) => return Err(wrong("a number like -1234.50")),
         ("bytes", Json::String(text)) => {
             let bytes = data_encoding::BASE64.decode(text.as_bytes());
             Value::Bytes(bytes.map_err(|error| wrong(&format!("base64 text ({error})")))?)
@@ -63,4 +67,10 @@ fn read(value: Json, column: &Column) -> Result<Value, String> {
         ("json", value) => Value::Text(value.to_string()),
         _ => return Err(wrong("text in quotes")),
     })
+}
+
+/// True for a number as PostgreSQL writes a `numeric`.
+fn is_decimal(text: &str) -> bool {
+    let digits = text.strip_prefix('-').unwrap_or(text);
+    digits.splitn(2, '.').all(|part| !part.is_empty() && part.bytes().all(|byte| byte.is_ascii_digit()))
 }

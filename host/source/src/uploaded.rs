@@ -1,4 +1,6 @@
 //! The rows of a CSV file that came with a job. Its first line names the columns, as in test rows.
+//!
+//! A row without any value is no record: spreadsheets leave such rows of bare delimiters behind.
 
 use std::io::{BufRead, BufReader, Read, Take};
 
@@ -33,18 +35,19 @@ impl UploadedRows {
         Ok(Self { columns, reader })
     }
 
+    /// Reads a short piece of the file. It may have only empty rows, and then gives none although the file goes on.
     fn read(&mut self, most: u32) -> Result<Vec<Vec<Value>>, SourceError> {
         let (mut rows, mut record) = (Vec::new(), csv::StringRecord::new());
         self.reader.get_mut().set_limit(MOST_BYTES);
-        while rows.is_empty()
-            || (rows.len() < most as usize && self.reader.get_ref().limit() > MOST_BYTES - BATCH_BYTES)
-        {
+        while rows.len() < most.max(1) as usize && self.reader.get_ref().limit() > MOST_BYTES - BATCH_BYTES {
             let number = self.reader.position().record() + 1;
             let found = self.reader.read_record(&mut record).map_err(|error| unreadable(&error))?;
             if self.reader.get_ref().limit() == 0 {
                 return Err(fault(number, "it has more than 16 MiB; look for a quote that is not closed"));
             } else if !found {
                 break;
+            } else if record.as_slice().trim().is_empty() {
+                continue;
             }
             rows.extend(row_of(&record, &self.columns).map_err(|why| fault(number, &why))?);
         }
@@ -58,7 +61,15 @@ impl Rows for UploadedRows {
     }
 
     fn next(&mut self, most: u32) -> BoxFuture<'_, Result<Vec<Vec<Value>>, SourceError>> {
-        Box::pin(async move { self.read(most) })
+        Box::pin(async move {
+            loop {
+                let rows = self.read(most)?;
+                if !rows.is_empty() || self.reader.is_done() {
+                    return Ok(rows);
+                }
+                tokio::task::yield_now().await;
+            }
+        })
     }
 }
 

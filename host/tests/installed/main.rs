@@ -41,5 +41,6 @@ mod service;
 mod site;
 mod sources;
 mod standing_orders;
+mod templates;
 mod tenants;
 mod uploads;

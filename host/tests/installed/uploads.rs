@@ -65,16 +65,20 @@ async fn a_file_is_kept_in_a_bucket_for_as_long_as_a_replacement_may_need_it() -
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_file_can_be_the_builders_input() -> anyhow::Result<()> {
+async fn a_file_can_be_the_builders_input_without_its_empty_rows() -> anyhow::Result<()> {
     let acme = Acme::new(&[KEEPS]).await?;
     acme.edit("partners/acme/partner.toml", "\"csv\"", "'json-lines'");
     acme.edit("partners/acme/partner.toml", "[options]", "[options]\nupload = 'input'");
-    acme.ok(r"printf '\xef\xbb\xbfid:integer;name\r\n7;Ann\r\n' >good; printf 'id\n1\n\xe9\n' >bad; mkdir out
-        waybill partner add plain --to out --format file --option upload=input --file-name '{key}.txt'");
+    acme.ok(
+        r"printf '\xef\xbb\xbfid:integer;name\r\n;\r\n7;Ann\r\n ; \r\n;;;\r\n' >good; printf 'id:integer\nx\n' >text
+        printf 'id\n1\n\xe9\n' >bad; mkdir out
+        waybill partner add plain --to out --format file --option upload=input --file-name '{key}.txt'",
+    );
     let _host = acme.serve(&["acme", "plain"]).await?;
     acme.delivered("a --file good").await?;
     assert_eq!(acme.server.read("/a.csv").unwrap(), b"{\"id\":7,\"name\":\"Ann\"}\n");
     acme.run("waybill job create --destination acme --file bad --wait").says(4, &["record 3", "not UTF-8"]);
+    acme.run("waybill job create --destination acme --file text --wait").says(4, &["or leave the field empty"]);
     acme.run("waybill job create --destination plain").says(2, &["only finished files"]);
     acme.run("waybill job create --destination plain --key b --file bad --wait; /usr/bin/cmp bad out/b.txt")
         .says(0, &["3 rows"]);

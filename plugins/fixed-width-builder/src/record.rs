@@ -95,6 +95,11 @@ impl Format for Records<'_> {
         for (picked, field) in &self.columns {
             let value = picked.value(number, row)?;
             let (mut text, missing) = (words.text(value), matches!(value, Value::Null));
+            if field.zeros && matches!(value, Value::Float(number) if !number.is_finite()) {
+                let why =
+                    "it is infinite or NaN, and its field is filled with zeros: give a number or NULL in the query";
+                return Err(format!("{}: {why}", picked.place(number)).into());
+            }
             if field.number.is_none() && !missing {
                 text = spelling.apply(text);
             }

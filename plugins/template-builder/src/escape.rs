@@ -2,26 +2,51 @@
 
 use minijinja::value::ValueKind;
 use minijinja::{Error, ErrorKind, Value};
+use waybill_guest::{Failure, Job};
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+use crate::edi::Separators;
+use crate::number::as_text;
+
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Format {
     Xml,
     Json,
     Text,
+    /// X12 or EDIFACT.
+    Edi(Separators),
 }
 
 impl Format {
-    pub fn escaped(self, value: &Value) -> Result<String, Error> {
+    pub const NAMES: [&str; 5] = ["xml", "json", "text", "x12", "edifact"];
+
+    /// Reads the settings `format` and `separators`.
+    pub fn read(job: &Job) -> Result<Self, Failure> {
+        job.required("format")?;
+        Ok(match job.one_of("format", &Self::NAMES.map(|name| (name, name)))? {
+            "x12" => Self::Edi(Separators::x12(job)?),
+            "edifact" => Self::Edi(Separators::edifact(job)?),
+            _ if job.setting("separators").is_some() => {
+                let why = "the setting \"separators\" applies only to the formats x12 and edifact: remove it";
+                return Err(Failure::Invalid(why.to_owned()));
+            }
+            "xml" => Self::Xml,
+            "json" => Self::Json,
+            _ => Self::Text,
+        })
+    }
+
+    pub fn escaped(&self, value: &Value) -> Result<String, Error> {
+        let value = as_text(value);
         let plain = text(value)?;
         match self {
             Self::Json if value.is_none() => Ok("null".to_owned()),
             _ if value.is_safe() || value.kind() != ValueKind::String => Ok(plain),
             Self::Json => Ok(format!("\"{}\"", self.characters(&plain)?)),
-            Self::Xml | Self::Text => self.characters(&plain),
+            Self::Xml | Self::Text | Self::Edi(_) => self.characters(&plain),
         }
     }
 
-    fn characters(self, plain: &str) -> Result<String, Error> {
+    fn characters(&self, plain: &str) -> Result<String, Error> {
         let mut written = String::with_capacity(plain.len());
         for character in plain.chars() {
             let code = u32::from(character);
@@ -34,10 +59,19 @@ impl Format {
                 (Self::Xml, '\t' | '\n' | '\r') => written += &format!("&#{code};"),
                 (Self::Json, '"' | '\\') => written.extend(['\\', character]),
                 (Self::Json, '\0'..' ') => written += &format!("\\u{code:04x}"),
-                (Self::Xml, '\0'..' ' | '\u{fffe}' | '\u{ffff}') | (Self::Text, '\0'..' ' | '\u{7f}'..'\u{a0}') => {
+                (Self::Xml, '\0'..' ' | '\u{fffe}' | '\u{ffff}')
+                | (Self::Text | Self::Edi(_), '\0'..' ' | '\u{7f}'..'\u{a0}') => {
                     return Err(wrong(format!(
                         "the value has the control character U+{code:04X}: take it out in the query, or with the setting \"replace\""
                     )));
+                }
+                (Self::Edi(separators), _) if separators.guards(character) => {
+                    let release = separators.release.ok_or_else(|| {
+                        wrong(format!(
+                            "the value has the character {character:?}, which is a separator of this file: take it out in the query, or with the setting \"replace\""
+                        ))
+                    })?;
+                    written.extend([release, character]);
                 }
                 _ => written.push(character),
             }
@@ -48,6 +82,7 @@ impl Format {
 
 /// The text of a single value. A missing one is empty.
 pub fn text(value: &Value) -> Result<String, Error> {
+    let value = as_text(value);
     match value.kind() {
         ValueKind::None => Ok(String::new()),
         ValueKind::Bool => Ok(value.is_true().to_string()),

@@ -1,20 +1,24 @@
 //! Filters for exact numbers and fields of fixed width. None rounds, and only `cut` shortens.
 
-use minijinja::value::Kwargs;
+use minijinja::value::{Kwargs, Rest, ValueOrKwargs};
 use minijinja::{Environment, Error, Value};
 use waybill_guest::format_time;
-use waybill_guest::table::Decimal;
 
 use crate::escape::{text, wrong};
+use crate::exact::Exact;
+use crate::number::{Number, as_text, operand};
 
 pub fn add(environment: &mut Environment<'_>) {
-    // These go by way of floating point.
-    environment.remove_filter("float");
-    environment.remove_filter("round");
+    for (name, why) in [
+        ("float", "a float would lose digits: write `| decimal`, which is exact"),
+        ("round", "a template does not round: round in the query, and write `| decimal(2)`"),
+    ] {
+        environment.add_filter(name, move |_: Rest<ValueOrKwargs>| Err::<Value, _>(wrong(why)));
+    }
     environment.add_filter("int", |value: &Value| units(value, 0));
     environment.add_filter("units", units);
     environment.add_filter("from_units", |value: &Value, scale: u8| {
-        Ok::<_, Error>(bare(Decimal::new(units(value, 0)?, scale)))
+        Ok::<_, Error>(Number::computed(Exact::new(units(value, 0)?, scale)))
     });
     environment.add_filter("decimal", decimal);
     environment.add_filter("sum", sum);
@@ -33,39 +37,30 @@ pub fn add(environment: &mut Environment<'_>) {
     environment.add_function("fail", |why: &str| Err::<Value, _>(wrong(why)));
 }
 
-fn number(value: &Value) -> Result<Decimal, Error> {
-    Decimal::parse(&text(value)?).ok_or_else(|| wrong("the value is missing, or is not a number of up to 38 digits"))
-}
-
-/// In JSON it gets no quotes.
-fn bare(number: Decimal) -> Value {
-    Value::from_safe_string(number.to_string())
-}
-
 fn units(value: &Value, scale: u8) -> Result<i128, Error> {
-    number(value)?
+    operand(value)?
         .units_at(scale)
         .ok_or_else(|| wrong(format!("the value has more than {scale} decimals, or 38 digits: round it in the query")))
 }
 
 fn decimal(value: &Value, scale: Option<u8>) -> Result<Value, Error> {
-    Ok(bare(match scale {
-        Some(scale) => Decimal::new(units(value, scale)?, scale),
-        None => number(value)?,
+    Ok(Number::computed(match scale {
+        Some(scale) => Exact::new(units(value, scale)?, scale),
+        None => operand(value)?,
     }))
 }
 
 #[expect(clippy::needless_pass_by_value, reason = "the engine's signature")]
 fn sum(items: &Value, column: Option<&str>, named: Kwargs) -> Result<Value, Error> {
-    let (column, mut total) = (column.or(named.get("attribute")?), Decimal::default());
+    let (column, mut total) = (column.or(named.get("attribute")?), Exact::default());
     named.assert_all_used()?;
     for item in each(items)? {
         let term = column.map_or(Ok(item.clone()), |column| item.get_attr(column))?;
         if !term.is_none() {
-            total = total.checked_add(number(&term)?).ok_or_else(|| wrong("the sum has more than 38 digits"))?;
+            total = total.plus(operand(&term)?).ok_or_else(|| wrong("the sum has more than 38 digits"))?;
         }
     }
-    Ok(bare(total))
+    Ok(Number::computed(total))
 }
 
 fn count(items: &Value) -> Result<usize, Error> {
@@ -74,7 +69,7 @@ fn count(items: &Value) -> Result<usize, Error> {
 
 /// A misspelt name must not count as no rows.
 fn each(items: &Value) -> Result<impl Iterator<Item = Value>, Error> {
-    if items.is_undefined() { Err(wrong("there are no such rows: check the name")) } else { items.try_iter() }
+    if items.is_undefined() { Err(wrong("there are no such rows: check the name")) } else { as_text(items).try_iter() }
 }
 
 fn fit(value: &Value, width: usize) -> Result<String, Error> {

@@ -3,27 +3,42 @@
 //! | setting | meaning | default |
 //! | --- | --- | --- |
 //! | `template` | the template; keep it in a file of its own, named under `[files]` | must be set |
-//! | `format` | how values are escaped: `xml`, `json` (with their quotes) or `text` (a control character fails the build) | must be set |
+//! | `format` | how values are escaped: `xml`, `json` (with their quotes), `text` (a control character fails the build), `x12` (so does a separator) or `edifact` (a separator is released) | must be set |
+//! | `separators` | for `x12`, all its separators; for `edifact`, the six characters that follow `UNA` | `*:^~`; `:+.? '` |
 //! | `query` | name of the query that `rows` stands for, and whose rows are counted | `rows` |
 //! | `line_ending` | `lf`, `crlf` or `none`, whatever the template was saved with | `lf` |
 //! | `record_length` | every line must have so many characters | not checked |
 //! | `encoding`, `compose`, `replace` | as for `csv` | |
 //!
 //! Rows stream: each loop, count and sum runs its query again, in the build's one snapshot.
+//!
+//! Every operator, test and filter gives the exact result for a number with decimals, or fails the build. `number` is that
+//! value and `exact` its arithmetic; `program`, `operators`, `compare`, `builtins` and `sorting` teach it to Jinja.
 
+mod builtins;
+mod checks;
+mod compare;
+mod edi;
 mod escape;
+mod exact;
 mod filters;
 mod lines;
+mod number;
+mod operators;
+mod program;
 mod queries;
+mod sorting;
+#[cfg(test)]
+mod tests;
 
-use minijinja::syntax::SyntaxConfig;
 use minijinja::value::Kwargs;
-use minijinja::{AutoEscape, Environment, UndefinedBehavior, Value, context};
+use minijinja::{Environment, UndefinedBehavior, Value, context};
 use waybill_guest::table::{Charset, Spelling};
 use waybill_guest::{Builder, Built, Declaration, Failure, Job, Output};
 
 use crate::escape::Format;
 use crate::lines::Lines;
+use crate::program::Program;
 use crate::queries::Queries;
 
 const TEMPLATE: &str = "template";
@@ -32,10 +47,10 @@ struct TemplateBuilder;
 
 impl Builder for TemplateBuilder {
     fn settings() -> Option<Vec<Declaration>> {
-        let mut all = Vec::from(["query", "encoding", "replace"].map(Declaration::text));
+        let mut all = Vec::from(["query", "encoding", "replace", "separators"].map(Declaration::text));
         all.extend([
             Declaration::text(TEMPLATE).required(),
-            Declaration::choice("format", &["xml", "json", "text"]).required(),
+            Declaration::choice("format", &Format::NAMES).required(),
             Declaration::choice("line_ending", &["lf", "crlf", "none"]),
             Declaration::choice("compose", &["necessary", "always"]),
             Declaration::number("record_length"),
@@ -45,12 +60,14 @@ impl Builder for TemplateBuilder {
 
     fn check(job: &Job) -> Result<(), Failure> {
         Spelling::read(job, charset(job)?)?;
-        Lines::new(job, charset(job)?, std::io::sink())?;
-        environment(job).map(drop)
+        Lines::new(job, charset(job)?, &Format::read(job)?, std::io::sink())?;
+        compile(&source(job)?).map(drop)
     }
 
     fn build(job: &Job, output: &mut Output<'_>) -> Result<Built, Failure> {
-        let (mut environment, queries) = (environment(job)?, Queries::new(job, Spelling::read(job, charset(job)?)?));
+        let (format, source) = (Format::read(job)?, source(job)?);
+        let queries = Queries::new(job, Spelling::read(job, charset(job)?)?, &format);
+        let mut environment = environment(format.clone());
         let shared = queries.clone();
         environment
             .add_function("query", move |name: &str, parameters: Kwargs| shared.with_parameters(name, &parameters));
@@ -62,10 +79,8 @@ impl Builder for TemplateBuilder {
             serial => job.serial().map_or(Value::UNDEFINED, Value::from),
             scope => Value::from_pairs(job.scope.iter().map(|entry| (entry.name.as_str(), entry.value.as_str()))),
         };
-        let mut lines = Lines::new(job, charset(job)?, output)?;
-        let rendered = environment
-            .get_template(TEMPLATE)
-            .and_then(|template| template.render_captured_to(values, &mut lines).map(drop));
+        let mut lines = Lines::new(job, charset(job)?, &format, output)?;
+        let rendered = compile(&source)?.render(&environment, values, &mut lines);
         // A query that failed looks to the template like one that ended.
         let rows = queries.rows_read()?;
         rendered.map_err(|error| format!("line {} of the file: {}", lines.number(), described(&error)))?;
@@ -80,26 +95,25 @@ fn charset(job: &Job) -> Result<Charset, Failure> {
     Charset::named(job.setting_or("encoding", "utf-8"))
 }
 
-fn environment(job: &Job) -> Result<Environment<'static>, Failure> {
-    job.required("format")?;
-    let format = job.one_of("format", &[("xml", Format::Xml), ("json", Format::Json), ("text", Format::Text)])?;
-    let wrong = |error| Failure::Invalid(described(&error));
+fn source(job: &Job) -> Result<String, Failure> {
+    Ok(job.required(TEMPLATE)?.replace("\r\n", "\n"))
+}
+
+fn compile(source: &str) -> Result<Program<'_>, Failure> {
+    Program::compile(source).map_err(|error| Failure::Invalid(described(&error)))
+}
+
+fn environment(format: Format) -> Environment<'static> {
     let mut environment = Environment::new();
-    environment.set_syntax(
-        SyntaxConfig::builder()
-            .trim_blocks(true)
-            .lstrip_blocks(true)
-            .keep_trailing_newline(true)
-            .build()
-            .map_err(wrong)?,
-    );
     environment.set_undefined_behavior(UndefinedBehavior::Strict);
     environment.set_debug(true);
-    environment.set_auto_escape_callback(|_| AutoEscape::Custom("format".into()));
+    environment.set_auto_escape_callback(program::auto_escape);
     environment.set_formatter(move |output, _, value| Ok(output.write_str(&format.escaped(value)?)?));
+    operators::add(&mut environment);
+    builtins::add(&mut environment);
     filters::add(&mut environment);
-    environment.add_template_owned(TEMPLATE, job.required(TEMPLATE)?.replace("\r\n", "\n")).map_err(wrong)?;
-    Ok(environment)
+    checks::add(&mut environment);
+    environment
 }
 
 fn described(error: &minijinja::Error) -> String {

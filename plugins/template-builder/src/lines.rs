@@ -5,6 +5,9 @@ use std::io::{self, Write};
 use waybill_guest::table::{Charset, Encoder};
 use waybill_guest::{Failure, Job};
 
+use crate::edi::{HEAD_CHARACTERS, Separators};
+use crate::escape::Format;
+
 pub struct Lines<W> {
     output: W,
     encoder: Encoder,
@@ -13,10 +16,12 @@ pub struct Lines<W> {
     number: u64,
     length: usize,
     bytes: Vec<u8>,
+    /// For X12 and EDIFACT: the separators, and the beginning of the file, which declares them too.
+    edi: Option<(Separators, String)>,
 }
 
 impl<W: Write> Lines<W> {
-    pub fn new(job: &Job, charset: Charset, output: W) -> Result<Self, Failure> {
+    pub fn new(job: &Job, charset: Charset, format: &Format, output: W) -> Result<Self, Failure> {
         Ok(Self {
             output,
             encoder: charset.encoder(),
@@ -25,6 +30,7 @@ impl<W: Write> Lines<W> {
             number: 1,
             length: 0,
             bytes: Vec::new(),
+            edi: if let Format::Edi(separators) = format { Some((separators.clone(), String::new())) } else { None },
         })
     }
 
@@ -34,6 +40,9 @@ impl<W: Write> Lines<W> {
     }
 
     pub fn finish(mut self) -> Result<(), Failure> {
+        if let Some((separators, head)) = &self.edi {
+            separators.check_head(head)?;
+        }
         if self.length > 0 {
             self.end_line()?;
         }
@@ -54,6 +63,9 @@ impl<W: Write> Lines<W> {
     }
 
     fn encode(&mut self, text: &str) -> io::Result<()> {
+        if let Some((_, head)) = &mut self.edi {
+            head.extend(text.chars().take(HEAD_CHARACTERS.saturating_sub(head.len())));
+        }
         self.bytes.clear();
         self.encoder.encode(text, &mut self.bytes).map_err(|missing| io::Error::other(missing.told("a text")))?;
         self.output.write_all(&self.bytes)

@@ -9,7 +9,8 @@ use minijinja::{Error, Value};
 use waybill_guest::table::{Spelling, Words};
 use waybill_guest::{Failure, Job, Rows, Setting};
 
-use crate::escape::text;
+use crate::escape::{Format, text};
+use crate::number::{Number, as_text};
 
 /// What all queries of a build share.
 #[derive(Debug)]
@@ -18,6 +19,7 @@ pub struct Queries {
     scope: Vec<Setting>,
     spelling: Spelling,
     words: Words,
+    is_xml: bool,
     /// The template asks loops for their end or length, which costs a pass before each.
     needs_lengths: bool,
     log: Mutex<Log>,
@@ -38,13 +40,14 @@ struct Tally {
 }
 
 impl Queries {
-    pub fn new(job: &Job, spelling: Spelling) -> Arc<Self> {
+    pub fn new(job: &Job, spelling: Spelling, format: &Format) -> Arc<Self> {
         let template = job.setting_or("template", "");
         Arc::new(Self {
             main: job.setting_or("query", "rows").to_owned(),
             scope: job.scope.clone(),
             spelling,
             words: Words::read(job),
+            is_xml: *format == Format::Xml,
             needs_lengths: ["loop.last", "loop.length", "loop.revindex"].iter().any(|word| template.contains(word)),
             log: Mutex::default(),
         })
@@ -74,12 +77,25 @@ impl Queries {
         self.log.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn value(&self, value: &waybill_guest::Value) -> Value {
+    /// `of` is the column's type. The host tells this builder which `text` is a `decimal` and which a `string`, where it knows.
+    fn value(&self, value: &waybill_guest::Value, of: &str) -> Value {
         match value {
             waybill_guest::Value::Null => Value::from(()),
             waybill_guest::Value::Boolean(yes) => Value::from(*yes),
             waybill_guest::Value::Integer(number) => Value::from(*number),
-            other => Value::from(self.spelling.apply(self.words.text(other)).as_ref()),
+            waybill_guest::Value::Float(number) if self.is_xml && number.is_infinite() => {
+                let word = if *number > 0.0 { "INF" } else { "-INF" };
+                Number::of_column(word, word)
+            }
+            other => {
+                let text = self.words.text(other);
+                let written = self.spelling.apply(text.as_ref().into());
+                match of {
+                    "decimal" | "float" => Number::of_column(&text, &written),
+                    "text" => Number::or_text(&text, &written),
+                    _ => written.as_ref().into(),
+                }
+            }
         }
     }
 }
@@ -141,9 +157,12 @@ impl Pass {
             }
             return Err(format!("the query {name:?} gave other rows when it was read again, so counts and sums may be wrong: remove what is random in it").into());
         };
-        let (values, mut hasher): (Vec<Value>, _) =
-            (row.iter().map(|value| all.value(value)).collect(), DefaultHasher::new());
-        values.hash(&mut hasher);
+        let values: Vec<Value> =
+            row.iter().zip(rows.columns()).map(|(value, column)| all.value(value, &column.of)).collect();
+        let mut hasher = DefaultHasher::new();
+        for value in &values {
+            as_text(value).hash(&mut hasher);
+        }
         self.tally = Tally { rows: self.tally.rows + 1, checksum: self.tally.checksum.wrapping_add(hasher.finish()) };
         Ok(Some(Value::from_pairs(rows.columns().iter().map(|column| column.name.as_str()).zip(values))))
     }

@@ -66,7 +66,12 @@ impl Document {
         let Some(picked) = self.columns.get(at).filter(|_| !matches!(value, Value::Null)) else {
             return Ok(None);
         };
-        let text = self.words.text(value);
+        let text = match value {
+            // As `xs:double` and `xs:float` write them. Their `NaN` is everybody's.
+            Value::Float(f64::INFINITY) => Cow::Borrowed("INF"),
+            Value::Float(f64::NEG_INFINITY) => Cow::Borrowed("-INF"),
+            _ => self.words.text(value),
+        };
         escaped(&text, self.attributes, &mut self.encoder, || picked.place(number)).map(Some)
     }
 

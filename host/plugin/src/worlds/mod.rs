@@ -63,6 +63,9 @@ pub(super) struct State {
     queries: usize,
     /// Builders only: a query that is not read to its end is a fault.
     reads_all: bool,
+    /// The template builder computes with values, so it is told which `text` columns are exact numbers (`decimal`) and
+    /// which are known not to be (`string`). Other builders keep the word `text` that they were written for.
+    pub(super) tells_numerics: bool,
     /// Queries that the guest let go of before their end; still open, and counted.
     let_go: Vec<crate::resources::OpenRows>,
     /// The first that the guest was told of; the host's own is not hidden behind one of the data.
@@ -97,6 +100,7 @@ impl State {
             queries: 0,
             source_wait: SourceWait::default(),
             reads_all: true,
+            tells_numerics: false,
             let_go: Vec::new(),
             fault: None,
         }

@@ -64,8 +64,17 @@ impl HostRows for State {
     }
 
     async fn columns(&mut self, rows: Resource<OpenRows>) -> wasmtime::Result<Vec<Column>> {
-        let columns = self.table.get(&rows)?.rows.columns();
-        Ok(columns.iter().map(|column| Column { name: column.name.clone(), of: column.of.clone() }).collect())
+        let rows = &self.table.get(&rows)?.rows;
+        let columns = rows.columns().iter().enumerate().map(|(index, column)| {
+            let of = match (column.of.as_str(), self.tells_numerics, rows.is_numeric(index)) {
+                ("text", true, Some(true)) => "decimal",
+                ("text", true, Some(false)) => "string",
+                ("decimal", false, _) => "text",
+                (of, ..) => of,
+            };
+            Column { name: column.name.clone(), of: of.to_owned() }
+        });
+        Ok(columns.collect())
     }
 
     async fn next(
