@@ -12,33 +12,32 @@ use super::record::{End, Record, Release};
 pub(super) async fn prepare(context: &AttemptContext, record: &dyn Record) -> Result<(AttemptContext, Built), End> {
     let inputs = context.stop.token().run_until_cancelled(record.inputs(&context.means.spool)).await;
     let inputs = inputs.ok_or_else(|| stopped(context, "building"))??;
-    let uploaded_bytes = inputs.as_ref().and_then(|inputs| Some(inputs.file.as_ref()?.bytes()));
     let mut context = context.clone();
     if let Some(inputs) = inputs {
         context.destination = waybill_plugin::for_job(&context.destination, inputs).into();
     }
-    let built = build(&context).await?;
-    let size = match uploaded_bytes.filter(|_| waybill_plugin::sends_unchanged(&context.destination)) {
-        Some(bytes) => Size { rows: None, bytes },
-        None => Size { rows: Some(built.rows), bytes: built.file.bytes() },
-    };
+    let (built, content_bytes) = build(&context).await?;
+    let rows = (!waybill_plugin::sends_unchanged(&context.destination)).then_some(built.rows);
+    let size = Size { rows, bytes: content_bytes };
     let overwrites = context.bundle.manifest.contract.overwrites_last.is_some()
         || context.job.replacement.as_ref().is_some_and(|one| one.overwrite_agreed);
     record.admit(size, overwrites).await?;
     Ok((context, built))
 }
 
-async fn build(context: &AttemptContext) -> Result<Built, End> {
+/// Returns the file as it is sent, and the bytes of its content.
+async fn build(context: &AttemptContext) -> Result<(Built, u64), End> {
     let limit_bytes = context.bundle.manifest.limits.output_bytes();
     let draft = context
         .means
         .spool
         .create(limit_bytes)
         .map_err(|error| End::Released(Release::Host { why: error.to_string(), remedy: Remedy::AnotherAttempt }))?;
-    match context.bundle.build(&context.destination, &context.job, draft, context.stop.token()).await {
-        Ok(built) => {
+    let AttemptContext { bundle, destination, job, stop, .. } = context;
+    match waybill_plugin::build_measured(bundle, destination, job, draft, stop.token()).await {
+        Ok((built, content_bytes)) => {
             tracing::info!(job = %context.job.id, attempt = %context.job.attempt, rows = built.rows, bytes = built.file.bytes(), "file built");
-            Ok(built)
+            Ok((built, content_bytes))
         }
         Err(error) => Err(call_failed(context, "building", error)),
     }

@@ -3,7 +3,7 @@
 //! Each property comes from the newest signature by the key itself that states it. Other people's signatures are not
 //! read: that a key is the partner's is agreed by its fingerprint.
 
-use pgp::composed::SignedPublicKey;
+use pgp::composed::{Deserializable, SignedPublicKey};
 use pgp::crypto::public_key::PublicKeyAlgorithm;
 use pgp::crypto::sym::SymmetricKeyAlgorithm;
 use pgp::packet::{Signature, SignatureType, SubpacketData};
@@ -14,8 +14,42 @@ pub(crate) const KINDS: &str = "RSA, Curve 25519 and the NIST curves work; ElGam
 
 /// Why a key cannot be used, and what to do.
 #[derive(Debug, thiserror::Error)]
-#[error("{0}")]
-pub struct KeyError(pub(crate) String);
+#[error("{why}")]
+pub struct KeyError {
+    pub why: String,
+    /// When the key expired, if that is the reason.
+    pub expired: Option<OffsetDateTime>,
+}
+
+impl KeyError {
+    pub fn new(why: impl Into<String>) -> Self {
+        Self { why: why.into(), expired: None }
+    }
+
+    /// Says that the key is one of several in its file, if it is.
+    pub(crate) fn among(self, keys: usize) -> Self {
+        if keys < 2 {
+            return self;
+        }
+        Self {
+            why: format!("{} (the file holds {keys} keys: remove this one if another replaces it)", self.why),
+            ..self
+        }
+    }
+}
+
+/// The blocks of armor in a text, without the indentation that files and mails give them.
+pub(crate) fn armored_blocks(text: &str) -> Vec<String> {
+    const BEGIN: &str = "-----BEGIN PGP ";
+    let text: String = text.lines().flat_map(|line| [line.trim(), "\n"]).collect();
+    text.split(BEGIN).skip(1).map(|block| format!("{BEGIN}{block}")).collect()
+}
+
+/// All keys of one block. None if it has no key, or one that cannot be read.
+pub(crate) fn read_block<Key: Deserializable>(block: &str) -> Option<Vec<Key>> {
+    let keys = Key::from_armor_many(block.as_bytes()).and_then(|(keys, _)| keys.collect::<Result<Vec<_>, _>>());
+    keys.ok().filter(|keys| !keys.is_empty())
+}
 
 #[derive(Clone, Copy)]
 pub(crate) enum Purpose {
@@ -49,7 +83,8 @@ pub(crate) fn usable_part(
     }
     let expires = own.iter().find_map(|signature| expiry(primary, signature));
     if let Some(end) = expires.filter(|end| *end <= now) {
-        return Err(refused(whole, &format!("expired on {}; get it with a later date, or its successor", end.date())));
+        let why = format!("expired on {}; get it with a later date, or its successor", end.date());
+        return Err(KeyError { expired: Some(end), ..refused(whole, &why) });
     }
     let ciphers =
         own.iter().map(|one| one.preferred_symmetric_algs()).find(|all| !all.is_empty()).unwrap_or_default().to_vec();
@@ -67,8 +102,8 @@ pub(crate) fn usable_part(
             continue;
         };
         let why = match expiry(&subkey.key, binding) {
-            _ if of_type(SignatureType::SubkeyRevocation).next().is_some() => "was revoked".to_owned(),
-            Some(end) if end <= now => format!("expired on {}", end.date()),
+            _ if of_type(SignatureType::SubkeyRevocation).next().is_some() => ("was revoked".to_owned(), None),
+            Some(end) if end <= now => (format!("expired on {}", end.date()), Some(end)),
             end => {
                 return Ok(UsablePart { subkey: Some(index), expires: end.into_iter().chain(expires).min(), ciphers });
             }
@@ -77,15 +112,16 @@ pub(crate) fn usable_part(
     }
     match obstacle {
         _ if purpose.is_allowed(primary.algorithm(), &own) => Ok(UsablePart { subkey: None, expires, ciphers }),
-        Some(why) => {
-            Err(refused(whole, &format!("has a subkey for {}, which {why}; get it with a new subkey", purpose.noun())))
+        Some((why, expired)) => {
+            let why = format!("has a subkey for {}, which {why}; get it with a new subkey", purpose.noun());
+            Err(KeyError { expired, ..refused(whole, &why) })
         }
         None => Err(refused(whole, &format!("has no part for {}; get a key that has one", purpose.noun()))),
     }
 }
 
 pub(crate) fn refused(whole: &SignedPublicKey, why: &str) -> KeyError {
-    KeyError(format!("the key {:X} {why}", whole.fingerprint()))
+    KeyError::new(format!("the key {:X} {why}", whole.fingerprint()))
 }
 
 impl Purpose {

@@ -4,14 +4,13 @@
 //! detection code. It streams, and it blocks.
 
 mod keys;
+mod message;
 mod recipient;
 mod signer;
 
 use std::io::{Read, Write};
 
-use pgp::composed::{ArmorOptions, Encryption, MessageBuilder};
-use pgp::crypto::sym::SymmetricKeyAlgorithm;
-use rand08::rngs::OsRng;
+use time::OffsetDateTime;
 
 pub use crate::keys::KeyError;
 pub use crate::recipient::{Recipient, check_readable, recipients};
@@ -22,7 +21,24 @@ pub struct Envelope {
     pub gzip: bool,
     pub recipients: Vec<Recipient>,
     pub signer: Option<Signer>,
+    pub compression: Compression,
     pub armor: bool,
+}
+
+/// The compression packet of an OpenPGP message. Unlike gzip, the reader's OpenPGP program undoes it.
+#[derive(Debug, Clone, Copy, Default)]
+pub enum Compression {
+    #[default]
+    None,
+    Zip,
+    Zlib,
+}
+
+/// What an OpenPGP message says about the file in it.
+pub struct FileLabel {
+    /// The name under which the message is delivered.
+    pub final_name: String,
+    pub date: OffsetDateTime,
 }
 
 impl Envelope {
@@ -30,7 +46,7 @@ impl Envelope {
         self.signer.is_some() || !self.recipients.is_empty()
     }
 
-    pub fn wrap(&self, content: impl Read, output: &mut dyn Write) -> std::io::Result<()> {
+    pub fn wrap(&self, label: &FileLabel, content: impl Read, output: &mut dyn Write) -> std::io::Result<()> {
         let mut content: Box<dyn Read> = if self.gzip {
             // Without a time or a system, so that the same content is the same bytes.
             Box::new(
@@ -40,47 +56,26 @@ impl Envelope {
             Box::new(content)
         };
         if self.is_openpgp() {
-            self.message(&mut content, output).map_err(std::io::Error::other)
+            message::write(self, label, content, output).map_err(std::io::Error::other)
         } else {
             std::io::copy(&mut content, output).map(drop)
         }
     }
+}
 
-    fn message(&self, content: &mut dyn Read, output: &mut dyn Write) -> pgp::errors::Result<()> {
-        let mut message = MessageBuilder::from_reader("", content);
-        message.partial_chunk_size(64 << 10)?;
-        if let Some(signer) = &self.signer {
-            message.sign(&*signer.key, signer.passphrase.as_str().into(), signer.key.hash_alg());
-        }
-        if self.recipients.is_empty() {
-            return self.write(message, output);
-        }
-        let mut message = message.seipd_v1(OsRng, self.cipher());
-        for recipient in &self.recipients {
-            recipient.add_to(&mut message)?;
-        }
-        self.write(message, output)
+impl FileLabel {
+    /// The name without its folders and OpenPGP's extension, in the 255 bytes that a message has for it.
+    fn inner_name(&self) -> &str {
+        let name = self.final_name.rsplit('/').next().unwrap_or_default();
+        let is_openpgp = |extension: &str| ["pgp", "gpg", "asc"].iter().any(|one| one.eq_ignore_ascii_case(extension));
+        let name = name.rsplit_once('.').filter(|(_, extension)| is_openpgp(extension)).map_or(name, |(stem, _)| stem);
+        name.get(..name.floor_char_boundary(u8::MAX.into())).unwrap_or_default()
     }
+}
 
-    fn write(
-        &self,
-        message: MessageBuilder<'_, &mut dyn Read, impl Encryption>,
-        output: &mut dyn Write,
-    ) -> pgp::errors::Result<()> {
-        if self.armor {
-            message.to_armored_writer(OsRng, ArmorOptions::default(), output)
-        } else {
-            message.to_writer(OsRng, output)
-        }
-    }
-
-    /// The strongest that all recipients list, or else the one that the standard demands of every program.
-    fn cipher(&self) -> SymmetricKeyAlgorithm {
-        use SymmetricKeyAlgorithm::{AES128, AES192, AES256};
-        let suits =
-            |cipher: &_| self.recipients.iter().all(|one| one.ciphers.is_empty() || one.ciphers.contains(cipher));
-        [AES256, AES192].into_iter().find(suits).unwrap_or(AES128)
-    }
+/// True if these bytes are a whole gzip file that unpacks to nothing.
+pub fn is_empty_gzip(file: &[u8]) -> bool {
+    is_gzip(file) && matches!(flate2::read::MultiGzDecoder::new(file).read(&mut [0]), Ok(0))
 }
 
 pub fn is_gzip(start: &[u8]) -> bool {

@@ -1,29 +1,43 @@
 //! Those who may read a file.
 
-use std::io::Read;
-
-use pgp::composed::{Deserializable as _, EncryptionSeipdV1, MessageBuilder, SignedPublicKey};
+use pgp::composed::{RawSessionKey, SignedPublicKey};
 use pgp::crypto::sym::SymmetricKeyAlgorithm;
+use pgp::packet::PublicKeyEncryptedSessionKey;
 use pgp::types::KeyDetails as _;
 use rand08::rngs::OsRng;
 use time::OffsetDateTime;
 
-use crate::keys::{KINDS, KeyError, Purpose, refused, usable_part};
+use crate::keys::{KINDS, KeyError, Purpose, armored_blocks, read_block, refused, usable_part};
 
-const BEGIN: &str = "-----BEGIN PGP ";
 const FORM: &str = "give each public key as `gpg --armor --export` writes it";
 
 pub struct Recipient {
     pub fingerprint: String,
     pub expires: Option<OffsetDateTime>,
+    /// The fingerprints of the same owner's older keys, which are in the file but can no longer be used.
+    pub replaces: Vec<String>,
     pub(crate) ciphers: Vec<SymmetricKeyAlgorithm>,
     key: SignedPublicKey,
     subkey: Option<usize>,
 }
 
-/// Reads armored public keys, all of which must be usable now.
+/// Reads armored public keys. Each must be usable now, or have a usable successor: a key with the same user id that is no older.
+///
+/// Any other key that has ended is an error, because leaving it out would make files that its owner cannot read.
 pub fn recipients(text: &str, now: OffsetDateTime) -> Result<Vec<Recipient>, KeyError> {
-    read(text)?.into_iter().map(|key| Recipient::of(key, now)).collect()
+    let keys = read(text)?;
+    let (mut usable, mut unusable) = (Vec::new(), Vec::new());
+    for key in &keys {
+        match Recipient::of(key, now) {
+            Ok(recipient) => usable.push(recipient),
+            Err(error) => unusable.push((key, error)),
+        }
+    }
+    for (key, error) in unusable {
+        let successor = usable.iter_mut().find(|recipient| recipient.succeeds(key));
+        successor.ok_or_else(|| error.among(keys.len()))?.replaces.push(format!("{:X}", key.fingerprint()));
+    }
+    Ok(usable)
 }
 
 /// What is wrong with the keys at any time, as against one that has expired.
@@ -32,53 +46,56 @@ pub fn check_readable(text: &str) -> Result<(), KeyError> {
 }
 
 impl Recipient {
-    fn of(key: SignedPublicKey, now: OffsetDateTime) -> Result<Self, KeyError> {
-        let part = usable_part(&key, Purpose::Encryption, now)?;
+    fn of(key: &SignedPublicKey, now: OffsetDateTime) -> Result<Self, KeyError> {
+        let part = usable_part(key, Purpose::Encryption, now)?;
         let recipient = Self {
             fingerprint: format!("{:X}", key.fingerprint()),
             expires: part.expires,
+            replaces: Vec::new(),
             ciphers: part.ciphers,
             subkey: part.subkey,
-            key,
+            key: key.clone(),
         };
-        let mut trial =
-            MessageBuilder::from_reader("", std::io::empty()).seipd_v1(OsRng, SymmetricKeyAlgorithm::AES256);
+        let cipher = SymmetricKeyAlgorithm::AES256;
         recipient
-            .add_to(&mut trial)
-            .map_err(|_| refused(&recipient.key, &format!("cannot be encrypted to ({KINDS}); get another key")))?;
+            .encrypt(&cipher.new_session_key(OsRng), cipher)
+            .map_err(|_| refused(key, &format!("cannot be encrypted to ({KINDS}); get another key")))?;
         Ok(recipient)
     }
 
-    pub(crate) fn add_to(
+    fn succeeds(&self, older: &SignedPublicKey) -> bool {
+        let is_own = |id: &[u8]| self.key.details.users.iter().any(|user| user.id.id() == id);
+        self.key.created_at() >= older.created_at() && older.details.users.iter().any(|user| is_own(user.id.id()))
+    }
+
+    pub(crate) fn encrypt(
         &self,
-        message: &mut MessageBuilder<'_, impl Read, EncryptionSeipdV1>,
-    ) -> pgp::errors::Result<()> {
+        session_key: &RawSessionKey,
+        cipher: SymmetricKeyAlgorithm,
+    ) -> pgp::errors::Result<PublicKeyEncryptedSessionKey> {
         match self.subkey.and_then(|index| self.key.public_subkeys.get(index)) {
-            Some(subkey) => message.encrypt_to_key(OsRng, &subkey.key).map(drop),
-            None => message.encrypt_to_key(OsRng, &self.key.primary_key).map(drop),
+            Some(subkey) => {
+                PublicKeyEncryptedSessionKey::from_session_key_v3(OsRng, session_key, cipher, &subkey.key, false)
+            }
+            None => {
+                let key = &self.key.primary_key;
+                PublicKeyEncryptedSessionKey::from_session_key_v3(OsRng, session_key, cipher, key, false)
+            }
         }
     }
 }
 
 fn read(text: &str) -> Result<Vec<SignedPublicKey>, KeyError> {
     if text.contains("PRIVATE KEY") {
-        return Err(KeyError("this is a private key; put the public key there, and tell its owner".to_owned()));
+        return Err(KeyError::new("this is a private key; put the public key there, and tell its owner"));
     }
-    // Keys are indented in files and mails.
-    let text: String = text.lines().flat_map(|line| [line.trim(), "\n"]).collect();
     let mut all = Vec::new();
-    for (number, block) in text.split(BEGIN).enumerate().skip(1) {
-        let block = format!("{BEGIN}{block}");
-        let keys = SignedPublicKey::from_armor_many(block.as_bytes())
-            .and_then(|(keys, _)| keys.collect::<Result<Vec<_>, _>>());
-        all.extend(
-            keys.ok()
-                .filter(|keys| !keys.is_empty())
-                .ok_or_else(|| KeyError(format!("block {number} cannot be read ({KINDS}); {FORM}")))?,
-        );
+    for (number, block) in (1..).zip(armored_blocks(text)) {
+        let unreadable = || KeyError::new(format!("block {number} cannot be read ({KINDS}); {FORM}"));
+        all.extend(read_block(&block).ok_or_else(unreadable)?);
     }
     if all.is_empty() {
-        Err(KeyError(format!("there is no key; {FORM}, or name its file under [files]")))
+        Err(KeyError::new(format!("there is no key; {FORM}, or name its file under [files]")))
     } else {
         Ok(all)
     }

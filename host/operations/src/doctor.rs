@@ -203,7 +203,8 @@ impl Examination {
         broker.extend((brokers.len() > 1).then(|| "some hosts use PostgreSQL and others NATS".to_owned()));
         let expiries = || self.hosts.iter().flat_map(|host| &host.report.expiries);
         let ending = expiries().filter_map(|one| {
-            Some(format!("{} ends at {}", one.what, one.at.filter(|at| at.0 < self.now + EXPIRY_NOTICE)?))
+            let at = one.at.filter(|at| at.0 < self.now + EXPIRY_NOTICE)?;
+            Some(format!("{} {} at {at}", one.what, if at.0 < self.now { "ended" } else { "ends" }))
         });
         let tokens = self.health.expiring_tokens.iter().map(|name| format!("the token {name}"));
         vec![
@@ -239,9 +240,14 @@ impl Examination {
                 "A host that has an earlier version goes on delivering with that one. Correct the bundle.",
             ),
             problem("expiry", ending.chain(tokens), "These end within 14 days, or have ended. Renew them."),
+            problem(
+                "keys",
+                expiries().filter_map(|one| Some(format!("{} cannot be used: {}", one.what, one.unusable.as_ref()?))),
+                "Jobs of these destinations wait. Correct the key, then run `waybill partner check`.",
+            ),
             note(
                 "expiry_unknown",
-                expiries().filter(|one| one.at.is_none()).map(|one| one.what.clone()),
+                expiries().filter(|one| one.at.is_none() && one.unusable.is_none()).map(|one| one.what.clone()),
                 "The host cannot tell when these end.",
             ),
         ]

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use tokio_util::sync::CancellationToken;
 use wasmtime::component::Resource;
 use wasmtime::{Engine, Store};
+use waybill_envelope::FileLabel;
 use waybill_remote::{Reader, Writer};
 use waybill_rules::job::facts::{FileFacts, Listing};
 use waybill_rules::job::model::ClaimedJob;
@@ -27,7 +28,7 @@ use super::worlds::{self, About, Handed, State};
 use crate::declarations::Declarations;
 use crate::destinations::sends_unchanged;
 use crate::job_inputs::FileAsQuery;
-use crate::sealing::{Origin, seal};
+use crate::sealing::{Origin, content_bytes, seal, uses_openpgp};
 
 /// One partner's bundle, ready to be called.
 pub struct Bundle {
@@ -43,6 +44,8 @@ pub struct Bundle {
 pub(super) struct Prepared {
     pub engine: Engine,
     pub declarations: Declarations,
+    /// What people should know about the components, although they can be served.
+    pub warnings: Vec<String>,
     pub builder: Option<Arc<dyn BuilderWorld>>,
     pub destination: Option<Arc<dyn DestinationWorld>>,
 }
@@ -81,22 +84,7 @@ impl Bundle {
         output: Draft,
         stop: &CancellationToken,
     ) -> Result<Built, CallError> {
-        if self.must_encrypt(destination) && destination.setting("recipients").is_none() {
-            return Err(CallError::Failed {
-                kind: crate::FailureKind::Invalid,
-                text: "the setting \"recipients\" is missing".to_owned(),
-            });
-        }
-        let built = self.content(destination, job, output, stop).await?;
-        let origin = if sends_unchanged(destination) {
-            Origin::Upload
-        } else {
-            Origin::Builder { may_encrypt: self.prepared.declarations.builder_may_read("recipients") }
-        };
-        Ok(Built {
-            file: seal(destination, built.file, origin, self.manifest.limits.output_bytes(), stop).await?,
-            ..built
-        })
+        Ok(build_measured(self, destination, job, output, stop).await?.0)
     }
 
     /// True if the bundle shows in some way that clear text would be a mistake.
@@ -130,6 +118,7 @@ impl Bundle {
             });
         }
         let mut state = self.state("build", destination, job).with_building(source, output, self.manifest.reads_all);
+        state.tells_numerics = crate::builtin_of(&self.manifest.builder).is_some_and(|one| one.name == "template");
         state.input.clone_from(&destination.inputs.file);
         let bounds = Bounds { timeout: self.manifest.limits.build(), limit: "build_seconds", stop: Some(stop) };
         let (state, rows) = run(self.store(state), bounds, |mut store| async move {
@@ -337,4 +326,33 @@ pub async fn build_content(
     output: Draft,
 ) -> Result<Built, CallError> {
     bundle.content(destination, job, output, &CancellationToken::new()).await
+}
+
+/// Builds the file as it is sent. Also returns the bytes of its content, without compression or encryption around it.
+pub async fn build_measured(
+    bundle: &Bundle,
+    destination: &Destination,
+    job: &ClaimedJob,
+    output: Draft,
+    stop: &CancellationToken,
+) -> Result<(Built, u64), CallError> {
+    if bundle.must_encrypt(destination) && destination.setting("recipients").is_none() {
+        return Err(CallError::Failed {
+            kind: crate::FailureKind::Invalid,
+            text: "the setting \"recipients\" is missing".to_owned(),
+        });
+    }
+    let built = bundle.content(destination, job, output, stop).await?;
+    let bytes = content_bytes(&built.file).await?;
+    let origin = if sends_unchanged(destination) {
+        Origin::Upload
+    } else {
+        Origin::Builder { may_encrypt: bundle.prepared.declarations.builder_may_read("recipients") }
+    };
+    let mut label = FileLabel { final_name: String::new(), date: job.created_at };
+    if uses_openpgp(destination) && bundle.prepared.destination.is_some() {
+        label.final_name = bundle.final_name(destination, job, stop).await?;
+    }
+    let file = seal(destination, built.file, label, origin, bundle.manifest.limits.output_bytes(), stop).await?;
+    Ok((Built { file, ..built }, bytes))
 }

@@ -62,12 +62,13 @@ impl Declarations {
 }
 
 fn of_host() -> Vec<Declaration> {
-    let choice = |words: [&str; 2]| Kind::Choice(words.map(str::to_owned).into());
+    let choice = |words: &[&str]| Kind::Choice(words.iter().map(|word| (*word).to_owned()).collect());
     [
-        ("compress", choice(["none", "gzip"])),
+        ("compress", choice(&["none", "gzip"])),
         ("recipients", Kind::Text),
         ("armor", Kind::Flag),
-        ("upload", choice(["unchanged", "input"])),
+        ("openpgp_compression", choice(&["none", "zip", "zlib"])),
+        ("upload", choice(&["unchanged", "input"])),
     ]
     .map(|(name, kind)| Declaration { name: name.to_owned(), kind, required: false })
     .into()

@@ -148,7 +148,7 @@ fn spelt<Key: AsRef<str>>(path: &[Key]) -> String {
     keys.collect::<Vec<_>>().join(".")
 }
 
-/// Says of a value of the wrong type which key it is, what the key takes, and how to write it. The value is not repeated.
+/// Says of a value of the wrong type which key it is, what the key takes, and how to write it. Only a number is repeated.
 fn mend(path: &[String], value: &DeValue<'_>, message: &str) -> Option<String> {
     let (key, whole) = (path.last()?, spelt(path));
     if message.starts_with("UUID parsing failed") {
@@ -169,9 +169,7 @@ fn mend(path: &[String], value: &DeValue<'_>, message: &str) -> Option<String> {
         ("a string" | "path string", _) => format!("a string: write it in quotes, `{key} = \"…\"`"),
         ("a UUID string", _) => format!("a UUID in quotes, as `uuidgen` prints it: write `{key} = \"…\"`"),
         ("a boolean", _) => format!("true or false: write `{key} = true` or `{key} = false`, without quotes"),
-        ("u16" | "u32" | "u64" | "i32" | "i64" | "usize", _) => {
-            format!("a whole number, 0 or more, within range: write `{key} = 1`, without quotes")
-        }
+        ("u8" | "u16" | "u32" | "u64" | "i32" | "i64" | "usize", _) => whole_number(key, value, expected),
         ("a sequence", _) => format!("a list: write `{key} = [\"…\"]`"),
         (expected, _) if expected == "a map" || expected.starts_with("struct ") => {
             format!("a table: write its keys below `[{whole}]`")
@@ -179,6 +177,21 @@ fn mend(path: &[String], value: &DeValue<'_>, message: &str) -> Option<String> {
         _ => return Some(format!("`{whole}` cannot be read: {message}")),
     };
     Some(format!("`{whole}` must be {how}"))
+}
+
+/// What a key of the Rust type `expected` takes. A number that is only wrong by its quotes is shown without them.
+fn whole_number(key: &str, value: &DeValue<'_>, expected: &str) -> String {
+    let most = match expected {
+        "u8" => u8::MAX.into(),
+        "u16" => u16::MAX.into(),
+        "i32" => i32::MAX.unsigned_abs().into(),
+        "u32" => u32::MAX.into(),
+        _ => i64::MAX.unsigned_abs(),
+    };
+    match value.as_str().and_then(|text| text.trim().parse::<u64>().ok()) {
+        Some(number) if number <= most => format!("a whole number: write `{key} = {number}`, without quotes"),
+        _ => format!("a whole number from 0 to {most}, without quotes or a unit"),
+    }
 }
 
 /// The tables whose values are for the plugins, such as a delimiter: of control characters only U+0000 is refused there.

@@ -29,6 +29,7 @@ use super::part::Part;
 use super::worlds::{State, link, wasi};
 use super::{engine, versions};
 use crate::declarations::Declarations;
+use crate::frozen_javascript;
 use crate::linked::Linked;
 use crate::settings_check::{self, Sources};
 
@@ -219,6 +220,8 @@ fn load_bundle(
         None => Vec::new(),
     };
 
+    let warnings = [&builder, &destination].into_iter().flatten();
+    let warnings = warnings.filter_map(|read| frozen_javascript::warning(&read.file, &read.bytes)).collect();
     let builder = builder
         .map(|read| {
             shared.builders.get_or_link(read.sha256, || {
@@ -249,6 +252,7 @@ fn load_bundle(
         prepared: Prepared {
             engine: shared.engine.clone(),
             declarations: Declarations::default(),
+            warnings,
             builder,
             destination,
         },

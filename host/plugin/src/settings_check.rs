@@ -49,13 +49,14 @@ pub fn setting_fault(bundle: &Bundle, name: &str, value: &str) -> Option<String>
     bundle.prepared.declarations.fault(name, value)
 }
 
-/// A sentence for each plugin whose settings cannot be checked.
-pub fn undeclared_warnings(bundle: &Bundle) -> Vec<String> {
+/// A sentence for each plugin whose settings cannot be checked, or that should be built again.
+pub fn bundle_warnings(bundle: &Bundle) -> Vec<String> {
     let (declared, manifest) = (&bundle.prepared.declarations, &bundle.manifest);
     [(Part::Builder, &declared.builder), (Part::Destination, &declared.destination)]
         .into_iter()
         .filter(|(part, declared)| manifest.has(*part) && declared.is_none())
         .map(|(part, _)| format!("{} does not declare its settings, so a misspelt one goes unnoticed; plugins for the interface 0.3.0 can", file(bundle, part)))
+        .chain(bundle.prepared.warnings.iter().cloned())
         .collect()
 }
 

@@ -18,6 +18,7 @@ pub struct SmallExport {
 pub struct Size {
     /// None of a finished file, and of what earlier releases delivered.
     pub rows: Option<u64>,
+    /// Of the content, before the host compresses or encrypts it.
     pub bytes: u64,
 }
 

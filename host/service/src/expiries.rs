@@ -20,7 +20,7 @@ pub(crate) struct Expiries {
 }
 
 /// By destination and settings: when its keys were read, and when they end.
-type KeyEnds = HashMap<(uuid::Uuid, String), (Instant, Vec<OffsetDateTime>)>;
+type KeyEnds = HashMap<(uuid::Uuid, String), (Instant, Vec<Expiry>)>;
 
 impl Expiries {
     pub fn new(certificates: BTreeSet<PathBuf>) -> Self {
@@ -41,18 +41,14 @@ impl Expiries {
                     let ends = tokio::task::spawn_blocking(move || key_ends(&own)).await.unwrap_or_default();
                     keys.insert(known.clone(), (Instant::now(), ends));
                 }
-                let ends = keys.get(&known).into_iter().flat_map(|(_, ends)| ends);
-                all.extend(ends.map(|at| Expiry {
-                    what: format!("an OpenPGP key of {}", destination.name),
-                    at: Some(Timestamp(*at)),
-                }));
+                all.extend(keys.get(&known).into_iter().flat_map(|(_, ends)| ends).cloned());
             }
         }
-        all.extend(
-            files
-                .iter()
-                .map(|file| Expiry { what: format!("the certificate {}", file.display()), at: certificate_end(file) }),
-        );
+        all.extend(files.iter().map(|file| Expiry {
+            what: format!("the certificate {}", file.display()),
+            at: certificate_end(file),
+            unusable: None,
+        }));
         all
     }
 }
@@ -63,9 +59,18 @@ fn certificate_end(file: &Path) -> Option<Timestamp> {
     Some(Timestamp(OffsetDateTime::UNIX_EPOCH + certificate.tbs_certificate().validity().not_after.to_unix_duration()))
 }
 
-/// A key that cannot be used has ended now. It blocks.
-#[expect(clippy::disallowed_methods, reason = "a key ends by the calendar, also where there is no database")]
-fn key_ends(destination: &Destination) -> Vec<OffsetDateTime> {
-    let Ok(envelope) = waybill_plugin::envelope(destination) else { return vec![OffsetDateTime::now_utc()] };
-    envelope.recipients.iter().map(|one| one.expires).chain(envelope.signer.map(|one| one.expires)).flatten().collect()
+/// When a destination's keys end or have ended, or why they cannot be used. It blocks.
+fn key_ends(destination: &Destination) -> Vec<Expiry> {
+    let expiry = |at: Option<OffsetDateTime>, unusable| Expiry {
+        what: format!("an OpenPGP key of {}", destination.name),
+        at: at.map(Timestamp),
+        unusable,
+    };
+    match waybill_plugin::envelope(destination) {
+        Ok(envelope) => {
+            let ends = envelope.recipients.iter().map(|one| one.expires).chain(envelope.signer.map(|one| one.expires));
+            ends.flatten().map(|end| expiry(Some(end), None)).collect()
+        }
+        Err(error) => vec![expiry(error.expired, error.expired.is_none().then_some(error.why))],
+    }
 }

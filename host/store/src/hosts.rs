@@ -83,6 +83,9 @@ pub struct Expiry {
     pub what: String,
     /// Null if that could not be read.
     pub at: Option<Timestamp>,
+    /// Why it cannot be used, if the reason is not its date.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unusable: Option<String>,
 }
 
 /// Records a sign of life, and forgets hosts that have given none for a week.

@@ -3,9 +3,9 @@
 use super::acme::{Acme, KEEPS};
 
 /// Settings, the rows of the columns `a` and `b`, and the file at the partner or a part of why the build failed.
-type Case = (&'static str, &'static str, Result<&'static [u8], &'static str>);
+pub type Case = (&'static str, &'static str, Result<&'static [u8], &'static str>);
 
-async fn check(builder: &str, cases: &[Case]) -> anyhow::Result<()> {
+pub async fn check(builder: &str, cases: &[Case]) -> anyhow::Result<()> {
     let acme = Acme::new(&[KEEPS]).await?;
     acme.edit("partners/acme/partner.toml", "builtin = \"csv\"", &format!("builtin = '{builder}'"));
     let path = "partners/acme/destinations.toml";
@@ -69,9 +69,16 @@ async fn fixed_width_has_exact_sums_and_never_cuts_a_number() -> anyhow::Result<
         ("columns = 'a=2', trailer = '{sum:a}=2'", "(99, 0), (1, 0)", Err("the value has 3 characters")),
         ("columns = 'a=2', trailer = '{sum:a}=2'", "('x', 0)", Err("it is not a number")),
         ("columns = 'a=9 implied:2'", "(0.125, 0)", Err("more decimals")),
+        ("columns = 'a=12 right zero'", "('Infinity'::float8, 0)", Err("infinite or NaN")),
         ("columns = 'a=9 unsigned'", "(-5, 0)", Err("it is negative")),
     ];
     check("fixed-width", cases).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn xml_writes_infinity_as_its_schema_types_do() -> anyhow::Result<()> {
+    let file = b"<?xml version=\"1.0\" encoding=\"utf-8\"?>\n<rows>\n<row><a>INF</a><b>Infinity</b></row>\n<row><a>-INF</a></row>\n<row><a>NaN</a></row>\n</rows>\n";
+    check("xml", &[("", "('Infinity'::float8, 'Infinity'), ('-Infinity', NULL), ('NaN', NULL)", Ok(file))]).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
@@ -140,6 +147,12 @@ async fn a_setting_that_nothing_reads_or_that_is_wrong_is_refused_at_its_line() 
                 .says(4, &[&format!("{file} line {}", sound.lines().count() + 1), why]);
         }
         std::fs::write(acme.path(&path), sound)?;
+    }
+    for (value, advice) in [("'259200'", "write `keeps_seconds = 259200`"), ("'3 days'", "without quotes or a unit")] {
+        let term = format!("[contract]\nkeeps_seconds = {value}");
+        acme.edit("partners/acme/partner.toml", "[contract]", &term);
+        acme.run("waybill plugin inspect partners/acme").says(4, &[advice]);
+        acme.edit("partners/acme/partner.toml", &term, "[contract]");
     }
     acme.edit("partners/acme/partner.toml", "{key}.csv", "{key}.pgp");
     acme.run("waybill plugin inspect partners/acme").says(4, &["\"recipients\" is missing"]);

@@ -104,3 +104,85 @@ async fn a_builder_that_cannot_declare_runs_with_a_warning_and_sends_no_clear_te
     gpg(&acme, "gpg -d got").says(0, &["encrypted with", "Jürg"]);
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_message_has_its_files_name_and_date_and_can_have_a_compression_packet() -> anyhow::Result<()> {
+    let acme = Acme::new(&[KEEPS]).await?;
+    seal(&acme);
+    acme.edit("partners/acme/partner.toml", "{key}.csv", "{key}.csv.pgp");
+    // A packet is written in pieces of 64 KiB. With its name and date, this file fills exactly two.
+    acme.ok("/usr/bin/head -c 131061 /dev/urandom >file");
+    let setting = "partners/acme/destinations.toml";
+    let plain = acme.read(setting)?;
+    for (key, compression, packet) in [("a", "none", None), ("b", "zip", Some("algo=1")), ("c", "zlib", Some("algo=2"))]
+    {
+        let table = format!("{plain}\n[destination.settings]\nopenpgp_compression = '{compression}'\n");
+        std::fs::write(acme.path(setting), if packet.is_some() { &table } else { &plain })?;
+        let host = acme.serve(&["acme"]).await?;
+        acme.delivered(&format!("{key} --file file")).await?;
+        host.stop();
+        std::fs::write(acme.path("got"), acme.server.read(&format!("/{key}.csv.pgp")).unwrap())?;
+        let script = format!("gpg --use-embedded-filename got; cmp file {key}.csv; gpg --list-packets got");
+        let packets = gpg(&acme, &script).says(0, &["Good signature from \"alder\""]).stdout;
+        assert!(!packets.contains("created 0,"), "{packets}");
+        assert_eq!(packets.lines().find_map(|line| line.strip_prefix(":compressed packet: ")), packet);
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn after_a_rotation_the_usable_key_is_taken_and_the_other_is_named() -> anyhow::Result<()> {
+    let acme = Acme::new(&[KEEPS]).await?;
+    acme.edit("partners/acme/partner.toml", "[options]", "[files]\nrecipients = 'bank.asc'\n[options]");
+    acme.edit(
+        "partners/acme/destinations.toml",
+        "[[destination]]",
+        "[[destination]]\nsigning_key_file = '../../our.key'",
+    );
+    gpg(
+        &acme,
+        "key bank future-default default 20201231T120000; gpg -a --export $key >ended.asc; gpg -a --export-secret-keys $key >ended.key
+        gpg --yes --quick-gen-key bank future-default default never; gpg -a --export bank >partners/acme/bank.asc
+        key second ed25519 sign never; gpg -a --export-secret-keys $key >second.key
+        key third ed25519 sign never; gpg -a --export-secret-keys $key >third.key
+        key archive future-default default never; gpg -a --export $key >archive.asc
+        cat second.key third.key >our.key",
+    );
+    acme.run("waybill partner check acme").says(0, &["takes the place of", "holds 2 keys"]);
+    acme.ok("cat ended.key third.key >our.key");
+    let host = acme.serve(&["acme"]).await?;
+    acme.delivered("a").await?;
+    std::fs::write(acme.path("got"), acme.server.read("/a.csv").unwrap())?;
+    gpg(&acme, "gpg -d got").says(0, &["Good signature from \"third\"", "Jürg"]);
+    host.stop();
+
+    // Another owner's key is no successor: the bank could not read its files.
+    acme.ok("cat ended.asc archive.asc >partners/acme/bank.asc");
+    acme.edit("partners/acme/partner.toml", "revision = 1", "revision = 2");
+    acme.run("waybill partner check acme").says(4, &["expired on 2020-12-31", "holds 2 keys"]);
+    let host = acme.serve(&["acme"]).await?;
+    acme.until("waybill doctor", "an OpenPGP key of acme ended at 2020-12-31").await?;
+    host.stop();
+
+    acme.ok("echo no key >our.key; cp archive.asc partners/acme/bank.asc");
+    acme.edit("partners/acme/partner.toml", "revision = 2", "revision = 3");
+    let _host = acme.serve(&["acme"]).await?;
+    let doctor = acme.until("waybill doctor", "cannot be used: the signing").await?;
+    assert!(!doctor.said.contains("ends at"), "{}", doctor.said);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn an_empty_export_waits_whatever_is_wrapped_around_it() -> anyhow::Result<()> {
+    let acme = Acme::new(&[KEEPS]).await?;
+    seal(&acme);
+    acme.edit("partners/acme/partner.toml", "[options]", "[options]\ncompress = 'gzip'\nheader = 'no'");
+    acme.set_query("SELECT 1 AS id WHERE false");
+    acme.ok("/usr/bin/gzip </dev/null >nothing.gz");
+    let _host = acme.serve(&["acme"]).await?;
+    for key in ["built", "finished --file nothing.gz"] {
+        acme.tells(&acme.create(key), "The export is empty").await?;
+    }
+    assert_eq!((acme.publishes("built"), acme.publishes("finished")), (0, 0));
+    Ok(())
+}

@@ -6,7 +6,7 @@ use waybill_remote::{Finding, Standing};
 /// None without OpenPGP. It blocks.
 pub(super) fn finding(destination: &Destination) -> Option<Finding> {
     let (stands, sentence) = match waybill_plugin::envelope(destination) {
-        Err(why) => (Standing::Contradicts, why),
+        Err(error) => (Standing::Contradicts, error.why),
         Ok(envelope) if !envelope.is_openpgp() => return None,
         Ok(envelope) => {
             let readers: Vec<&str> = envelope.recipients.iter().map(|one| one.fingerprint.as_str()).collect();
@@ -15,9 +15,21 @@ pub(super) fn finding(destination: &Destination) -> Option<Finding> {
             } else {
                 format!("encrypted to {}", readers.join(", "))
             };
-            let signed =
-                envelope.signer.map_or("not signed".to_owned(), |signer| format!("signed by {}", signer.fingerprint));
-            (Standing::Agrees, format!("files are {encrypted}, and {signed}"))
+            let signer = envelope.signer.as_ref();
+            let signed = signer.map_or("not signed".to_owned(), |signer| format!("signed by {}", signer.fingerprint));
+            let mut sentence = format!("files are {encrypted}, and {signed}");
+            for recipient in envelope.recipients.iter().filter(|one| !one.replaces.is_empty()) {
+                let (new, old) = (&recipient.fingerprint, recipient.replaces.join(", "));
+                sentence += &format!("; {new} takes the place of {old}, which can no longer be used");
+            }
+            if let Some(others) = signer.map(|signer| &signer.other_keys).filter(|others| !others.is_empty()) {
+                sentence += &format!(
+                    "; the signing key's file holds {} keys, and the first usable one signs (not {}): remove the old key when the partner has the new one",
+                    others.len() + 1,
+                    others.join(", ")
+                );
+            }
+            (Standing::Agrees, sentence)
         }
     };
     Some(Finding { about: "OpenPGP".to_owned(), stands, sentence, next: None })

@@ -117,7 +117,7 @@ pub(super) fn may_be_a_mixture(served: &Bundle, now: &Bundle) -> bool {
 }
 
 pub(super) fn warn_of_weaknesses(bundle: &Bundle) {
-    for warning in waybill_plugin::undeclared_warnings(bundle) {
+    for warning in waybill_plugin::bundle_warnings(bundle) {
         tracing::warn!(bundle = bundle.directory, "{warning}");
     }
     for component in [&bundle.manifest.builder, &bundle.manifest.destination] {
