@@ -17,7 +17,7 @@ groups:
         labels: { severity: critical }
         annotations: { summary: "Evidence speaks against a recorded outcome." }
       - alert: WaybillPersonNeeded
-        expr: max by (check) (waybill_doctor_findings{check=~"deadline_missed|small_export|order_blocked|serial_held|schedule_stuck"}) > 0
+        expr: max by (check) (waybill_doctor_findings{check=~"deadline_missed|small_export|order_blocked|serial_held|schedule_stuck|open_periods|schedule_overdue|schedules_overlap|query_changed|hosts_disagree"}) > 0
         for: 2m
         labels: { severity: critical }
         annotations: { summary: "Files are overdue or wait for a person: {{ $labels.check }}." }

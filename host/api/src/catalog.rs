@@ -5,7 +5,7 @@ use waybill_operations::OperationError;
 use crate::operation::{Endpoint, Result};
 use crate::requests::{
     access, bulk, database, decisions, destinations, holds, installation, job_changes, job_reads, outbox, overview,
-    partners, replacements, schedules,
+    partners, periods, replacements, schedules,
 };
 
 /// In the order of the API's page.
@@ -39,6 +39,9 @@ pub static ENDPOINTS: &[Endpoint] = &[
     Endpoint::of::<holds::StateSerial>(),
     Endpoint::of::<schedules::ListSchedules>(),
     Endpoint::of::<schedules::ResumeSchedule>(),
+    Endpoint::of::<periods::SendPeriod>(),
+    Endpoint::of::<periods::SkipPeriod>(),
+    Endpoint::of::<periods::ApproveQuery>(),
     Endpoint::of::<partners::ListPartners>(),
     Endpoint::of::<partners::ShowPartner>(),
     Endpoint::of::<partners::CheckServer>(),

@@ -15,6 +15,7 @@ mod reach;
 mod record;
 mod retry;
 mod room;
+mod scheduled;
 pub mod stop_watcher;
 mod worker;
 

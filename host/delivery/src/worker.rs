@@ -35,6 +35,7 @@ use super::places::Places;
 use super::reach::reach;
 use super::record::{Bounds, JobRecord};
 use super::room::Room;
+use super::scheduled::{self, Admission};
 use super::stop_watcher::{StopRequestQuery, StopWatcher};
 
 /// What a worker is made of.
@@ -257,8 +258,16 @@ impl Shared {
         };
         // From here to its end this attempt works with what is served at this moment.
         let served = self.registry.find(read.destination);
+        let own_rules = match scheduled::admit(&self.pool, wakeup.job, &read, served.as_ref()).await {
+            Ok(Admission::Here(rules)) => rules,
+            Ok(Admission::Elsewhere(after)) => return Next::HandBack(after),
+            Err(error) => return self.leave(wakeup, &error),
+        };
         let unruled = DestinationRules::default();
-        let facts = policy_input(&read, served.as_ref(), &unruled);
+        let mut facts = policy_input(&read, served.as_ref(), &unruled);
+        if let Some((destination, rules)) = facts.destination.as_mut().zip(own_rules.as_deref()) {
+            destination.rules = rules;
+        }
         let decision = match admission::decide(&self.pool, wakeup.job, &read, &facts, served.as_ref()).await {
             Ok(decision) => decision,
             Err(error) => return self.leave(wakeup, &error),

@@ -36,7 +36,7 @@ pub enum Action {
     Watch(JobRef),
     Look(JobRef),
     Cancel(JobRef),
-    /// Lets a small export leave.
+    /// Lets a small export leave, or a scheduled job use a changed query.
     Approve(JobRef),
     /// Lets later jobs pass.
     ReleaseTurn(JobRef),

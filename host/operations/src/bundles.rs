@@ -225,7 +225,7 @@ fn apart(
     } else if !differ.is_empty() {
         refused(manifest, destination, Some(state), &Joining::SameRevision { differ })
     } else if state.digests != own || state.name != destination.name {
-        Some(("not joined", "no host has applied the latest changes to destinations.toml yet".to_owned()))
+        Some(("not joined", "no host has applied the latest changes to destinations.toml yet, or running hosts have another version of it (see `waybill doctor`)".to_owned()))
     } else {
         None
     })

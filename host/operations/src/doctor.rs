@@ -1,5 +1,7 @@
 //! What is wrong with an installation, what that means, and what to do. The metrics count the same findings.
 
+mod schedules;
+
 use std::collections::BTreeSet;
 
 use schemars::JsonSchema;
@@ -8,6 +10,8 @@ use time::{Duration, OffsetDateTime};
 use waybill_store::health::{self, ChannelHealth, DestinationHealth, Health};
 use waybill_store::hosts::{self, Host, HostRole};
 use waybill_store::{Pool, StoreError};
+
+use self::schedules::SchedulesAndVersions;
 
 const QUEUED_TOO_LONG_SECONDS: u32 = 3600;
 const UNDRAINED_TOO_LONG_SECONDS: u32 = 300;
@@ -36,6 +40,7 @@ pub struct Examination {
     pub hosts: Vec<Host>,
     pub concerns: Vec<health::Concern>,
     pub now: OffsetDateTime,
+    schedules: SchedulesAndVersions,
 }
 
 impl Examination {
@@ -46,11 +51,20 @@ impl Examination {
             hosts,
             concerns: health::concerns(pool, None).await?,
             now: waybill_store::clock(pool).await?,
+            schedules: SchedulesAndVersions::read(pool).await?,
         })
     }
 
     pub fn diagnoses(&self) -> Vec<Diagnosis> {
-        [self.of_database(), self.of_jobs(), self.of_concerns(), self.of_outbox(), self.of_hosts()].concat()
+        [
+            self.of_database(),
+            self.of_jobs(),
+            self.of_concerns(),
+            self.schedules.diagnoses(),
+            self.of_outbox(),
+            self.of_hosts(),
+        ]
+        .concat()
     }
 
     fn of_database(&self) -> Vec<Diagnosis> {
@@ -280,6 +294,7 @@ mod tests {
             concerns: Vec::new(),
             hosts: vec![serde_json::from_value(host).unwrap()],
             now: OffsetDateTime::UNIX_EPOCH,
+            schedules: SchedulesAndVersions::default(),
         };
         examination.diagnoses().into_iter().filter(|one| !one.findings.is_empty()).map(|one| one.check).collect()
     }

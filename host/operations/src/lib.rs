@@ -21,6 +21,7 @@ pub mod ids;
 pub mod jobs;
 mod message;
 pub mod partners;
+pub mod schedules;
 pub mod server_check;
 pub mod tenants;
 mod unserved;

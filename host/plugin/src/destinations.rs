@@ -26,6 +26,7 @@ use super::open_query::OpenQuery;
 use super::scan::bundle_directories;
 use super::{check_digest, endpoint, files};
 use crate::destination_entry::Signing;
+use crate::destination_version::Version;
 use crate::job_inputs::JobInputs;
 
 pub(super) const FILE: &str = "destinations.toml";
@@ -60,6 +61,7 @@ pub struct Destination {
     /// Set in the copy that one attempt works with.
     pub(super) inputs: JobInputs,
     pub(super) manifest_spellings: Vec<String>,
+    pub(super) version: Arc<Version>,
 }
 
 /// The destination as one job's plugins see it.
@@ -171,6 +173,12 @@ struct Written {
     destinations: Vec<WrittenDestination>,
 }
 
+/// The same file without types, so that a destination's version covers every key.
+#[derive(Deserialize)]
+struct Entries {
+    destination: Vec<toml::Table>,
+}
+
 /// Reads and checks the destinations of a bundle.
 pub(super) fn parse(text: &str, shared: &Shared<'_>) -> Result<Vec<Destination>, DocumentError> {
     let text = text.replace("\r\n", "\n");
@@ -180,7 +188,8 @@ pub(super) fn parse(text: &str, shared: &Shared<'_>) -> Result<Vec<Destination>,
     let written: Written = document.read()?;
     let mut seen: HashMap<Uuid, usize> = HashMap::new();
     let mut destinations = Vec::new();
-    for (index, one) in written.destinations.into_iter().enumerate() {
+    let entries: Entries = document.read()?;
+    for (index, (one, entry)) in written.destinations.into_iter().zip(&entries.destination).enumerate() {
         let at = At { document: &document, index: index.to_string(), table: None };
         if let Some(first) = seen.insert(one.id, index + 1) {
             let what = format!(
@@ -189,7 +198,7 @@ pub(super) fn parse(text: &str, shared: &Shared<'_>) -> Result<Vec<Destination>,
             );
             return Err(at.fault(&["id"], what));
         }
-        destinations.push(destination(one, &at, shared)?);
+        destinations.push(destination(one, entry, &at, shared)?);
     }
     if destinations.is_empty() {
         return Err(document.fault(&["destination"], "there are no destinations; add a [[destination]]"));
@@ -243,7 +252,12 @@ fn refuse_lists(document: &Document<'_>) -> Result<(), DocumentError> {
     Ok(())
 }
 
-fn destination(one: WrittenDestination, at: &At<'_>, shared: &Shared<'_>) -> Result<Destination, DocumentError> {
+fn destination(
+    one: WrittenDestination,
+    entry: &toml::Table,
+    at: &At<'_>,
+    shared: &Shared<'_>,
+) -> Result<Destination, DocumentError> {
     if one.name.trim().is_empty() || one.name.chars().any(char::is_control) {
         return Err(at.fault(&["name"], "`name` must be a single line without tabs, and not empty"));
     }
@@ -291,7 +305,10 @@ fn destination(one: WrittenDestination, at: &At<'_>, shared: &Shared<'_>) -> Res
     }
     let digests = digests(shared, &one.name, one.tenant, &endpoint, &settings, &queries, time_zone.as_deref())
         .map_err(|error| at.fault(&[], format!("its digest could not be computed: {error}")))?;
+    let version = Version::of(shared, entry, &settings, &queries)
+        .map_err(|error| at.fault(&[], format!("its digest could not be computed: {error}")))?;
     Ok(Destination {
+        version: Arc::new(version),
         id: one.id,
         name: one.name,
         tenant: one.tenant,

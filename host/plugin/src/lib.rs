@@ -30,6 +30,7 @@ mod component;
 mod component_file;
 mod declarations;
 mod destination_entry;
+mod destination_version;
 mod destinations;
 mod document;
 mod endpoint;
@@ -65,6 +66,7 @@ pub use bundle::{Built, Bundle, build_content};
 pub use call_error::{CallError, FailureKind, LimitKind};
 pub use component::{ContractVersion, check_component};
 pub use component_file::builtin_of;
+pub use destination_version::{Version, schedule_warnings, version_of};
 pub use destinations::{
     Destination, carries_password, check_plan, declared_tenants, for_job, open_query, revision_digests, sends_unchanged,
 };

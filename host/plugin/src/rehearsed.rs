@@ -63,6 +63,7 @@ impl Bundle {
             signing: None,
             inputs: crate::JobInputs::default(),
             manifest_spellings: Vec::new(),
+            version: Arc::default(),
         }
     }
 

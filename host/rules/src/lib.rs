@@ -5,6 +5,7 @@ pub mod export_size;
 pub mod job;
 pub mod policy;
 pub mod schedule;
+pub mod schedule_warnings;
 pub mod shown;
 pub mod text;
 pub mod zone;

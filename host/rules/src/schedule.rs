@@ -12,13 +12,18 @@ use crate::job::delivery_key::{KeyPattern, check_delivery_key};
 use crate::zone::{Zone, instant};
 
 const TRIED_FROM: OffsetDateTime = time::macros::datetime!(2026-01-01 0:00 UTC);
-const PERIOD: [&str; 2] = ["period_start", "period_end"];
+/// The parameters that hold the bounds of a scheduled job's period.
+pub const PERIOD: [&str; 2] = ["period_start", "period_end"];
+/// What stands between the patterns of a list in [`Schedule::cron`].
+const BETWEEN_PATTERNS: &str = "; ";
 
 /// A `[[destination.schedule]]`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Schedule {
     pub name: String,
+    /// One pattern, or the patterns of a list with `; ` between them.
+    #[serde(deserialize_with = "one_pattern_or_a_list")]
     pub cron: String,
     pub time_zone: Option<Zone>,
     #[serde(default)]
@@ -71,7 +76,11 @@ impl Schedule {
     }
 
     pub fn after(&self, time: OffsetDateTime) -> impl Iterator<Item = OffsetDateTime> {
-        std::iter::successors(self.neighbour(time, true), |at| self.neighbour(*at, true))
+        let mut from = Some(time);
+        std::iter::from_fn(move || {
+            from = self.neighbour(from?, true);
+            from
+        })
     }
 
     pub fn latest_through(&self, time: OffsetDateTime) -> Option<OffsetDateTime> {
@@ -86,21 +95,8 @@ impl Schedule {
         last: Option<OffsetDateTime>,
         now: OffsetDateTime,
     ) -> Option<Occurrence> {
-        let first = self.neighbour(last.map_or(since, |last| last.max(since)), true).filter(|at| *at <= now)?;
-        let at = match self.missed {
-            Missed::Each => first,
-            Missed::Merge => self.latest_through(now).map_or(first, |latest| latest.max(first)),
-        };
-        let bounds = [last.or_else(|| self.neighbour(first, false)).unwrap_or(since), at]
-            .map(|bound| self.zone().rfc_3339(bound));
-        let from_then = |text: &Option<String>| at.checked_add(duration(text.as_ref()?)?);
-        Some(Occurrence {
-            at,
-            key: self.key_at(destination, at).ok()?,
-            scope: self.scope.clone().into_iter().chain(PERIOD.map(str::to_owned).into_iter().zip(bounds)).collect(),
-            deadline: from_then(&self.deadline),
-            not_after: from_then(&self.not_after),
-        })
+        let position = Position { since, last, began_at: since, earliest_start: None };
+        position.due(self, destination, now).filter(|due| !due.key.is_empty())
     }
 
     /// Fails with the key of the table that is wrong, and why.
@@ -110,7 +106,7 @@ impl Schedule {
         {
             return Err(("name", "a schedule's name has 1 to 40 letters, digits, `-` and `_`".to_owned()));
         }
-        self.parsed().map_err(|error| ("cron", format!("`cron` cannot be read ({error}); write minute, hour, day, month and weekday, as in \"0 6 * * MON-FRI\"")))?;
+        let patterns = self.parsed().map_err(|error| ("cron", format!("`cron` cannot be read ({error}); write minute, hour, day, month and weekday, as in \"0 6 * * MON-FRI\"")))?;
         for (key, text) in [("deadline", &self.deadline), ("not_after", &self.not_after)] {
             if text.as_ref().is_some_and(|text| duration(text).is_none()) {
                 return Err((
@@ -133,23 +129,38 @@ impl Schedule {
                 return Err((
                     "key",
                     format!(
-                        "the delivery key {key:?} {why}; set `key` to a format of the time, such as \"PAY-%Y%m%d-%H%M\""
+                        "the delivery key {key:?} {why}; set `key` to a format of the time, such as \"PAY-%Y%m%d-%H%M\", with %s (the seconds since 1970) if it runs when summer time ends"
                     ),
                 ));
             }
             seen.push(key);
         }
-        if seen.is_empty() { Err(("cron", "this schedule would never be due".to_owned())) } else { Ok(()) }
+        if patterns.iter().any(|cron| self.neighbour_by(cron, TRIED_FROM, true).is_none()) {
+            let what = if patterns.len() == 1 { "this schedule" } else { "a pattern of this list" };
+            return Err(("cron", format!("{what} would never be due")));
+        }
+        Ok(())
     }
 
-    fn parsed(&self) -> Result<Cron, CronError> {
-        CronParser::builder().fixed_time_rule(FixedTimeRule::NoWildcard).build().parse(&self.cron)
+    pub(crate) fn patterns(&self) -> impl Iterator<Item = &str> {
+        self.cron.split(BETWEEN_PATTERNS)
     }
 
-    /// The nearest occurrence after or before a time.
+    fn parsed(&self) -> Result<Vec<Cron>, CronError> {
+        let parser = CronParser::builder().fixed_time_rule(FixedTimeRule::NoWildcard).build();
+        self.patterns().map(|pattern| parser.parse(pattern)).collect()
+    }
+
+    /// The nearest occurrence of any pattern after or before a time.
     fn neighbour(&self, time: OffsetDateTime, later: bool) -> Option<OffsetDateTime> {
+        let patterns = self.parsed().ok()?;
+        let nearest = patterns.iter().filter_map(|cron| self.neighbour_by(cron, time, later));
+        if later { nearest.min() } else { nearest.max() }
+    }
+
+    fn neighbour_by(&self, cron: &Cron, time: OffsetDateTime, later: bool) -> Option<OffsetDateTime> {
         const MOST_DAYS_OFF: usize = 400;
-        let (cron, mut from) = (self.parsed().ok()?, self.zone().at(time));
+        let mut from = self.zone().at(time);
         for _ in 0..MOST_DAYS_OFF {
             let found = if later {
                 cron.find_next_occurrence(&from, false)
@@ -165,14 +176,86 @@ impl Schedule {
         None
     }
 
-    fn key_at(&self, destination: Uuid, at: OffsetDateTime) -> Result<String, jiff::Error> {
+    pub(crate) fn key_at(&self, destination: Uuid, at: OffsetDateTime) -> Result<String, jiff::Error> {
         if let Some(format) = &self.key {
             return jiff::fmt::strtime::format(format, &self.zone().at(at));
         }
-        // Keys are unique in a tenant, whose destinations may have schedules of one name.
-        let mark = destination.as_u128() % 0xffff_fffb;
-        Ok(format!("{}-{}-{mark:08x}", self.name, Zone::default().at(at).strftime("%Y%m%dT%H%M%SZ")))
+        Ok(default_key(&self.name, destination, at))
     }
+}
+
+/// How far a schedule's chain of periods has come.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Position {
+    /// No run before this is due.
+    pub since: OffsetDateTime,
+    /// Where the last period ended.
+    pub last: Option<OffsetDateTime>,
+    /// When the chain was begun.
+    pub began_at: OffsetDateTime,
+    /// The first period starts no earlier than this.
+    pub earliest_start: Option<OffsetDateTime>,
+}
+
+impl Position {
+    /// Where the chain's first period starts: at the last scheduled time before the chain was begun.
+    pub fn first_start(&self, schedule: &Schedule) -> OffsetDateTime {
+        let start = schedule.latest_through(self.began_at).unwrap_or(self.began_at);
+        self.earliest_start.map_or(start, |earliest| earliest.max(start))
+    }
+
+    /// Where the next period starts.
+    pub fn next_start(&self, schedule: &Schedule) -> OffsetDateTime {
+        self.last.unwrap_or_else(|| self.first_start(schedule))
+    }
+
+    /// The runs that have no job yet, oldest first.
+    pub fn coming_runs(&self, schedule: &Schedule) -> impl Iterator<Item = OffsetDateTime> {
+        schedule.after(self.last.map_or(self.since, |last| last.max(self.since)))
+    }
+
+    /// The job to create now, if one is due. Its key is empty if the schedule's format cannot express its time.
+    pub fn due(&self, schedule: &Schedule, destination: Uuid, now: OffsetDateTime) -> Option<Occurrence> {
+        let first = self.coming_runs(schedule).next().filter(|at| *at <= now)?;
+        let at = match schedule.missed {
+            Missed::Each => first,
+            Missed::Merge => schedule.latest_through(now).map_or(first, |latest| latest.max(first)),
+        };
+        let from_then = |text: &Option<String>| at.checked_add(duration(text.as_ref()?)?);
+        Some(Occurrence {
+            at,
+            key: schedule.key_at(destination, at).unwrap_or_default(),
+            scope: scope_of_period(&schedule.scope, &schedule.zone(), [self.next_start(schedule), at]),
+            deadline: from_then(&schedule.deadline),
+            not_after: from_then(&schedule.not_after),
+        })
+    }
+}
+
+/// The scope of a period's job: the schedule's own parameters, and the period's start and end.
+pub fn scope_of_period(own: &BTreeMap<String, String>, zone: &Zone, bounds: [OffsetDateTime; 2]) -> serde_json::Value {
+    let bounds = PERIOD.map(str::to_owned).into_iter().zip(bounds.map(|bound| zone.rfc_3339(bound)));
+    own.clone().into_iter().chain(bounds).collect()
+}
+
+/// The delivery key of a run whose schedule has no `key`.
+pub fn default_key(schedule: &str, destination: Uuid, at: OffsetDateTime) -> String {
+    // Keys are unique in a tenant, whose destinations may have schedules of one name.
+    let mark = destination.as_u128() % 0xffff_fffb;
+    format!("{schedule}-{}-{mark:08x}", Zone::default().at(at).strftime("%Y%m%dT%H%M%SZ"))
+}
+
+fn one_pattern_or_a_list<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<String, D::Error> {
+    #[derive(Deserialize)]
+    #[serde(untagged, expecting = "write `cron` as one pattern in quotes, or as a list of such patterns")]
+    enum Written {
+        One(String),
+        List(Vec<String>),
+    }
+    Ok(match Written::deserialize(deserializer)? {
+        Written::One(pattern) => pattern,
+        Written::List(patterns) => patterns.join(BETWEEN_PATTERNS),
+    })
 }
 
 fn duration(text: &str) -> Option<Duration> {
@@ -246,10 +329,41 @@ mod tests {
     }
 
     #[test]
+    fn the_patterns_of_a_list_share_one_chain_of_periods() {
+        let schedule = berlin("cron = ['30 14 * * *', '0 6 * * *', '0 6 * * MON']");
+        assert_eq!(
+            periods(&schedule, datetime!(2026-12-28 0:00 UTC), [1440].into_iter()),
+            ["12-27T14:30+01 12-28T06:00+01", "12-28T06:00+01 12-28T14:30+01"]
+        );
+    }
+
+    #[test]
+    fn the_forms_of_the_manual_mean_the_days_that_it_says() {
+        for (days, meant) in [
+            ("* * 1", "04 11 18 25"),
+            ("* * 0", "03 10 17 24 31"),
+            ("* * 7", "03 10 17 24 31"),
+            ("? * MON#1", "04"),
+            ("* * FRI#L", "29"),
+            ("1-7 * +MON", "04"),
+            ("1-3 * MON", "01 02 03 04 11 18 25"),
+            ("L * *", "31"),
+            ("LW * *", "29"),
+            ("16W * *", "15"),
+        ] {
+            let schedule = berlin(&format!("cron = '0 6 {days}'"));
+            let january = schedule.after(datetime!(2027-01-01 0:00 UTC)).take_while(|at| at.ordinal() <= 31);
+            assert_eq!(january.map(|at| format!("{:02}", at.day())).collect::<Vec<_>>().join(" "), meant, "{days}");
+        }
+    }
+
+    #[test]
     fn a_schedule_that_cannot_work_names_its_key() {
         for (text, key) in [
             ("cron = '6:00'", "cron"),
             ("cron = '0 6 30 2 *'", "cron"),
+            ("cron = []", "cron"),
+            ("cron = ['0 6 * * *', '0 6 30 2 *']", "cron"),
             ("cron = '0 6,7 * * *'\nkey = '%F'", "key"),
             ("cron = '@daily'\ndeadline = '08:00'", "deadline"),
         ] {

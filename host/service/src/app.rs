@@ -136,6 +136,7 @@ async fn registrar(parts: &mut Assembly<'_>) -> anyhow::Result<Option<(Arc<Regis
     let plugins = Plugins::open(&PluginSettings { most: Some(settings.limits), ..PluginSettings::new(compiled) })?;
     let every = Duration::from_secs(settings.every_seconds);
     let registrar = Registrar::new(pool, plugins, directories.partners.clone(), parts.registry.clone());
+    let registrar = waybill_upkeep::registrar_of_host(registrar, &parts.name);
     let registrar = Arc::new(registrar.looking_every(every).until(parts.stop.clone()));
     let registered = waybill_upkeep::look_twice(&registrar, every.min(LONGEST_GAP)).await?;
     let summary = summary(&parts.registry, &registered, &registrar.uncompiled().await, &directories.partners);

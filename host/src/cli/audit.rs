@@ -8,6 +8,9 @@ use crate::cli::arguments::Tenant;
 use crate::cli::backend::Backend;
 use crate::cli::output::{Ended, Output};
 
+/// The actions whose reason is a list of what changed in a bundle.
+const LISTS_CHANGES: [&str; 3] = ["destination.register", "destination.change", "destination.serve_other_version"];
+
 /// Show who asked for what, when, why and from where, newest first.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example:\n  waybill audit --target acme --limit 10")]
@@ -34,11 +37,13 @@ impl Audit {
             .await?;
         let entries = page.items.iter().map(|entry| {
             let outcome = entry.outcome.as_deref().unwrap_or("under way, or interrupted");
-            let reason = entry
-                .reason
-                .as_ref()
-                .map(|reason| format!("\n    reason: {}", bounded(reason, 500)))
-                .unwrap_or_default();
+            let reason = match &entry.reason {
+                Some(changes) if LISTS_CHANGES.contains(&entry.action.as_str()) => {
+                    changes.split("; ").flat_map(|change| ["\n    ".to_owned(), bounded(change, 500)]).collect()
+                }
+                Some(reason) => format!("\n    reason: {}", bounded(reason, 500)),
+                None => String::new(),
+            };
             let (actor, target) = (bounded(&entry.actor, 200), bounded(&entry.target, 200));
             format!(
                 "{}  {} {target}: {outcome}\n    by {actor} from {}{reason}\n",

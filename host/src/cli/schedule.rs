@@ -1,7 +1,10 @@
 //! `waybill schedule`.
 
+use std::collections::BTreeSet;
+
 use waybill_api::requests::fields::Words;
-use waybill_api::requests::schedules::{ListSchedules, ResumeSchedule};
+use waybill_api::requests::periods::{ApproveQuery, SendPeriod, SkipPeriod};
+use waybill_api::requests::schedules::{ListSchedules, ResumeSchedule, ScheduleSummary};
 use waybill_store::Timestamp;
 
 use super::arguments::{By, Tenant, timestamp, words};
@@ -10,7 +13,7 @@ use super::output::{Ended, Output, table};
 
 #[derive(Debug, clap::Subcommand)]
 pub(super) enum ScheduleCommand {
-    /// List the schedules, with their next runs.
+    /// List the schedules, with their next runs and open periods.
     #[command(after_help = "Example:\n  waybill schedule list --runs 10")]
     List {
         /// How many runs of each.
@@ -40,39 +43,112 @@ pub(super) enum ScheduleCommand {
         #[command(flatten)]
         by: By,
     },
+    /// Create the job of a run that got none, for example because its delivery key was taken.
+    #[command(
+        after_help = "Example:\n  waybill schedule send-period acme daily --key PAY-20261201-2 --reason 'the time was moved' --as ada@example.com\n\n\
+        Exit code 0: created; 3: no such schedule; 4: no such period is open, or the key cannot be used."
+    )]
+    SendPeriod {
+        #[command(flatten)]
+        decision: Decision,
+        /// Only the open period that starts at this time; by default all.
+        #[arg(long, value_name = "TIME", value_parser = timestamp)]
+        start: Option<Timestamp>,
+        /// The job's delivery key; by default the one that a schedule without `key` would give it.
+        #[arg(long)]
+        key: Option<String>,
+    },
+    /// Close an open period without a job, also that of a removed schedule.
+    #[command(
+        after_help = "Example:\n  waybill schedule skip-period acme daily --reason 'sent by hand' --as ada@example.com\n\n\
+        Exit code 0: closed; 3: no such schedule; 4: no such period is open."
+    )]
+    SkipPeriod {
+        #[command(flatten)]
+        decision: Decision,
+        /// Only the open period that starts at this time; by default all.
+        #[arg(long, value_name = "TIME", value_parser = timestamp)]
+        start: Option<Timestamp>,
+    },
+    /// Let a schedule's queued jobs use the query that was changed after their creation.
+    #[command(
+        after_help = "Example:\n  waybill schedule approve-query acme daily --reason 'a column was misspelt' --as ada@example.com\n\n\
+        Exit code 0: approved; 3: no such schedule; 4: no job waits for that, or the schedule was removed."
+    )]
+    ApproveQuery(Decision),
+}
+
+/// The schedule that a person decides about, and why.
+#[derive(Debug, clap::Args)]
+pub(super) struct Decision {
+    /// The destination's name or id.
+    destination: String,
+    /// The schedule's name.
+    schedule: String,
+    /// The reason, for the audit.
+    #[arg(long, value_name = "WORDS", value_parser = words)]
+    reason: String,
+    #[command(flatten)]
+    tenant: Tenant,
+    #[command(flatten)]
+    by: By,
 }
 
 impl ScheduleCommand {
     pub async fn run(self, backend: &Backend, output: Output) -> anyhow::Result<Ended> {
-        let all = match self {
-            Self::List { runs, tenant } => backend.ask(&tenant, None, ListSchedules { runs: Some(runs) }).await?,
+        match self {
+            Self::List { runs, tenant } => {
+                let all = backend.ask(&tenant, None, ListSchedules { runs: Some(runs) }).await?;
+                output.answer(&all, || in_words(&all))?;
+                Ok(Ended::Done)
+            }
             Self::Resume { destination, schedule, last, reason, tenant, by } => {
-                return output.done(
-                    &backend
-                        .ask(&tenant, Some(&by), ResumeSchedule { destination, schedule, last, reason: Words(reason) })
-                        .await?,
-                    "",
-                );
+                let request = ResumeSchedule { destination, schedule, last, reason: Words(reason) };
+                output.done(&backend.ask(&tenant, Some(&by), request).await?, "")
             }
-        };
-        output.answer(&all, || {
-            if all.is_empty() {
-                return "no schedules; add a [[destination.schedule]] to a destinations.toml that a host serves"
-                    .to_owned();
+            Self::SendPeriod { decision: Decision { destination, schedule, reason, tenant, by }, start, key } => {
+                let request = SendPeriod { destination, schedule, start, delivery_key: key, reason: Words(reason) };
+                output.done(&backend.ask(&tenant, Some(&by), request).await?, "")
             }
-            let rows = all.iter().cloned().map(|one| {
-                [
-                    format!("{} {}", one.destination_name, one.name),
-                    format!("{}\n{}", one.cron, one.time_zone),
-                    one.last_run.unwrap_or("none".to_owned()),
-                    one.next_runs.join("\n"),
-                ]
-            });
-            let problems = all
-                .iter()
-                .filter_map(|one| Some(format!("\n{} {}: {}", one.destination_name, one.name, one.problem.as_ref()?)));
-            table(["schedule", "when", "last run", "next runs"], rows).to_string() + &problems.collect::<String>()
-        })?;
-        Ok(Ended::Done)
+            Self::SkipPeriod { decision: Decision { destination, schedule, reason, tenant, by }, start } => {
+                let request = SkipPeriod { destination, schedule, start, reason: Words(reason) };
+                output.done(&backend.ask(&tenant, Some(&by), request).await?, "")
+            }
+            Self::ApproveQuery(Decision { destination, schedule, reason, tenant, by }) => {
+                let request = ApproveQuery { destination, schedule, reason: Words(reason) };
+                output.done(&backend.ask(&tenant, Some(&by), request).await?, "")
+            }
+        }
     }
+}
+
+fn in_words(all: &[ScheduleSummary]) -> String {
+    if all.is_empty() {
+        return "no schedules; add a [[destination.schedule]] to a destinations.toml that a host serves".to_owned();
+    }
+    let rows = all.iter().map(|one| {
+        [
+            format!("{} {}", one.destination_name, one.name),
+            format!("{}\n{}", one.cron, one.time_zone),
+            one.last_run.clone().unwrap_or("none".to_owned()),
+            if one.removed { "removed".to_owned() } else { one.next_runs.join("\n") },
+        ]
+    });
+    let mut lines = vec![table(["schedule", "when", "last run", "next runs"], rows).to_string()];
+    for one in all {
+        let (destination, name) = (&one.destination_name, &one.name);
+        lines.extend(one.problem.iter().map(|problem| format!("{destination} {name}: {problem}")));
+        lines.extend(one.open_periods.iter().map(|open| {
+            format!(
+                "{destination} {name}: the period from {} to {} is open, because {}",
+                open.start, open.end, open.why
+            )
+        }));
+    }
+    let warnings: BTreeSet<_> = all
+        .iter()
+        .flat_map(|one| one.warnings.iter().map(|warning| format!("{}: {warning}", one.destination_name)))
+        .collect();
+    lines.extend(warnings);
+    lines.join("\n")
 }

@@ -13,8 +13,8 @@ use crate::database::timestamp::Timestamp;
 /// A change of a job or destination: the body of a webhook, and the data of a server-sent event.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 pub struct Event {
-    /// `job.queued`, `job.running`, `job.delivering`, `job.ended`, `job.outcome_unknown`, `job.contradicted` or
-    /// `destination.needs_attention`.
+    /// `job.queued`, `job.running`, `job.delivering`, `job.ended`, `job.outcome_unknown`, `job.contradicted`,
+    /// `job.deadline_missed`, `destination.needs_attention` or `schedule.period_open`.
     #[serde(rename = "type")]
     pub kind: String,
     pub timestamp: Timestamp,

@@ -31,6 +31,7 @@ mod recovery;
 mod replacements;
 mod restores;
 pub mod retention;
+pub mod scheduled_jobs;
 pub mod schedules;
 pub mod statistics;
 pub mod uploads;
@@ -81,8 +82,9 @@ pub use destinations::session_slots::{RefusedLogin, SessionSlot, blame_other_ses
 pub use destinations::switch_destination::{Switch, Switched, disable_destination, enable_destination};
 pub use destinations::take_probe::take_probe;
 pub use destinations::upsert_destination::{
-    JoinedDestination, Joining, differing_digests, upsert_destinations, upsert_named_destinations,
+    JoinedDestination, Joining, Presented, differing_digests, upsert_destinations, upsert_served_destinations,
 };
+pub use destinations::versions;
 pub use history::attempt_on_record::attempt_on_record;
 pub use history::events_of::{AttemptEvent, RecordedCancellation, RecordedEdit, cancellations_of, edits_of, events_of};
 pub use history::key_history::{FinalPlace, key_history, key_history_at};

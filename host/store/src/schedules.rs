@@ -1,70 +1,180 @@
-//! How far each schedule has come, the jobs of its occurrences, and their deadlines.
+//! How far each schedule has come, the jobs of its occurrences, its open periods, and deadlines.
 
+use std::collections::BTreeMap;
+
+use serde::Deserialize;
 use sqlx::types::Json;
 use time::OffsetDateTime;
 use uuid::Uuid;
-use waybill_rules::schedule::{Occurrence, Schedule};
+use waybill_rules::schedule::{Occurrence, Position, Schedule};
 
 use crate::database::error::StoreError;
 use crate::database::pools::Pool;
 use crate::database::statement::run;
+use crate::database::timestamp::Timestamp;
 
+#[derive(Debug, Clone)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub struct ScheduleState {
     pub destination: Uuid,
     pub destination_name: String,
+    pub destination_enabled: bool,
+    /// Identifies its chain of periods.
+    pub chain: Uuid,
     pub schedule: Json<Schedule>,
     pub since: OffsetDateTime,
     pub last: Option<OffsetDateTime>,
-    pub problem: Option<String>,
+    pub began_at: OffsetDateTime,
+    pub earliest_start: Option<OffsetDateTime>,
+    /// It is no longer in force.
+    pub removed: bool,
+    /// It was removed, and a person has stated that the time since its last period needs no file.
+    pub closed: bool,
+    /// The names that the queries in force use.
+    pub parameters: Vec<String>,
+    /// The runs that got no job, oldest first.
+    pub runs_without_job: Json<Vec<RunWithoutJob>>,
     /// After a restore, until a person states the last occurrence.
     pub held: bool,
     pub now: OffsetDateTime,
 }
 
+impl ScheduleState {
+    pub const fn position(&self) -> Position {
+        Position { since: self.since, last: self.last, began_at: self.began_at, earliest_start: self.earliest_start }
+    }
+}
+
+/// A row of `open_periods` that nobody has closed.
+#[derive(Debug, Clone, Deserialize)]
+pub struct RunWithoutJob {
+    pub id: i64,
+    pub period_start: Timestamp,
+    pub period_end: Timestamp,
+    pub scope: BTreeMap<String, String>,
+    pub why: String,
+}
+
+/// The schedules in force and the removed ones, of all tenants or of one, with those of a destination side by side.
 pub async fn list(pool: &Pool, tenant: Option<Uuid>) -> Result<Vec<ScheduleState>, StoreError> {
     let query = sqlx::query_as!(
         ScheduleState,
         r#"-- store::list_schedules
-           SELECT id AS destination, destinations.name AS destination_name, definition AS "schedule: _", since,
-                  last_occurrence AS last, problem, statement_timestamp() AS "now!",
-                  NOT history_is_known(NULL, known_system, known_timeline, true) AS "held!"
-           FROM schedules JOIN destinations ON id = destination_id
-           WHERE coalesce(tenant_id = $1, true) ORDER BY destinations.name, schedules.name"#,
+           SELECT destination.id AS destination, destination.name AS destination_name, destination.enabled AS destination_enabled,
+                  schedule.chain AS "chain!", definition AS "schedule!: _", since AS "since!", last_occurrence AS last,
+                  began_at AS "began_at!", earliest_start, removed AS "removed!", closed AS "closed!",
+                  coalesce(in_force.parameters, '{}') AS "parameters!",
+                  to_jsonb(ARRAY(SELECT period FROM open_periods AS period
+                                 WHERE period.chain = schedule.chain AND closed_at IS NULL ORDER BY period_start)) AS "runs_without_job!: _",
+                  NOT removed AND NOT history_is_known(NULL, known_system, known_timeline, true) AS "held!",
+                  statement_timestamp() AS "now!"
+           FROM (SELECT destination_id, chain, name, definition, since, last_occurrence, began_at, earliest_start,
+                        known_system, known_timeline, false AS removed, false AS closed FROM schedules
+                 UNION ALL
+                 SELECT destination_id, chain, name, definition, since, last_occurrence, began_at, earliest_start,
+                        known_system, known_timeline, true, closed FROM removed_schedules) AS schedule
+           JOIN destinations AS destination ON destination.id = schedule.destination_id
+           LEFT JOIN destination_versions AS in_force ON in_force.destination_id = destination.id AND in_force.in_force_since IS NOT NULL
+           WHERE coalesce(tenant_id = $1, true) ORDER BY destination.name, destination.id, removed, schedule.name"#,
         tenant
     );
     run!(pool, "list_schedules", query.fetch_all)
 }
 
-/// False if another host was faster, or the key is taken.
+/// What came of a run.
+#[derive(Debug)]
+pub enum Run {
+    JobCreated,
+    /// The schedule has moved on without a job, for this reason.
+    PeriodLeftOpen(String),
+    /// Another host was faster, or this host's queries are not those in force.
+    NotThisHosts,
+}
+
+/// Moves a schedule on by one run. With `unusable_key`, which says what is wrong with the run's key, it gets no job.
 pub async fn create_occurrence(
     pool: &Pool,
     state: &ScheduleState,
+    query_digest: &str,
     due: &Occurrence,
     job: Uuid,
-) -> Result<bool, StoreError> {
-    let query = sqlx::query_scalar!(
+    unusable_key: Option<&str>,
+) -> Result<Run, StoreError> {
+    let query = sqlx::query!(
         r#"-- store::create_occurrence
-           SELECT create_occurrence($1, $2, $3, $4, $5, $6, $7, $8, $9) AS "created!""#,
+           SELECT moved_on AS "moved_on!", left_open FROM create_occurrence($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11)"#,
         state.destination,
-        state.schedule.name,
+        &state.schedule as _,
+        query_digest,
         state.last,
         due.at,
         job,
         due.key,
+        unusable_key,
         due.scope,
         due.deadline,
         due.not_after
     );
-    run!(pool, "create_occurrence", query.fetch_one)
+    let row = run!(pool, "create_occurrence", query.fetch_one)?;
+    Ok(if row.moved_on { row.left_open.map_or(Run::JobCreated, Run::PeriodLeftOpen) } else { Run::NotThisHosts })
+}
+
+/// The job that a person creates for an open period.
+pub struct PeriodJob<'a> {
+    pub id: Uuid,
+    pub key: &'a str,
+    pub scope: serde_json::Value,
+}
+
+/// What came of a person's decision about an open period.
+#[derive(Debug, PartialEq, Eq, Deserialize)]
+pub enum Closing {
+    Closed,
+    NotOpen,
+    /// After a restore, no job is created until a person has stated the schedule's last run.
+    Held,
+    KeyTaken,
+}
+
+/// Closes an open period, with a job or without one.
+pub async fn close_period(
+    pool: &Pool,
+    period: i64,
+    person: &str,
+    job: Option<&PeriodJob<'_>>,
+) -> Result<Closing, StoreError> {
+    let query = sqlx::query_scalar!(
+        r#"-- store::close_period
+           SELECT to_jsonb(close_period($1, $2, $3, $4, $5)) AS "closing!: Json<Closing>""#,
+        period,
+        person,
+        job.map(|job| job.id),
+        job.map(|job| job.key),
+        job.map(|job| &job.scope)
+    );
+    Ok(run!(pool, "close_period", query.fetch_one)?.0)
+}
+
+/// Records that the time since a removed schedule's last period needs no file. False if it has returned meanwhile.
+pub async fn close_removed(pool: &Pool, chain: Uuid) -> Result<bool, StoreError> {
+    let query = sqlx::query_scalar!(
+        r#"-- store::close_removed_schedule
+           SELECT close_removed_schedule($1) AS "closed!""#,
+        chain
+    );
+    run!(pool, "close_removed_schedule", query.fetch_one)
 }
 
 /// A person's word on the last occurrence that had its job. False if a later one is on record.
 pub async fn state_last(pool: &Pool, state: &ScheduleState, last: OffsetDateTime) -> Result<bool, StoreError> {
     let query = sqlx::query!(
         "-- store::state_last_occurrence
-         UPDATE schedules SET last_occurrence = $3, since = $3, problem = NULL, known_system = system, known_timeline = timeline
+         UPDATE schedules SET last_occurrence = $3, since = $3, known_system = system, known_timeline = timeline
          FROM database_history() WHERE destination_id = $1 AND name = $2 AND coalesce(last_occurrence <= $3, true)",
-        state.destination, state.schedule.name, last);
+        state.destination,
+        state.schedule.name,
+        last
+    );
     Ok(run!(pool, "state_last_occurrence", query.execute)?.rows_affected() == 1)
 }
 

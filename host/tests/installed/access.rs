@@ -23,7 +23,7 @@ const NEEDS: [(&str, &str); 8] = [
     ("creator", "job.create job.send_file"),
     (
         "operator",
-        "job.cancel_many job.approve job.release destination.state_serial schedule.resume job.edit job.cancel job.look destination.pause destination.enable destination.resume destination.check destination.try_query destination.search access.audit",
+        "job.cancel_many job.approve job.release destination.state_serial schedule.resume schedule.send_period schedule.skip_period schedule.approve_query job.edit job.cancel job.look destination.pause destination.enable destination.resume destination.check destination.try_query destination.search access.audit",
     ),
     ("operator*", "outbox.replay"),
     ("replacer", "job.replace destination.replace_unsent destination.give_standing_order"),

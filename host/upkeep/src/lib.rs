@@ -23,7 +23,7 @@ pub use reconciler::{Looked, Reconciler, ReconcilerSettings, reconciler_until};
 pub use recovery::{Recovered, Recovery, RecoverySettings};
 pub use registrar::rivals::{Distance, distance};
 pub use registrar::start::look_twice;
-pub use registrar::{Registered, Registrar, RegistrarError, refusals, registration_problem};
+pub use registrar::{Registered, Registrar, RegistrarError, refusals, registrar_of_host, registration_problem};
 pub use scheduler::Scheduler;
 pub use stream_keeper::StreamKeeper;
 pub use sweeper::{Sweeper, sweeper_for_broker};

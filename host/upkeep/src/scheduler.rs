@@ -1,42 +1,77 @@
 //! The scheduler: creates the jobs that are due, and tells of missed deadlines. Time is the database's.
 
 use uuid::Uuid;
-use waybill_plugin::Registry;
-use waybill_store::{Pool, StoreError, schedules};
+use waybill_plugin::{Registry, Served, version_of};
+use waybill_rules::job::delivery_key::check_delivery_key;
+use waybill_rules::schedule::{Occurrence, PERIOD};
+use waybill_store::schedules::{self, Run, ScheduleState};
+use waybill_store::{Pool, StoreError};
 
 /// In one run, so that a long outage keeps neither the deadlines nor a stop waiting.
 const MOST_JOBS: usize = 200;
 
 pub struct Scheduler {
     pub pool: Pool,
-    /// A schedule ends with its bundle.
+    /// A host runs only the schedules that its own bundles have.
     pub registry: Registry,
 }
 
 impl Scheduler {
     pub async fn run_once(&self) -> Result<(), StoreError> {
-        let mut states = schedules::list(&self.pool, None).await?;
-        states.retain(|state| !state.held && self.registry.find(state.destination).is_some());
-        let due = |state: &schedules::ScheduleState| {
-            state.schedule.due(state.destination, state.since, state.last, state.now)
-        };
-        let mut pending: Vec<_> = states.into_iter().filter_map(|state| Some((due(&state)?, state))).collect();
+        let states = schedules::list(&self.pool, None).await?.into_iter().filter(|state| !state.held && !state.removed);
+        let mut pending: Vec<_> = states.filter_map(|state| self.due(state)).collect();
         for _ in 0..MOST_JOBS {
             // Oldest first, also among the schedules of one destination.
-            pending.sort_by_key(|(occurrence, _)| std::cmp::Reverse(occurrence.at));
-            let Some((occurrence, mut state)) = pending.pop() else { break };
-            let job = Uuid::now_v7();
-            if !schedules::create_occurrence(&self.pool, &state, &occurrence, job).await? {
-                pending.retain(|(_, other)| other.destination != state.destination);
-                continue;
+            pending.sort_by_key(|(occurrence, ..)| std::cmp::Reverse(occurrence.at));
+            let Some((occurrence, mut state, served)) = pending.pop() else { break };
+            let (job, key) = (Uuid::now_v7(), &occurrence.key);
+            let unusable = unusable_key(key, &served);
+            let queries = &version_of(&served.destination).query_digest;
+            let (destination, schedule) = (&state.destination_name, &state.schedule.name);
+            match schedules::create_occurrence(&self.pool, &state, queries, &occurrence, job, unusable.as_deref())
+                .await?
+            {
+                Run::JobCreated => tracing::info!(%job, destination, schedule, key, "a scheduled job was created"),
+                Run::PeriodLeftOpen(why) => {
+                    let [period_start, period_end] = PERIOD.map(|bound| occurrence.scope.get(bound)?.as_str());
+                    tracing::error!(
+                        destination,
+                        schedule,
+                        period_start,
+                        period_end,
+                        why,
+                        "a run got no job, and its period is open until a person uses `waybill schedule send-period` or `skip-period`"
+                    );
+                }
+                Run::NotThisHosts => {
+                    pending.retain(|(_, other, _)| other.destination != state.destination);
+                    continue;
+                }
             }
-            tracing::info!(%job, destination = state.destination_name, schedule = state.schedule.name, key = occurrence.key, "a scheduled job was created");
             state.last = Some(occurrence.at);
-            pending.extend(due(&state).map(|next| (next, state)));
+            pending.extend(self.due(state));
         }
         for job in schedules::judge_deadlines(&self.pool).await? {
             tracing::error!(%job, "the file was not known to be delivered by its deadline");
         }
         Ok(())
     }
+
+    /// The schedule's next run, if it is due and this host's own bundle has that very schedule.
+    fn due(&self, state: ScheduleState) -> Option<(Occurrence, ScheduleState, Served)> {
+        let served = self.registry.find(state.destination)?;
+        if !served.destination.rules.schedules.contains(&state.schedule) {
+            return None;
+        }
+        Some((state.position().due(&state.schedule, state.destination, state.now)?, state, served))
+    }
+}
+
+/// Why no file could leave under this key. A bundle is checked with its first runs only.
+fn unusable_key(key: &str, served: &Served) -> Option<String> {
+    let pattern = served.bundle.manifest.names.key.as_ref().filter(|pattern| !pattern.accepts(key));
+    let why = check_delivery_key(key)
+        .err()
+        .or(pattern.map(|pattern| format!("does not match `{pattern}` of partner.toml")))?;
+    Some(format!("the delivery key {key:?} {why}"))
 }

@@ -32,7 +32,11 @@ pub fn drain(
 ) -> Result<Drain, SettingError> {
     let table = format!("[[webhook]] {}:", webhook.name);
     let wrong = |why: &str| SettingError(format!("{table} {why}"));
-    let known = [default_events(), ["job.queued", "job.running", "job.delivering"].map(str::to_owned).into()].concat();
+    let known = [
+        default_events(),
+        ["job.queued", "job.running", "job.delivering", "schedule.period_open"].map(str::to_owned).into(),
+    ]
+    .concat();
     if let Some(unknown) = webhook.events.iter().find(|event| !known.contains(event)) {
         return Err(wrong(&format!("there is no event {unknown:?}; the events are {}", known.join(", "))));
     }

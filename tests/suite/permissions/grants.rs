@@ -23,6 +23,11 @@ const SELECT: &[(&str, &[Role], &str)] = &[
     ("serial_numbers", BUT_DISPATCHER, ""),
     ("turns", BUT_DISPATCHER, ""),
     ("schedules", BUT_DISPATCHER, ""),
+    ("removed_schedules", BUT_DISPATCHER, ""),
+    ("open_periods", BUT_DISPATCHER, ""),
+    ("scheduled_jobs", BUT_DISPATCHER, ""),
+    ("destination_versions", BUT_DISPATCHER, ""),
+    ("served_versions", BUT_DISPATCHER, ""),
     ("small_exports", BUT_DISPATCHER, ""),
     ("concerns", BUT_DISPATCHER, ""),
     ("waiting_for_people", BUT_DISPATCHER, ""),
@@ -112,7 +117,7 @@ const INSERT: &[(&str, &[Role], &str)] = &[
 
 const UPDATE: &[(&str, &[Role], &str)] = &[
     ("uploads", &[Api], "chunks bytes sha256 review_at"),
-    ("schedules", &[Api], "since last_occurrence problem known_system known_timeline"),
+    ("schedules", &[Api], "since last_occurrence known_system known_timeline"),
     ("export_jobs", &[Worker], "row_count"),
     ("small_exports", &[Worker], "version size skip why approved_by"),
     ("small_exports", &[Api], "approved_by"),

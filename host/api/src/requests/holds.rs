@@ -13,7 +13,8 @@ use crate::route::Route;
 
 /// Let an export leave that is empty or smaller than its contract expects.
 ///
-/// The file is built again, and waits again if it has become smaller.
+/// The file is built again, and waits again if it has become smaller. If the job is a scheduled one whose query has
+/// changed, this approves the query that is in force instead.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ApproveJob {
@@ -28,6 +29,9 @@ impl Operation for ApproveJob {
 
     async fn run(self, context: &Context) -> Result<Self::Answer> {
         let job = JobRef::from(&jobs::find(&context.pool, context.job(&self.job).await?).await?);
+        if !store::scheduled_jobs::approve_queries(&context.pool, &[job.id]).await?.is_empty() {
+            return Ok(Done::new("Approved", "It is built with the query that is in force.", job));
+        }
         match store::export_sizes::approve(&context.pool, job.id, &context.by()).await? {
             Some(why) => Ok(Done::new(
                 "Approved",

@@ -13,5 +13,6 @@ pub mod job_reads;
 pub mod outbox;
 pub mod overview;
 pub mod partners;
+pub mod periods;
 pub mod replacements;
 pub mod schedules;

@@ -3,8 +3,11 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
+use waybill_operations::schedules::{self, OpenPeriod};
 use waybill_operations::{Message, OperationError, destinations, words};
 use waybill_rules::access::AccessRole;
+use waybill_store::scheduled_jobs::OutdatedJob;
+use waybill_store::schedules::ScheduleState;
 use waybill_store::{self as store, Timestamp};
 
 use super::fields::{Done, Words};
@@ -24,6 +27,7 @@ pub struct ScheduleSummary {
     pub destination: Uuid,
     pub destination_name: String,
     pub name: String,
+    /// The patterns of a list have `; ` between them.
     pub cron: String,
     pub time_zone: String,
     /// RFC 3339, with the offset of its zone.
@@ -31,30 +35,41 @@ pub struct ScheduleSummary {
     pub next_runs: Vec<String>,
     /// What a person must see to.
     pub problem: Option<String>,
+    /// The periods that have no job, oldest first.
+    pub open_periods: Vec<OpenPeriod>,
+    /// No bundle in force has it. It is listed as long as it has open periods.
+    pub removed: bool,
+    /// It waits after a restore, until a person states its last run.
+    pub held: bool,
+    /// How many of its queued jobs were created for another query than the one in force.
+    pub jobs_with_changed_query: usize,
+    /// What is probably not meant in the schedules of its destination.
+    pub warnings: Vec<String>,
 }
 
 impl ScheduleSummary {
-    fn of(state: store::schedules::ScheduleState, runs: u8) -> Self {
-        let (schedule, zone) = (&state.schedule, state.schedule.zone());
-        let mut next = schedule.after(state.last.unwrap_or(state.since).max(state.since)).peekable();
-        let problem = match next.peek() {
-            _ if state.held => Some(
-                "the database was restored; it waits until a person states its last run: `waybill schedule resume --help`",
-            ),
-            Some(due) if state.now - *due > time::Duration::MINUTE => {
-                Some("it is overdue: no host with the role upkeep has its bundle")
-            }
-            _ => None,
-        };
+    fn of(state: &ScheduleState, of_destination: &[ScheduleState], outdated: &[OutdatedJob], runs: u8) -> Self {
+        let (schedule, zone, position) = (&state.schedule, state.schedule.zone(), state.position());
+        let open_periods = schedules::open_periods(state, of_destination);
+        let runs = if state.removed { 0 } else { runs.into() };
+        let jobs_with_changed_query = outdated.iter().filter(|job| job.chain == Some(state.chain)).count();
+        let changed_query = (jobs_with_changed_query > 0 && !state.removed).then_some(
+            "it has queued jobs that were created for another query; let them use the current one with `waybill schedule approve-query`",
+        );
         Self {
             destination: state.destination,
-            destination_name: state.destination_name,
+            destination_name: state.destination_name.clone(),
             name: schedule.name.clone(),
             cron: schedule.cron.clone(),
             time_zone: zone.name().to_owned(),
             last_run: state.last.map(|at| zone.rfc_3339(at)),
-            next_runs: next.take(runs.into()).map(|at| zone.rfc_3339(at)).collect(),
-            problem: problem.map(str::to_owned).or(state.problem),
+            next_runs: position.coming_runs(schedule).take(runs).map(|at| zone.rfc_3339(at)).collect(),
+            problem: schedules::problem(state, &open_periods).or(changed_query).map(str::to_owned),
+            open_periods,
+            removed: state.removed,
+            held: state.held,
+            jobs_with_changed_query,
+            warnings: schedules::warnings(of_destination).into_iter().map(|warning| warning.text).collect(),
         }
     }
 }
@@ -65,8 +80,31 @@ impl Operation for ListSchedules {
 
     async fn run(self, context: &Context) -> Result<Self::Answer> {
         let all = store::schedules::list(&context.pool, Some(context.tenant)).await?;
-        Ok(all.into_iter().map(|state| ScheduleSummary::of(state, self.runs.unwrap_or(3))).collect())
+        let outdated = store::scheduled_jobs::outdated(&context.pool, Some(context.tenant)).await?;
+        let mut summaries = Vec::new();
+        for siblings in schedules::by_destination(&all) {
+            summaries.extend(
+                siblings.iter().map(|state| ScheduleSummary::of(state, siblings, &outdated, self.runs.unwrap_or(3))),
+            );
+        }
+        summaries.retain(|one| !one.removed || !one.open_periods.is_empty());
+        Ok(summaries)
     }
+}
+
+/// All schedules of a destination, removed ones too, provided that one of them has this name.
+pub(super) async fn schedules_around(context: &Context, destination: &str, name: &str) -> Result<Vec<ScheduleState>> {
+    let destination = destinations::existing(&context.pool, context.tenant, destination).await?;
+    let mut all = store::schedules::list(&context.pool, Some(context.tenant)).await?;
+    all.retain(|state| state.destination == destination);
+    if all.iter().any(|state| state.schedule.name == name) { Ok(all) } else { Err(no_such_schedule()) }
+}
+
+fn no_such_schedule() -> OperationError {
+    OperationError::not_found(
+        "NoSuchSchedule",
+        Message::new("The destination has no such schedule; see `waybill schedule list`."),
+    )
 }
 
 /// State the last run of a schedule that had its job.
@@ -89,43 +127,38 @@ impl Operation for ResumeSchedule {
         Route::post("schedule.resume", "/destinations/{destination}/schedules/{schedule}/resume", AccessRole::Operator);
 
     async fn run(self, context: &Context) -> Result<Self::Answer> {
-        let destination = destinations::existing(&context.pool, context.tenant, &self.destination).await?;
-        let mut all = store::schedules::list(&context.pool, Some(context.tenant)).await?.into_iter();
-        let missing = || {
-            OperationError::not_found(
-                "NoSuchSchedule",
-                Message::new("The destination has no such schedule; see `waybill schedule list`."),
-            )
-        };
+        let all = schedules_around(context, &self.destination, &self.schedule).await?;
         let state = all
-            .find(|state| state.destination == destination && state.schedule.name == self.schedule)
-            .ok_or_else(missing)?;
+            .iter()
+            .find(|state| state.schedule.name == self.schedule && !state.removed)
+            .ok_or_else(no_such_schedule)?;
         if self.last.0 > state.now {
             return Err(OperationError::invalid("the last run cannot be in the future"));
         }
         let recorded = state.last.filter(|recorded| *recorded <= self.last.0);
         let last = state.schedule.latest_through(self.last.0).max(recorded).unwrap_or(self.last.0);
-        if !(state.held || state.problem.is_some()) {
+        if !state.held && state.runs_without_job.is_empty() {
             return Err(OperationError::conflict(
                 "NotWaiting",
                 Message::new("The schedule does not wait for anybody."),
             ));
-        } else if !store::schedules::state_last(&context.pool, &state, last).await? {
+        } else if !store::schedules::state_last(&context.pool, state, last).await? {
             let text = format!(
                 "The run of {} has a job already. State that one, or a later.",
                 words::at(state.last.unwrap_or(state.now))
             );
             return Err(OperationError::conflict("TooEarly", Message::new(text)));
         }
-        let sentence = format!("Its runs after {} get their jobs.", state.schedule.zone().rfc_3339(last));
-        let state = store::schedules::ScheduleState {
-            last: Some(last),
-            since: last,
-            now: last,
-            held: false,
-            problem: None,
-            ..state
-        };
-        Ok(Done::new("Resumed", sentence, ScheduleSummary::of(state, 3)))
+        let mut sentence = format!("Its runs after {} get their jobs.", state.schedule.zone().rfc_3339(last));
+        let mut resumed = ScheduleState { last: Some(last), since: last, now: last, held: false, ..state.clone() };
+        // Without a restore, the statement can only be about the runs that got no job: the partner has their rows.
+        if !state.held {
+            for run in std::mem::take(&mut resumed.runs_without_job.0) {
+                store::schedules::close_period(&context.pool, run.id, &context.by(), None).await?;
+            }
+            sentence.push_str(" Its open periods are closed without a job.");
+        }
+        let outdated = store::scheduled_jobs::outdated(&context.pool, Some(context.tenant)).await?;
+        Ok(Done::new("Resumed", sentence, ScheduleSummary::of(&resumed, &all, &outdated, 3)))
     }
 }

@@ -8,6 +8,7 @@ mod jobs;
 mod new_job;
 mod overview;
 mod partners;
+mod schedules;
 mod system;
 
 use futures::FutureExt as _;

@@ -86,7 +86,7 @@ fn needs(visit: &Visit<'_>, concerns: &[Concern], checks: &[Diagnosis]) -> Marku
                 @if !more.is_empty() { li { details { summary { "At least " (more.len()) " more of these" } ul.rows { @for one in more { (one) } } } } }
             }
             @for check in checks {
-                @let page = match check.check.as_str() { "dead_letters" => "/system/dead-letters", "restore" => "/system/database", _ => "/system" };
+                @let page = match check.check.as_str() { "open_periods" | "schedules_overlap" | "query_changed" => "/partners", "dead_letters" => "/system/dead-letters", "restore" => "/system/database", _ => "/system" };
                 li {
                     span.badge.bad { (check.check.replace('_', " ")) }
                     div { a href=(visit.link(page, &[])) { (check.findings.join("; ")) } small { (prose(visit, &check.advice)) } }

@@ -7,7 +7,7 @@ use waybill_api::requests::fields::Limit;
 use waybill_api::requests::holds::{ShowSerial, StateSerial};
 use waybill_api::requests::job_reads::ListJobs;
 use waybill_api::requests::partners::{CheckServer, ListPartners, TryQuery};
-use waybill_api::requests::schedules::{ListSchedules, ResumeSchedule, ScheduleSummary};
+use waybill_api::requests::schedules::ListSchedules;
 use waybill_operations::destination_profile::DestinationProfile;
 use waybill_operations::destinations::DISABLED;
 use waybill_operations::words::sentence;
@@ -16,7 +16,7 @@ use crate::layout::Page;
 use crate::visit::{Result, Visit};
 use crate::widgets::form::{Form, optional, scope};
 use crate::widgets::table::{Cell, Table, pager};
-use crate::widgets::text::{prose, refusal, time, times};
+use crate::widgets::text::{prose, refusal, time};
 use crate::widgets::{badge, card, copyable, findings};
 
 pub(super) async fn list(visit: &Visit<'_>) -> Result<Page> {
@@ -77,10 +77,7 @@ pub(super) async fn one(visit: &Visit<'_>, typed: &str) -> Result<Page> {
             div.columns {
                 div.stack {
                     (card("Contract", &html! { ul.steps { @for term in &profile.contract { li { (sentence(term)) } } } }))
-                    (card("Schedules", &html! {
-                        @if schedules.is_empty() { p.empty { "None. Its jobs are created by people or programs." } }
-                        @for one in &schedules { (schedule(visit, one)) }
-                    }))
+                    (card("Schedules", &super::schedules::of_destination(visit, &schedules)))
                     @if let Some(counter) = counter { (card("Serial numbers", &html! {
                         p { (counter.sentence) }
                         @if counter.outcome == "Held" {
@@ -137,20 +134,5 @@ fn actions(visit: &Visit<'_>, profile: &DestinationProfile) -> Markup {
     html! {
         @for form in forms.iter().flatten() { (form.button(visit)) }
         a.button href=(visit.link("/new", &[("destination", &summary.destination.to_string())])) { "New job" }
-    }
-}
-
-fn schedule(visit: &Visit<'_>, one: &ScheduleSummary) -> Markup {
-    let zone = one.time_zone.clone().try_into().ok();
-    html! {
-        h3 { (one.name) small { code { (one.cron) } " in " (one.time_zone) ". Next runs:" } }
-        ul.steps { @for at in one.next_runs.iter().filter_map(|at| at.clone().try_into().ok()) { li { (times(visit, at, zone.as_ref())) } } }
-        @if let Some(problem) = &one.problem {
-            p.note.warn { (prose(visit, &sentence(problem))) }
-            (Form::new::<ResumeSchedule>("State its last run", json!({ "destination": one.destination, "schedule": one.name }))
-                .means("Every run after that one gets its job.")
-                .with(html! { label { "The last run that may have reached them, in your time" input name="last" type="datetime-local" required; } })
-                .reason().button(visit))
-        }
     }
 }

@@ -13,6 +13,7 @@
 //! evidence that completed it, never "not delivered" without its proof.
 
 pub(crate) mod alert;
+mod changed_query;
 mod conditions;
 mod delivery;
 mod evidence;
@@ -96,6 +97,7 @@ pub struct Record {
     /// What the destination's rules make it wait for, in a sentence.
     ruled: Option<String>,
     conditions: waybill_rules::policy::Conditions,
+    changed_query: Option<changed_query::ChangedQuery>,
     family: Family,
     partner: PartnerSide,
 }
@@ -110,6 +112,7 @@ impl Record {
             Some(_) | None => None,
         };
         let held = held::is_held(pool, &job).await?;
+        let changed_query = changed_query::ChangedQuery::read(pool, &job).await?;
         Ok(Self {
             held,
             may_have_been_replaced: held::may_have_been_replaced(pool, &job).await?,
@@ -121,7 +124,11 @@ impl Record {
             destination,
             disabled_by,
             scheduled: scheduled(pool, &job).await?,
-            ruled: queue_reason::ruled(pool, &job).await?,
+            ruled: match &changed_query {
+                Some(changed) => Some(changed.sentence()),
+                None => queue_reason::ruled(pool, &job).await?,
+            },
+            changed_query,
             family,
             job,
         })
@@ -156,7 +163,9 @@ impl Record {
 
     /// True if it needs an approval, or the partner answered against a delivery whose outcome is not known.
     pub fn waits_for_a_person(&self) -> bool {
-        if conditions::awaits_approval(&self.job, &self.conditions) {
+        if conditions::awaits_approval(&self.job, &self.conditions)
+            || self.changed_query.as_ref().is_some_and(changed_query::ChangedQuery::needs_a_person)
+        {
             return true;
         }
         let answer = self.partner.answer.as_ref();
@@ -226,7 +235,7 @@ pub(crate) async fn acknowledgment_period(
 impl Story {
     pub fn of(record: &Record) -> Self {
         let (job, delivery) = (&record.job, record.delivery());
-        let (to_the_partner, next) = if record.purged_at.is_some() {
+        let (to_the_partner, mut next) = if record.purged_at.is_some() {
             (purged::to_the_partner(job, &delivery), purged::steps(job, &delivery))
         } else if record.held {
             (held::to_the_partner(job), held::steps(job))
@@ -250,6 +259,9 @@ impl Story {
                 ),
             )
         };
+        if let Some(changed) = record.changed_query.as_ref().filter(|_| !record.held) {
+            changed.offer_approval(job, &mut next);
+        }
         Self {
             job: job.id.to_string(),
             state: state(job.status, job.failure_reason),

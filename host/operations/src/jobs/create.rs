@@ -168,15 +168,34 @@ fn no_destination(tenant: Uuid, typed: &str) -> OperationError {
     OperationError::not_found("NoSuchDestination", destinations::missing(tenant, typed).text(advice))
 }
 
+/// Refuses a delivery key that a new job of this destination could not have.
+pub async fn check_key(pool: &Pool, tenant: Uuid, destination: &str, key: &str) -> Result<(), OperationError> {
+    waybill_rules::job::delivery_key::check_delivery_key(key)
+        .map_err(|why| OperationError::invalid(format!("the delivery key {key:?} {why}")))?;
+    let terms = terms_of(pool, tenant, destination).await?;
+    refusal_of_key(destination, Some(key), &terms, key)?.map_or(Ok(()), Err)
+}
+
 pub(super) fn forbidden_key(
     request: &CreateRequest,
     terms: &store::NamingTerms,
     key: &str,
 ) -> serde_json::Result<Option<OperationError>> {
+    refusal_of_key(&request.destination, request.delivery_key.as_deref(), terms, key)
+}
+
+/// `given` is the key as a person gave it, or none if it was generated.
+fn refusal_of_key(
+    destination: &str,
+    given: Option<&str>,
+    terms: &store::NamingTerms,
+    key: &str,
+) -> serde_json::Result<Option<OperationError>> {
     let keys: Option<KeyPattern> = serde_json::from_value(terms.key_pattern.clone().into())?;
     let name: Option<NamePattern> = serde_json::from_value(terms.final_name.clone().into())?;
-    let unwanted =
-        keys.filter(|pattern| !pattern.accepts(key)).map(|pattern| key_forbidden(request, &pattern.to_string()));
+    let unwanted = keys
+        .filter(|pattern| !pattern.accepts(key))
+        .map(|pattern| key_forbidden(destination, given, &pattern.to_string()));
     Ok(unwanted.or(name.and_then(|name| unportable(&name, key))))
 }
 
@@ -191,11 +210,10 @@ fn unportable(pattern: &NamePattern, key: &str) -> Option<OperationError> {
     })
 }
 
-fn key_forbidden(request: &CreateRequest, pattern: &str) -> OperationError {
-    let key = request.delivery_key.as_ref().map_or_else(|| "a generated one".to_owned(), |key| format!("{key:?}"));
+fn key_forbidden(destination: &str, given: Option<&str>, pattern: &str) -> OperationError {
+    let key = given.map_or_else(|| "a generated one".to_owned(), |key| format!("{key:?}"));
     let text = format!(
-        "the destination {} accepts only delivery keys that match `{pattern}`, and {key} does not; nothing was created. Set a key that matches with ",
-        request.destination
+        "the destination {destination} accepts only delivery keys that match `{pattern}`, and {key} does not; nothing was created. Set a key that matches with "
     );
     OperationError::conflict("KeyForbidden", Message::new(text).input(Input::DeliveryKey))
 }

@@ -16,7 +16,7 @@ mod upload;
 
 pub use cancel::{CancelAnswer, CancelRequest, CanceledDelivery, cancel, cancel_one_of_many};
 pub use correct::{correct, correction_consequence};
-pub use create::{CreateRequest, create};
+pub use create::{CreateRequest, check_key, create};
 pub use decision::{DecisionRequest, PendingDecision, prepare_decision};
 pub use edit::{EditRequest, StartTime, edit};
 pub use held::look_for_held;

@@ -93,7 +93,7 @@ Exit code 0: none of them is sent; 4: at least one may be sent or was not found,
 repeat the command."
     )]
     CancelMany(cancel_many::CancelMany),
-    /// Let an export leave that waits because it is empty or much smaller than expected.
+    /// Let a job go on that waits because its export is unusually small, or because its schedule's query has changed.
     #[command(
         after_help = "Example:\n  waybill job approve 018f… --reason 'no orders on a holiday' --as ada@example.com\n\nExit code 0: approved; 3: no such job; 4: it does not wait for that."
     )]

@@ -46,7 +46,9 @@ impl Inspect {
         let path = directory.clone();
         let examined = tokio::task::spawn_blocking(move || examine(&path, operated)).await??;
         let mut described = describe(&examined);
-        let mut warnings = Vec::new();
+        let now = waybill_telemetry::wall_clock();
+        let mut warnings: Vec<_> =
+            examined.destinations.iter().flat_map(|one| waybill_plugin::schedule_warnings(one, now)).collect();
         if described.problems.is_empty() {
             // What only the linker sees.
             let own = tempfile::tempdir().context("no temporary directory for compiled components could be created")?;
@@ -58,7 +60,7 @@ impl Inspect {
             described.problems.extend(loaded.err().map(|refused| refused.fault.to_string()));
         }
         let serves = described.problems.is_empty();
-        let document = serde_json::json!({ "outcome": if serves { "Sound" } else { "Refused" }, "bundle": &described });
+        let document = serde_json::json!({ "outcome": if serves { "Sound" } else { "Refused" }, "bundle": &described, "warnings": &warnings });
         output.answer(&document, || {
             let end = match (serves, operated) {
                 (true, true) => "Sound: a host would serve it.",

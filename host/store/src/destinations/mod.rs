@@ -17,3 +17,4 @@ pub mod session_slots;
 pub mod switch_destination;
 pub mod take_probe;
 pub mod upsert_destination;
+pub mod versions;

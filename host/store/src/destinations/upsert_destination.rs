@@ -1,7 +1,7 @@
 //! A destination is joined from its partner's bundle and the operator's file.
 //!
 //! Every host that serves it joins it when it loads the bundle. The higher revision of the manifest stands. Under an equal
-//! one the operator's part replaces (address, settings, queries, rules), so that an edit takes effect at once; the
+//! one the operator's part replaces (address, settings, queries, rules), if `versions` lets it take effect; the
 //! partner's part (manifest, components, contract) must be what it was, or one revision would mean two things. What
 //! deliveries and operators recorded is not touched: `enabled`, attention, and pause.
 //!
@@ -16,6 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use uuid::Uuid;
 
+use super::versions::{self, Change, ServedVersion, ServingHost};
 use crate::database::connection::Connection;
 use crate::database::error::StoreError;
 use crate::database::pools::Pool;
@@ -84,15 +85,23 @@ pub async fn upsert_destinations(
     pool: &Pool,
     joined: &[JoinedDestination],
 ) -> Result<Vec<(Uuid, Joining)>, StoreError> {
-    upsert_named_destinations(pool, joined, &BTreeMap::new()).await
+    Ok(upsert_served_destinations(pool, joined, &BTreeMap::new()).await?.0)
 }
 
-/// The same, with the name that each destination gives its tenant, by the destination's id.
-pub async fn upsert_named_destinations(
+/// What a host says about a destination besides its row.
+pub struct Presented<'a> {
+    pub host: &'a ServingHost,
+    pub tenant_name: Option<&'a String>,
+    pub version: ServedVersion<'a>,
+}
+
+/// The same for a host, which presents each destination's version. A version that may not take effect is checked and
+/// recorded as served, and leaves the row as it is. The second part of the answer says what has changed.
+pub async fn upsert_served_destinations(
     pool: &Pool,
     joined: &[JoinedDestination],
-    tenant_names: &BTreeMap<Uuid, String>,
-) -> Result<Vec<(Uuid, Joining)>, StoreError> {
+    presented: &BTreeMap<Uuid, Presented<'_>>,
+) -> Result<(Vec<(Uuid, Joining)>, Vec<Change>), StoreError> {
     let sort = |error| StoreError::sort(ACT, error);
     let mut in_order: Vec<&JoinedDestination> = joined.iter().collect();
     in_order.sort_by_key(|joined| joined.id);
@@ -107,24 +116,41 @@ pub async fn upsert_named_destinations(
     .execute(&mut *connection)
     .await
     .map_err(sort)?;
-    let mut answers = Vec::new();
+    let (mut answers, mut changes) = (Vec::new(), Vec::new());
     for one in in_order {
-        let joining = upsert_destination(&mut connection, one, tenant_names.get(&one.id)).await?;
+        let presented = presented.get(&one.id);
+        let takes_effect = match presented {
+            Some(Presented { host, version, .. }) => {
+                versions::may_take_effect(&mut connection, host, version).await.map_err(sort)?
+            }
+            None => true,
+        };
+        let joining = if takes_effect {
+            upsert_destination(&mut connection, one, presented.and_then(|presented| presented.tenant_name)).await?
+        } else {
+            compare_with_row(&mut connection, one).await?
+        };
         let refused = joining.refuses();
         answers.push((one.id, joining));
         if refused {
             connection.rollback().await.map_err(sort)?;
-            return Ok(answers);
+            return Ok((answers, Vec::new()));
+        }
+        if let Some(Presented { host, version, .. }) = presented {
+            if takes_effect {
+                changes.push(versions::put_in_force(&mut connection, host, version).await.map_err(sort)?);
+            }
+            versions::record_served_in(&mut connection, host, version).await.map_err(sort)?;
         }
     }
     if let Some((id, by)) = taken_name(&mut connection, &answers).await? {
         connection.rollback().await.map_err(sort)?;
         answers.retain(|(before, _)| *before < id);
         answers.push((id, Joining::NameTaken { by }));
-        return Ok(answers);
+        return Ok((answers, Vec::new()));
     }
     connection.commit().await.map_err(sort)?;
-    Ok(answers)
+    Ok((answers, changes))
 }
 
 /// The first that was joined under a name that another keeps, and that one.
@@ -224,6 +250,15 @@ async fn upsert_destination(
             };
         }
     }
+    Ok(match compare_with_row(connection, joined).await? {
+        // The statement above is stricter about the manifest's spellings than this comparison.
+        Joining::Joined => Joining::SameRevision { differ: Vec::new() },
+        refusal => refusal,
+    })
+}
+
+/// What speaks against a destination whose row is not written.
+async fn compare_with_row(connection: &mut Connection, joined: &JoinedDestination) -> Result<Joining, StoreError> {
     let row = sqlx::query!(
         r#"-- store::upsert_destination, after a refusal
            SELECT revision, digests, tenant_id = $2 AND partner = $3 AS "same!" FROM destinations WHERE id = $1"#,
@@ -237,7 +272,8 @@ async fn upsert_destination(
     Ok(if !row.same {
         Joining::Foreign
     } else if row.revision == joined.revision {
-        Joining::SameRevision { differ: differing_digests(&row.digests, &joined.digests) }
+        let differ = differing_digests(&row.digests, &joined.digests);
+        if differ.is_empty() { Joining::Joined } else { Joining::SameRevision { differ } }
     } else {
         Joining::Older { in_force: row.revision }
     })

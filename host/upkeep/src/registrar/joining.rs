@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use uuid::Uuid;
 use waybill_plugin::{Bundle, BundleFault, Destination, Manifest, revision_digests};
 use waybill_rules::job::status::Role;
-use waybill_store::{JoinedDestination, Joining, Pool, StoreError};
+use waybill_store::{JoinedDestination, Joining, Pool, Presented, StoreError};
 
 /// A destination as it is joined into its row.
 pub(super) fn joined(bundle: &Bundle, destination: &Destination) -> serde_json::Result<JoinedDestination> {
@@ -27,10 +27,24 @@ pub(super) fn joined(bundle: &Bundle, destination: &Destination) -> serde_json::
 pub(super) async fn join(
     pool: &Pool,
     all: &[JoinedDestination],
-    tenant_names: &BTreeMap<Uuid, String>,
+    presented: &BTreeMap<Uuid, Presented<'_>>,
 ) -> Result<Vec<(Uuid, Joining)>, StoreError> {
     if pool.role() != Role::Recovery {
-        return waybill_store::upsert_named_destinations(pool, all, tenant_names).await;
+        let (answers, changes) = waybill_store::upsert_served_destinations(pool, all, presented).await?;
+        for change in changes {
+            let destination = all.iter().find(|one| one.id == change.destination).map(|one| one.name.as_str());
+            if let Some(changes) = change.changes {
+                tracing::info!(destination, changes, "a change of the destination is in force");
+            }
+            for schedule in change.removed_schedules {
+                tracing::warn!(
+                    destination,
+                    schedule,
+                    "the schedule was removed; its position is kept, and its next period begins there if it returns"
+                );
+            }
+        }
+        return Ok(answers);
     }
     let known = waybill_store::all_destinations(pool).await?;
     let compare = |new: &JoinedDestination| {
@@ -117,7 +131,9 @@ pub(super) fn may_be_a_mixture(served: &Bundle, now: &Bundle) -> bool {
 }
 
 pub(super) fn warn_of_weaknesses(bundle: &Bundle) {
-    for warning in waybill_plugin::undeclared_warnings(bundle) {
+    let now = waybill_telemetry::wall_clock();
+    let of_schedules = bundle.destinations.iter().flat_map(|one| waybill_plugin::schedule_warnings(one, now));
+    for warning in waybill_plugin::undeclared_warnings(bundle).into_iter().chain(of_schedules) {
         tracing::warn!(bundle = bundle.directory, "{warning}");
     }
     for component in [&bundle.manifest.builder, &bundle.manifest.destination] {

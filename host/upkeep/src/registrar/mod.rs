@@ -13,9 +13,11 @@
 //! directory that cannot be read leaves everything as it is. Not promised: that hosts which share a database change over
 //! together; each follows its own directory.
 //!
-//! `changes` says what a run changed, `joining` holds a bundle against the destinations on record.
+//! `changes` says what a run changed, `joining` holds a bundle against the destinations on record, and `comparison` keeps
+//! comparing what is served with the versions in force.
 
 mod changes;
+mod comparison;
 mod joining;
 pub(crate) mod rivals;
 pub(crate) mod start;
@@ -29,9 +31,12 @@ use std::time::Duration;
 use tokio::sync::Mutex;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
-use waybill_plugin::{Bundle, BundleError, BundleFault, Contents, PluginError, Plugins, Registry, Scanner};
+use waybill_plugin::{
+    Bundle, BundleError, BundleFault, Contents, Destination, PluginError, Plugins, Registry, Scanner,
+};
 use waybill_rules::job::facts::Sha256;
-use waybill_store::{self as store, Joining, Pool, StoreError};
+use waybill_store::versions::Occasion;
+use waybill_store::{self as store, Joining, Pool, Presented, StoreError};
 
 pub use self::changes::Registered;
 pub use self::joining::registration_problem;
@@ -43,6 +48,8 @@ const BATCHES: usize = 32;
 
 /// A registrar over the worker's login.
 pub struct Registrar {
+    /// The id of its host.
+    host: String,
     pool: Pool,
     plugins: Plugins,
     partners: PathBuf,
@@ -77,6 +84,7 @@ pub enum RegistrarError {
 impl Registrar {
     pub fn new(pool: Pool, plugins: Plugins, partners: PathBuf, registry: Registry) -> Self {
         Self {
+            host: Uuid::now_v7().to_string(),
             pool,
             plugins,
             partners,
@@ -144,8 +152,16 @@ impl Registrar {
         run.ended()
     }
 
-    /// One look: what is gone, what is new and need not be compiled, and what waited for either.
+    /// One look at the directory, and one at the database.
     async fn look(&self, state: &mut State, run: &mut Run) {
+        self.look_at_directory(state, run).await;
+        if let Err(error) = self.compare(&mut state.comparison).await {
+            run.fails(error);
+        }
+    }
+
+    /// What is gone, what is new and need not be compiled, and what waited for either.
+    async fn look_at_directory(&self, state: &mut State, run: &mut Run) {
         let mut read_ahead = std::mem::take(&mut state.read_ahead);
         let found = match self.scan(state).await {
             Ok(found) => found,
@@ -267,9 +283,10 @@ impl Registrar {
     async fn admit(&self, state: &mut State, run: &mut Run, mut candidates: Vec<Candidate>) -> bool {
         let mut answers = Vec::new();
         while !candidates.is_empty() {
+            let bundles: Vec<_> = candidates.iter().map(|candidate| Arc::clone(&candidate.bundle)).collect();
             let (index, fault) = match conflict(state, &candidates) {
                 Some(conflict) => conflict,
-                None => match self.join(&candidates).await {
+                None => match self.join(&bundles, |one| self.occasion(one)).await {
                     Ok(Ok(joined)) => {
                         answers = joined;
                         break;
@@ -336,10 +353,17 @@ impl Registrar {
 
     /// Brings the destinations in the database in step with these bundles, all or none: what came of each destination, or a
     /// bundle's position and what speaks against it there.
-    async fn join(&self, candidates: &[Candidate]) -> Result<Joined, RegistrarError> {
-        let mut all = Vec::new();
-        for (index, Candidate { bundle, .. }) in candidates.iter().enumerate() {
+    async fn join(
+        &self,
+        bundles: &[Arc<Bundle>],
+        occasion: impl Fn(&Destination) -> Occasion,
+    ) -> Result<Joined, RegistrarError> {
+        let (mut all, mut presented, host) = (Vec::new(), BTreeMap::new(), self.serving_host());
+        for (index, bundle) in bundles.iter().enumerate() {
             for destination in &bundle.destinations {
+                let version = comparison::served_version(bundle, destination, occasion(destination));
+                let tenant_name = destination.tenant_name.as_ref();
+                presented.insert(destination.id, Presented { host: &host, tenant_name, version });
                 match joined(bundle, destination) {
                     Ok(joined) => all.push(joined),
                     Err(error) => {
@@ -349,14 +373,9 @@ impl Registrar {
                 }
             }
         }
-        let destinations = candidates.iter().flat_map(|candidate| &candidate.bundle.destinations);
-        let tenant_names = destinations.filter_map(|one| Some((one.id, one.tenant_name.clone()?))).collect();
-        let answers = joining::join(&self.pool, &all, &tenant_names).await?;
+        let answers = joining::join(&self.pool, &all, &presented).await?;
         let refused = answers.iter().find_map(|(id, joining)| {
-            candidates
-                .iter()
-                .enumerate()
-                .find_map(|(index, candidate)| Some((index, refusal(&candidate.bundle, *id, joining)?)))
+            bundles.iter().enumerate().find_map(|(index, bundle)| Some((index, refusal(bundle, *id, joining)?)))
         });
         Ok(refused.map_or(Ok(answers), Err))
     }
@@ -432,6 +451,11 @@ async fn with_scanner<T: Send + 'static>(
 
 fn name(directory: &Path) -> String {
     directory.file_name().unwrap_or(directory.as_os_str()).to_string_lossy().into_owned()
+}
+
+/// Gives the registrar the id under which its host reports signs of life.
+pub fn registrar_of_host(registrar: Registrar, host: &str) -> Registrar {
+    Registrar { host: host.to_owned(), ..registrar }
 }
 
 /// Why bundles are refused at present; none while a run is under way.

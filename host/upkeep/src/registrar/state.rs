@@ -11,6 +11,7 @@ use waybill_rules::job::facts::Sha256;
 #[derive(Default)]
 pub(super) struct State {
     pub scanner: Scanner,
+    pub comparison: super::comparison::Comparison,
     /// What the look before found; `None` before the first.
     pub before: Option<Contents>,
     /// The start's last look stands for that of the first run, which follows at once: two so close prove nothing.

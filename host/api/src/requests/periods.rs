@@ -1,0 +1,201 @@
+//! What a person decides about a schedule's periods: those that have no job, and those whose query has changed.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+use waybill_operations::schedules::time_since_removal;
+use waybill_operations::{Message, OperationError, jobs};
+use waybill_rules::access::AccessRole;
+use waybill_rules::schedule::{default_key, scope_of_period};
+use waybill_store::schedules::{self, Closing, PeriodJob, RunWithoutJob, ScheduleState};
+use waybill_store::{Timestamp, scheduled_jobs};
+
+use super::fields::{Done, Words};
+use super::schedules::schedules_around;
+use crate::operation::{Context, Operation, Result};
+use crate::route::Route;
+
+/// What a decision about periods was applied to.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct DecidedPeriods {
+    /// How many periods.
+    pub periods: usize,
+    /// The jobs that were created or approved for them, oldest first.
+    pub jobs: Vec<Uuid>,
+}
+
+/// Create the jobs of a schedule's runs that got none.
+///
+/// Each has its run's period and time, and neither `deadline` nor `not_after`.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct SendPeriod {
+    /// The destination's name or id.
+    pub destination: String,
+    pub schedule: String,
+    /// Only the open period that starts at this time; by default all.
+    pub start: Option<Timestamp>,
+    /// For a single period; by default the key that a schedule without `key` would give it.
+    pub delivery_key: Option<String>,
+    pub reason: Words,
+}
+
+impl Operation for SendPeriod {
+    type Answer = Done<DecidedPeriods>;
+    const ROUTE: Route = Route::post(
+        "schedule.send_period",
+        "/destinations/{destination}/schedules/{schedule}/send-period",
+        AccessRole::Operator,
+    );
+
+    async fn run(self, context: &Context) -> Result<Self::Answer> {
+        let all = schedules_around(context, &self.destination, &self.schedule).await?;
+        let runs = runs_without_job(&all, &self.schedule, self.start);
+        if runs.is_empty() {
+            return Err(not_open(
+                "No run of this schedule is without a job there; see `waybill schedule list`. The time after a schedule's removal is exported when the schedule is put back.",
+            ));
+        }
+        if runs.len() > 1 && self.delivery_key.is_some() {
+            return Err(OperationError::invalid(
+                "several periods are open, and a key is for one; name the period's start too",
+            ));
+        }
+        let mut created = Vec::new();
+        for (state, run) in runs {
+            let own_key = || default_key(&state.schedule.name, state.destination, run.period_end.0);
+            let key = self.delivery_key.clone().unwrap_or_else(own_key);
+            jobs::check_key(&context.pool, context.tenant, &self.destination, &key).await?;
+            let scope = scope_of_period(&run.scope, &state.schedule.zone(), [run.period_start.0, run.period_end.0]);
+            let job = PeriodJob { id: Uuid::now_v7(), key: &key, scope };
+            let refusal = |code, why: &str| {
+                let before = if created.is_empty() { "" } else { " The periods before it got their jobs." };
+                let text = format!("The period from {} got no job: {why}.{before}", run.period_start);
+                OperationError::conflict(code, Message::new(text))
+            };
+            match schedules::close_period(&context.pool, run.id, &context.by(), Some(&job)).await? {
+                Closing::Closed => created.push(job.id),
+                Closing::NotOpen => return Err(refusal("NotOpen", "somebody else has just decided about it")),
+                Closing::KeyTaken => {
+                    return Err(refusal("KeyTaken", &format!("the delivery key {key:?} is taken; give another")));
+                }
+                Closing::Held => {
+                    let why = "it may have been sent in the time that a restore has lost; accept the restore and resume the schedule first";
+                    return Err(refusal("Held", why));
+                }
+            }
+        }
+        let ids: Vec<_> = created.iter().map(Uuid::to_string).collect();
+        let sentence = format!("Each period has a job now: {}.", ids.join(", "));
+        Ok(Done::new("Created", sentence, DecidedPeriods { periods: created.len(), jobs: created }))
+    }
+}
+
+/// Close a schedule's open periods without a job.
+///
+/// Their rows are then in no file of this schedule. It also closes the time since a removed schedule's last period.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct SkipPeriod {
+    /// The destination's name or id.
+    pub destination: String,
+    pub schedule: String,
+    /// Only the open period that starts at this time; by default all.
+    pub start: Option<Timestamp>,
+    pub reason: Words,
+}
+
+impl Operation for SkipPeriod {
+    type Answer = Done<DecidedPeriods>;
+    const ROUTE: Route = Route::post(
+        "schedule.skip_period",
+        "/destinations/{destination}/schedules/{schedule}/skip-period",
+        AccessRole::Operator,
+    );
+
+    async fn run(self, context: &Context) -> Result<Self::Answer> {
+        let all = schedules_around(context, &self.destination, &self.schedule).await?;
+        let mut periods = 0;
+        for (_, run) in runs_without_job(&all, &self.schedule, self.start) {
+            periods += usize::from(
+                schedules::close_period(&context.pool, run.id, &context.by(), None).await? == Closing::Closed,
+            );
+        }
+        for state in all.iter().filter(|state| state.schedule.name == self.schedule) {
+            if time_since_removal(state, &all).is_some_and(|(start, _)| is_chosen(start.into(), self.start)) {
+                periods += usize::from(schedules::close_removed(&context.pool, state.chain).await?);
+            }
+        }
+        if periods == 0 {
+            return Err(not_open(
+                "The schedule has no open period there that could be skipped; see `waybill schedule list`.",
+            ));
+        }
+        let sentence = format!("The schedule will not export these rows. Periods closed without a job: {periods}.");
+        Ok(Done::new("Skipped", sentence, DecidedPeriods { periods, jobs: Vec::new() }))
+    }
+}
+
+/// Let a schedule's queued jobs use the query that is in force.
+///
+/// A scheduled job otherwise runs only with the query that was in force when it was created.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ApproveQuery {
+    /// The destination's name or id.
+    pub destination: String,
+    pub schedule: String,
+    pub reason: Words,
+}
+
+impl Operation for ApproveQuery {
+    type Answer = Done<DecidedPeriods>;
+    const ROUTE: Route = Route::post(
+        "schedule.approve_query",
+        "/destinations/{destination}/schedules/{schedule}/approve-query",
+        AccessRole::Operator,
+    );
+
+    async fn run(self, context: &Context) -> Result<Self::Answer> {
+        let all = schedules_around(context, &self.destination, &self.schedule).await?;
+        let Some(state) = all.iter().find(|state| state.schedule.name == self.schedule && !state.removed) else {
+            let text = "The schedule was removed, so the query in force may not be meant for its periods. Put its bundle back, or decide about each job: `waybill job explain` says how.";
+            return Err(OperationError::conflict("Removed", Message::new(text)));
+        };
+        let outdated = scheduled_jobs::outdated(&context.pool, Some(context.tenant)).await?;
+        let own: Vec<_> = outdated.iter().filter(|one| one.chain == Some(state.chain)).map(|one| one.job).collect();
+        let mut jobs = scheduled_jobs::approve_queries(&context.pool, &own).await?;
+        if jobs.is_empty() {
+            return Err(OperationError::conflict(
+                "NotWaiting",
+                Message::new("No job of this schedule waits because of its query."),
+            ));
+        }
+        jobs.sort_unstable();
+        let sentence =
+            format!("The waiting jobs are built with the query that is in force. Jobs approved: {}.", jobs.len());
+        Ok(Done::new("Approved", sentence, DecidedPeriods { periods: jobs.len(), jobs }))
+    }
+}
+
+/// The runs without a job of the schedules of this name, of which one may be in force and others removed.
+fn runs_without_job<'a>(
+    all: &'a [ScheduleState],
+    name: &str,
+    start: Option<Timestamp>,
+) -> Vec<(&'a ScheduleState, &'a RunWithoutJob)> {
+    all.iter()
+        .filter(|state| state.schedule.name == name)
+        .flat_map(|state| state.runs_without_job.iter().map(move |run| (state, run)))
+        .filter(|(_, run)| is_chosen(run.period_start, start))
+        .collect()
+}
+
+/// People see and type bounds to the second.
+fn is_chosen(start: Timestamp, chosen: Option<Timestamp>) -> bool {
+    chosen.is_none_or(|chosen| chosen.0.unix_timestamp() == start.0.unix_timestamp())
+}
+
+fn not_open(text: &str) -> OperationError {
+    OperationError::conflict("NotOpen", Message::new(text))
+}

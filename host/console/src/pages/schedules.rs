@@ -1,0 +1,65 @@
+//! A destination's schedules on its page, with their open periods and what a person can do about them.
+
+use maud::{Markup, html};
+use serde_json::json;
+use waybill_api::requests::periods::{ApproveQuery, SendPeriod, SkipPeriod};
+use waybill_api::requests::schedules::{ResumeSchedule, ScheduleSummary};
+use waybill_operations::schedules::{Cause, OpenPeriod};
+use waybill_operations::words::sentence;
+
+use crate::visit::Visit;
+use crate::widgets::form::{Form, optional};
+use crate::widgets::text::{prose, times};
+
+const SHOWN_PERIODS: usize = 10;
+
+pub(super) fn of_destination(visit: &Visit<'_>, all: &[ScheduleSummary]) -> Markup {
+    html! {
+        @if all.is_empty() { p.empty { "None. Its jobs are created by people or programs." } }
+        @for warning in all.iter().take(1).flat_map(|one| &one.warnings) { p.note.warn { (prose(visit, &sentence(warning))) } }
+        @for one in all { (schedule(visit, one)) }
+    }
+}
+
+fn schedule(visit: &Visit<'_>, one: &ScheduleSummary) -> Markup {
+    let zone = one.time_zone.clone().try_into().ok();
+    let known = || json!({ "destination": one.destination, "schedule": one.name });
+    html! {
+        h3 { (one.name) small { code { (one.cron) } " in " (one.time_zone) @if one.removed { ". Removed." } @else { ". Next runs:" } } }
+        ul.steps { @for at in one.next_runs.iter().filter_map(|at| at.clone().try_into().ok()) { li { (times(visit, at, zone.as_ref())) } } }
+        @if let Some(problem) = &one.problem { p.note.warn { (prose(visit, &sentence(problem))) } }
+        @if one.held {
+            (Form::new::<ResumeSchedule>("State its last run", known())
+                .means("Every run after that one gets its job.")
+                .with(html! { label { "The last run that may have reached them, in your time" input name="last" type="datetime-local" required; } })
+                .reason().button(visit))
+        }
+        @if one.jobs_with_changed_query > 0 && !one.removed {
+            (Form::new::<ApproveQuery>("Approve the current query", known())
+                .means("The schedule's queued jobs are built with the query that is in force now.")
+                .reason().button(visit))
+        }
+        @for period in one.open_periods.iter().take(SHOWN_PERIODS) { (open_period(visit, one, period)) }
+        @if one.open_periods.len() > SHOWN_PERIODS { p.faint { (one.open_periods.len() - SHOWN_PERIODS) " later periods are open too." } }
+    }
+}
+
+fn open_period(visit: &Visit<'_>, schedule: &ScheduleSummary, period: &OpenPeriod) -> Markup {
+    let known = || json!({ "destination": schedule.destination, "schedule": schedule.name, "start": period.start });
+    html! {
+        p { "The period from " (period.start) " to " (period.end) " is open, because " (period.why) "." }
+        div.buttons {
+            @if period.cause == Cause::NoJob {
+                (Form::new::<SendPeriod>("Send this period", known())
+                    .means("A job is created for the period. Check first that no other file has carried its rows.")
+                    .with(optional("delivery_key", "text", "Delivery key", "By default the schedule's name and the period's end."))
+                    .reason().button(visit))
+            }
+            @if period.cause != Cause::Due {
+                (Form::new::<SkipPeriod>("Skip this period", known())
+                    .means("The schedule will not export the rows of this period.")
+                    .reason().button(visit))
+            }
+        }
+    }
+}

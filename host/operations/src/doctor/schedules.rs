@@ -1,0 +1,130 @@
+//! The checks of schedules, and of hosts whose bundles differ.
+
+use std::collections::BTreeMap;
+
+use waybill_store::scheduled_jobs::{self, OutdatedJob};
+use waybill_store::schedules::ScheduleState;
+use waybill_store::versions::{self, Disagreement};
+use waybill_store::{Pool, StoreError};
+
+use super::{Diagnosis, note, problem};
+use crate::schedules::{self, Cause};
+
+#[derive(Default)]
+pub(super) struct SchedulesAndVersions {
+    schedules: Vec<ScheduleState>,
+    outdated_jobs: Vec<OutdatedJob>,
+    disagreements: Vec<Disagreement>,
+}
+
+impl SchedulesAndVersions {
+    pub async fn read(pool: &Pool) -> Result<Self, StoreError> {
+        Ok(Self {
+            schedules: waybill_store::schedules::list(pool, None).await?,
+            outdated_jobs: scheduled_jobs::outdated(pool, None).await?,
+            disagreements: versions::disagreements(pool).await?,
+        })
+    }
+
+    pub fn diagnoses(&self) -> Vec<Diagnosis> {
+        let overdue = self.schedules.iter().filter(|state| state.destination_enabled && schedules::is_overdue(state));
+        vec![
+            problem(
+                "open_periods",
+                self.open_periods(Cause::NoJob),
+                "These rows are in no file. Create their job with `waybill schedule send-period`, or use `waybill schedule skip-period` if the partner has them.",
+            ),
+            problem(
+                "schedule_overdue",
+                overdue.map(|state| format!("{}: {}", state.destination_name, state.schedule.name)),
+                "No host with the role upkeep has these schedules and their queries. Give one the bundle, or pause a destination that is no longer used.",
+            ),
+            note(
+                "removed_schedules",
+                self.open_periods(Cause::Removed),
+                "Nothing exports this time. Put the schedule back, or close its period with `waybill schedule skip-period`.",
+            ),
+            problem(
+                "schedules_overlap",
+                self.warnings(true),
+                "Each schedule has its own chain of periods. Join the two in destinations.toml, or give them different scopes.",
+            ),
+            note(
+                "schedule_warnings",
+                self.warnings(false),
+                "Correct the schedule in destinations.toml, unless this is meant.",
+            ),
+            problem(
+                "query_changed",
+                self.outdated_jobs(),
+                "These scheduled jobs were created for another query than the one in force. Put that bundle back, or let them use the new query with `waybill schedule approve-query` or `waybill job approve`.",
+            ),
+            problem(
+                "hosts_disagree",
+                self.disagreements(false),
+                "These hosts deliver with their own bundle, and run only those schedules that are also in force. Give all hosts the same bundle. To keep an older revision, raise its `revision` above the database's.",
+            ),
+            note(
+                "hosts_keep_secrets_apart",
+                self.disagreements(true),
+                "These hosts read a key, password or address from another place. Unless that is meant, give all hosts the same destinations.toml.",
+            ),
+        ]
+    }
+
+    /// One finding for each schedule, which names its oldest period of this cause.
+    fn open_periods(&self, cause: Cause) -> Vec<String> {
+        let of_schedule = |state: &ScheduleState, siblings| {
+            let mut open = schedules::open_periods(state, siblings).into_iter().filter(|period| period.cause == cause);
+            let oldest = open.next()?;
+            let more = match open.count() {
+                0 => String::new(),
+                count => format!(" (and {count} more)"),
+            };
+            let (destination, name) = (&state.destination_name, &state.schedule.name);
+            Some(format!(
+                "{destination}: {name} has no job from {} to {}, because {}{more}",
+                oldest.start, oldest.end, oldest.why
+            ))
+        };
+        schedules::by_destination(&self.schedules)
+            .flat_map(|siblings| siblings.iter().filter_map(move |state| of_schedule(state, siblings)))
+            .collect()
+    }
+
+    fn warnings(&self, sends_rows_twice: bool) -> Vec<String> {
+        let mut all = Vec::new();
+        for siblings in schedules::by_destination(&self.schedules) {
+            let Some(any) = siblings.first() else { continue };
+            let warnings =
+                schedules::warnings(siblings).into_iter().filter(|one| one.sends_rows_twice == sends_rows_twice);
+            all.extend(warnings.map(|one| format!("{}: {}", any.destination_name, one.text)));
+        }
+        all
+    }
+
+    fn outdated_jobs(&self) -> Vec<String> {
+        let mut by_destination = BTreeMap::new();
+        for one in &self.outdated_jobs {
+            by_destination.entry(&one.destination_name).or_insert((one.job, 0)).1 += 1;
+        }
+        by_destination
+            .into_iter()
+            .map(|(name, (oldest, count))| format!("{name}: {count} queued, first job {oldest}"))
+            .collect()
+    }
+
+    fn disagreements(&self, only_references: bool) -> Vec<String> {
+        let in_words = |one: &Disagreement| {
+            let Disagreement { host, destination_name: name, revision, highest_revision, .. } = one;
+            if revision < highest_revision {
+                return format!(
+                    "{name}: the host {host} has revision {revision}, and the database has revision {highest_revision}"
+                );
+            }
+            let difference = one.difference.as_deref().unwrap_or("the file is arranged differently");
+            format!("{name}: on the host {host}, compared with the destinations.toml in force: {difference}")
+        };
+        self.disagreements.iter().filter(|one| one.only_references == only_references).map(in_words).collect()
+    }
+}

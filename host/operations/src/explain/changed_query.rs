@@ -1,0 +1,50 @@
+//! What is said of a scheduled job that waits because its destination's query has changed.
+
+use waybill_rules::job::model::Job;
+use waybill_rules::job::status::Status;
+use waybill_store::scheduled_jobs::{self, BoundQueries};
+use waybill_store::{Pool, StoreError};
+
+use super::step::Step;
+use crate::action::Action;
+
+#[derive(Debug)]
+pub(super) struct ChangedQuery(BoundQueries);
+
+impl ChangedQuery {
+    /// None unless the job waits for this reason.
+    pub async fn read(pool: &Pool, job: &Job) -> Result<Option<Self>, StoreError> {
+        if job.status != Status::Queued {
+            return Ok(None);
+        }
+        Ok(scheduled_jobs::bound_queries(pool, job.id).await?.filter(|bound| bound.awaits_approval).map(Self))
+    }
+
+    /// False while a running host still has the job's own query.
+    pub const fn needs_a_person(&self) -> bool {
+        !self.0.are_served
+    }
+
+    pub fn sentence(&self) -> String {
+        let wait = if self.needs_a_person() {
+            "No running host has that query, so it waits until that bundle is back, or a person approves the current query"
+        } else {
+            "It waits for a host that still has that query"
+        };
+        format!("It was scheduled with another query than the one that is in force now. {wait}.")
+    }
+
+    /// Puts the approval before the other steps, in place of any other approval.
+    pub fn offer_approval(&self, job: &Job, steps: &mut Vec<Step>) {
+        let caution = if self.0.current_use_period {
+            ""
+        } else {
+            " That query uses no period, so the file would not be limited to one."
+        };
+        let words = format!(
+            "If the current query is right for its period, approve it.{caution} `waybill schedule approve-query` does that for all waiting jobs of a schedule."
+        );
+        steps.retain(|step| !matches!(step.action, Some(Action::Watch(_) | Action::Approve(_))));
+        steps.insert(0, Step::new(Action::Approve(job.into()), &words));
+    }
+}

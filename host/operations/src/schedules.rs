@@ -1,0 +1,121 @@
+//! Which periods of a destination's schedules have no job, and what a person can do about each.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use time::{Duration, OffsetDateTime};
+use waybill_rules::schedule::Schedule;
+use waybill_rules::schedule_warnings::{self, Warning};
+use waybill_store::schedules::ScheduleState;
+
+/// A run that is due gets its job within a second or two, so it does not count as open at once.
+const OPEN_AFTER: Duration = Duration::seconds(10);
+/// After this, a host is missing and not just slow.
+const OVERDUE_AFTER: Duration = Duration::MINUTE;
+
+/// A stretch of time whose rows are in no job.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct OpenPeriod {
+    /// RFC 3339, with the offset of the schedule's zone.
+    pub start: String,
+    /// The first instant after it.
+    pub end: String,
+    pub cause: Cause,
+    /// The cause in words.
+    pub why: String,
+}
+
+/// Why a period has no job.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+#[schemars(rename = "OpenPeriodCause")]
+pub enum Cause {
+    /// Its run could not be given a job. A person sends or skips it.
+    NoJob,
+    /// Its runs are due, and get their jobs once the schedule goes on.
+    Due,
+    /// The schedule was removed. If it returns, its next period covers this one.
+    Removed,
+}
+
+/// The schedules of a list, in one slice for each destination.
+pub fn by_destination(all: &[ScheduleState]) -> impl Iterator<Item = &[ScheduleState]> {
+    all.chunk_by(|one, other| one.destination == other.destination)
+}
+
+/// What is probably not meant in the schedules that are in force at one destination.
+pub fn warnings(of_destination: &[ScheduleState]) -> Vec<Warning> {
+    let in_force: Vec<Schedule> =
+        of_destination.iter().filter(|state| !state.removed).map(|state| state.schedule.0.clone()).collect();
+    of_destination
+        .first()
+        .map(|any| schedule_warnings::warnings(&in_force, &any.parameters, any.now))
+        .unwrap_or_default()
+}
+
+/// A schedule's open periods, oldest first.
+pub fn open_periods(state: &ScheduleState, of_destination: &[ScheduleState]) -> Vec<OpenPeriod> {
+    let zone = state.schedule.zone();
+    let period = |start, end, cause, why: &str| OpenPeriod {
+        start: zone.rfc_3339(start),
+        end: zone.rfc_3339(end),
+        cause,
+        why: why.to_owned(),
+    };
+    let mut all: Vec<_> = state
+        .runs_without_job
+        .iter()
+        .map(|run| period(run.period_start.0, run.period_end.0, Cause::NoJob, &run.why))
+        .collect();
+    if let Some((start, end)) = time_since_removal(state, of_destination) {
+        all.push(period(start, end, Cause::Removed, "the schedule was removed"));
+    }
+    if let Some(first) = due_for(state, if state.held { Duration::ZERO } else { OPEN_AFTER }) {
+        let end = state.schedule.latest_through(state.now).map_or(first, |latest| latest.max(first));
+        let why = if state.held { "the schedule waits after a restore" } else { "no host has run the schedule yet" };
+        all.push(period(state.position().next_start(&state.schedule), end, Cause::Due, why));
+    }
+    all
+}
+
+/// The time after a removed schedule's last period, up to where another schedule of the same scope takes over.
+pub fn time_since_removal(
+    state: &ScheduleState,
+    of_destination: &[ScheduleState],
+) -> Option<(OffsetDateTime, OffsetDateTime)> {
+    if !state.removed || state.closed {
+        return None;
+    }
+    let next_start = |one: &ScheduleState| one.position().next_start(&one.schedule);
+    let start = next_start(state);
+    let successors = of_destination
+        .iter()
+        .filter(|other| other.schedule.scope == state.schedule.scope && (!other.removed || next_start(other) > start));
+    let end = successors.map(|other| other.position().first_start(&other.schedule)).min().unwrap_or(state.now);
+    (start < end).then_some((start, end))
+}
+
+/// True if a run has been due for so long that no host seems to run the schedule.
+pub fn is_overdue(state: &ScheduleState) -> bool {
+    !state.held && due_for(state, OVERDUE_AFTER).is_some()
+}
+
+/// What a person must see to, with the command for it.
+pub fn problem(state: &ScheduleState, open: &[OpenPeriod]) -> Option<&'static str> {
+    let has = |cause| open.iter().any(|period| period.cause == cause);
+    Some(if state.held {
+        "the database was restored; it waits until a person states its last run: `waybill schedule resume --help`"
+    } else if is_overdue(state) {
+        "it is overdue: no host with the role upkeep has its bundle, with this schedule and its queries; see `waybill doctor`"
+    } else if has(Cause::NoJob) {
+        "a run got no job; create one with `waybill schedule send-period`, or use `waybill schedule skip-period` if the partner has those rows"
+    } else if has(Cause::Removed) {
+        "it was removed; put it back to export the time since its last period, or close that with `waybill schedule skip-period`"
+    } else {
+        return None;
+    })
+}
+
+/// The oldest run without a job, if it has been due for at least this long.
+fn due_for(state: &ScheduleState, at_least: Duration) -> Option<OffsetDateTime> {
+    state.position().coming_runs(&state.schedule).next().filter(|run| !state.removed && state.now - *run >= at_least)
+}

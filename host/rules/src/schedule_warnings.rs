@@ -1,0 +1,136 @@
+//! What is probably not meant in a destination's schedules. None of it refuses a bundle, because each case has a
+//! legitimate use.
+
+use time::{Duration, OffsetDateTime};
+use uuid::Uuid;
+
+use crate::schedule::{PERIOD, Schedule};
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Warning {
+    /// True if the partner gets rows twice, as far as the schedules and queries show.
+    pub sends_rows_twice: bool,
+    /// What is the case, and what to do about it.
+    pub text: String,
+}
+
+/// The warnings about the schedules of one destination, whose queries use these parameters.
+pub fn warnings(schedules: &[Schedule], parameters: &[String], now: OffsetDateTime) -> Vec<Warning> {
+    let mut all = Vec::new();
+    for (index, schedule) in schedules.iter().enumerate() {
+        all.extend(schedules.iter().take(index).filter_map(|earlier| overlap(earlier, schedule, parameters)));
+        let own = day_or_weekday(schedule).into_iter().chain(repeated_key(schedule, now));
+        all.extend(own.map(|text| Warning { sends_rows_twice: false, text }));
+    }
+    all
+}
+
+/// Each schedule's periods cover all time, so two schedules overlap whatever their times are, unless their scopes differ.
+fn overlap(one: &Schedule, other: &Schedule, parameters: &[String]) -> Option<Warning> {
+    let uses_period = parameters.iter().any(|name| PERIOD.contains(&name.as_str()));
+    let same_scope = one.scope == other.scope;
+    let same_rows = uses_period && parameters.iter().all(|name| one.scope.get(name) == other.scope.get(name));
+    let consequence = match (same_scope, same_rows) {
+        (true, true) => "so each row is sent twice",
+        (true, false) => "which is harmless only if no file depends on its period",
+        (false, true) => "and no query uses the parameters in which their scopes differ",
+        (false, false) => return None,
+    };
+    Some(Warning {
+        sends_rows_twice: same_scope && same_rows,
+        text: format!(
+            "the schedules {} and {} export the same periods, {consequence}; for several times, keep one schedule and give its `cron` a list",
+            one.name, other.name
+        ),
+    })
+}
+
+fn day_or_weekday(schedule: &Schedule) -> Option<String> {
+    let is_restricted = |field: &str| !matches!(field.split(',').next(), Some("*" | "?"));
+    let pattern = schedule.patterns().find(|pattern| match pattern.split_whitespace().collect::<Vec<_>>()[..] {
+        [_, _, day, _, weekday] | [_, _, _, day, _, weekday] | [_, _, _, day, _, weekday, _] => {
+            is_restricted(day) && is_restricted(weekday) && !weekday.starts_with('+')
+        }
+        _ => false,
+    })?;
+    Some(format!(
+        "the schedule {} has both a day and a weekday in {pattern:?}, and runs when either matches; write +MON to require both, MON#1 for a month's first Monday, LW for its last weekday, or a list of two patterns if either is meant",
+        schedule.name
+    ))
+}
+
+/// Compares the keys of the runs at which a format of the local time is likely to repeat.
+fn repeated_key(schedule: &Schedule, now: OffsetDateTime) -> Option<String> {
+    schedule.key.as_ref()?;
+    let zone = schedule.zone();
+    let first_from = |time: OffsetDateTime| schedule.after(time - Duration::SECOND).next();
+    let local = zone.at(now);
+    let changes = local.time_zone().following(local.timestamp()).take(2);
+    let in_repeated_hour = changes.filter_map(|change| {
+        let at = OffsetDateTime::from_unix_timestamp(change.timestamp().as_second()).ok()?;
+        let set_back = zone.at(at - Duration::SECOND).offset().seconds() - change.offset().seconds();
+        let second = first_from(at).filter(|_| set_back > 0)?;
+        Some((first_from(second - Duration::seconds(set_back.into()))?, second))
+    });
+    let next = schedule.after(now).next()?;
+    let cycles = [0, 1, 12, 24, 7 * 24, 365 * 24, 366 * 24].map(Duration::hours);
+    let a_cycle_later =
+        cycles.into_iter().filter_map(|cycle| Some((next, first_from(next + cycle.max(Duration::SECOND))?)));
+    in_repeated_hour.chain(a_cycle_later).find_map(|(first, second)| {
+        let key = schedule.key_at(Uuid::nil(), first).ok()?;
+        (first != second && key == schedule.key_at(Uuid::nil(), second).ok()?).then(|| {
+            format!(
+                "the schedule {} gives the delivery key {key} to its runs at {} and {}, so the second one will get no job; add %s (the seconds since 1970) to `key`, or remove `key`",
+                schedule.name,
+                zone.rfc_3339(first),
+                zone.rfc_3339(second)
+            )
+        })
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use time::macros::datetime;
+
+    use super::*;
+
+    fn said(schedules: &[&str], parameters: &[&str]) -> Vec<Warning> {
+        let read = |text: &&str| toml::from_str(&format!("name = 'a'\ntime_zone = 'Europe/Berlin'\n{text}")).unwrap();
+        let parameters: Vec<String> = parameters.iter().map(ToString::to_string).collect();
+        warnings(&schedules.iter().map(read).collect::<Vec<_>>(), &parameters, datetime!(2026-12-26 0:00 UTC))
+    }
+
+    #[test]
+    fn only_a_key_that_repeats_and_a_day_beside_a_weekday_are_warned_of() {
+        for (text, warning) in [
+            ("cron = '0 * * * *'\nkey = '%Y%m%d-%H%M'", Some("2027-10-31T02:00:00+01:00")),
+            ("cron = '0 * * 10 SUN'\nkey = '%Y%m%d-%H%M'", Some("2027-10-31T02:00:00+01:00")),
+            ("cron = '0 6 * * *'\nkey = '%m%d'", Some("2027-12-26")),
+            ("cron = '0 * * * *'\nkey = '%Y%m%d-%s'", None),
+            ("cron = '30 2 * * *'\nkey = '%Y%m%d'", None),
+            ("cron = ['0 6 * * *', '0 0 6 1-7 * MON']", Some("either")),
+            ("cron = '0 6 */2 * MON'", Some("either")),
+            ("cron = ['0 6 1-7 * +MON', '0 6 ? * MON', '@daily']", None),
+        ] {
+            let all = said(&[text], &[]);
+            assert_eq!(all.len(), usize::from(warning.is_some()), "{text}: {all:?}");
+            assert!(all.iter().zip(warning).all(|(one, part)| one.text.contains(part)), "{all:?}");
+        }
+    }
+
+    #[test]
+    fn schedules_overlap_unless_the_query_tells_their_scopes_apart() {
+        let twice = |other: &str, parameters: &[&str]| -> Vec<bool> {
+            let both = [
+                "cron = '0 6 * * MON'\nscope.region = 'a'",
+                &format!("cron = '0 9 * * TUE'\nscope.region = '{other}'"),
+            ];
+            said(&both, parameters).iter().map(|one| one.sends_rows_twice).collect()
+        };
+        assert_eq!(twice("a", &["period_start", "region"]), [true]);
+        assert_eq!(twice("a", &[]), [false]);
+        assert_eq!(twice("b", &["period_start"]), [false]);
+        assert_eq!(twice("b", &["period_start", "region"]), [false; 0]);
+    }
+}

@@ -1,0 +1,222 @@
+//! Which version of a destination each host serves, and which one is in force.
+//!
+//! The function `may_take_effect` of `migrations/0044_destination_versions.sql` decides between two versions.
+
+use std::collections::BTreeMap;
+
+use serde::Serialize;
+use sqlx::types::Json;
+use uuid::Uuid;
+use waybill_rules::schedule::Schedule;
+
+use crate::database::connection::Connection;
+use crate::database::error::StoreError;
+use crate::database::pools::Pool;
+use crate::database::statement::run;
+
+/// A process that serves bundles.
+#[derive(Debug, Clone)]
+pub struct ServingHost {
+    /// As in the list of hosts.
+    pub id: String,
+    /// Equal for two processes that read the same partners directory.
+    pub directory: String,
+}
+
+/// Why a host presents a version.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Occasion {
+    /// The host did not serve the destination before.
+    Start,
+    /// The destination's files changed while the host ran.
+    Edit,
+    /// The host compares what it has been serving.
+    Comparison,
+    /// The same so soon after a start or an outage that other hosts may not have reported yet.
+    Reconnected,
+}
+
+impl Occasion {
+    const fn as_str(self) -> &'static str {
+        match self {
+            Self::Start => "start",
+            Self::Edit => "edit",
+            Self::Comparison => "comparison",
+            Self::Reconnected => "reconnected",
+        }
+    }
+}
+
+/// A destination as a host's bundle has it. The columns of `destination_versions` explain the fields.
+#[derive(Debug, Serialize)]
+pub struct ServedVersion<'a> {
+    pub destination_id: Uuid,
+    pub revision: i32,
+    pub digest: &'a str,
+    pub query_digest: &'a str,
+    pub parameters: &'a [String],
+    pub description: &'a BTreeMap<String, String>,
+    pub schedules: &'a [Schedule],
+    #[serde(skip)]
+    pub occasion: Occasion,
+}
+
+/// What changed when a version came into force.
+#[derive(Debug)]
+pub struct Change {
+    pub destination: Uuid,
+    /// In words, as the audit has it.
+    pub changes: Option<String>,
+    pub removed_schedules: Vec<String>,
+}
+
+pub(super) async fn may_take_effect(
+    connection: &mut Connection,
+    host: &ServingHost,
+    version: &ServedVersion<'_>,
+) -> sqlx::Result<bool> {
+    sqlx::query_scalar!(
+        r#"-- store::may_take_effect
+           SELECT may_take_effect($1, $2, $3, $4, $5, $6) AS "may!""#,
+        host.id,
+        host.directory,
+        version.occasion.as_str(),
+        version.destination_id,
+        version.revision,
+        version.digest
+    )
+    .fetch_one(connection)
+    .await
+}
+
+pub(super) async fn put_in_force(
+    connection: &mut Connection,
+    host: &ServingHost,
+    version: &ServedVersion<'_>,
+) -> sqlx::Result<Change> {
+    let row = sqlx::query!(
+        r#"-- store::put_version_in_force
+           SELECT changes, removed AS "removed!" FROM put_version_in_force($1, $2, $3, $4)"#,
+        host.id,
+        host.directory,
+        version.occasion.as_str(),
+        Json(version) as _
+    )
+    .fetch_one(connection)
+    .await?;
+    Ok(Change { destination: version.destination_id, changes: row.changes, removed_schedules: row.removed })
+}
+
+pub(super) async fn record_served_in(
+    connection: &mut Connection,
+    host: &ServingHost,
+    version: &ServedVersion<'_>,
+) -> sqlx::Result<()> {
+    sqlx::query!(
+        "-- store::record_served_version
+         SELECT FROM record_served_version($1, $2, $3)",
+        host.id,
+        host.directory,
+        Json(version) as _
+    )
+    .execute(connection)
+    .await
+    .map(drop)
+}
+
+/// Records what a host serves, without putting it in force.
+pub async fn record_served(pool: &Pool, host: &ServingHost, version: &ServedVersion<'_>) -> Result<(), StoreError> {
+    const ACT: &str = "record_served_version";
+    let mut connection = pool.acquire(ACT).await?;
+    record_served_in(&mut connection, host, version).await.map_err(|error| StoreError::sort(ACT, error))
+}
+
+/// Records that a running host no longer serves these destinations.
+pub async fn withdraw(pool: &Pool, host: &ServingHost, destinations: &[Uuid]) -> Result<(), StoreError> {
+    let query = sqlx::query!(
+        "-- store::withdraw_served_versions
+         SELECT FROM withdraw_served_versions($1, $2)",
+        host.id,
+        destinations
+    );
+    run!(pool, "withdraw_served_versions", query.execute).map(drop)
+}
+
+/// A destination of which the database has something else than a host's bundle.
+#[derive(Debug)]
+pub struct Mismatch {
+    pub destination: Uuid,
+    /// The database knows which version this host serves.
+    pub is_recorded: bool,
+    pub is_in_force: bool,
+    pub may_take_effect: bool,
+    /// How the host's version differs from the one in force, if both are on record.
+    pub difference: Option<String>,
+}
+
+/// Compares all that a host serves with the database, in one statement.
+pub async fn compare(
+    pool: &Pool,
+    host: &ServingHost,
+    occasion: Occasion,
+    versions: &[ServedVersion<'_>],
+) -> Result<Vec<Mismatch>, StoreError> {
+    let destinations: Vec<Uuid> = versions.iter().map(|version| version.destination_id).collect();
+    let revisions: Vec<i32> = versions.iter().map(|version| version.revision).collect();
+    let digests: Vec<String> = versions.iter().map(|version| version.digest.to_owned()).collect();
+    let query = sqlx::query_as!(
+        Mismatch,
+        r#"-- store::compare_versions
+           SELECT own.id AS "destination!",
+                  served.digest IS NOT DISTINCT FROM own.digest AS "is_recorded!",
+                  in_force.digest IS NOT DISTINCT FROM own.digest AS "is_in_force!",
+                  may_take_effect($1, $2, $3, own.id, own.revision, own.digest) AS "may_take_effect!",
+                  (SELECT describe_changes(in_force.description, description) FROM destination_versions
+                   WHERE destination_id = own.id AND digest = own.digest) AS difference
+           FROM unnest($4::uuid[], $5::integer[], $6::text[]) AS own (id, revision, digest)
+           LEFT JOIN served_versions AS served ON served.destination_id = own.id AND served.host_id = $1
+           LEFT JOIN destination_versions AS in_force ON in_force.destination_id = own.id AND in_force.in_force_since IS NOT NULL
+           WHERE served.digest IS DISTINCT FROM own.digest OR in_force.digest IS DISTINCT FROM own.digest"#,
+        host.id,
+        host.directory,
+        occasion.as_str(),
+        &destinations,
+        &revisions,
+        &digests
+    );
+    run!(pool, "compare_versions", query.fetch_all)
+}
+
+/// A running host whose bundle is not the one in force, or not of the highest revision.
+#[derive(Debug)]
+pub struct Disagreement {
+    pub host: String,
+    pub destination_name: String,
+    pub revision: i32,
+    pub highest_revision: i32,
+    /// How the host's version differs from the one in force.
+    pub difference: Option<String>,
+    /// The two differ only in the files and variables that hold secrets and addresses, which may be meant.
+    pub only_references: bool,
+}
+
+/// Leaves out hosts that have had less than ten seconds to follow a change.
+pub async fn disagreements(pool: &Pool) -> Result<Vec<Disagreement>, StoreError> {
+    let query = sqlx::query_as!(
+        Disagreement,
+        r#"-- store::disagreements
+           SELECT served.host_id AS host, destination.name AS destination_name, own.revision,
+                  destination.revision AS highest_revision,
+                  describe_changes(in_force.description, own.description) AS difference,
+                  own.revision = destination.revision AND NOT EXISTS (
+                      SELECT FROM jsonb_each(in_force.description) AS theirs FULL JOIN jsonb_each(own.description) AS ours USING (key)
+                      WHERE theirs.value IS DISTINCT FROM ours.value AND key !~ '_(file|env)$') AS "only_references!"
+           FROM served_versions AS served
+           JOIN destinations AS destination ON destination.id = served.destination_id
+           JOIN destination_versions AS own ON own.destination_id = served.destination_id AND own.digest = served.digest
+           JOIN destination_versions AS in_force ON in_force.destination_id = served.destination_id AND in_force.in_force_since IS NOT NULL
+           WHERE (own.digest <> in_force.digest OR own.revision < destination.revision) AND is_still_served(served)
+             AND (served.recorded_at > in_force.in_force_since OR in_force.in_force_since < clock_timestamp() - interval '10 seconds')"#
+    );
+    run!(pool, "disagreements", query.fetch_all)
+}

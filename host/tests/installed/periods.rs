@@ -1,0 +1,170 @@
+//! A schedule's periods have neither gaps nor overlaps, and a period without a job is reported.
+
+use serde_json::{Value, json};
+use time::OffsetDateTime;
+use time::format_description::well_known::Rfc3339;
+use waybill_tests::wait;
+
+use crate::acme::{Acme, KEEPS};
+use crate::service::Service;
+
+pub const DESTINATIONS: &str = "partners/acme/destinations.toml";
+/// Each file then says which period it has.
+pub const BY_PERIOD: &str = "SELECT :period_start::text AS since, :period_end::text AS until";
+pub const OFTEN: &str = "[[destination.schedule]]\nname = 'often'\ncron = '*/2 * * * * *'\n";
+
+/// The text of each file that the partner has.
+pub fn files(acme: &Acme) -> Vec<String> {
+    let names = acme.server.names_in("/").into_iter().filter(|name| name.rsplit('.').next() == Some("csv"));
+    names.map(|name| String::from_utf8(acme.server.read(&format!("/{name}")).unwrap()).unwrap()).collect()
+}
+
+/// Waits until the partner has this many more files than now.
+pub async fn more_files(acme: &Acme, more: usize) -> anyhow::Result<()> {
+    let enough = files(acme).len() + more;
+    wait::until("more files", async || Ok((files(acme).len() >= enough).then_some(()))).await
+}
+
+/// Waits until no job is under way, and checks that the partner's files and these periods follow each other exactly.
+pub async fn assert_one_chain(acme: &Acme, without_a_file: &[&Value]) -> anyhow::Result<()> {
+    acme.until("waybill job list --status queued --status running --status delivering --json", "[]").await?;
+    let time = |text: &str| OffsetDateTime::parse(text, &Rfc3339).expect(text);
+    let of_file = |text: &String| {
+        let mut row = text.lines().nth(1).unwrap().split(',').map(time);
+        (row.next().unwrap(), row.next().unwrap())
+    };
+    let mut periods: Vec<_> = files(acme).iter().map(of_file).collect();
+    periods.extend(
+        without_a_file.iter().map(|one| (time(one["start"].as_str().unwrap()), time(one["end"].as_str().unwrap()))),
+    );
+    periods.sort();
+    assert!(periods.len() > 1 && periods.windows(2).all(|pair| pair[0].1 == pair[1].0), "{periods:#?}");
+    Ok(())
+}
+
+fn schedules(acme: &Acme) -> Value {
+    acme.ok("waybill schedule list --json").json()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn periods_follow_each_other_through_a_rename_a_list_of_times_and_a_removal() -> anyhow::Result<()> {
+    let acme = Acme::new(&[KEEPS]).await?;
+    acme.set_query(BY_PERIOD);
+    acme.rule("acme", OFTEN);
+    let host = acme.host().await?;
+    more_files(&acme, 1).await?;
+
+    // As a new schedule, this one would begin its first period on the first of January.
+    acme.edit(DESTINATIONS, OFTEN, "[[destination.schedule]]\nname = 'yearly'\ncron = '0 0 1 1 *'\n");
+    acme.until("waybill schedule list", "acme yearly").await?;
+    assert_eq!(schedules(&acme).as_array().unwrap().len(), 1);
+    let list = "[[destination.schedule]]\nname = 'listed'\ncron = ['*/4 * * * * *', '1-59/4 * * * * *']\ntime_zone = 'Asia/Kolkata'\n";
+    acme.edit(DESTINATIONS, "[[destination.schedule]]\nname = 'yearly'\ncron = '0 0 1 1 *'\n", list);
+    acme.until("waybill schedule list", "acme listed").await?;
+    more_files(&acme, 2).await?;
+
+    acme.edit(DESTINATIONS, list, "# none\n");
+    host.logs("the schedule was removed").await?;
+    acme.until("waybill doctor", "listed has no job from").await?;
+    let removed = &schedules(&acme)[0];
+    assert_eq!((&removed["removed"], &removed["open_periods"][0]["start"]), (&json!(true), &removed["last_run"]));
+    acme.edit(DESTINATIONS, "# none\n", OFTEN);
+    acme.until("waybill schedule list", "acme often").await?;
+    more_files(&acme, 2).await?;
+
+    acme.edit(DESTINATIONS, OFTEN, "");
+    acme.until("waybill schedule list", "because the schedule was removed").await?;
+    assert_one_chain(&acme, &[&schedules(&acme)[0]["open_periods"][0]]).await?;
+    acme.run("waybill schedule send-period acme often --reason r").says(4, &["NotOpen", "put back"]);
+    acme.ok("waybill schedule skip-period acme often --reason 'contract ended'");
+    assert_eq!(schedules(&acme), json!([]));
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_run_whose_key_is_taken_leaves_its_period_open_until_a_person_acts() -> anyhow::Result<()> {
+    let acme = Acme::new(&[KEEPS]).await?;
+    acme.set_query(BY_PERIOD);
+    let service = Service::of(acme, "").await?;
+    let acme = &service.acme;
+    let (timetable, by_hand) = (
+        format!("{OFTEN}key = 'K-%s'\n"),
+        "--not-before 2999-01-01T00:00:00Z --scope period_start=a --scope period_end=b",
+    );
+    acme.rule("acme", &timetable);
+    more_files(acme, 1).await?;
+    let soon = acme.ok("/usr/bin/date +%s").stdout.trim().parse::<u64>()? / 2 * 2 + 6;
+    let takers = [soon, soon + 2].map(|second| acme.create(&format!("K-{second} {by_hand}")));
+    service.host.logs(&format!("K-{}\"", soon + 4)).await?;
+
+    service.host.logs("a run got no job").await?;
+    acme.run("waybill doctor")
+        .says(4, &["open_periods", "schedule_stuck", &format!("K-{soon} was taken (and 1 more)")]);
+    service.admin.get("/v1/events?cursor=start").is(200, &["schedule.period_open"]);
+    service.admin.get("/partners/acme").is(200, &["Send this period", "Skip this period"]);
+    let open = service.admin.get("/v1/schedules").json[0]["open_periods"].clone();
+    let [first, second] = [0, 1].map(|index| open[index]["start"].as_str().unwrap());
+    assert_eq!((open[0]["end"].as_str(), open.as_array().unwrap().len()), (Some(second), 2));
+
+    let send = "waybill schedule send-period acme often --reason checked";
+    acme.run(&format!("{send} --key one-for-both")).says(2, &["several periods"]);
+    acme.run(&format!("{send} --start {first} --key K-{soon}")).says(4, &["KeyTaken"]);
+    acme.ok(&format!("{send} --start {first}"));
+    acme.run(&format!("{send} --start {first}")).says(4, &["NotOpen"]);
+    acme.run("waybill schedule list").says(0, &[&format!("the period from {second}")]);
+    acme.ok(&format!("waybill schedule skip-period acme often --start {second} --reason 'sent by mail'"));
+    assert!(!acme.run("waybill doctor").said.contains("schedule_stuck"));
+    acme.run("waybill audit --target acme").says(0, &["schedule.send_period", "sent by mail"]);
+
+    for job in takers {
+        acme.ok(&format!("waybill job cancel {job} --reason test"));
+    }
+    acme.edit(DESTINATIONS, &timetable, "");
+    service.host.logs("the schedule was removed").await?;
+    assert_one_chain(acme, &[&open[1]]).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn the_hour_that_summer_time_repeats_stays_open_if_its_key_repeats() -> anyhow::Result<()> {
+    let acme = Acme::new(&[KEEPS]).await?;
+    acme.rule(
+        "acme",
+        "[[destination.schedule]]\nname = 'hourly'\ncron = '0 0 * * 10 SUN 2026'\ntime_zone = 'Europe/Berlin'\nkey = 'H-%Y%m%d-%H%M'",
+    );
+    let _host = acme.serve(&["acme"]).await?;
+    // After a restore, a person can have past runs made up for.
+    acme.ok("waybill destination pause acme --reason test; waybill database restored --reason test");
+    acme.ok("waybill database accept --all --lost nothing");
+    acme.ok("waybill schedule resume acme hourly --last 2026-10-25T01:00:00+02:00 --reason test");
+    acme.until("waybill schedule list --json", "\"last_run\": \"2026-10-25T23:00:00+01:00\"").await?;
+    let open = &schedules(&acme)[0]["open_periods"];
+    assert_eq!(
+        [&open[0]["start"], &open[0]["end"], &open[1]],
+        [&json!("2026-10-25T02:00:00+02:00"), &json!("2026-10-25T02:00:00+01:00"), &Value::Null]
+    );
+    assert_eq!(acme.count("export_jobs"), 22);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn schedules_that_overlap_repeat_a_key_or_mix_day_and_weekday_are_named() -> anyhow::Result<()> {
+    let acme = Acme::new(&[KEEPS]).await?;
+    acme.set_query(BY_PERIOD);
+    let evening = "[[destination.schedule]]\nname = 'evening'\ncron = '0 18 1-7 * MON'\n";
+    let hourly = "[[destination.schedule]]\nname = 'hourly'\ncron = '0 * * * *'\ntime_zone = 'Europe/Berlin'\nkey = 'H-%Y%m%d-%H%M'\n";
+    acme.rule("acme", &format!("{evening}{hourly}"));
+    let warnings =
+        ["evening and hourly export the same periods", "runs when either matches", "the second one will get no job"];
+    acme.run("waybill plugin inspect partners/acme").says(0, &warnings);
+    let host = acme.serve(&["acme"]).await?;
+    assert!(warnings.iter().all(|warning| host.log().contains(warning)), "{}", host.log());
+    acme.run("waybill doctor").says(4, &warnings).says(4, &["schedules_overlap"]);
+    acme.run("waybill schedule list").says(0, &warnings);
+
+    // The schedule that stays covers the other one's time, so nothing is open.
+    acme.edit(DESTINATIONS, hourly, "");
+    host.logs("schedule.hourly.cron removed").await?;
+    assert!(!acme.run("waybill doctor").said.contains("hourly"));
+    assert_eq!(schedules(&acme).as_array().unwrap().len(), 1);
+    Ok(())
+}

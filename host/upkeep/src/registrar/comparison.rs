@@ -1,0 +1,158 @@
+//! Compares what this host serves with the versions that are in force, at every look.
+//!
+//! The two can differ although no file here has changed: another host has a different bundle, or the database has lost a
+//! change in a failover. Where the database allows it, this host's version is put in force. Otherwise the log says once
+//! how it differs.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::os::unix::fs::MetadataExt as _;
+use std::sync::{Arc, LazyLock};
+use std::time::Duration;
+
+use tokio::time::Instant;
+use uuid::Uuid;
+use waybill_plugin::{Bundle, Destination, Served, version_of};
+use waybill_rules::job::status::Role;
+use waybill_store::hosts::HEARTBEAT;
+use waybill_store::versions::{self, Mismatch, Occasion, ServedVersion, ServingHost};
+
+use super::{Registrar, RegistrarError};
+
+/// A comparison that takes longer was held up by an outage of the database.
+const LONGEST_COMPARISON: Duration = Duration::from_secs(5);
+/// An edit that reaches all hosts takes two looks to be served, so a shorter difference is not logged.
+const LOOKS_BEFORE_A_WARNING: u32 = 3;
+
+/// What the comparisons so far have found.
+#[derive(Default)]
+pub(super) struct Comparison {
+    /// The destinations that were served at the last one.
+    served: BTreeSet<Uuid>,
+    /// Since when they have succeeded without a break.
+    connected_since: Option<Instant>,
+    /// How each destination differs, and how many looks in a row have found that.
+    differences: BTreeMap<Uuid, (String, u32)>,
+}
+
+impl Registrar {
+    pub(super) async fn compare(&self, known: &mut Comparison) -> Result<(), RegistrarError> {
+        let (began, connected_since) = (Instant::now(), known.connected_since.take());
+        let others_have_reported =
+            connected_since.is_some_and(|since| since.elapsed() > HEARTBEAT + LONGEST_COMPARISON);
+        let occasion = if others_have_reported { Occasion::Comparison } else { Occasion::Reconnected };
+        let (host, bundles) = (self.serving_host(), self.registry.bundles());
+        let all: Vec<_> = bundles
+            .iter()
+            .flat_map(|bundle| bundle.destinations.iter().map(|one| served_version(bundle, one, occasion)))
+            .collect();
+        let served: BTreeSet<Uuid> = all.iter().map(|version| version.destination_id).collect();
+        let withdrawn: Vec<Uuid> = known.served.difference(&served).copied().collect();
+        if !withdrawn.is_empty() {
+            versions::withdraw(&self.pool, &host, &withdrawn).await?;
+        }
+        let served_before = std::mem::replace(&mut known.served, served);
+        if all.is_empty() {
+            return Ok(());
+        }
+        let mismatches = versions::compare(&self.pool, &host, occasion, &all).await?;
+        if began.elapsed() > LONGEST_COMPARISON {
+            return Ok(());
+        }
+        let mut differences = BTreeMap::new();
+        for mismatch in mismatches {
+            let Some(served) = self.registry.find(mismatch.destination) else { continue };
+            let Some(difference) = self.mend(&host, &served, mismatch, occasion).await? else { continue };
+            let id = served.destination.id;
+            let looks = match known.differences.get(&id) {
+                Some((same, looks)) if *same == difference => looks.saturating_add(1),
+                _ if served_before.contains(&id) => 1,
+                _ => LOOKS_BEFORE_A_WARNING,
+            };
+            if looks == LOOKS_BEFORE_A_WARNING {
+                tracing::warn!(
+                    bundle = served.bundle.directory,
+                    destination = served.destination.name,
+                    difference,
+                    "this host's bundle differs from the one in force, whose schedules and rules stay; give all hosts the same bundle"
+                );
+            }
+            differences.insert(id, (difference, looks));
+        }
+        known.differences = differences;
+        known.connected_since = connected_since.or(Some(began));
+        Ok(())
+    }
+
+    /// Writes what the database lacks and allows, and returns the difference that remains.
+    async fn mend(
+        &self,
+        host: &ServingHost,
+        served: &Served,
+        mismatch: Mismatch,
+        occasion: Occasion,
+    ) -> Result<Option<String>, RegistrarError> {
+        let Served { bundle, destination } = served;
+        let mut difference = mismatch.difference;
+        if self.pool.role() != Role::Recovery && mismatch.may_take_effect && !mismatch.is_in_force {
+            match self.join(&[Arc::clone(bundle)], |_| occasion).await? {
+                Ok(_) => {
+                    let why = if mismatch.is_recorded {
+                        "no running host has the database's version, or it is an older one"
+                    } else {
+                        "the database had lost it, as after a restore or failover"
+                    };
+                    tracing::warn!(
+                        bundle = bundle.directory,
+                        destination = destination.name,
+                        why,
+                        "this host's bundle differed from the database, and was registered again"
+                    );
+                    return Ok(None);
+                }
+                Err((_, refusal)) => difference = Some(refusal.to_string()),
+            }
+        }
+        if !mismatch.is_recorded {
+            versions::record_served(&self.pool, host, &served_version(bundle, destination, occasion)).await?;
+        }
+        Ok(difference)
+    }
+
+    /// Why a destination of a bundle that was just read is presented.
+    pub(super) fn occasion(&self, destination: &Destination) -> Occasion {
+        match self.registry.find(destination.id) {
+            None => Occasion::Start,
+            Some(old) if version_of(&old.destination).digest == version_of(destination).digest => Occasion::Reconnected,
+            Some(_) => Occasion::Edit,
+        }
+    }
+
+    pub(super) fn serving_host(&self) -> ServingHost {
+        static BOOT: LazyLock<Option<String>> =
+            LazyLock::new(|| std::fs::read_to_string("/proc/sys/kernel/random/boot_id").ok());
+        // Paths and host names can be equal on two machines. A directory that cannot be identified is nobody else's.
+        let directory = match (BOOT.as_ref(), std::fs::metadata(&self.partners)) {
+            (Some(boot), Ok(directory)) => format!("{}:{}:{}", boot.trim(), directory.dev(), directory.ino()),
+            _ => self.host.clone(),
+        };
+        ServingHost { id: self.host.clone(), directory }
+    }
+}
+
+pub(super) fn served_version<'a>(
+    bundle: &Bundle,
+    destination: &'a Destination,
+    occasion: Occasion,
+) -> ServedVersion<'a> {
+    let version = version_of(destination);
+    ServedVersion {
+        destination_id: destination.id,
+        revision: i32::try_from(bundle.manifest.revision).unwrap_or(i32::MAX),
+        digest: &version.digest,
+        query_digest: &version.query_digest,
+        parameters: &version.parameters,
+        description: &version.description,
+        schedules: &destination.rules.schedules,
+        occasion,
+    }
+}
