@@ -13,6 +13,7 @@ pub mod job_reads;
 pub mod outbox;
 pub mod overview;
 pub mod partners;
+pub mod periods;
 pub mod replacements;
 pub mod schedules;
 pub mod serial;
