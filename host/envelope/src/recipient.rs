@@ -73,14 +73,11 @@ impl Recipient {
         session_key: &RawSessionKey,
         cipher: SymmetricKeyAlgorithm,
     ) -> pgp::errors::Result<PublicKeyEncryptedSessionKey> {
-        match self.subkey.and_then(|index| self.key.public_subkeys.get(index)) {
-            Some(subkey) => {
-                PublicKeyEncryptedSessionKey::from_session_key_v3(OsRng, session_key, cipher, &subkey.key, false)
-            }
-            None => {
-                let key = &self.key.primary_key;
-                PublicKeyEncryptedSessionKey::from_session_key_v3(OsRng, session_key, cipher, key, false)
-            }
+        if let Some(subkey) = self.subkey.and_then(|index| self.key.public_subkeys.get(index)) {
+            PublicKeyEncryptedSessionKey::from_session_key_v3(OsRng, session_key, cipher, &subkey.key, false)
+        } else {
+            let key = &self.key.primary_key;
+            PublicKeyEncryptedSessionKey::from_session_key_v3(OsRng, session_key, cipher, key, false)
         }
     }
 }
