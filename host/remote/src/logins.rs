@@ -41,8 +41,10 @@ pub struct Logins {
     /// `None`: logins are rationed within this process only.
     turns: Option<Arc<dyn LoginTurns>>,
     /// The latest login to each account, by user and server. Whoever holds its lock is logging in.
-    latest: Arc<Mutex<HashMap<String, Arc<tokio::sync::Mutex<Option<Tried>>>>>>,
+    latest: Arc<Mutex<HashMap<String, LatestLogin>>>,
 }
+
+type LatestLogin = Arc<tokio::sync::Mutex<Option<Tried>>>;
 
 /// A login that has ended.
 struct Tried {
