@@ -11,6 +11,7 @@ pub mod keeper;
 mod measure;
 mod pause;
 mod places;
+mod polls;
 mod reach;
 mod record;
 mod retry;

@@ -29,14 +29,15 @@ use waybill_uploads::Uploads;
 
 use super::admission;
 use super::error_chain::chain;
-use super::keeper::{Keeper, Renew, Renewal};
+use super::keeper::Keeper;
 use super::pause::Pauses;
 use super::places::Places;
 use super::reach::reach;
 use super::record::{Bounds, JobRecord};
 use super::room::Room;
 use super::scheduled::{self, Admission};
-use super::stop_watcher::{StopRequestQuery, StopWatcher};
+use super::stop_watcher::StopWatcher;
+use crate::polls::{renewals, stop_requests};
 
 /// What a worker is made of.
 pub struct WorkerParts {
@@ -472,34 +473,4 @@ pub fn policy_input<'a>(
         destination.keys = served.and_then(|served| served.bundle.manifest.names.key.as_ref());
     }
     facts
-}
-
-/// Renewals of leases with the store.
-fn renewals(pool: Pool, lease: Duration) -> Renew {
-    Arc::new(move |job, attempt| {
-        let pool = pool.clone();
-        Box::pin(async move {
-            match store::renew(&pool, job, attempt, lease).await {
-                Ok(Write::Written(())) => Renewal::Renewed,
-                Ok(Write::Refused(_) | Write::Absent) => Renewal::Lost,
-                Err(error) => Renewal::Failed { why: chain(&error) },
-            }
-        })
-    })
-}
-
-/// Stop requests by the store. A look that fails is a look less.
-fn stop_requests(pool: Pool) -> StopRequestQuery {
-    Arc::new(move |attempts| {
-        let pool = pool.clone();
-        Box::pin(async move {
-            match store::watch_stop(&pool, &attempts).await {
-                Ok(asked) => asked,
-                Err(error) => {
-                    tracing::debug!(error = chain(&error), "could not check for stop requests");
-                    Vec::new()
-                }
-            }
-        })
-    })
 }

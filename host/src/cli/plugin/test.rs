@@ -148,7 +148,7 @@ impl Test {
             Some((session, destination)) => {
                 let (destinations, confirmed) = (self.destinations, self.yes);
                 let against = Against { session, destination, destinations, confirmed };
-                record_session(&bundle, &options, &against).await
+                Box::pin(record_session(&bundle, &options, &against)).await
             }
         };
         bar.finish_and_clear();

@@ -1,0 +1,40 @@
+//! The statements that the lease keeper and the stop watcher repeat while attempts run.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use waybill_store::{self as store, Pool, Write};
+
+use crate::error_chain::chain;
+use crate::keeper::{Renew, Renewal};
+use crate::stop_watcher::StopRequestQuery;
+
+/// Renews a lease in the database.
+pub(crate) fn renewals(pool: Pool, lease: Duration) -> Renew {
+    Arc::new(move |job, attempt| {
+        let pool = pool.clone();
+        Box::pin(async move {
+            match store::renew(&pool, job, attempt, lease).await {
+                Ok(Write::Written(())) => Renewal::Renewed,
+                Ok(Write::Refused(_) | Write::Absent) => Renewal::Lost,
+                Err(error) => Renewal::Failed { why: chain(&error) },
+            }
+        })
+    })
+}
+
+/// Asks the database for stop requests. A poll that fails is skipped.
+pub(crate) fn stop_requests(pool: Pool) -> StopRequestQuery {
+    Arc::new(move |attempts| {
+        let pool = pool.clone();
+        Box::pin(async move {
+            match store::watch_stop(&pool, &attempts).await {
+                Ok(asked) => asked,
+                Err(error) => {
+                    tracing::debug!(error = chain(&error), "could not check for stop requests");
+                    Vec::new()
+                }
+            }
+        })
+    })
+}
