@@ -87,7 +87,7 @@ async fn run(world: &World, machines: &mut Machines, seed: u64, minutes: u64) ->
         partner.arrivals().count(),
         events("%ByRecovery"),
         notes.canceled.len(),
-        world.acme.count("export_jobs WHERE version > 1"),
+        world.acme.count("export_jobs WHERE version > 1 + (purged_at IS NOT NULL)::int"),
         notes.replaced.len(),
         notes.decided.len(),
         notes.misjudged.len(),

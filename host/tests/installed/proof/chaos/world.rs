@@ -54,7 +54,7 @@ impl World {
         acme.edit("waybill.toml", "reconciler = {", "reconciler = { lease_seconds = 10,");
         acme.edit("waybill.toml", "longest_wait_seconds = 1", "longest_wait_seconds = 4");
         let retention =
-            format!("retention = {{ history = '5s', idempotency_keys = '2m', export_directory = '{PURGED}' }}");
+            format!("retention = {{ history = '5s', idempotency_keys = '2min', export_directory = '{PURGED}' }}");
         acme.edit("waybill.toml", "sweeper =", &format!("{retention}\nsweeper ="));
         let nats = if with_nats { Some(NatsServer::start().await?) } else { None };
         nats.as_ref().inspect(|nats| acme.use_nats(nats));
