@@ -109,8 +109,18 @@ BEGIN
         RETURN;
     END IF;
     standing_order := in_force.id;
-    IF NOT EXISTS (SELECT FROM export_attempt_events
-                   WHERE job_id = failed.id AND kind <> 'DeliveryEvidence' AND recorded_at > in_force.recorded_at) THEN
+    -- An order that is changed keeps what the orders before it had promised, unless a withdrawal or a restore lies between.
+    IF NOT EXISTS (
+        SELECT FROM standing_orders AS given
+        JOIN export_attempt_events AS event
+            ON event.job_id = failed.id AND event.kind <> 'DeliveryEvidence' AND event.recorded_at > given.recorded_at
+        WHERE given.destination_id = failed.destination_id
+          AND (given.id = in_force.id
+               OR NOT EXISTS (SELECT FROM standing_orders AS later
+                              WHERE later.destination_id = given.destination_id AND later.id >= given.id
+                                AND ((later.known_system, later.known_timeline) <> (in_force.known_system, in_force.known_timeline)
+                                     OR later.times <= (SELECT count(standing_order_id) FROM export_jobs
+                                                        WHERE tenant_id = failed.tenant_id AND delivery_key = failed.delivery_key))))) THEN
         verdict := 'failed_before';
     ELSIF was_canceled(failed) THEN
         verdict := 'canceled';

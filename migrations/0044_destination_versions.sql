@@ -133,12 +133,18 @@ BEGIN
 
     -- The row in destinations keeps the highest revision, so its trigger does not see the schedules of a lower one.
     PERFORM follow_schedules(own.destination_id, version -> 'schedules');
+    -- A schedule that a newer version had removed must not come back merely because that version's hosts are away. Other
+    -- schedules may have exported its rows since, so it waits for a person, as it does after a restore.
+    UPDATE schedules SET known_system = 0
+    WHERE destination_id = own.destination_id AND returned_at = transaction_timestamp()
+      AND (SELECT chosen_at FROM destination_versions WHERE destination_id = own.destination_id AND digest = own.digest) < former.chosen_at;
     removed := ARRAY(SELECT name FROM removed_schedules
                      WHERE destination_id = own.destination_id AND removed_at = transaction_timestamp() ORDER BY name);
 
     -- Jobs and open periods from before the upgrade belong to the revision that the database had then.
     IF own.revision = (SELECT revision FROM destinations WHERE id = own.destination_id) THEN
-        UPDATE scheduled_jobs SET query_digest = own.query_digest WHERE destination_id = own.destination_id AND query_digest IS NULL;
+        UPDATE scheduled_jobs SET query_digest = own.query_digest
+        WHERE destination_id = own.destination_id AND query_digest IS NULL AND coalesce(revision_at_upgrade = own.revision, true);
         UPDATE open_periods SET query_digest = own.query_digest WHERE destination_id = own.destination_id AND query_digest IS NULL;
     END IF;
 

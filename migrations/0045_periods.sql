@@ -6,8 +6,12 @@
 ALTER TABLE schedules
     ADD COLUMN chain uuid NOT NULL DEFAULT gen_random_uuid() UNIQUE,
     ADD COLUMN began_at timestamptz NOT NULL DEFAULT clock_timestamp(),
-    ADD COLUMN earliest_start timestamptz;
-UPDATE schedules SET began_at = since;
+    ADD COLUMN earliest_start timestamptz,
+    ADD COLUMN first_start timestamptz,
+    ADD COLUMN returned_at timestamptz;
+UPDATE schedules SET began_at = since, first_start = CASE WHEN last_occurrence IS NOT NULL THEN '-infinity'::timestamptz END;
+COMMENT ON COLUMN schedules.first_start IS 'Where the chain''s first period started. It is null before the first run, and -infinity if that run is not on record.';
+COMMENT ON COLUMN schedules.returned_at IS 'When the chain last came back from removed_schedules. A rename does not count.';
 COMMENT ON TABLE schedules IS 'How far each schedule in force has come.';
 COMMENT ON COLUMN schedules.chain IS 'Identifies its chain of periods, whatever the schedule is called.';
 COMMENT ON COLUMN schedules.began_at IS 'When the chain was begun. Its first period starts at the last scheduled time before this.';
@@ -24,6 +28,7 @@ CREATE TABLE removed_schedules (
     last_occurrence timestamptz,
     began_at        timestamptz NOT NULL,
     earliest_start  timestamptz,
+    first_start     timestamptz,
     known_system    bigint NOT NULL,
     known_timeline  bigint NOT NULL,
     removed_at      timestamptz NOT NULL DEFAULT transaction_timestamp(),
@@ -39,6 +44,7 @@ COMMENT ON COLUMN removed_schedules.since IS 'As in schedules.';
 COMMENT ON COLUMN removed_schedules.last_occurrence IS 'Where its last period ended.';
 COMMENT ON COLUMN removed_schedules.began_at IS 'As in schedules.';
 COMMENT ON COLUMN removed_schedules.earliest_start IS 'As in schedules.';
+COMMENT ON COLUMN removed_schedules.first_start IS 'As in schedules.';
 COMMENT ON COLUMN removed_schedules.known_system IS 'As in schedules.';
 COMMENT ON COLUMN removed_schedules.known_timeline IS 'As in schedules.';
 COMMENT ON COLUMN removed_schedules.removed_at IS 'When it was removed.';
@@ -77,7 +83,8 @@ CREATE TABLE scheduled_jobs (
     destination_id uuid NOT NULL REFERENCES destinations (id),
     chain          uuid,
     scope_keys     text[] NOT NULL,
-    query_digest   text
+    query_digest   text,
+    revision_at_upgrade integer
 );
 CREATE INDEX ix_scheduled_jobs_unknown_query ON scheduled_jobs (destination_id) WHERE query_digest IS NULL;
 COMMENT ON TABLE scheduled_jobs IS 'The queries with which the job of a period, or its replacement, must be built.';
@@ -85,13 +92,14 @@ COMMENT ON COLUMN scheduled_jobs.job_id IS 'The job.';
 COMMENT ON COLUMN scheduled_jobs.destination_id IS 'The schedule''s destination. The row does not bind a job that a person moved to another one.';
 COMMENT ON COLUMN scheduled_jobs.chain IS 'The chain of its period; null if its schedule was removed before the upgrade.';
 COMMENT ON COLUMN scheduled_jobs.scope_keys IS 'The parameters that the schedule gave the job. They stay allowed for it when the schedule changes or is removed.';
-COMMENT ON COLUMN scheduled_jobs.query_digest IS 'As in destination_versions. After the upgrade it is null, and no host takes the job, until a host with the newest revision fills it in.';
+COMMENT ON COLUMN scheduled_jobs.query_digest IS 'As in destination_versions. After the upgrade it is null, and no host takes the job, until a host with revision_at_upgrade fills it in, or a person approves the queries.';
+COMMENT ON COLUMN scheduled_jobs.revision_at_upgrade IS 'For a job that is older than this table, the revision that its destination had when the table was made.';
 
 GRANT SELECT ON removed_schedules, open_periods, scheduled_jobs
     TO waybill_api, waybill_worker, waybill_recovery, waybill_reconciler, waybill_corrector, waybill_reader;
 
-INSERT INTO scheduled_jobs (job_id, destination_id, chain, scope_keys)
-SELECT job.id, job.destination_id, schedule.chain,
+INSERT INTO scheduled_jobs (job_id, destination_id, chain, revision_at_upgrade, scope_keys)
+SELECT job.id, job.destination_id, schedule.chain, (SELECT revision FROM destinations WHERE id = job.destination_id),
        ARRAY['period_start', 'period_end'] || ARRAY(SELECT jsonb_object_keys(schedule.definition -> 'scope'))
 FROM export_jobs AS original
 JOIN export_jobs AS job USING (tenant_id, delivery_key)
@@ -124,6 +132,33 @@ CREATE FUNCTION has_same_times(before jsonb, after jsonb) RETURNS boolean LANGUA
                     AND after -> 'days_off' @> (before -> 'days_off'), false);
 COMMENT ON FUNCTION has_same_times IS 'True if the second definition of a schedule has no run that the first one lacks.';
 
+CREATE FUNCTION may_have_forgotten_rules(destination uuid) RETURNS boolean LANGUAGE sql STABLE
+    RETURN installation_is_held()
+        OR (EXISTS (SELECT FROM destination_versions WHERE destination_id = destination AND in_force_since IS NOT NULL)
+            AND EXISTS (
+                SELECT FROM (SELECT * FROM accepted_losses WHERE job_id IS NULL ORDER BY id DESC LIMIT 1) AS accepted
+                WHERE NOT (accepted.standing AND accepted.fences_intact)
+                  AND NOT EXISTS (SELECT FROM served_versions AS served LEFT JOIN hosts AS process ON process.id = served.host_id
+                                  WHERE served.destination_id = destination
+                                    AND (served.recorded_at > accepted.recorded_at OR process.stopped_at > accepted.recorded_at
+                                         OR (process.stopped_at IS NULL
+                                             AND process.seen_at > accepted.recorded_at - interval '30 seconds')))));
+COMMENT ON FUNCTION may_have_forgotten_rules IS 'True during a hold, and after it until a host has served the destination. A schedule or counter that appears then may have run in the time that was lost.';
+REVOKE EXECUTE ON FUNCTION may_have_forgotten_rules FROM PUBLIC;
+
+CREATE FUNCTION doubt_open_periods() RETURNS trigger
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+DECLARE
+    doubt text := '; a person may have sent it in the time that a restore has lost, so ask the partner';
+BEGIN
+    UPDATE open_periods SET why = replace(why, doubt, '') || doubt WHERE chain = NEW.chain AND closed_at IS NULL;
+    RETURN NULL;
+END $$;
+COMMENT ON FUNCTION doubt_open_periods IS 'When a schedule is resumed after a restore, adds to its open periods that they may have been sent.';
+CREATE TRIGGER doubt_open_periods AFTER UPDATE OF known_system, known_timeline ON schedules FOR EACH ROW
+    WHEN ((NEW.known_system, NEW.known_timeline) <> (OLD.known_system, OLD.known_timeline) AND OLD.known_system <> 0 AND NEW.known_system <> 0)
+    EXECUTE FUNCTION doubt_open_periods();
+
 CREATE FUNCTION follow_schedules(destination uuid, definitions jsonb) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
     wanted record;
@@ -137,8 +172,9 @@ BEGIN
                           WHERE one ->> 'name' = known.name AND one -> 'scope' IS NOT DISTINCT FROM known.definition -> 'scope')
         RETURNING *)
     INSERT INTO removed_schedules (chain, destination_id, name, definition, since, last_occurrence, began_at, earliest_start,
-                                   known_system, known_timeline)
-    SELECT chain, destination_id, name, definition, since, last_occurrence, began_at, earliest_start, known_system, known_timeline
+                                   known_system, known_timeline, first_start)
+    SELECT chain, destination_id, name, definition, since, last_occurrence, began_at, earliest_start, known_system, known_timeline,
+           first_start
     FROM gone;
 
     FOR wanted IN
@@ -165,7 +201,7 @@ BEGIN
     LOOP
         -- The backup may be older than the schedule, so what appears during a hold is not known either.
         INSERT INTO schedules AS known (destination_id, name, definition, known_system, known_timeline)
-        SELECT destination, wanted.name, wanted.one, CASE WHEN installation_is_held() THEN 0 ELSE system END, timeline
+        SELECT destination, wanted.name, wanted.one, CASE WHEN may_have_forgotten_rules(destination) THEN 0 ELSE system END, timeline
         FROM database_history()
         ON CONFLICT (destination_id, name) DO UPDATE
         SET definition = excluded.definition,
@@ -175,8 +211,19 @@ BEGIN
         FOR former IN
             SELECT * FROM removed_schedules WHERE chain = ANY (wanted.continues) ORDER BY last_occurrence NULLS FIRST
         LOOP
+            -- Two chains that become one need not have touched. The time between them is in no file.
+            INSERT INTO open_periods (destination_id, chain, period_start, period_end, scope, query_digest, why)
+            SELECT destination, former.chain, gap.period_start, gap.period_end, coalesce(wanted.one -> 'scope', '{}'),
+                   (SELECT query_digest FROM destination_versions WHERE destination_id = destination AND in_force_since IS NOT NULL),
+                   format('it lies between the periods of the schedule %s and those of a schedule that was joined with it', former.name)
+            FROM schedules AS heir,
+                 LATERAL (VALUES (former.last_occurrence, heir.first_start), (heir.last_occurrence, former.first_start))
+                     AS gap (period_start, period_end)
+            WHERE heir.destination_id = destination AND heir.name = wanted.name AND gap.period_start < gap.period_end;
             UPDATE schedules AS heir
-            SET chain = CASE WHEN wanted.is_new THEN former.chain ELSE heir.chain END,
+            SET first_start = least(heir.first_start, former.first_start),
+                returned_at = CASE WHEN former.removed_at < transaction_timestamp() THEN transaction_timestamp() ELSE heir.returned_at END,
+                chain = CASE WHEN wanted.is_new THEN former.chain ELSE heir.chain END,
                 last_occurrence = greatest(heir.last_occurrence, former.last_occurrence),
                 earliest_start = greatest(heir.earliest_start, former.earliest_start),
                 began_at = CASE WHEN former.closed THEN heir.began_at ELSE least(heir.began_at, former.began_at) END,
@@ -205,7 +252,7 @@ LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp 
 BEGIN
     -- The backup may be older than the rule, so a counter that appears during a hold is not known either.
     INSERT INTO serial_numbers (destination_id, known_system, known_timeline)
-    SELECT NEW.id, CASE WHEN installation_is_held() THEN 0 ELSE system END, timeline FROM database_history()
+    SELECT NEW.id, CASE WHEN may_have_forgotten_rules(NEW.id) THEN 0 ELSE system END, timeline FROM database_history()
     WHERE NEW.rules ? 'serial' ON CONFLICT DO NOTHING;
     PERFORM follow_schedules(NEW.id, NEW.rules -> 'schedules');
     IF OLD.rules ? 'in_order' AND NOT NEW.rules ? 'in_order' THEN
@@ -261,7 +308,9 @@ BEGIN
     -- A change of the destination locks its row and then its schedules, so the same order is kept here.
     SELECT tenant_id INTO tenant FROM destinations WHERE id = destination FOR KEY SHARE;
     -- Of all hosts that found it due, and whose bundle has this schedule and the queries in force, one moves it on.
-    UPDATE schedules SET last_occurrence = due
+    UPDATE schedules
+    SET last_occurrence = due,
+        first_start = coalesce(first_start, CASE WHEN previous IS NULL THEN (parameters ->> 'period_start')::timestamptz END, '-infinity')
     WHERE destination_id = destination AND name = own_definition ->> 'name' AND definition = own_definition
       AND last_occurrence IS NOT DISTINCT FROM previous AND due > greatest(since, last_occurrence) AND due <= clock_timestamp()
       AND EXISTS (SELECT FROM destination_versions
@@ -375,7 +424,8 @@ GRANT EXECUTE ON FUNCTION close_period TO waybill_api;
 CREATE FUNCTION close_removed_schedule(of_chain uuid) RETURNS boolean
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
-    UPDATE removed_schedules SET closed = true, last_occurrence = NULL, earliest_start = date_trunc('second', clock_timestamp())
+    UPDATE removed_schedules SET closed = true, last_occurrence = NULL, first_start = NULL,
+                                 earliest_start = date_trunc('second', clock_timestamp())
     WHERE chain = of_chain AND NOT closed;
     RETURN FOUND;
 END $$;

@@ -28,7 +28,8 @@ pub(super) async fn unless_overtaken<T>(
     Err(match free_after(record, place).await? {
         Some(holder) if Some(&holder) != before => wait(place, &holder),
         Some(holder) => {
-            let rule = "Its file is replaced only under `overwrites_last`, and recognized only up to `read_back_mib`.";
+            let rule = "Its file is replaced only under `overwrites_last`, and recognized only up to `read_back_mib`. \
+                        If a restore has forgotten a later delivery, `waybill job adopt` accepts its file.";
             failed(reason, format!("{cause} The name was last used by {}. {rule}", called(&holder)))
         }
         None => failed(reason, cause),

@@ -25,7 +25,7 @@ pub(super) enum ScheduleCommand {
     /// After a restore, state a schedule's last run. Later ones are made up for.
     #[command(
         after_help = "Example:\n  waybill schedule resume acme daily --last 2026-12-01T06:00:00+01:00 --reason 'their import log' --as ada@example.com\n\n\
-        Exit code 0: resumed; 3: no such schedule; 4: it does not wait, or a later run is on record."
+        Exit code 0: resumed; 3: no such schedule; 4: it does not wait, a later run is on record, or the time is unclear."
     )]
     Resume {
         /// The destination's name or id.
@@ -35,6 +35,9 @@ pub(super) enum ScheduleCommand {
         /// The last run whose file may have reached the partner.
         #[arg(long, value_name = "TIME", value_parser = timestamp)]
         last: Timestamp,
+        /// The partner's last period ends at this very time, although the schedule has no run then. Otherwise the run before it counts.
+        #[arg(long)]
+        exactly: bool,
         /// How you know.
         #[arg(long, value_name = "WORDS", value_parser = words)]
         reason: String,
@@ -102,8 +105,8 @@ impl ScheduleCommand {
                 output.answer(&all, || in_words(&all))?;
                 Ok(Ended::Done)
             }
-            Self::Resume { destination, schedule, last, reason, tenant, by } => {
-                let request = ResumeSchedule { destination, schedule, last, reason: Words(reason) };
+            Self::Resume { destination, schedule, last, exactly, reason, tenant, by } => {
+                let request = ResumeSchedule { destination, schedule, last, exactly, reason: Words(reason) };
                 output.done(&backend.ask(&tenant, Some(&by), request).await?, "")
             }
             Self::SendPeriod { decision: Decision { destination, schedule, reason, tenant, by }, start, key } => {

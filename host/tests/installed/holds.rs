@@ -1,7 +1,7 @@
 //! After a restore, nothing is decided, created or numbered until a person has spoken about it.
 
 use waybill_tests::nats::NatsServer;
-use waybill_tests::sftp_server::{Action, When};
+use waybill_tests::sftp_server::{Action, Fault, Gate, When};
 
 use crate::acme::{Acme, DECIDED, KEEPS};
 
@@ -56,7 +56,12 @@ async fn a_worker_that_outlives_a_restore_neither_fails_its_job_nor_uploads() ->
     acme.server.put("/there.csv", "delivered")?;
     let mut jobs = Vec::new();
     for key in ["there", "absent"] {
-        let look = acme.server.hold(When::Before, Action::Stat);
+        // A login looks at the folder too, and other logins wait for it.
+        let look = Gate::default();
+        let mut wait = Some(Fault::Wait(look.clone()));
+        acme.server.hook(move |event| {
+            wait.take_if(|_| (event.when, event.action) == (When::Before, Action::Stat) && event.path.contains(key))
+        });
         jobs.push((acme.create(key), look.clone()));
         look.reached().await?;
     }

@@ -33,6 +33,7 @@ mod order;
 mod outages;
 mod partner_add;
 mod periods;
+mod periods_meet;
 mod postgres_sites;
 mod private_servers;
 mod proof;

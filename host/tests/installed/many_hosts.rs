@@ -148,5 +148,7 @@ async fn a_broker_without_jetstream_is_named_by_the_log_the_doctor_and_the_job()
     nats.restart().await?;
     service.completes(1).await?;
     // A broker that works is no finding.
-    service.until("waybill doctor; echo exit $?", "exit 0").await.map(drop)
+    service.until("[[ $(waybill doctor) == *'cannot reach it'* ]] || echo reached", "reached").await?;
+    service.run("waybill doctor | cat").says(0, &["checks found nothing"]);
+    Ok(())
 }

@@ -172,3 +172,21 @@ async fn no_order_puts_an_older_file_over_a_newer_one() -> anyhow::Result<()> {
     assert_eq!(["v1", "v3", "v5", "v7"].map(|key| jobs(&acme, key).len()), [1, 1, 2, 2]);
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_changed_order_keeps_what_it_had_promised_and_a_withdrawn_one_does_not() -> anyhow::Result<()> {
+    let acme = Acme::new(&[KEEPS]).await?;
+    let _host = with_an_order(&acme).await?;
+    let order =
+        |times: u8| acme.ok(&format!("waybill destination standing-order acme --times {times} --reason changed"));
+    let withdrawn = acme.unsent("withdrawn").await?;
+    order(0);
+    order(3);
+    acme.unsent("promised").await?;
+    order(5);
+    let _sweeper = sweeper(&acme)?;
+    acme.becomes(&replacement(&acme, "promised").await?, "Completed").await?;
+    acme.explain(&withdrawn).says(0, &["failed before the order was given"]);
+    assert_eq!(["promised", "withdrawn"].map(|key| acme.publishes(key)), [1, 0]);
+    Ok(())
+}

@@ -118,6 +118,9 @@ pub struct ResumeSchedule {
     pub schedule: String,
     /// The run at this time, or the last one before it.
     pub last: Timestamp,
+    /// The partner's last period ends at `last` itself, although the schedule has no run at that time now.
+    #[serde(default)]
+    pub exactly: bool,
     pub reason: Words,
 }
 
@@ -136,12 +139,22 @@ impl Operation for ResumeSchedule {
             return Err(OperationError::invalid("the last run cannot be in the future"));
         }
         let recorded = state.last.filter(|recorded| *recorded <= self.last.0);
-        let last = state.schedule.latest_through(self.last.0).max(recorded).unwrap_or(self.last.0);
+        let rounded = state.schedule.latest_through(self.last.0).max(recorded).filter(|_| !self.exactly);
+        let last = rounded.unwrap_or(self.last.0);
+        let times_have_changed = state.since > state.last.unwrap_or(state.began_at);
         if !state.held && state.runs_without_job.is_empty() {
             return Err(OperationError::conflict(
                 "NotWaiting",
                 Message::new("The schedule does not wait for anybody."),
             ));
+        } else if times_have_changed && last < self.last.0 {
+            // The stated time may be a run by the former times, and the rows up to it would then leave twice.
+            let text = format!(
+                "The schedule's times have changed, and it has no run at this time now. If the partner's last period ends at this \
+                 time, add `--exactly`. If it ends with the run before, state {}.",
+                state.schedule.zone().rfc_3339(last)
+            );
+            return Err(OperationError::conflict("NotARun", Message::new(text)));
         } else if !store::schedules::state_last(&context.pool, state, last).await? {
             let text = format!(
                 "The run of {} has a job already. State that one, or a later.",

@@ -32,6 +32,7 @@ fn schedule(visit: &Visit<'_>, one: &ScheduleSummary) -> Markup {
             (Form::new::<ResumeSchedule>("State its last run", known())
                 .means("Every run after that one gets its job.")
                 .with(html! { label { "The last run that may have reached them, in your time" input name="last" type="datetime-local" required; } })
+                .with(html! { label.check { input type="checkbox" name="exactly"; "Their last period ends at this very time, although the schedule has no run then" } })
                 .reason().button(visit))
         }
         @if one.jobs_with_changed_query > 0 && !one.removed {

@@ -32,7 +32,7 @@ impl SchedulesAndVersions {
             problem(
                 "open_periods",
                 self.open_periods(Cause::NoJob),
-                "These rows are in no file. Create their job with `waybill schedule send-period`, or use `waybill schedule skip-period` if the partner has them.",
+                "No job for these rows is on record. Create their job with `waybill schedule send-period`, or use `waybill schedule skip-period` if the partner has them.",
             ),
             problem(
                 "schedule_overdue",
