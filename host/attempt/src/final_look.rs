@@ -125,9 +125,11 @@ pub(super) async fn at_the_end(
         Some(Ok(fresh)) => fresh,
         Some(Err(why)) => return nothing_known(names, there_before, why),
     };
-    let mut final_name = remote::look(session, &names.final_name, read_back.up_to).await;
-    if read_back.by_plugin {
-        final_name = remote::look_after_read(session, final_name).await;
+    let (mut final_name, was_read) = remote::look_and_read(session, &names.final_name, read_back.up_to).await;
+    if was_read || read_back.by_plugin {
+        // A read can end its session, as when the server never answers the close. Without another, the look finds nothing out.
+        let another = if session.is_usable() { None } else { reconnect(context).await.ok() };
+        final_name = remote::look_after_read(another.as_ref().unwrap_or(session), final_name).await;
     }
     let temporary = match &names.temporary {
         Some(name) => Some(remote::look(session, name, 0).await),

@@ -2,21 +2,11 @@
 
 use std::path::Path;
 
-use waybill_remote::{Access, Account, BucketOptions, PasswordMethods, Proxy};
+use waybill_remote::{Access, BucketOptions, PasswordMethods, Proxy};
 
 use crate::destination_entry::{At, WrittenDestination};
-use crate::destinations::Destination;
 use crate::document::DocumentError;
 use crate::ssh_account;
-
-/// What is needed to open a session for a destination.
-pub fn account(destination: &Destination) -> Account {
-    Account {
-        endpoint: destination.endpoint.clone(),
-        access: destination.access.clone(),
-        password_methods: destination.password_methods,
-    }
-}
 
 pub(crate) fn password_methods(written: &WrittenDestination) -> PasswordMethods {
     PasswordMethods {

@@ -4,14 +4,15 @@
 //! digest, and so does the name of a variable that does not look like one.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 
 use serde_json::Value;
-use time::OffsetDateTime;
+use waybill_rules::job::facts::Sha256;
 use waybill_source::Query;
 
 use crate::check_digest::canonical_digest;
 use crate::component_file::builtin_of;
-use crate::destinations::{Destination, Shared};
+use crate::manifest::Manifest;
 
 /// A longer value is cut, and followed by its digest.
 const LONGEST_VALUE: usize = 120;
@@ -29,16 +30,15 @@ pub struct Version {
     pub description: BTreeMap<String, String>,
 }
 
-pub fn version_of(destination: &Destination) -> &Version {
-    &destination.version
-}
-
-/// What is probably not meant in a destination's schedules, each in a sentence.
-pub fn schedule_warnings(destination: &Destination, now: OffsetDateTime) -> Vec<String> {
-    waybill_rules::schedule_warnings::warnings(&destination.rules.schedules, &destination.version.parameters, now)
-        .into_iter()
-        .map(|warning| format!("{}: {}", destination.name, warning.text))
-        .collect()
+/// The digests that all destinations of a bundle share.
+pub(super) struct Shared<'a> {
+    pub manifest: &'a Manifest,
+    /// Its digests with either kind of line ends.
+    pub spellings: Vec<String>,
+    pub builder: Sha256,
+    pub destination: Sha256,
+    /// Relative paths of secrets and addresses start here.
+    pub directory: &'a Path,
 }
 
 impl Version {

@@ -10,7 +10,6 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 use waybill_remote::Endpoint;
-use waybill_rules::job::facts::Sha256;
 use waybill_rules::job::model::Digests;
 use waybill_rules::policy::DestinationRules;
 use waybill_source::{Database, Described, Queries, Query, SourceError, check_query};
@@ -26,7 +25,7 @@ use super::open_query::OpenQuery;
 use super::scan::bundle_directories;
 use super::{check_digest, endpoint, files};
 use crate::destination_entry::Signing;
-use crate::destination_version::Version;
+use crate::destination_version::{Shared, Version};
 use crate::job_inputs::JobInputs;
 
 pub(super) const FILE: &str = "destinations.toml";
@@ -154,17 +153,6 @@ pub fn declared_tenants(partners: &Path) -> Result<Vec<(Uuid, Option<String>)>, 
     };
     let entries = bundle_directories(partners)?.into_iter().filter_map(read).flat_map(|file| file.destinations);
     Ok(entries.map(|entry| (entry.tenant, entry.tenant_name)).collect())
-}
-
-/// The digests that all destinations of a bundle share.
-pub(super) struct Shared<'a> {
-    pub manifest: &'a Manifest,
-    /// Its digests with either kind of line ends.
-    pub spellings: Vec<String>,
-    pub builder: Sha256,
-    pub destination: Sha256,
-    /// Relative paths of secrets and addresses start here.
-    pub directory: &'a Path,
 }
 
 #[derive(Deserialize)]

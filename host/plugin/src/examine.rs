@@ -11,7 +11,7 @@ use waybill_rules::job::facts::Sha256;
 
 use super::component::{self, Admitted, ContractVersion};
 use super::component_file::ComponentFile;
-use super::destinations::{self, Destination, Shared};
+use super::destinations::{self, Destination};
 use super::engine;
 use super::error::{BundleFault, PluginError};
 use super::limits::Limits;
@@ -19,6 +19,7 @@ use super::manifest::{self, Manifest};
 use super::part::Part;
 use super::registry::{Holder, Read, check_conflicts, read_component, read_text};
 use super::scan::bundle_directories;
+use crate::destination_version::Shared;
 
 /// What was found of a bundle.
 #[derive(Debug)]

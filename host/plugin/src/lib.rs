@@ -30,6 +30,7 @@ mod component;
 mod component_file;
 mod declarations;
 mod destination_entry;
+mod destination_facts;
 mod destination_version;
 mod destinations;
 mod document;
@@ -63,12 +64,12 @@ mod ssh_account;
 mod versions;
 mod worlds;
 
-pub use access::account;
 pub use bundle::{Built, Bundle, build_content, build_measured};
 pub use call_error::{CallError, FailureKind, LimitKind};
 pub use component::{ContractVersion, check_component};
 pub use component_file::builtin_of;
-pub use destination_version::{Version, schedule_warnings, version_of};
+pub use destination_facts::{account, schedule_warnings, version_of};
+pub use destination_version::Version;
 pub use destinations::{
     Destination, carries_password, check_plan, declared_tenants, for_job, open_query, revision_digests, sends_unchanged,
 };

@@ -11,10 +11,11 @@ use waybill_rules::job::model::Digests;
 use waybill_rules::policy::DestinationRules;
 
 use super::bundle::Bundle;
-use super::destinations::{self, Destination, Shared};
+use super::destinations::{self, Destination};
 use super::error::{BundleError, BundleFault};
 use super::measure::Meter;
 use super::open_query::OpenQuery;
+use crate::destination_version::Shared;
 
 impl Destination {
     /// The same destination with a file that stands for what a builder would make, if the bundle has none.

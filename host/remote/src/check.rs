@@ -16,8 +16,11 @@ use super::prove::{Compare, Proof, ScratchNames, Shown, go_on, prove_until};
 use super::session::Session;
 use crate::folders::Folders;
 use crate::prove::clear;
-use crate::read_back_check::{STAYS_AFTER_READING, TAKEN_BY_READING};
 
+/// What the check saw at a server that removes or moves a file once it is read.
+pub(crate) const TAKEN_BY_READING: &str = "the server removes or moves a file once it is read";
+/// What it saw at a server that leaves the file.
+const STAYS_AFTER_READING: &str = "the bytes are those that were written, and the file stays";
 /// More entries than this are not counted.
 const MOST_ENTRIES: usize = 10_000;
 /// How long a check that was asked to stop may take to remove its scratch files.

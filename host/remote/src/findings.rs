@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use waybill_rules::job::contract::Contract;
 use waybill_rules::job::evidence::PublishForm;
 
-use super::check::ServerVisibility;
+use super::check::{ServerVisibility, TAKEN_BY_READING};
 use super::prove::Proof;
 use crate::form::{choose_form, choose_form_in, missing_terms};
 use crate::read_back_check::{is_outdated_check, reading_takes_files};
@@ -411,6 +411,16 @@ fn on_the_partners_word(contract: &Contract) -> Vec<Finding> {
         ));
     }
     found
+}
+
+/// The contradiction between a server that removes what is read and a bundle that reads files of up to `read_back_bytes` back.
+pub fn contradicts_read_back(seen: &ServerVisibility, read_back_bytes: u64) -> Option<Finding> {
+    (reading_takes_files(seen) && read_back_bytes > 0).then(|| Finding {
+        about: "read_back_mib".to_owned(),
+        stands: Standing::Contradicts,
+        sentence: format!("{TAKEN_BY_READING}, so reading a delivery back would use up the partner's only download"),
+        next: Some(waybill_rules::job::read_back::REMEDY.to_owned()),
+    })
 }
 
 #[cfg(test)]

@@ -11,12 +11,20 @@ use super::session::Session;
 ///
 /// Some servers remove a file once it is read, so a second look follows the read, and the answer is what that one found.
 pub async fn look(session: &Session, name: &str, read_back_up_to: u64) -> Listing {
+    match look_and_read(session, name, read_back_up_to).await {
+        (listing, true) => look_after_read(session, listing).await,
+        (listing, false) => listing,
+    }
+}
+
+/// The first half of [`look`]. If it answers true, the file was read, and [`look_after_read`] must follow.
+pub async fn look_and_read(session: &Session, name: &str, read_back_up_to: u64) -> (Listing, bool) {
     let first = Listing { at: name.to_owned(), found: stat(session, name).await, sha256: None, hashed_by: None };
-    let Found::Present(Entry { kind, bytes: Some(bytes), .. }) = &first.found else { return first };
+    let Found::Present(Entry { kind, bytes: Some(bytes), .. }) = &first.found else { return (first, false) };
     // A recorded session expects the requests that it has recorded, which include the read of an empty file.
     let is_off = read_back_up_to == 0 && !matches!(session, Session::Recorded(_));
     if is_off || *bytes > read_back_up_to || !matches!(kind.as_str(), "file" | "unknown") {
-        return first;
+        return (first, false);
     }
     let sha256 = match session.read_digest(name, *bytes).await {
         Ok((sha256, read)) if read == *bytes => Some(sha256),
@@ -25,13 +33,13 @@ pub async fn look(session: &Session, name: &str, read_back_up_to: u64) -> Listin
             None
         }
         // It was gone before we could open it.
-        Err(error) if error.says_absent() => return first,
+        Err(error) if error.says_absent() => return (first, false),
         Err(error) => {
             debug!(%error, "the file could not be read back");
             None
         }
     };
-    look_after_read(session, Listing { sha256, hashed_by: sha256.map(|_| "read_back".to_owned()), ..first }).await
+    (Listing { sha256, hashed_by: sha256.map(|_| "read_back".to_owned()), ..first }, true)
 }
 
 /// Looks again at a file that has been read. The answer is `before` if the file is still there as it was.

@@ -123,7 +123,7 @@ fn not_exact() -> Error {
 /// The failure where a field gives one result as a number, and another as text.
 pub fn number_or_text() -> Error {
     wrong(
-        "the result depends on whether this value is a number or a text, and its column has no type: write `| decimal` or `| string` after it, or give the column the type `decimal`",
+        "the result depends on whether this value is a number or a text, and its column has no type: write `| decimal` or `| string` after the value; to sort or group by the column, give it the type `decimal`",
     )
 }
 

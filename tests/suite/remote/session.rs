@@ -51,9 +51,10 @@ async fn an_upload_arrives_byte_for_byte_at_openssh() -> anyhow::Result<()> {
         let name = format!("{bytes}.bin");
         session.upload(&name, &file, &CancellationToken::new()).await?;
         assert!(std::fs::read(sshd.files().join(&name))? == content, "{bytes} bytes");
-        let seen = look(&session, &name, file.bytes()).await;
+        let seen = look(&session, &name, file.bytes().max(1)).await;
         assert_eq!(seen.sha256, Some(file.sha256()));
-        assert_eq!(look(&session, &name, file.bytes().saturating_sub(1)).await.sha256.is_some(), bytes == 0);
+        // With a limit of 0, not even an empty file is opened.
+        assert_eq!(look(&session, &name, file.bytes().saturating_sub(1)).await.sha256, None);
     }
     let again = session.upload("1.bin", &built(&directory, b"x").await?, &CancellationToken::new()).await.unwrap_err();
     assert!(!again.may_exist && again.error.is_refusal(), "an existing file is not opened: {again:?}");

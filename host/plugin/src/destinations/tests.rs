@@ -1,3 +1,5 @@
+use waybill_rules::job::facts::Sha256;
+
 use waybill_remote::{DirectoryEndpoint, SecretRef};
 
 use super::*;
