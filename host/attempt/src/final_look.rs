@@ -127,9 +127,14 @@ pub(super) async fn at_the_end(
     };
     let (mut final_name, was_read) = remote::look_and_read(session, &names.final_name, read_back.up_to).await;
     if was_read || read_back.by_plugin {
-        // A read can end its session, as when the server never answers the close. Without another, the look finds nothing out.
-        let another = if session.is_usable() { None } else { reconnect(context).await.ok() };
-        final_name = remote::look_after_read(another.as_ref().unwrap_or(session), final_name).await;
+        let as_read = final_name;
+        final_name = remote::look_after_read(session, as_read.clone()).await;
+        // A read can end its session, as when the server never answers the close.
+        if !session.is_usable()
+            && let Ok(another) = reconnect(context).await
+        {
+            final_name = remote::look_after_read(&another, as_read).await;
+        }
     }
     let temporary = match &names.temporary {
         Some(name) => Some(remote::look(session, name, 0).await),
