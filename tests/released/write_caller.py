@@ -154,7 +154,7 @@ class Speller:
             raise
 
     def named_type(self, of: Json) -> str:
-        match next(iter(of.items())) if of else ("tuple", []):
+        match next(iter(of.items())) if of else ("primitive", "()"):
             case "resolved_path", path:
                 return self.path(path)
             case "generic" | "primitive", name:
@@ -298,7 +298,8 @@ def value(speller: Speller, path: str) -> str:
 
 def implementation(library: Library, path: str, item: Item) -> str:
     """Implements a trait twice: with the methods that it requires, and with all."""
-    required, provided = [], []
+    required: list[str] = []
+    provided: list[str] = []
     for method in item.children(item.inner["items"]):
         speller, function = Speller(library, method, infers=False), method.inner
         generics, conditions = speller.generics(function["generics"])
