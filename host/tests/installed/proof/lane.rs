@@ -18,8 +18,18 @@ use crate::service::listen;
 use crate::site::Running;
 
 pub const PAST_THE_LEASE: Duration = Duration::from_secs(6);
-/// Statements that a worker makes whether or not it has a job.
-const ROUTINE: [&str; 6] = ["receive_wakeups", "renew", "watch_stop", "take_worker_request", "clock", "heartbeat"];
+/// Statements that a worker makes whether or not it has a job, and those of a login, which a job with a kept session lacks.
+const ROUTINE: [&str; 9] = [
+    "receive_wakeups",
+    "renew",
+    "watch_stop",
+    "take_worker_request",
+    "clock",
+    "heartbeat",
+    "compare_versions",
+    "take_login_turn",
+    "end_login_turn",
+];
 
 #[derive(Debug, Clone, PartialEq)]
 pub enum Call {
