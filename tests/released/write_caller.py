@@ -285,7 +285,7 @@ def implementations(library: Library, path: str, item: Item) -> Iterator[str]:
                 traits.add(SERDE_TRAITS[name])
             elif name in PLAIN_TRAITS | {"From", "FromStr", "Iterator", "PartialEq", "TryFrom", "Write"} or is_ours:
                 try:
-                    traits.add(Speller(library, block, path, infers=False).path(trait).replace("<&[", "<&'static ["))
+                    traits.add(Speller(library, block, path, infers=False).path(trait).replace("<&", "<&'static "))
                 except UnnamedError:
                     continue
     if traits and not item.inner["generics"]["params"]:

@@ -1,4 +1,5 @@
-//! A plugin that was written against a released version of this library still compiles. The compiler is the judge.
+//! A plugin that was written against a released version of this library still compiles. The compiler is the judge, and
+//! `plugins/lint.sh` asks it.
 
 #[allow(warnings, clippy::all, clippy::pedantic, clippy::restriction, reason = "generated code that is never run")]
 mod version_0_2_0 {
