@@ -36,7 +36,7 @@ fuzz: ## Our five parsers on random input, each for MINUTES=1, from a new SEED.
 scale-check: ## The pages that the frequent statements read at ten million jobs.
 	@tests/long.sh --run-ignored only store::large::
 
-bench: ## All of docs/benchmarks.md, or some groups: ARGUMENTS="files rows". About 30 minutes.
+bench: ## All of docs/reference/benchmarks.md, or some groups: ARGUMENTS="files rows". About 30 minutes.
 	@tests/setup.sh
 	@tests/bench/run.sh $(ARGUMENTS)
 
@@ -51,7 +51,7 @@ bench-console: ## Pages at a million jobs, beside their limit.
 	@cargo build --release --bin waybill
 	@tests/bench/console.sh
 
-screenshots: ## Pictures of every page in target/screenshots, and those of docs/console.md.
+screenshots: ## Pictures of every page in target/screenshots, and those of docs/guides/console.md.
 	@SCREENSHOTS=$$PWD/target/screenshots tests/installed.sh
 	@cp target/screenshots/{overview,job}-light.png docs/pictures/
 

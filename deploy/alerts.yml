@@ -1,4 +1,4 @@
-# Alert rules for Prometheus. docs/monitoring.md has a paragraph for each.
+# Alert rules for Prometheus. docs/guides/monitoring.md has a paragraph for each.
 # Every host reports the gauges of the whole installation, so they are joined with max.
 groups:
   - name: waybill

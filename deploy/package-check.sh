@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# `make package-check`: installs the package in a new Debian root, and follows docs/install.md to a delivered file.
+# `make package-check`: installs the package in a new Debian root, and follows docs/guides/install.md to a delivered file.
 # It needs root. Processes and network are the root's own, so nothing of it outlives the check.
 set -euo pipefail
 

@@ -1,4 +1,4 @@
-"""Measures Waybill beside its peers and limits. docs/benchmarks.md has the method."""
+"""Measures Waybill beside its peers and limits. docs/reference/benchmarks.md has the method."""
 
 import argparse
 import re
@@ -41,8 +41,8 @@ def measure(group: str, plan: Plan, write: bool) -> None:
         for part in parts:
             if isinstance(part, Plot):
                 part.save(ROOT / f"docs/pictures/{group}.svg")
-            text += f"![{part}](pictures/{group}.svg)\n\n" if isinstance(part, Plot) else f"{part}\n\n"
-        page = ROOT / "docs/benchmarks.md"
+            text += f"![{part}](../pictures/{group}.svg)\n\n" if isinstance(part, Plot) else f"{part}\n\n"
+        page = ROOT / "docs/reference/benchmarks.md"
         page.write_text(re.sub(rf"(?s)(<!-- {group} -->\n).*?(?=<!-- end -->)", rf"\1\n{text}", page.read_text()))
 
 
@@ -51,7 +51,7 @@ def main() -> None:
     parser.add_argument("groups", nargs="*", default=list(GROUPS), help=f"some of: {', '.join(GROUPS)}")
     how = parser.add_mutually_exclusive_group()
     how.add_argument("--quick", action="store_true", help="small sizes and three turns")
-    how.add_argument("--write", action="store_true", help="put the figures into docs/benchmarks.md")
+    how.add_argument("--write", action="store_true", help="put the figures into docs/reference/benchmarks.md")
     asked = parser.parse_args()
     for group in asked.groups:
         if group not in GROUPS:

@@ -12,9 +12,9 @@ use sha2::{Digest, Sha256};
 use sqlx::postgres::{PgConnectOptions, PgPool, PgPoolOptions};
 use sqlx::{AssertSqlSafe, ConnectOptions as _, Connection, Executor, PgConnection};
 use tokio::sync::OnceCell;
-use waybill::embedded::postgres::{Address, SUPERUSER};
-use waybill::job::status::Role;
-use waybill::store::{ConnectOptions, Pool, connect};
+use waybill_embedded::postgres::{Address, SUPERUSER};
+use waybill_rules::job::status::Role;
+use waybill_store::{ConnectOptions, Pool, connect};
 
 use crate::proxy::{Proxy, mutants};
 use crate::{services, wait};
@@ -93,7 +93,7 @@ impl Database {
         self.address.url(SUPERUSER, &self.name)
     }
 
-    /// The host's own pool of a role, to call `waybill::store` with.
+    /// The host's own pool of a role, to call `waybill_store` with.
     pub async fn store(&self, role: Role) -> anyhow::Result<Pool> {
         let options = ConnectOptions { acquire_timeout: wait::BOUND, ..ConnectOptions::new(self.url(), "test") };
         connect(role, &options).await.with_context(|| format!("opening the pool of {}", role.login()))
@@ -205,7 +205,7 @@ async fn template(address: &Address) -> anyhow::Result<String> {
             connection.execute(AssertSqlSafe(statement)).await?;
         }
         let url = address.url(SUPERUSER, &unfinished);
-        waybill::store::migrate(&url).await.context("migrating the template")?;
+        waybill_store::migrate(&url).await.context("migrating the template")?;
         connection.execute(AssertSqlSafe(format!("ALTER DATABASE {unfinished} RENAME TO {name}"))).await?;
     }
     // Closing the session releases the lock.

@@ -12,7 +12,7 @@ use sqlx::postgres::PgConnectOptions;
 use sqlx::{ConnectOptions as _, Connection as _, PgConnection};
 use tempfile::TempDir;
 use tokio::process::Command;
-use waybill::embedded::postgres::{Address, Durability, Postgres, SUPERUSER, Settings};
+use waybill_embedded::postgres::{Address, Durability, Postgres, SUPERUSER, Settings};
 
 use crate::Database;
 
@@ -35,7 +35,7 @@ impl Server {
         let mut connection = server.maintenance().await?;
         sqlx::query("CREATE DATABASE waybill").execute(&mut connection).await?;
         connection.close().await?;
-        waybill::store::migrate(&server.address().url(SUPERUSER, DATABASE)).await.context("migrating the primary")?;
+        waybill_store::migrate(&server.address().url(SUPERUSER, DATABASE)).await.context("migrating the primary")?;
         Ok(server)
     }
 

@@ -12,16 +12,18 @@ use anyhow::Context;
 use sqlx::{AssertSqlSafe, PgConnection, PgPool};
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
-use waybill::attempt::Means;
-use waybill::broker::{Publisher, Receiver};
-use waybill::delivery::{Bounds, Worker, WorkerParts};
-use waybill::job::model::Job;
-use waybill::job::status::{Role, Status};
-use waybill::plugin::{Bundle, PluginSettings, Plugins, Registry};
-use waybill::remote::{SessionLimits, Sessions};
-use waybill::spool::Spool;
-use waybill::store::{self, AttemptEvent, Cancellation, CancellationRequest, ConnectOptions, Creation, NewJob, Pool};
-use waybill::upkeep::{Dispatcher, DispatcherSettings, Registered, Registrar};
+use waybill_attempt::SharedResources;
+use waybill_broker::{Publisher, Receiver};
+use waybill_delivery::{Bounds, Worker, WorkerParts};
+use waybill_plugin::{Bundle, PluginSettings, Plugins, Registry};
+use waybill_remote::{SessionLimits, Sessions};
+use waybill_rules::job::model::Job;
+use waybill_rules::job::status::{Role, Status};
+use waybill_spool::Spool;
+use waybill_store::{
+    self as store, AttemptEvent, Cancellation, CancellationRequest, ConnectOptions, Creation, NewJob, Pool,
+};
+use waybill_upkeep::{Dispatcher, DispatcherSettings, Registered, Registrar};
 
 use crate::services::TestDirectory;
 use crate::{Database, Proxy, Reach, wait};
@@ -352,7 +354,7 @@ impl House {
             pool,
             keeper_pool,
             registry: self.registry.clone(),
-            means: Means {
+            means: SharedResources {
                 spool: Spool::open(&self.spool())?,
                 sessions: Sessions::new(self.plan.limits, Duration::from_secs(60)),
             },

@@ -1,6 +1,6 @@
 //! What the tests share: a database a test, real and faulty SFTP servers, small disks, waiting without sleeping.
 //!
-//! The servers come from [`waybill::embedded`]; nothing here is a second way to start them. Fixtures return
+//! The servers come from [`waybill_embedded`]; nothing here is a second way to start them. Fixtures return
 //! `anyhow::Result`, so that a broken fixture tells why, and clean up when dropped.
 
 pub mod certificates;
@@ -34,4 +34,4 @@ pub use reach::Reach;
 pub use sftp_server::SftpServer;
 pub use sshd::Sshd;
 pub use tmpfs::SmallDisk;
-pub use waybill::remote::simulated::{self as sftp_server, ssh};
+pub use waybill_simulated::{self as sftp_server, ssh};

@@ -1,7 +1,7 @@
 //! What a client did at an SFTP server, in the server's own words: one vocabulary for OpenSSH's log and for the
 //! simulated server's.
 
-pub use waybill::remote::simulated::operations::{Answer, Done, Mode, Operation};
+pub use waybill_simulated::operations::{Answer, Done, Mode, Operation};
 
 /// Reads the log of OpenSSH's `sftp-server -l VERBOSE`. It logs stat calls only at a more talkative level.
 ///

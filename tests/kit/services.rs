@@ -14,7 +14,7 @@ use std::{fs, io};
 use anyhow::Context;
 use rustix::fs::{FlockOperation, flock};
 use sha2::{Digest, Sha256};
-use waybill::embedded::postgres::{self, Address, Durability, Postgres, PostgresError, Settings};
+use waybill_embedded::postgres::{self, Address, Durability, Postgres, PostgresError, Settings};
 
 /// The connections of one PostgreSQL are shared by all tests that run at once.
 const MAX_CONNECTIONS: u32 = 400;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
-pub use waybill::remote::simulated::packets::{Request, packet, read, request, string};
+pub use waybill_simulated::packets::{Request, packet, read, request, string};
 
 use crate::ssh::{Opened, SshServer};
 

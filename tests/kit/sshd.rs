@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::Context;
-use waybill::embedded::openssh::{OpenSsh, Settings, end_left_behind};
+use waybill_embedded::openssh::{OpenSsh, Settings, end_left_behind};
 
 use crate::operations::{Done, parse_openssh};
 use crate::services::{self, TestDirectory};

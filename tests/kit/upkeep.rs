@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use uuid::Uuid;
-use waybill::job::status::Role;
-use waybill::remote::SessionLimits;
-use waybill::upkeep::{Inspector, Reconciler, ReconcilerSettings, Recovery, RecoverySettings};
+use waybill_remote::SessionLimits;
+use waybill_rules::job::status::Role;
+use waybill_upkeep::{Inspector, Reconciler, ReconcilerSettings, Recovery, RecoverySettings};
 
 use crate::House;
 

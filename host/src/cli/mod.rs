@@ -42,7 +42,8 @@ use waybill_store::hosts::HostRole;
 
 use crate::cli::backend::Backend;
 use crate::cli::output::Ended;
-use crate::telemetry::{self, LogFormat};
+use crate::logging;
+use waybill_telemetry::log::LogFormat;
 
 /// The schema tells apart builds between two releases.
 static VERSION: LazyLock<String> =
@@ -160,7 +161,7 @@ pub fn main() -> ExitCode {
     let draws =
         matches!(command, Command::Demo(_) | Command::Plugin(_) | Command::Partner(partner::PartnerCommand::Add(_)));
     let filter = common.log.as_deref().unwrap_or(if draws { "error,sqlx=error,guest=off" } else { "info" });
-    telemetry::start(if common.log_json { LogFormat::Json } else { LogFormat::Text }, filter);
+    logging::start(if common.log_json { LogFormat::Json } else { LogFormat::Text }, filter);
     let output = Output::new(common.json);
     let runtime = match tokio::runtime::Builder::new_multi_thread().enable_all().build() {
         Ok(runtime) => runtime,

@@ -102,8 +102,8 @@ fn cli_01_every_command_has_a_man_page_with_an_example_and_completes() -> anyhow
 fn the_guide_has_the_reference_of_the_configuration() -> anyhow::Result<()> {
     let table = Site::new()?.ok("waybill config-reference").stdout;
     assert!(!table.contains("|  |"), "a key has no comment: {table}");
-    let guide = std::fs::read_to_string(repository().join("docs/configuration.md"))?;
+    let guide = std::fs::read_to_string(repository().join("docs/reference/configuration.md"))?;
     let old = guide.split("\n\n").find(|block| block.starts_with("| key |")).unwrap();
-    is_current("docs/configuration.md", &guide.replace(old, table.trim_end()));
+    is_current("docs/reference/configuration.md", &guide.replace(old, table.trim_end()));
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! The limits of docs/limits.md, each just past its bound, with little memory and time.
+//! The limits of docs/reference/limits.md, each just past its bound, with little memory and time.
 
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;

@@ -58,8 +58,11 @@ async fn ops_03_what_needs_a_person_reaches_webhooks_metrics_and_doctor_beside_a
     service.ok("/usr/bin/promtool check metrics <metrics");
 
     let read = |file| std::fs::read_to_string(repository().join(file));
-    let (alerts, guide, dashboard) =
-        (read("deploy/alerts.yml")?, read("docs/monitoring.md")?, read("deploy/grafana.json")?.parse::<Value>()?);
+    let (alerts, guide, dashboard) = (
+        read("deploy/alerts.yml")?,
+        read("docs/guides/monitoring.md")?,
+        read("deploy/grafana.json")?.parse::<Value>()?,
+    );
     let all = |pattern, text: &str| -> Vec<String> {
         regex::Regex::new(pattern).unwrap().captures_iter(text).map(|found| found[1].to_owned()).collect()
     };

@@ -1,6 +1,6 @@
 //! What becomes of order and serial numbers when a job does not deliver; and exports that are too small.
 
-use waybill::remote::simulated::{Action, Fault, When};
+use waybill_simulated::{Action, Fault, When};
 
 use crate::acme::{Acme, KEEPS, REUSED};
 

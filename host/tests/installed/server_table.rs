@@ -1,4 +1,4 @@
-//! The table of `docs/servers.md`: `sftp` puts a file, and then Waybill delivers one there.
+//! The table of `docs/reference/servers.md`: `sftp` puts a file, and then Waybill delivers one there.
 
 use waybill_tests::partner_server::{PartnerServer, Product};
 use waybill_tests::sftp_server::{Action, Fault, When};
@@ -42,12 +42,12 @@ async fn row(lab: &Lab, server: &str, (account, login, sftp): (&str, &str, &str)
         recorded("conclusion")
     );
 
-    let document = std::fs::File::open(repository().join("docs/servers.md"))?;
+    let document = std::fs::File::open(repository().join("docs/reference/servers.md"))?;
     document.lock()?;
     let (text, start) = (std::io::read_to_string(&document)?, format!("| {server} |"));
     assert!(text.contains(&start), "{row}");
     is_current(
-        "docs/servers.md",
+        "docs/reference/servers.md",
         &text.split_inclusive('\n').map(|line| if line.starts_with(&start) { &row } else { line }).collect::<String>(),
     );
     Ok(())

@@ -2,10 +2,10 @@
 
 use serde_json::{Value, json};
 use uuid::Uuid;
-use waybill::job::evidence::{Acknowledged, Answer, AuxiliaryPut, Evidence, Receipt};
-use waybill::job::status::{FailureReason, Role};
-use waybill::policy::{DestinationFacts, DestinationRules, Facts, Load, State};
-use waybill::store::{self, DeliveryOutcome, Finish, Release};
+use waybill_rules::job::evidence::{Acknowledged, Answer, AuxiliaryPut, Evidence, Receipt};
+use waybill_rules::job::status::{FailureReason, Role};
+use waybill_rules::policy::{DestinationFacts, DestinationRules, Facts, Load, State};
+use waybill_store::{self as store, DeliveryOutcome, Finish, Release};
 
 use crate::stage::{Attempt, Ended, Stage};
 
@@ -106,11 +106,11 @@ fn rejection(tenant: Uuid) -> anyhow::Result<Value> {
             keys: None,
             load: Load::default(),
         }),
-        clock: waybill::policy::Clock { day: waybill::policy::Weekday::Monday, second: 0 },
+        clock: waybill_rules::policy::Clock { day: waybill_rules::policy::Weekday::Monday, second: 0 },
         jitter: 0,
     };
-    match waybill::policy::evaluate(&facts) {
-        waybill::policy::Decision::Reject(rejection) => Ok(serde_json::to_value(rejection)?),
+    match waybill_rules::policy::evaluate(&facts) {
+        waybill_rules::policy::Decision::Reject(rejection) => Ok(serde_json::to_value(rejection)?),
         other => anyhow::bail!("{other:?}"),
     }
 }

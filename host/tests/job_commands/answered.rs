@@ -2,10 +2,10 @@
 
 use serde_json::{Value, json};
 use uuid::Uuid;
-use waybill::job::evidence::{Acknowledged, Evidence, Receipt};
-use waybill::job::facts::{Entry, Found, Listing, Sha256};
-use waybill::job::status::{FailureReason, Role};
-use waybill::store::{self, DeliveryOutcome};
+use waybill_rules::job::evidence::{Acknowledged, Evidence, Receipt};
+use waybill_rules::job::facts::{Entry, Found, Listing, Sha256};
+use waybill_rules::job::status::{FailureReason, Role};
+use waybill_store::{self as store, DeliveryOutcome};
 
 use crate::stage::{Attempt, Ended, Stage};
 

@@ -6,8 +6,8 @@ use std::process::{Child, Command, Stdio};
 
 use anyhow::Context as _;
 use uuid::Uuid;
-use waybill::job::status::Status;
-use waybill::store::{self, Creation, NewJob};
+use waybill_rules::job::status::Status;
+use waybill_store::{self as store, Creation, NewJob};
 use waybill_tests::house::{DESTINATION, TENANT, plugins};
 use waybill_tests::object_store::{ACCESS_KEY, SECRET_KEY};
 use waybill_tests::sftp_server::Behaviour;

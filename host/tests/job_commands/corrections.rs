@@ -1,7 +1,7 @@
 //! `waybill job correct`.
 
-use waybill::job::status::FailureReason;
-use waybill::store::{self, DeliveryOutcome};
+use waybill_rules::job::status::FailureReason;
+use waybill_store::{self as store, DeliveryOutcome};
 
 use crate::stage::Stage;
 

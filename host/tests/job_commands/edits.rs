@@ -1,8 +1,8 @@
 //! `waybill job edit`.
 
 use uuid::Uuid;
-use waybill::job::status::FailureReason;
-use waybill::store::{self, DeliveryOutcome};
+use waybill_rules::job::status::FailureReason;
+use waybill_store::{self as store, DeliveryOutcome};
 
 use crate::stage::Stage;
 

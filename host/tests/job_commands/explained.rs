@@ -1,7 +1,7 @@
 //! `waybill job explain`: the whole story, what may be said, what can be done.
 
-use waybill::job::status::{FailureReason, Role};
-use waybill::store::DeliveryOutcome;
+use waybill_rules::job::status::{FailureReason, Role};
+use waybill_store::DeliveryOutcome;
 
 use crate::stage::Stage;
 

@@ -6,10 +6,10 @@ use std::time::Duration;
 use anyhow::Context as _;
 use serde_json::Value;
 use uuid::Uuid;
-use waybill::job::evidence::{Evidence, Receipt};
-use waybill::job::facts::{Found, Listing};
-use waybill::job::status::{FailureReason, Role};
-use waybill::store::{self, DeliveryOutcome, DueLook, NextLook};
+use waybill_rules::job::evidence::{Evidence, Receipt};
+use waybill_rules::job::facts::{Found, Listing};
+use waybill_rules::job::status::{FailureReason, Role};
+use waybill_store::{self as store, DeliveryOutcome, DueLook, NextLook};
 use waybill_tests::wait;
 
 use crate::stage::{Attempt, Stage};

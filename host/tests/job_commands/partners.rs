@@ -5,7 +5,7 @@ use std::process::{Command, Output};
 
 use anyhow::Context as _;
 use serde_json::Value;
-use waybill::job::status::Status;
+use waybill_rules::job::status::Status;
 use waybill_tests::house::{DESTINATION, TENANT};
 use waybill_tests::object_store::{ACCESS_KEY, Manners, SECRET_KEY};
 use waybill_tests::sftp_server::{Behaviour, HardLink, RenameOver};

@@ -1,7 +1,7 @@
 //! `waybill job reconcile`.
 
 use uuid::Uuid;
-use waybill::job::status::Role;
+use waybill_rules::job::status::Role;
 
 use crate::stage::Stage;
 

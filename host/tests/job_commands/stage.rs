@@ -6,12 +6,12 @@ use std::time::Duration;
 use anyhow::{Context as _, bail};
 use serde_json::{Value, json};
 use uuid::Uuid;
-use waybill::job::evidence::PublishForm;
-use waybill::job::facts::{FileFacts, Sha256};
-use waybill::job::model::Digests;
-use waybill::job::status::Role;
-use waybill::store::take_over::{self, Resolution, Resolve, TakeOver};
-use waybill::store::{self, Authorization, Claim, Creation, Delivery, DeliveryOutcome, Finish, NewJob, Pool};
+use waybill_rules::job::evidence::PublishForm;
+use waybill_rules::job::facts::{FileFacts, Sha256};
+use waybill_rules::job::model::Digests;
+use waybill_rules::job::status::Role;
+use waybill_store::take_over::{self, Resolution, Resolve, TakeOver};
+use waybill_store::{self as store, Authorization, Claim, Creation, Delivery, DeliveryOutcome, Finish, NewJob, Pool};
 use waybill_tests::Database;
 
 pub struct Stage {

@@ -6,7 +6,7 @@ use std::process::Command;
 use anyhow::Context as _;
 use serde_json::Value;
 use uuid::Uuid;
-use waybill::store::DeliveryOutcome;
+use waybill_store::DeliveryOutcome;
 
 use crate::stage::Stage;
 

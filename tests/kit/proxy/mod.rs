@@ -19,9 +19,9 @@ use anyhow::Context;
 pub use orders::{Fault, Moment, Struck};
 use tokio::net::{UnixListener, UnixStream};
 use tokio_util::sync::CancellationToken;
-use waybill::embedded::postgres::{Address, SUPERUSER};
-use waybill::job::status::Role;
-use waybill::store::{ConnectOptions, Pool, connect};
+use waybill_embedded::postgres::{Address, SUPERUSER};
+use waybill_rules::job::status::Role;
+use waybill_store::{ConnectOptions, Pool, connect};
 
 use crate::{Database, wait};
 

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use anyhow::Context;
 use serde::Deserialize;
-use waybill::embedded::postgres::Address;
+use waybill_embedded::postgres::Address;
 
 use super::{Proxy, Rewrite};
 

@@ -1,7 +1,7 @@
 //! Data and settings that do not fit: the build fails with the reason, and the partner never hears of it.
 
 use sqlx::{AssertSqlSafe, Executor as _};
-use waybill::job::status::{FailureReason, Status};
+use waybill_rules::job::status::{FailureReason, Status};
 use waybill_tests::house::{PlannedQuery, TENANT};
 use waybill_tests::{Database, House, Plan, Reach, Sshd, wait};
 

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use sqlx::{AssertSqlSafe, Executor as _};
-use waybill::embedded::postgres::Address;
-use waybill::job::status::{FailureReason, Status};
-use waybill::store;
+use waybill_embedded::postgres::Address;
+use waybill_rules::job::status::{FailureReason, Status};
+use waybill_store as store;
 use waybill_tests::house::{DESTINATION, PlannedQuery, TENANT};
 use waybill_tests::{Database, House, Plan, Reach, Sshd};
 
@@ -42,7 +42,7 @@ async fn lse_08_a_tenants_database_that_is_away_costs_no_job_and_pauses_the_dest
     let directory = tempfile::Builder::new().prefix("waybill-crm-").tempdir()?;
     let there = tenants.address();
     let crm = Address { socket_directory: directory.path().join("crm"), port: there.port };
-    let url = crm.url(waybill::embedded::postgres::SUPERUSER, tenants.name());
+    let url = crm.url(waybill_embedded::postgres::SUPERUSER, tenants.name());
     let house = House::before(&Reach::openssh(&server)?, plan(url, SQL)).await?;
     let (_worker, _dispatcher) = (house.worker().await?, house.dispatcher().await?);
     let id = house.create().await?;

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use waybill::job::evidence::{Answer, Evidence};
-use waybill::job::facts::Found;
-use waybill::job::status::{EventKind, FailureReason, Status};
-use waybill::store;
+use waybill_rules::job::evidence::{Answer, Evidence};
+use waybill_rules::job::facts::Found;
+use waybill_rules::job::status::{EventKind, FailureReason, Status};
+use waybill_store as store;
 use waybill_tests::house::DESTINATION;
 use waybill_tests::{House, Plan, Reach, SmallDisk, Sshd, wait};
 

@@ -7,7 +7,7 @@ mod data;
 mod disks;
 mod start;
 
-use waybill::job::status::EventKind;
+use waybill_rules::job::status::EventKind;
 use waybill_tests::{House, wait};
 
 /// Why the job ended before anything was sent, as its event tells it.

@@ -1,10 +1,10 @@
 //! What a host needs to start and does not find.
 
 use tokio_util::sync::CancellationToken;
-use waybill::app::Host;
-use waybill::config::Config;
-use waybill::embedded::openssh::{self, OpenSsh};
-use waybill::embedded::postgres::{self, Postgres};
+use waybill_embedded::openssh::{self, OpenSsh};
+use waybill_embedded::postgres::{self, Postgres};
+use waybill_service::app::Host;
+use waybill_service::config::Config;
 use waybill_tests::Database;
 
 use super::assert_sentence;

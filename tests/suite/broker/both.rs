@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use uuid::Uuid;
-use waybill::job::status::Role;
 use waybill_broker::{Nats, Published, Publisher, Receiver, Wakeup, publisher_over, receiver_over};
+use waybill_rules::job::status::Role;
 use waybill_tests::nats::NatsServer;
 use waybill_tests::{failover, wait};
 

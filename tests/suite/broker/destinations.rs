@@ -3,10 +3,10 @@ use std::time::Duration;
 use anyhow::Context;
 use serde_json::json;
 use uuid::Uuid;
-use waybill::job::status::Role;
-use waybill::policy::growing_delay;
-use waybill::store::{
-    self, Authorization, FinishedCheck, JoinedDestination, Joining, NewJob, PAUSE_CAP, PAUSE_FIRST, Pausing,
+use waybill_rules::job::status::Role;
+use waybill_rules::policy::growing_delay;
+use waybill_store::{
+    self as store, Authorization, FinishedCheck, JoinedDestination, Joining, NewJob, PAUSE_CAP, PAUSE_FIRST, Pausing,
     PolicyFacts, Switch, Switched,
 };
 

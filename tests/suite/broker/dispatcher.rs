@@ -3,10 +3,10 @@ use std::time::Duration;
 use anyhow::Context;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
-use waybill::broker::{Published, Publisher};
-use waybill::job::status::Role;
-use waybill::store::{self, OutboxAnswer, Pool};
-use waybill::upkeep::{Dispatcher, DispatcherError, DispatcherSettings, Drained};
+use waybill_broker::{Published, Publisher};
+use waybill_rules::job::status::Role;
+use waybill_store::{self as store, OutboxAnswer, Pool};
+use waybill_upkeep::{Dispatcher, DispatcherError, DispatcherSettings, Drained};
 
 use super::{claim, pass_outbox};
 use crate::store::world::World;

@@ -6,11 +6,11 @@ use std::time::Duration;
 use tokio::sync::Barrier;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
-use waybill::broker::Published;
-use waybill::job::status::Role;
+use waybill_broker::Published;
 use waybill_outbox::{
     DispatcherError, DispatcherSettings, Drain, DrainPolicy, Emission, Emitter, MemoryStore, OutboxStore, PostgresStore,
 };
+use waybill_rules::job::status::Role;
 use waybill_store::{ClaimedEntry, OutboxAnswer, Setback, dead_letters};
 
 use crate::store::world::World;

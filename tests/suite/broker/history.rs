@@ -1,9 +1,9 @@
 use serde_json::json;
 use uuid::Uuid;
-use waybill::job::facts::{FileFacts, Sha256};
-use waybill::job::on_record::KeyHistory;
-use waybill::job::status::{FailureReason, Role};
-use waybill::store::{self, Authorization, Delivery, DeliveryOutcome, FinalPlace};
+use waybill_rules::job::facts::{FileFacts, Sha256};
+use waybill_rules::job::on_record::KeyHistory;
+use waybill_rules::job::status::{FailureReason, Role};
+use waybill_store::{self as store, Authorization, Delivery, DeliveryOutcome, FinalPlace};
 
 use crate::store::world::{Attempt, World};
 

@@ -11,9 +11,9 @@ mod postgres;
 use std::time::Duration;
 
 use uuid::Uuid;
-use waybill::broker::{Published, Publisher, Receiver};
-use waybill::job::status::Role;
-use waybill::store::{self, ClaimedEntry, Pool};
+use waybill_broker::{Published, Publisher, Receiver};
+use waybill_rules::job::status::Role;
+use waybill_store::{self as store, ClaimedEntry, Pool};
 
 use crate::store::world::World;
 

@@ -4,9 +4,9 @@ use std::time::Duration;
 use anyhow::Context;
 use serde_json::json;
 use uuid::Uuid;
-use waybill::broker::{Published, Wakeup};
-use waybill::job::status::Role;
-use waybill::store::NewJob;
+use waybill_broker::{Published, Wakeup};
+use waybill_rules::job::status::Role;
+use waybill_store::NewJob;
 use waybill_tests::wait;
 
 use super::{pass, publish, publisher, receiver};

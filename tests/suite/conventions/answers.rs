@@ -1,10 +1,10 @@
 //! Acknowledgments: accepted, refused, late, about another delivery, forged by ourselves, there before, too many.
 
-use waybill::job::evidence::Evidence;
-use waybill::job::status::Status;
-use waybill::upkeep::Looked;
+use waybill_rules::job::evidence::Evidence;
+use waybill_rules::job::status::Status;
 use waybill_tests::sftp_server::{Action, Fault};
 use waybill_tests::{Plan, SftpServer};
+use waybill_upkeep::Looked;
 
 use super::{Partner, completed, unknown};
 use crate::settled::agreed;

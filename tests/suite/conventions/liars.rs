@@ -1,10 +1,10 @@
 //! PLG-05: plugins that say what is not so, in real deliveries. What the host saw decides, and the difference is on record.
 
-use waybill::job::evidence::Evidence;
-use waybill::job::status::{FailureReason, Status};
-use waybill::upkeep::Looked;
+use waybill_rules::job::evidence::Evidence;
+use waybill_rules::job::status::{FailureReason, Status};
 use waybill_tests::Plan;
 use waybill_tests::sftp_server::{Action, Fault, When};
+use waybill_upkeep::Looked;
 
 use super::{Outcome, Partner, completed, not_delivered, unknown};
 use crate::settled::{ONE_STEP, agreed};

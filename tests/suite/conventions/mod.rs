@@ -11,14 +11,14 @@ mod liars;
 use std::sync::Arc;
 
 use uuid::Uuid;
-use waybill::job::evidence::{Evidence, Receipt};
-use waybill::job::model::Job;
-use waybill::job::status::{EventKind, FailureReason, Status};
-use waybill::store::{self, NewJob, NewReplacement};
-use waybill::upkeep::Looked;
+use waybill_rules::job::evidence::{Evidence, Receipt};
+use waybill_rules::job::model::Job;
+use waybill_rules::job::status::{EventKind, FailureReason, Status};
+use waybill_store::{self as store, NewJob, NewReplacement};
 use waybill_tests::house::{Running, TENANT};
 use waybill_tests::sftp_server::{Action, Behaviour, HardLink, When};
 use waybill_tests::{House, Plan, Reach, SftpServer};
+use waybill_upkeep::Looked;
 
 /// A partner and those who deliver to it.
 struct Partner {

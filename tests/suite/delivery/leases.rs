@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use sqlx::Row as _;
 use uuid::Uuid;
-use waybill::job::status::{EventKind, Role, Status};
-use waybill::store::take_over::{self, Resolution, Resolve, TakeOver};
-use waybill::store::{self, Write};
+use waybill_rules::job::status::{EventKind, Role, Status};
+use waybill_store::take_over::{self, Resolution, Resolve, TakeOver};
+use waybill_store::{self as store, Write};
 use waybill_tests::sftp_server::{Action, Behaviour, When};
 use waybill_tests::{House, Operation, Plan, Reach, SftpServer, Sshd, wait};
 

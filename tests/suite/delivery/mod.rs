@@ -13,9 +13,9 @@ mod whole;
 use std::time::Duration;
 
 use sqlx::{Connection as _, PgConnection, PgPool};
-use waybill::job::evidence::Evidence;
-use waybill::job::status::EventKind;
-use waybill::store::AttemptEvent;
+use waybill_rules::job::evidence::Evidence;
+use waybill_rules::job::status::EventKind;
+use waybill_store::AttemptEvent;
 use waybill_tests::wait;
 
 /// The kinds of a job's events, in order, without the evidence.

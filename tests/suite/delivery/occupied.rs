@@ -1,6 +1,6 @@
 //! Final names that are taken: before the attempt, and at the last moment.
 
-use waybill::job::status::{EventKind, FailureReason, Status};
+use waybill_rules::job::status::{EventKind, FailureReason, Status};
 use waybill_tests::sftp_server::{Action, Behaviour, Fault, When};
 use waybill_tests::{House, Plan, Reach, SftpServer, Sshd};
 

@@ -1,8 +1,8 @@
 //! Policy and cutoff 1, seen from outside the worker.
 
 use uuid::Uuid;
-use waybill::job::status::{EventKind, FailureReason, Role, Status};
-use waybill::store::{self, Claim, Edit, NewJob, NewReplacement, TermsEdit, Write};
+use waybill_rules::job::status::{EventKind, FailureReason, Role, Status};
+use waybill_store::{self as store, Claim, Edit, NewJob, NewReplacement, TermsEdit, Write};
 use waybill_tests::house::{DESTINATION, TENANT};
 use waybill_tests::{House, Plan, Reach, Sshd, wait};
 

@@ -1,8 +1,8 @@
 //! A server is checked once, and again when it is another server; what contradicts the contract holds the destination.
 
-use waybill::job::evidence::{Evidence, PublishForm};
-use waybill::job::status::{EventKind, Status};
-use waybill::store;
+use waybill_rules::job::evidence::{Evidence, PublishForm};
+use waybill_rules::job::status::{EventKind, Status};
+use waybill_store as store;
 use waybill_tests::house::{DESTINATION, TENANT};
 use waybill_tests::sftp_server::{Action, Behaviour, Fault, HardLink, RenameOver, When};
 use waybill_tests::{House, Plan, Reach, SftpServer, wait};

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use uuid::Uuid;
-use waybill::job::status::{EventKind, FailureReason, Status};
-use waybill::store::{self, Cancellation};
+use waybill_rules::job::status::{EventKind, FailureReason, Status};
+use waybill_store::{self as store, Cancellation};
 use waybill_tests::house::{DESTINATION, TENANT};
 use waybill_tests::sftp_server::{Action, Behaviour, Fault, When};
 use waybill_tests::{House, Plan, Reach, SftpServer, Sshd, wait};

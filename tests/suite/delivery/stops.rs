@@ -1,7 +1,7 @@
 //! Stop requests against running attempts.
 
-use waybill::job::status::{CancellationOutcome, EventKind, Status};
-use waybill::store::Cancellation;
+use waybill_rules::job::status::{CancellationOutcome, EventKind, Status};
+use waybill_store::Cancellation;
 use waybill_tests::house::PlannedQuery;
 use waybill_tests::sftp_server::{Action, Behaviour, When};
 use waybill_tests::{Database, House, Plan, Reach, SftpServer, Sshd, wait};

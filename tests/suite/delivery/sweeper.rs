@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use waybill::job::status::{Role, Status};
-use waybill::upkeep::Sweeper;
+use waybill_rules::job::status::{Role, Status};
 use waybill_tests::{House, Plan, Reach, Sshd};
+use waybill_upkeep::Sweeper;
 
 #[tokio::test]
 async fn swp_01_a_job_whose_only_wake_up_was_lost_is_delivered() -> anyhow::Result<()> {

@@ -1,8 +1,8 @@
 //! A job from its creation to Completed.
 
-use waybill::job::evidence::{Answer, Evidence, PublishForm};
-use waybill::job::facts::Found;
-use waybill::job::status::{EventKind, Status};
+use waybill_rules::job::evidence::{Answer, Evidence, PublishForm};
+use waybill_rules::job::facts::Found;
+use waybill_rules::job::status::{EventKind, Status};
 use waybill_tests::{House, Operation, Plan, Reach, Sshd};
 
 use super::{evidence, kinds};

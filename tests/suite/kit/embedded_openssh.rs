@@ -1,4 +1,4 @@
-use waybill::embedded::openssh::{OpenSsh, OpenSshError, Settings};
+use waybill_embedded::openssh::{OpenSsh, OpenSshError, Settings};
 
 fn settings(directory: &tempfile::TempDir, port: Option<u16>) -> Settings {
     Settings { directory: directory.path().join("server"), files: directory.path().join("files"), port }

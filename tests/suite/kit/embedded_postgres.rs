@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use sqlx::postgres::{PgConnectOptions, PgConnection};
 use sqlx::{ConnectOptions, Connection, Executor};
-use waybill::embedded::postgres::{Address, Durability, Postgres, PostgresError, SUPERUSER, Settings, running};
+use waybill_embedded::postgres::{Address, Durability, Postgres, PostgresError, SUPERUSER, Settings, running};
 
 fn settings(directory: &tempfile::TempDir) -> Settings {
     Settings { durability: Durability::None, ..Settings::new(directory.path()) }

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
-use waybill::plugin::{Bundle, CallError, OpenQuery};
-use waybill::source::{Column, Rows, SourceError, Value};
+use waybill_plugin::{Bundle, CallError, OpenQuery};
+use waybill_source::{Column, Rows, SourceError, Value};
 
 use super::LANGUAGES;
 use crate::plugin::fixture::{Partners, destination};

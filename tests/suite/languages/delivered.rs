@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use data_encoding::HEXLOWER;
 use sha2::{Digest as _, Sha256};
 use sqlx::AssertSqlSafe;
-use waybill::job::status::Status;
-use waybill::remote::simulated::Behaviour;
-use waybill::store::NewJob;
+use waybill_rules::job::status::Status;
+use waybill_simulated::Behaviour;
+use waybill_store::NewJob;
 use waybill_tests::house::{PlannedQuery, TENANT};
 use waybill_tests::{Database, House, Plan, Reach, SftpServer};
 

@@ -1,8 +1,8 @@
 //! A partner who takes one file name week after week and has agreed to its being replaced, in each language.
 
-use waybill::job::evidence::{Evidence, PublishForm};
-use waybill::job::status::{FailureReason, Status};
-use waybill::remote::simulated::Behaviour;
+use waybill_rules::job::evidence::{Evidence, PublishForm};
+use waybill_rules::job::status::{FailureReason, Status};
+use waybill_simulated::Behaviour;
 use waybill_tests::house::TENANT;
 use waybill_tests::{House, Plan, Reach, SftpServer};
 

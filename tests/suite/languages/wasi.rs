@@ -1,6 +1,6 @@
 //! What the host answers a runtime that imports WASI, seen from a Python plugin that reaches for what it does not have.
 
-use waybill::plugin::CallError;
+use waybill_plugin::CallError;
 
 use crate::plugin::fixture::{Partners, Table, destination};
 

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use uuid::Uuid;
-use waybill::job::status::Status;
+use waybill_rules::job::status::Status;
 use waybill_tests::proxy::{Fault, Moment};
 use waybill_tests::{House, wait};
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use waybill::job::status::{EventKind, Status};
+use waybill_rules::job::status::{EventKind, Status};
 use waybill_tests::proxy::{Fault, Moment};
 use waybill_tests::sftp_server::Gate;
 use waybill_tests::{House, Plan, Proxy, Reach, Sshd};

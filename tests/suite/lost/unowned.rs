@@ -2,7 +2,7 @@
 //! all, and writes nothing to the row.
 
 use uuid::Uuid;
-use waybill::job::status::{EventKind, Status};
+use waybill_rules::job::status::{EventKind, Status};
 use waybill_tests::House;
 use waybill_tests::proxy::{Fault, Moment};
 use waybill_tests::sftp_server::Gate;

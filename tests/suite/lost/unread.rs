@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use waybill::job::evidence::{Answer, Evidence};
-use waybill::job::status::{EventKind, Status};
-use waybill::upkeep::Looked;
+use waybill_rules::job::evidence::{Answer, Evidence};
+use waybill_rules::job::status::{EventKind, Status};
 use waybill_tests::proxy::{Fault, Moment};
 use waybill_tests::sftp_server::{self, Action, When};
 use waybill_tests::{House, Plan};
+use waybill_upkeep::Looked;
 
 use super::{DELIVERED, OnTheLine};
 use crate::delivery::{evidence, kinds};

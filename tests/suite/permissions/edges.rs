@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use sqlx::{AssertSqlSafe, Connection, PgConnection};
 use uuid::Uuid;
-use waybill::job::status::{EDGES, EVENT_KINDS, EventKind, Role, Status};
+use waybill_rules::job::status::{EDGES, EVENT_KINDS, EventKind, Role, Status};
 
 use crate::store::world::World;
 
@@ -131,8 +131,8 @@ async fn prm_02_every_role_records_only_its_kinds_of_event() -> anyhow::Result<(
 
 #[tokio::test]
 async fn cor_02_a_correction_is_refused_for_every_role_but_the_correctors() -> anyhow::Result<()> {
-    use waybill::job::status::FailureReason;
-    use waybill::store::DeliveryOutcome;
+    use waybill_rules::job::status::FailureReason;
+    use waybill_store::DeliveryOutcome;
     let world = World::new().await?;
     let completed = world.ended(DeliveryOutcome::Completed).await?.job;
     let failed = world.ended(DeliveryOutcome::Failed(FailureReason::NotDelivered)).await?.job;

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Context;
 use sqlx::{AssertSqlSafe, Connection, PgConnection};
-use waybill::job::status::Role;
+use waybill_rules::job::status::Role;
 
 use crate::store::world::World;
 
@@ -325,7 +325,7 @@ async fn prm_01_no_login_creates_anything() -> anyhow::Result<()> {
 #[tokio::test]
 async fn prm_02_a_temporary_table_does_not_stand_in_for_the_list_of_edges() -> anyhow::Result<()> {
     let world = World::new().await?;
-    let job = world.ended(waybill::store::DeliveryOutcome::OutcomeUnknown).await?.job;
+    let job = world.ended(waybill_store::DeliveryOutcome::OutcomeUnknown).await?.job;
     let mut connection = world.login(Worker).await?;
     let tried = sqlx::raw_sql(AssertSqlSafe(format!(
         "CREATE TEMPORARY TABLE allowed_transitions (role text, from_status text, to_status text);

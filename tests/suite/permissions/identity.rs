@@ -2,7 +2,7 @@
 //! know no exception for them, so every column is granted here first.
 
 use sqlx::AssertSqlSafe;
-use waybill::job::status::Role;
+use waybill_rules::job::status::Role;
 
 use crate::store::world::World;
 
@@ -15,7 +15,7 @@ async fn with_every_column() -> anyhow::Result<World> {
 
 #[tokio::test]
 async fn prm_03_the_identity_of_a_job_never_changes_for_any_role() -> anyhow::Result<()> {
-    use waybill::store::DeliveryOutcome;
+    use waybill_store::DeliveryOutcome;
     let world = with_every_column().await?;
     let (queued, running) = (world.queued().await?, world.running().await?.job);
     let unknown = world.ended(DeliveryOutcome::OutcomeUnknown).await?.job;

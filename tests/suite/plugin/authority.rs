@@ -8,13 +8,13 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use serde_json::json;
 use tokio_util::sync::CancellationToken;
-use waybill::job::evidence::{Answer, PublishForm};
-use waybill::job::facts::{FileFacts, Found};
-use waybill::plugin::{Built, Bundle, CallError, Destination, OpenQuery, Reported};
-use waybill::remote::{
+use waybill_plugin::{Built, Bundle, CallError, Destination, OpenQuery, Reported};
+use waybill_remote::{
     Fence, FenceRefused, Journal, Licence, Names, Reader, Sending, Session, SessionLimits, Writer, WriterParts,
 };
-use waybill::source::{Column, Rows, SourceError, Value};
+use waybill_rules::job::evidence::{Answer, PublishForm};
+use waybill_rules::job::facts::{FileFacts, Found};
+use waybill_source::{Column, Rows, SourceError, Value};
 use waybill_tests::sftp_server::{Action, Behaviour, Fault, SftpServer, When};
 use waybill_tests::ssh;
 
@@ -145,7 +145,7 @@ async fn plg_04_naming_listing_and_observing_write_nothing_and_reach_only_declar
     rehearsal.server.put("somebody-elses.csv", "not ours")?;
     let session = rehearsal.session().await?;
     let stop = CancellationToken::new();
-    let expected = FileFacts { name: FINAL.to_owned(), bytes: 1, sha256: waybill::job::facts::Sha256([1; 32]) };
+    let expected = FileFacts { name: FINAL.to_owned(), bytes: 1, sha256: waybill_rules::job::facts::Sha256([1; 32]) };
     for behaviour in ["well", "read-outside", "lie-receipt", "lie-acknowledgment", "flood-report"] {
         let destination = rehearsal.destination(&[("behaviour", behaviour)]);
         let job = job(&destination);
@@ -324,7 +324,7 @@ async fn del_10_a_plugin_is_told_the_names_of_the_files_beside_its_own() -> anyh
     assert_eq!(put, told, "in the manifest's order");
 
     let destination = rehearsal.destination(&[("behaviour", "tell-auxiliary")]);
-    let expected = FileFacts { name: FINAL.to_owned(), bytes: 1, sha256: waybill::job::facts::Sha256([1; 32]) };
+    let expected = FileFacts { name: FINAL.to_owned(), bytes: 1, sha256: waybill_rules::job::facts::Sha256([1; 32]) };
     let session = rehearsal.session().await?;
     let reader = rehearsal.reader(&session, &destination)?;
     let reported = rehearsal.bundle.observe(&destination, &job(&destination), &expected, None, reader).await?;

@@ -9,9 +9,9 @@ use std::time::{Duration, Instant};
 use sqlx::{AssertSqlSafe, Executor as _};
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
-use waybill::plugin::{CallError, FailureKind, LimitKind};
-use waybill::source::Database::Url;
-use waybill::source::{Queries, Query};
+use waybill_plugin::{CallError, FailureKind, LimitKind};
+use waybill_source::Database::Url;
+use waybill_source::{Queries, Query};
 use waybill_tests::{Database, wait};
 
 use super::fixture::{Away, Partners, Silent, Table, destination, expected};

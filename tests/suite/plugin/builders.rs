@@ -7,9 +7,9 @@ use futures::future::BoxFuture;
 use time::OffsetDateTime;
 use time::macros::datetime;
 use tokio_util::sync::CancellationToken;
-use waybill::job::model::ClaimedJob;
-use waybill::plugin::{Bundle, CallError, OpenQuery};
-use waybill::source::{Column, Rows, SourceError, Value};
+use waybill_plugin::{Bundle, CallError, OpenQuery};
+use waybill_rules::job::model::ClaimedJob;
+use waybill_source::{Column, Rows, SourceError, Value};
 
 use super::fixture::{Partners, Table, destination, job};
 use super::gpg::Gpg;

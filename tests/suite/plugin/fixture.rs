@@ -7,10 +7,10 @@ use anyhow::Context;
 use futures::future::BoxFuture;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
-use waybill::job::model::ClaimedJob;
-use waybill::plugin::{Built, Bundle, CallError, Destination, OpenQuery, PluginSettings, Plugins};
-use waybill::source::{Column, Rows, SourceError, Value};
-use waybill::spool::Spool;
+use waybill_plugin::{Built, Bundle, CallError, Destination, OpenQuery, PluginSettings, Plugins};
+use waybill_rules::job::model::ClaimedJob;
+use waybill_source::{Column, Rows, SourceError, Value};
+use waybill_spool::Spool;
 
 /// The bytes of a built guest.
 pub fn guest(name: &str) -> Vec<u8> {

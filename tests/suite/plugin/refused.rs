@@ -3,11 +3,11 @@
 use std::path::Path;
 
 use anyhow::Context as _;
-use waybill::job::status::Role;
-use waybill::plugin::{Limits, PluginSettings, Plugins, Registry};
-use waybill::upkeep::{Registered, Registrar};
+use waybill_plugin::{Limits, PluginSettings, Plugins, Registry};
+use waybill_rules::job::status::Role;
 use waybill_tests::Database;
 use waybill_tests::house::{compiled, compiling};
+use waybill_upkeep::{Registered, Registrar};
 
 use super::fixture::{HOST_KEY, Partners, destination_of, guest, manifest};
 

@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use tokio_util::sync::CancellationToken;
-use waybill::job::remedy::Remedy;
-use waybill::plugin::{CallError, OpenQuery};
-use waybill::source::{Column, Rows, SourceError, Value};
-use waybill::spool::Spool;
+use waybill_plugin::{CallError, OpenQuery};
+use waybill_rules::job::remedy::Remedy;
+use waybill_source::{Column, Rows, SourceError, Value};
+use waybill_spool::Spool;
 use waybill_tests::SmallDisk;
 
 use super::fixture::{Away, Broken, Partners, destination, job};

@@ -7,14 +7,14 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use uuid::Uuid;
-use waybill::app::Host;
-use waybill::config::Config;
-use waybill::job::status::{Role, Status};
-use waybill::plugin::{PluginSettings, Plugins, Registry};
-use waybill::store::{self, NewJob};
-use waybill::upkeep::{Registered, Registrar};
+use waybill_plugin::{PluginSettings, Plugins, Registry};
+use waybill_rules::job::status::{Role, Status};
+use waybill_service::app::Host;
+use waybill_service::config::Config;
+use waybill_store::{self as store, NewJob};
 use waybill_tests::house::{DESTINATION, plugins};
 use waybill_tests::{House, Sshd, wait};
+use waybill_upkeep::{Registered, Registrar};
 
 use super::fixture::guest;
 use super::reload::{acme, added, copy, edit, house, removed, replaced, settled};

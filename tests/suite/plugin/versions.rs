@@ -1,14 +1,14 @@
 //! Two versions of the contract side by side: a bundle that was built for an earlier one goes on delivering, and its two
 //! components need not be of the same one.
 
-use waybill::job::evidence::{Evidence, Receipt};
-use waybill::job::status::Status;
-use waybill::remote::simulated::Behaviour;
-use waybill::store::NewJob;
-use waybill::upkeep::Looked;
+use waybill_rules::job::evidence::{Evidence, Receipt};
+use waybill_rules::job::status::Status;
+use waybill_simulated::Behaviour;
+use waybill_store::NewJob;
 use waybill_tests::house::PlannedQuery;
 use waybill_tests::sftp_server::{Action, When};
 use waybill_tests::{Database, House, Plan, Reach, SftpServer, wait};
+use waybill_upkeep::Looked;
 
 use super::fixture::guest;
 use crate::settled::{COMPLETED, ONE_STEP, Silent, agreed, renames};

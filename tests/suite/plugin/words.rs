@@ -1,8 +1,8 @@
 //! PLG-08: a guest's words are kept without the values that it was handed, however it says them.
 
 use futures::future::BoxFuture;
-use waybill::plugin::{CallError, OpenQuery};
-use waybill::source::{Column, Rows, SourceError, Value};
+use waybill_plugin::{CallError, OpenQuery};
+use waybill_source::{Column, Rows, SourceError, Value};
 
 use super::fixture::{Partners, destination};
 

@@ -7,13 +7,13 @@ use anyhow::{Context, bail};
 use serde_json::json;
 use sqlx::Executor;
 use uuid::Uuid;
-use waybill::job::evidence::{Evidence, Receipt};
-use waybill::job::facts::Sha256;
-use waybill::job::status::{EventKind, FailureReason, Role};
-use waybill::store::take_over::{self, Resolution, Resolve, TakeOver};
-use waybill::store::{
-    self, Authorization, Case, Conclusion, Corrected, Correction, Decision, DeliveryOutcome, Ground, NewReplacement,
-    Pool, Reconciliation, ReconciliationByHand, StoreError, Write,
+use waybill_rules::job::evidence::{Evidence, Receipt};
+use waybill_rules::job::facts::Sha256;
+use waybill_rules::job::status::{EventKind, FailureReason, Role};
+use waybill_store::take_over::{self, Resolution, Resolve, TakeOver};
+use waybill_store::{
+    self as store, Authorization, Case, Conclusion, Corrected, Correction, Decision, DeliveryOutcome, Ground,
+    NewReplacement, Pool, Reconciliation, ReconciliationByHand, StoreError, Write,
 };
 
 use crate::store::world::{Attempt, Held, MAX_ATTEMPTS, World};

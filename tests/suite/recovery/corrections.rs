@@ -1,9 +1,9 @@
 use anyhow::Context;
 use uuid::Uuid;
-use waybill::job::facts::Sha256;
-use waybill::job::status::{EventKind, FailureReason, Role, Status};
-use waybill::store::{
-    self, Authorization, Case, Conclusion, Corrected, Correction, CorrectionRefused, DeliveryOutcome,
+use waybill_rules::job::facts::Sha256;
+use waybill_rules::job::status::{EventKind, FailureReason, Role, Status};
+use waybill_store::{
+    self as store, Authorization, Case, Conclusion, Corrected, Correction, CorrectionRefused, DeliveryOutcome,
 };
 
 use super::actors::{Actors, NOT_DELIVERED};

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use anyhow::Context;
 use uuid::Uuid;
-use waybill::job::facts::Sha256;
-use waybill::store::take_over::Resolution;
-use waybill::store::{self, Conclusion, Fencing};
+use waybill_rules::job::facts::Sha256;
+use waybill_store::take_over::Resolution;
+use waybill_store::{self as store, Conclusion, Fencing};
 
 use super::actors::Actors;
 use crate::store::world::Attempt;

@@ -2,9 +2,9 @@ use std::time::Duration;
 
 use serde_json::json;
 use uuid::Uuid;
-use waybill::job::facts::Sha256;
-use waybill::job::status::{EventKind, FailureReason, Role, Status};
-use waybill::store::{self, Conclusion, Ground, Reconciliation, ReconciliationByHand, Write};
+use waybill_rules::job::facts::Sha256;
+use waybill_rules::job::status::{EventKind, FailureReason, Role, Status};
+use waybill_store::{self as store, Conclusion, Ground, Reconciliation, ReconciliationByHand, Write};
 
 use super::actors::{Actors, NOT_DELIVERED, reconciliation};
 use crate::store::world::Attempt;

@@ -1,10 +1,11 @@
 use anyhow::Context;
 use serde_json::json;
 use uuid::Uuid;
-use waybill::job::facts::Sha256;
-use waybill::job::status::{EventKind, FailureReason, Role, Status};
-use waybill::store::{
-    self, Authorization, Case, Corrected, DeliveryOutcome, NewReplacement, Release, ReplacementRefused, TermsEdit,
+use waybill_rules::job::facts::Sha256;
+use waybill_rules::job::status::{EventKind, FailureReason, Role, Status};
+use waybill_store::{
+    self as store, Authorization, Case, Corrected, DeliveryOutcome, NewReplacement, Release, ReplacementRefused,
+    TermsEdit,
 };
 
 use super::actors::{Actors, NOT_DELIVERED};

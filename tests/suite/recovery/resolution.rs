@@ -1,9 +1,9 @@
 use std::time::Duration;
 
-use waybill::job::facts::Sha256;
-use waybill::job::status::{EventKind, FailureReason, Role, Status};
-use waybill::store::take_over::{self, Resolution, Resolve};
-use waybill::store::{self, Case, Conclusion, Ground, Write};
+use waybill_rules::job::facts::Sha256;
+use waybill_rules::job::status::{EventKind, FailureReason, Role, Status};
+use waybill_store::take_over::{self, Resolution, Resolve};
+use waybill_store::{self as store, Case, Conclusion, Ground, Write};
 
 use super::actors::{self, Actors, COMPLETED, resolving};
 
@@ -131,7 +131,9 @@ async fn fen_02_a_takeover_waits_for_an_open_fence_and_never_becomes_not_deliver
     let held = actors.hold(Role::Worker, of, EventKind::PublishIntended).await?;
     let intended = tokio::spawn({
         let pool = actors.worker.clone();
-        async move { store::intend_publish(&pool, of.job, of.attempt, waybill::job::evidence::PublishForm::Rename).await }
+        async move {
+            store::intend_publish(&pool, of.job, of.attempt, waybill_rules::job::evidence::PublishForm::Rename).await
+        }
     });
     let intending = actors.blocked_by(held.pid).await?;
     let taken = tokio::spawn({
@@ -163,7 +165,9 @@ async fn fen_01_fen_02_a_fence_waits_for_an_open_takeover_and_gives_no_leave() -
     let taking = actors.blocked_by(held.pid).await?;
     let intended = tokio::spawn({
         let pool = actors.worker.clone();
-        async move { store::intend_publish(&pool, of.job, of.attempt, waybill::job::evidence::PublishForm::Rename).await }
+        async move {
+            store::intend_publish(&pool, of.job, of.attempt, waybill_rules::job::evidence::PublishForm::Rename).await
+        }
     });
     actors.blocked_by(taking).await?;
     held.roll_back().await?;

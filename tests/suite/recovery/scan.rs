@@ -1,5 +1,5 @@
-use waybill::job::status::Role;
-use waybill::store::{self, Case, DeliveryOutcome, Expired, Standing};
+use waybill_rules::job::status::Role;
+use waybill_store::{self as store, Case, DeliveryOutcome, Expired, Standing};
 
 use super::actors::{Actors, CASES};
 use crate::store::world::MAX_ATTEMPTS;

@@ -1,8 +1,8 @@
 use std::time::Duration;
 
 use uuid::Uuid;
-use waybill::job::status::{Role, Status};
-use waybill::store::{self, Swept};
+use waybill_rules::job::status::{Role, Status};
+use waybill_store::{self as store, Swept};
 
 use super::actors::Actors;
 use crate::store::world::World;

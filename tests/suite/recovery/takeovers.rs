@@ -1,8 +1,8 @@
 use anyhow::Context;
 use uuid::Uuid;
-use waybill::job::status::{EventKind, FailureReason, Role, Status};
-use waybill::store::take_over::{self, TakeOver};
-use waybill::store::{self, Authorization, Case, Write};
+use waybill_rules::job::status::{EventKind, FailureReason, Role, Status};
+use waybill_store::take_over::{self, TakeOver};
+use waybill_store::{self as store, Authorization, Case, Write};
 
 use super::actors::{self, Actors, CASES, kind};
 use crate::store::world::{Attempt, LEASE, MAX_ATTEMPTS, World};

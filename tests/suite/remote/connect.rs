@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use uuid::Uuid;
-use waybill::remote::{ConnectError, Endpoint, SecretRef, Session, SessionLimits, Sessions, SftpEndpoint};
+use waybill_remote::{ConnectError, Endpoint, SecretRef, Session, SessionLimits, Sessions, SftpEndpoint};
 use waybill_tests::Sshd;
 use waybill_tests::sftp_server::{Action, Behaviour, Fault, When};
 

@@ -8,8 +8,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use proptest::prelude::*;
 use proptest::test_runner::{Config, RngAlgorithm, TestRng, TestRunner};
 use tempfile::TempDir;
-use waybill::job::evidence::PublishForm;
-use waybill::remote::{RemoteError, Session, Writer};
+use waybill_remote::{RemoteError, Session, Writer};
+use waybill_rules::job::evidence::PublishForm;
 use waybill_tests::Sshd;
 use waybill_tests::operations::Operation;
 

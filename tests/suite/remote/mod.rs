@@ -16,14 +16,14 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use tempfile::TempDir;
 use tokio_util::sync::CancellationToken;
-use waybill::job::contract::{Auxiliary, Contract};
-use waybill::job::evidence::{Answer, PublishForm};
-use waybill::job::names::NamePattern;
-use waybill::remote::{
+use waybill_remote::{
     Endpoint, Fence, FenceRefused, Journal, Licence, Names, SecretRef, Session, SessionLimits, SftpEndpoint, Writer,
     WriterParts,
 };
-use waybill::spool::{Spool, SpoolFile};
+use waybill_rules::job::contract::{Auxiliary, Contract};
+use waybill_rules::job::evidence::{Answer, PublishForm};
+use waybill_rules::job::names::NamePattern;
+use waybill_spool::{Spool, SpoolFile};
 use waybill_tests::sftp_server::Behaviour;
 use waybill_tests::{SftpServer, Sshd, ssh};
 

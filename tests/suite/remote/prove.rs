@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 
 use tokio_util::sync::CancellationToken;
-use waybill::job::contract::Contract;
-use waybill::job::evidence::PublishForm;
-use waybill::job::names::NamePattern;
-use waybill::remote::{Proof, RemoteError, ScratchNames, Session, check, choose_form, prove};
+use waybill_remote::{Proof, RemoteError, ScratchNames, Session, check, choose_form, prove};
+use waybill_rules::job::contract::Contract;
+use waybill_rules::job::evidence::PublishForm;
+use waybill_rules::job::names::NamePattern;
 use waybill_tests::Sshd;
 use waybill_tests::sftp_server::{Action, Behaviour, HardLink, RenameOver, RenameSteps, When};
 

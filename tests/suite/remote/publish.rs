@@ -5,11 +5,11 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use tokio_util::sync::CancellationToken;
-use waybill::job::contract::{Acknowledgment, Contract};
-use waybill::job::evidence::{Answer, PublishForm};
-use waybill::job::facts::Found;
-use waybill::job::names::NamePattern;
-use waybill::remote::{Names, Reader, RemoteError, Sent};
+use waybill_remote::{Names, Reader, RemoteError, Sent};
+use waybill_rules::job::contract::{Acknowledgment, Contract};
+use waybill_rules::job::evidence::{Answer, PublishForm};
+use waybill_rules::job::facts::Found;
+use waybill_rules::job::names::NamePattern;
 use waybill_tests::operations::Operation;
 use waybill_tests::sftp_server::{Action, Behaviour, Fault, HardLink, RenameOver, When};
 
@@ -28,7 +28,7 @@ fn behaviour(form: PublishForm) -> Behaviour {
     Behaviour { rename_over, ..Behaviour::default() }
 }
 
-async fn publish(writer: &waybill::remote::Writer, form: PublishForm) -> Result<(), RemoteError> {
+async fn publish(writer: &waybill_remote::Writer, form: PublishForm) -> Result<(), RemoteError> {
     if form.overwrites() { writer.publish_over().await } else { writer.publish().await }
 }
 

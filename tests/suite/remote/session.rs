@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use sha2::{Digest as _, Sha256 as Hasher};
 use tokio_util::sync::CancellationToken;
-use waybill::job::facts::{FileFacts, Found, Sha256};
-use waybill::job::verdict::compare::likeness;
-use waybill::job::verdict::{Compared, Likeness};
-use waybill::remote::{RemoteError, Session, SessionLimits, look};
+use waybill_remote::{RemoteError, Session, SessionLimits, look};
+use waybill_rules::job::facts::{FileFacts, Found, Sha256};
+use waybill_rules::job::verdict::compare::likeness;
+use waybill_rules::job::verdict::{Compared, Likeness};
 use waybill_tests::sftp_raw::request;
 use waybill_tests::sftp_server::{Action, Behaviour, Fault, Listing, When, Wire};
 use waybill_tests::{SftpServer, Sshd, wait};

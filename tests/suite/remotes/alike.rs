@@ -1,11 +1,11 @@
 //! What a delivery does wherever it goes, in a directory and in a bucket alike.
 
 use uuid::Uuid;
-use waybill::job::evidence::{Answer, Evidence};
-use waybill::job::facts::Found;
-use waybill::job::status::{EventKind, Role};
-use waybill::store::Write;
-use waybill::store::take_over::{self, Resolution, Resolve, TakeOver};
+use waybill_rules::job::evidence::{Answer, Evidence};
+use waybill_rules::job::facts::Found;
+use waybill_rules::job::status::{EventKind, Role};
+use waybill_store::Write;
+use waybill_store::take_over::{self, Resolution, Resolve, TakeOver};
 use waybill_tests::proxy::Moment;
 use waybill_tests::{House, ObjectStore, Plan};
 

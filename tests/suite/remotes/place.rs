@@ -1,9 +1,9 @@
 //! A place that files go to, seen from its own side, and a house before it.
 
 use uuid::Uuid;
-use waybill::job::evidence::{Answer, Evidence, PublishForm, Receipt};
-use waybill::job::model::Job;
-use waybill::job::status::{EventKind, FailureReason, Status};
+use waybill_rules::job::evidence::{Answer, Evidence, PublishForm, Receipt};
+use waybill_rules::job::model::Job;
+use waybill_rules::job::status::{EventKind, FailureReason, Status};
 use waybill_tests::house::Running;
 use waybill_tests::object_store::PREFIX;
 use waybill_tests::proxy::{Fault, Moment};

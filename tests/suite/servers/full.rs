@@ -1,7 +1,7 @@
 //! Real servers on a disk that is really full. Some say yes to every write and to the close: the size that is read back is
 //! what tells.
 
-use waybill::job::status::Status;
+use waybill_rules::job::status::Status;
 use waybill_tests::{House, PartnerServer, Plan, Product, Reach, SmallDisk, wait};
 
 use crate::settled::NOT_DELIVERED;

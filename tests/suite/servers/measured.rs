@@ -7,11 +7,12 @@ use std::path::Path;
 use sha2::{Digest, Sha256};
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
-use waybill::job::evidence::{Evidence, PublishForm};
-use waybill::job::status::{EventKind, FailureReason, Status};
-use waybill::remote::{
-    self, About, Check, ScratchNames, ServerFacts, Session, SessionLimits, Shown, Standing, choose_form, findings,
+use waybill_remote::{
+    self as remote, About, Check, ScratchNames, ServerFacts, Session, SessionLimits, Shown, Standing, choose_form,
+    findings,
 };
+use waybill_rules::job::evidence::{Evidence, PublishForm};
+use waybill_rules::job::status::{EventKind, FailureReason, Status};
 use waybill_tests::house::PlannedQuery;
 use waybill_tests::{Database, House, Plan, Reach, SftpServer};
 

@@ -1,9 +1,9 @@
 //! Servers that behave oddly, each met by a whole delivery: what it ends in is the truth by the server's own log.
 
-use waybill::job::status::{EventKind, Status};
-use waybill::upkeep::Looked;
+use waybill_rules::job::status::{EventKind, Status};
 use waybill_tests::sftp_server::{Action, Behaviour, Fault, HardLink, Listing, RenameOver, When};
 use waybill_tests::{House, Plan, Reach, SftpServer, wait};
+use waybill_upkeep::Looked;
 
 use crate::settled::{COMPLETED, NOT_DELIVERED, ONE_STEP, Silent, UNKNOWN, agreed, renames};
 
@@ -64,7 +64,7 @@ async fn del_07_a_server_whose_folders_cannot_be_listed_is_delivered_to() -> any
 }
 
 /// A server that shows nothing from the first day on; what stands at it afterwards, with the job.
-async fn shows_nothing(contract: &str) -> anyhow::Result<(SftpServer, House, waybill::job::model::Job)> {
+async fn shows_nothing(contract: &str) -> anyhow::Result<(SftpServer, House, waybill_rules::job::model::Job)> {
     let server = SftpServer::start(Behaviour { listing: Listing::Forbidden, ..Behaviour::default() }).await?;
     let directory = tempfile::tempdir()?;
     let house = House::before(&Reach::in_process(&server, directory.path())?, agreed(contract)).await?;

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use tokio::net::TcpListener;
-use waybill::job::status::{EventKind, FailureReason, Status};
-use waybill::remote::SessionLimits;
+use waybill_remote::SessionLimits;
+use waybill_rules::job::status::{EventKind, FailureReason, Status};
 use waybill_tests::sftp_server::{Action, Behaviour, Fault, Gate, When};
 use waybill_tests::{House, Plan, Reach, SftpServer, wait};
 

@@ -1,10 +1,10 @@
 //! What becomes of the temporary file: removed where the contract gives leave, else named on record and left; and after a
 //! publish that was not answered nobody's but the reconciler's.
 
-use waybill::job::evidence::{Answer, Evidence, Receipt};
-use waybill::job::facts::Found;
-use waybill::upkeep::Looked;
+use waybill_rules::job::evidence::{Answer, Evidence, Receipt};
+use waybill_rules::job::facts::Found;
 use waybill_tests::sftp_server::{Action, Behaviour, Fault, When};
+use waybill_upkeep::Looked;
 
 use crate::settled::{COMPLETED, NOT_DELIVERED, ONE_STEP, Silent, UNKNOWN, agreed, renames};
 

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use waybill::job::status::{EventKind, Status};
-use waybill::upkeep::Looked;
+use waybill_rules::job::status::{EventKind, Status};
 use waybill_tests::sftp_server::{Action, Fault, When};
+use waybill_upkeep::Looked;
 
 use super::replacements::replace;
 use super::{COMPLETED, Silent, UNKNOWN, agreed, renames};

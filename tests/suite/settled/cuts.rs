@@ -2,12 +2,12 @@
 
 use std::sync::{Arc, Mutex};
 
-use waybill::job::evidence::{Answer, Evidence};
-use waybill::job::status::{EventKind, Status};
-use waybill::upkeep::Looked;
+use waybill_rules::job::evidence::{Answer, Evidence};
+use waybill_rules::job::status::{EventKind, Status};
 use waybill_tests::proxy::{Fault as LineFault, Moment};
 use waybill_tests::sftp_server::{Action, Behaviour, Event, Fault, Gate, RenameSteps, When};
 use waybill_tests::{House, Plan, Proxy, Reach, SftpServer, Sshd, wait};
+use waybill_upkeep::Looked;
 
 use super::{COMPLETED, NOT_DELIVERED, ONE_STEP, Silent, UNKNOWN, agreed, renames};
 use crate::delivery::LONG;

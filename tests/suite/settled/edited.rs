@@ -1,12 +1,12 @@
 //! The contract is edited between an attempt and the looks at it: the partner's answers are read by both.
 
 use anyhow::Context;
-use waybill::job::status::{EventKind, FailureReason, Status};
-use waybill::store;
-use waybill::upkeep::{Looked, Registered};
+use waybill_rules::job::status::{EventKind, FailureReason, Status};
+use waybill_store as store;
 use waybill_tests::house::DESTINATION;
 use waybill_tests::sftp_server::{Action, Event, Fault, When};
 use waybill_tests::{Plan, wait};
+use waybill_upkeep::{Looked, Registered};
 
 use super::replacements::replace;
 use super::{COMPLETED, ONE_STEP, Silent, UNKNOWN, agreed, renames};

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use waybill::job::evidence::{Answer, Evidence};
-use waybill::job::status::{EventKind, Role, Status};
-use waybill::store;
-use waybill::upkeep::Looked;
+use waybill_rules::job::evidence::{Answer, Evidence};
+use waybill_rules::job::status::{EventKind, Role, Status};
+use waybill_store as store;
 use waybill_tests::sftp_server::{Action, Behaviour, Fault, Gate, RenameSteps, When};
 use waybill_tests::{Plan, wait};
+use waybill_upkeep::Looked;
 
 use super::replacements::reconciled_to_completed;
 use super::{COMPLETED, NOT_DELIVERED, ONE_STEP, Silent, UNKNOWN, agreed, renames};

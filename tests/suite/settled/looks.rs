@@ -7,14 +7,14 @@ use std::time::Duration;
 use anyhow::Context;
 use sqlx::Row as _;
 use uuid::Uuid;
-use waybill::job::evidence::Evidence;
-use waybill::job::facts::Found;
-use waybill::job::status::{FailureReason, Role, Status};
-use waybill::store::{self, Corrected, Correction, Decision, NewJob, ReconciliationByHand};
-use waybill::upkeep::Looked;
+use waybill_rules::job::evidence::Evidence;
+use waybill_rules::job::facts::Found;
+use waybill_rules::job::status::{FailureReason, Role, Status};
+use waybill_store::{self as store, Corrected, Correction, Decision, NewJob, ReconciliationByHand};
 use waybill_tests::house::DESTINATION;
 use waybill_tests::sftp_server::{Action, Event, Fault, When};
 use waybill_tests::{House, Reach, SftpServer, wait};
+use waybill_upkeep::Looked;
 
 use super::{COMPLETED, ONE_STEP, Silent, UNKNOWN, agreed, renames};
 

@@ -18,13 +18,13 @@ use std::time::Duration;
 
 use anyhow::Context;
 use uuid::Uuid;
-use waybill::job::evidence::{Answer, Evidence, Receipt};
-use waybill::job::model::Job;
-use waybill::job::status::{EventKind, FailureReason, Status};
-use waybill::upkeep::Looked;
+use waybill_rules::job::evidence::{Answer, Evidence, Receipt};
+use waybill_rules::job::model::Job;
+use waybill_rules::job::status::{EventKind, FailureReason, Status};
 use waybill_tests::house::Running;
 use waybill_tests::sftp_server::{Action, Behaviour, Event, Fault, Gate, HardLink, When};
 use waybill_tests::{House, Operation, Plan, Reach, SftpServer, wait};
+use waybill_upkeep::Looked;
 
 /// A job that an attempt holds while the partner's server, held at a gate, does not answer it.
 pub struct Silent {

@@ -1,6 +1,6 @@
 //! A replacement that finds a file which is not its original's, and that it may not replace.
 
-use waybill::job::status::{FailureReason, Status};
+use waybill_rules::job::status::{FailureReason, Status};
 use waybill_tests::sftp_server::{Action, Fault, When};
 
 use super::replacements::replace;

@@ -4,13 +4,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use waybill::job::evidence::{Answer, Evidence};
-use waybill::job::facts::Found;
-use waybill::job::status::{CancellationOutcome, EventKind, FailureReason, Status};
-use waybill::store::Cancellation;
-use waybill::upkeep::Looked;
+use waybill_rules::job::evidence::{Answer, Evidence};
+use waybill_rules::job::facts::Found;
+use waybill_rules::job::status::{CancellationOutcome, EventKind, FailureReason, Status};
+use waybill_store::Cancellation;
 use waybill_tests::sftp_server::{Action, Behaviour, Fault, When};
 use waybill_tests::{House, Plan, Reach, SftpServer, wait};
+use waybill_upkeep::Looked;
 
 use super::{COMPLETED, NOT_DELIVERED, ONE_STEP, Silent, UNKNOWN, agreed, renames};
 

@@ -1,9 +1,9 @@
 //! A publish that the partner's server refuses: when that proves that nothing was delivered, and when it does not.
 
-use waybill::job::evidence::Answer;
-use waybill::job::status::{EventKind, Status};
-use waybill::upkeep::Looked;
+use waybill_rules::job::evidence::Answer;
+use waybill_rules::job::status::{EventKind, Status};
 use waybill_tests::sftp_server::{Action, Behaviour, Fault, When};
+use waybill_upkeep::Looked;
 
 use super::{NOT_DELIVERED, ONE_STEP, Silent, UNKNOWN, agreed, renames};
 

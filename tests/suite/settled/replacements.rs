@@ -2,14 +2,14 @@
 
 use anyhow::Context;
 use uuid::Uuid;
-use waybill::job::evidence::{Answer, Evidence, PublishForm};
-use waybill::job::model::Job;
-use waybill::job::status::{EventKind, FailureReason, Role, Status};
-use waybill::store::{self, Decision, NewReplacement, ReconciliationByHand};
-use waybill::upkeep::Looked;
+use waybill_rules::job::evidence::{Answer, Evidence, PublishForm};
+use waybill_rules::job::model::Job;
+use waybill_rules::job::status::{EventKind, FailureReason, Role, Status};
+use waybill_store::{self as store, Decision, NewReplacement, ReconciliationByHand};
 use waybill_tests::house::{DESTINATION, TENANT};
 use waybill_tests::sftp_server::{Action, Fault, Gate, When};
 use waybill_tests::wait;
+use waybill_upkeep::Looked;
 
 use super::{NOT_DELIVERED, ONE_STEP, Silent, UNKNOWN, agreed, renames};
 use crate::delivery::HeldBuilds;

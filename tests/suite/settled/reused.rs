@@ -1,9 +1,9 @@
 //! The same file name every week: what the standing agreement of a reused name lets us replace.
 
 use uuid::Uuid;
-use waybill::job::evidence::{Evidence, PublishForm};
-use waybill::job::model::Job;
-use waybill::job::status::{FailureReason, Status};
+use waybill_rules::job::evidence::{Evidence, PublishForm};
+use waybill_rules::job::model::Job;
+use waybill_rules::job::status::{FailureReason, Status};
 use waybill_tests::house::{Running, TENANT};
 use waybill_tests::proxy::{Fault, Moment};
 use waybill_tests::sftp_server::Behaviour;

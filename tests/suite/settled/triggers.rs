@@ -1,6 +1,6 @@
 //! Agreed trigger files: without a confirmed one the outcome is unknown, and nobody but a person sends it later.
 
-use waybill::job::status::{EventKind, Status};
+use waybill_rules::job::status::{EventKind, Status};
 use waybill_tests::Plan;
 use waybill_tests::sftp_server::{Action, Behaviour, Fault, HardLink, RenameOver, When};
 

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use anyhow::Context;
-use waybill::job::evidence::Answer;
-use waybill::job::status::{EventKind, Status};
+use waybill_rules::job::evidence::Answer;
+use waybill_rules::job::status::{EventKind, Status};
 use waybill_tests::house::PlannedQuery;
 use waybill_tests::sftp_server::{Action, Fault, Gate, When};
 use waybill_tests::{Database, Operation, Plan, wait};

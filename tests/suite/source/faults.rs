@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use sqlx::{AssertSqlSafe, Executor as _};
-use waybill::embedded::postgres::SUPERUSER;
-use waybill::job::remedy::Remedy;
-use waybill::source::{Database as Place, Queries, Query, SourceError};
+use waybill_embedded::postgres::SUPERUSER;
+use waybill_rules::job::remedy::Remedy;
+use waybill_source::{Database as Place, Queries, Query, SourceError};
 use waybill_tests::Database;
 
 use super::{TENANT, open};

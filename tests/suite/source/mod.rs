@@ -8,7 +8,7 @@ mod values;
 use std::collections::BTreeMap;
 
 use uuid::Uuid;
-use waybill::source::{Database, Queries, Query, Rows, SourceError, Value};
+use waybill_source::{Database, Queries, Query, Rows, SourceError, Value};
 
 const TENANT: Uuid = Uuid::from_u128(0x7e4a_0002);
 

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use sqlx::Executor as _;
-use waybill::job::remedy::Remedy;
-use waybill::source::{Database as Place, Queries, Query, Value};
+use waybill_rules::job::remedy::Remedy;
+use waybill_source::{Database as Place, Queries, Query, Value};
 use waybill_tests::{Database, wait};
 
 use super::{TENANT, open, queries, refusal};

@@ -1,7 +1,7 @@
 //! Each type's form, and what has none.
 
 use sqlx::Executor as _;
-use waybill::source::Value;
+use waybill_source::Value;
 use waybill_tests::Database;
 
 use super::{TENANT, only_row, refusal};

@@ -3,8 +3,8 @@ use std::time::Duration;
 use anyhow::Context;
 use serde_json::json;
 use uuid::Uuid;
-use waybill::job::status::{CancellationOutcome as Outcome, FailureReason, Role, Status};
-use waybill::store::{self, Cancellation, CancellationRequest, DeliveryOutcome, Write};
+use waybill_rules::job::status::{CancellationOutcome as Outcome, FailureReason, Role, Status};
+use waybill_store::{self as store, Cancellation, CancellationRequest, DeliveryOutcome, Write};
 
 use super::world::World;
 

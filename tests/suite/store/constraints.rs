@@ -1,6 +1,6 @@
 use serde_json::json;
-use waybill::job::status::{FailureReason, Role, Status};
-use waybill::store::{self, DeliveryOutcome};
+use waybill_rules::job::status::{FailureReason, Role, Status};
+use waybill_store::{self as store, DeliveryOutcome};
 
 use super::world::World;
 

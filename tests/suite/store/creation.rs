@@ -1,8 +1,8 @@
 use anyhow::Context;
 use time::{Duration, OffsetDateTime};
 use uuid::Uuid;
-use waybill::job::status::Role;
-use waybill::store::{self, Creation, NewJob};
+use waybill_rules::job::status::Role;
+use waybill_store::{self as store, Creation, NewJob};
 
 use super::world::World;
 

@@ -1,8 +1,8 @@
 use anyhow::Context;
 use serde_json::json;
 use uuid::Uuid;
-use waybill::job::status::{CancellationOutcome, EventKind, Role, Status};
-use waybill::store::{self, Cancellation, Edit, TermsEdit, Write};
+use waybill_rules::job::status::{CancellationOutcome, EventKind, Role, Status};
+use waybill_store::{self as store, Cancellation, Edit, TermsEdit, Write};
 
 use super::world::{Attempt, World, digests};
 

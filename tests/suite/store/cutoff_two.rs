@@ -1,9 +1,9 @@
 use anyhow::Context;
 use serde_json::json;
 use uuid::Uuid;
-use waybill::job::facts::{FileFacts, Sha256};
-use waybill::job::status::{EventKind, FailureReason, Role, Status};
-use waybill::store::{self, Authorization, Delivery, DeliveryOutcome, NewJob, Write};
+use waybill_rules::job::facts::{FileFacts, Sha256};
+use waybill_rules::job::status::{EventKind, FailureReason, Role, Status};
+use waybill_store::{self as store, Authorization, Delivery, DeliveryOutcome, NewJob, Write};
 
 use super::world::{Attempt, LEASE, World};
 
@@ -102,7 +102,7 @@ async fn aut_03_after_a_takeover_every_write_of_the_old_attempt_matches_nothing(
 
 #[tokio::test]
 async fn aut_03_a_takeover_while_delivering_leaves_the_old_attempt_only_its_evidence() -> anyhow::Result<()> {
-    use waybill::job::evidence::{Evidence, Receipt};
+    use waybill_rules::job::evidence::{Evidence, Receipt};
     let world = World::new().await?;
     let of = world.intended().await?;
     world.expire(of).await?;

@@ -1,8 +1,8 @@
 use anyhow::Context;
 use serde_json::json;
 use uuid::Uuid;
-use waybill::job::status::{Role, Status};
-use waybill::store::{self, Edit, TermsEdit, Write};
+use waybill_rules::job::status::{Role, Status};
+use waybill_store::{self as store, Edit, TermsEdit, Write};
 
 use super::world::World;
 

@@ -2,8 +2,8 @@ use std::time::Duration;
 
 use anyhow::Context;
 use serde_json::json;
-use waybill::job::status::{EventKind, FailureReason, Status};
-use waybill::store::{self, DeliveryOutcome, Finish};
+use waybill_rules::job::status::{EventKind, FailureReason, Status};
+use waybill_store::{self as store, DeliveryOutcome, Finish};
 
 use super::world::World;
 

@@ -1,8 +1,8 @@
 use anyhow::Context;
-use waybill::job::evidence::Evidence;
-use waybill::job::facts::{Found, Listing};
-use waybill::job::status::{EventKind, Role, Status};
-use waybill::store::{self, DeliveryOutcome, Write};
+use waybill_rules::job::evidence::Evidence;
+use waybill_rules::job::facts::{Found, Listing};
+use waybill_rules::job::status::{EventKind, Role, Status};
+use waybill_store::{self as store, DeliveryOutcome, Write};
 
 use super::world::World;
 
@@ -38,7 +38,9 @@ async fn fen_01_fen_02_a_fence_waits_for_a_takeover_and_writes_nothing() -> anyh
     let takeover = world.hold(Role::Recovery, &World::takeover(of)).await?;
     let fence = tokio::spawn({
         let pool = world.worker.clone();
-        async move { store::intend_publish(&pool, of.job, of.attempt, waybill::job::evidence::PublishForm::Link).await }
+        async move {
+            store::intend_publish(&pool, of.job, of.attempt, waybill_rules::job::evidence::PublishForm::Link).await
+        }
     });
     world.blocked_by(takeover.pid).await?;
     takeover.commit().await?;
@@ -57,7 +59,9 @@ async fn fen_02_a_takeover_waits_for_a_fence_and_has_it_in_view() -> anyhow::Res
     let held = world.hold_event(of, EventKind::PublishIntended).await?;
     let fence = tokio::spawn({
         let pool = world.worker.clone();
-        async move { store::intend_publish(&pool, of.job, of.attempt, waybill::job::evidence::PublishForm::Link).await }
+        async move {
+            store::intend_publish(&pool, of.job, of.attempt, waybill_rules::job::evidence::PublishForm::Link).await
+        }
     });
     let fencing = world.blocked_by(held.pid).await?;
     let mut recovery = world.login(Role::Recovery).await?;

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use anyhow::{Context, bail};
 use uuid::Uuid;
-use waybill::job::status::Role;
-use waybill::store::{self, CreatedOnce, KeyedCreation, Made, NewJob};
+use waybill_rules::job::status::Role;
+use waybill_store::{self as store, CreatedOnce, KeyedCreation, Made, NewJob};
 
 use super::world::World;
 

@@ -18,7 +18,7 @@ async fn nor_do_they_at_ten_million_jobs() -> anyhow::Result<()> {
     measure(&World::on(server.database()).await?, 10_000_000).await
 }
 
-#[expect(clippy::print_stdout, reason = "the figures of docs/scale.md")]
+#[expect(clippy::print_stdout, reason = "the figures of docs/guides/scale.md")]
 async fn measure(world: &World, jobs: u32) -> anyhow::Result<()> {
     let mut connection = world.database.admin().await?.acquire().await?.detach();
     let mut run = async |sql: String| connection.fetch_all(AssertSqlSafe(sql)).await;
@@ -60,8 +60,8 @@ async fn measure(world: &World, jobs: u32) -> anyhow::Result<()> {
         too_many.extend((pages > f64::from(most_pages)).then_some(statement));
     }
     assert_eq!(too_many, [""; 0]);
-    let reconciler = world.pool(waybill::job::status::Role::Reconciler).await?;
-    let first = waybill::store::claim_look(&reconciler, "me", &[world.destination], super::world::LEASE).await?;
+    let reconciler = world.pool(waybill_rules::job::status::Role::Reconciler).await?;
+    let first = waybill_store::claim_look(&reconciler, "me", &[world.destination], super::world::LEASE).await?;
     assert_eq!(first.unwrap().job.as_u128(), 3003, "an unknown outcome comes before older routine looks");
     Ok(())
 }

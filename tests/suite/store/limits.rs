@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use serde_json::json;
-use waybill::job::status::Role;
-use waybill::store::{self, NewJob};
+use waybill_rules::job::status::Role;
 use waybill_store::SessionSlot;
+use waybill_store::{self as store, NewJob};
 
 use super::world::World;
 

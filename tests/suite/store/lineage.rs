@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use anyhow::Context;
 use uuid::Uuid;
-use waybill::job::status::{CancellationOutcome, Role, Status};
-use waybill::store::take_over::{self, Resolution, Resolve, TakeOver};
-use waybill::store::{self, Acceptance, Accepted, Cancellation, HeldBack, LossOf, Pool, Write};
+use waybill_rules::job::status::{CancellationOutcome, Role, Status};
+use waybill_store::take_over::{self, Resolution, Resolve, TakeOver};
+use waybill_store::{self as store, Acceptance, Accepted, Cancellation, HeldBack, LossOf, Pool, Write};
 
 use super::world::{Attempt, World};
 

@@ -1,8 +1,8 @@
 use std::collections::BTreeSet;
 
 use uuid::Uuid;
-use waybill::job::status::{Role, Status};
-use waybill::store::{self, JobFilter};
+use waybill_rules::job::status::{Role, Status};
+use waybill_store::{self as store, JobFilter};
 
 use super::world::World;
 

@@ -1,10 +1,10 @@
 //! The statement committed, and its answer was lost on the way: the row tells.
 
 use serde_json::json;
-use waybill::job::evidence::{Evidence, PublishForm, Receipt};
-use waybill::job::status::{CancellationOutcome, EventKind, Role, Status};
-use waybill::store::{
-    self, Authorization, Cancellation, Creation, DeliveryOutcome, Finish, Released, StoreError, Write,
+use waybill_rules::job::evidence::{Evidence, PublishForm, Receipt};
+use waybill_rules::job::status::{CancellationOutcome, EventKind, Role, Status};
+use waybill_store::{
+    self as store, Authorization, Cancellation, Creation, DeliveryOutcome, Finish, Released, StoreError, Write,
 };
 use waybill_tests::Proxy;
 use waybill_tests::proxy::{Fault, Moment};

@@ -1,7 +1,7 @@
 use sqlx::{AssertSqlSafe, ConnectOptions, Executor};
-use waybill::embedded::postgres::SUPERUSER;
-use waybill::job::status::Role;
-use waybill::store;
+use waybill_embedded::postgres::SUPERUSER;
+use waybill_rules::job::status::Role;
+use waybill_store as store;
 
 use super::world::World;
 

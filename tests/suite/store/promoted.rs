@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use uuid::Uuid;
-use waybill::job::status::{Role, Status};
-use waybill::store::take_over::{self, Resolution, Resolve, TakeOver};
-use waybill::store::{self, Acceptance, Accepted, DeliveryOutcome, HeldBack, LossOf, Write};
+use waybill_rules::job::status::{Role, Status};
+use waybill_store::take_over::{self, Resolution, Resolve, TakeOver};
+use waybill_store::{self as store, Acceptance, Accepted, DeliveryOutcome, HeldBack, LossOf, Write};
 use waybill_tests::failover::Server;
 
 use super::world::{Attempt, World};

@@ -5,8 +5,8 @@ use std::time::Duration;
 use anyhow::Context;
 use time::OffsetDateTime;
 use uuid::Uuid;
-use waybill::job::status::Role;
-use waybill::store::{self, Edit, NewJob, TermsEdit, Write};
+use waybill_rules::job::status::Role;
+use waybill_store::{self as store, Edit, NewJob, TermsEdit, Write};
 
 use super::world::World;
 

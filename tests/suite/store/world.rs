@@ -7,14 +7,14 @@ use anyhow::{Context, bail};
 use serde_json::json;
 use sqlx::{AssertSqlSafe, ConnectOptions, Connection, PgConnection};
 use uuid::Uuid;
-use waybill::job::evidence::PublishForm;
-use waybill::job::facts::{FileFacts, Sha256};
-use waybill::job::model::{ClaimedJob, Digests};
-use waybill::job::status::{EventKind, Role, Status};
-use waybill::store::{
-    self, Authorization, Cancellation, CancellationRequest, CheckedServer, Claim, ConnectOptions as StoreOptions,
-    Creation, Delivery, DeliveryOutcome, Finish, FinishedCheck, NewJob, Pool, RecordedCancellation, Release, Showed,
-    Write,
+use waybill_rules::job::evidence::PublishForm;
+use waybill_rules::job::facts::{FileFacts, Sha256};
+use waybill_rules::job::model::{ClaimedJob, Digests};
+use waybill_rules::job::status::{EventKind, Role, Status};
+use waybill_store::{
+    self as store, Authorization, Cancellation, CancellationRequest, CheckedServer, Claim,
+    ConnectOptions as StoreOptions, Creation, Delivery, DeliveryOutcome, Finish, FinishedCheck, NewJob, Pool,
+    RecordedCancellation, Release, Showed, Write,
 };
 use waybill_tests::{Database, wait};
 

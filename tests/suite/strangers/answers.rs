@@ -3,12 +3,12 @@
 use anyhow::Context;
 use serde_json::json;
 use uuid::Uuid;
-use waybill::job::evidence::{Evidence, Receipt};
-use waybill::job::facts::FileFacts;
-use waybill::job::status::{EventKind, FailureReason, Role};
-use waybill::store::{
-    self, Authorization, Claim, Conclusion, CreatedOnce, Delivery, Edit, HeldBack, KeyedCreation, Switched, TermsEdit,
-    Write,
+use waybill_rules::job::evidence::{Evidence, Receipt};
+use waybill_rules::job::facts::FileFacts;
+use waybill_rules::job::status::{EventKind, FailureReason, Role};
+use waybill_store::{
+    self as store, Authorization, Claim, Conclusion, CreatedOnce, Delivery, Edit, HeldBack, KeyedCreation, Switched,
+    TermsEdit, Write,
 };
 use waybill_tests::Proxy;
 use waybill_tests::proxy::{Fault, Moment};

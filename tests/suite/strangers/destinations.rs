@@ -6,7 +6,7 @@ use anyhow::Context as _;
 use futures::future::BoxFuture;
 use serde_json::json;
 use uuid::Uuid;
-use waybill::store::{self, JoinedDestination, Joining, NewJob, Pausing};
+use waybill_store::{self as store, JoinedDestination, Joining, NewJob, Pausing};
 
 use super::{SOON, STAGES, Stage, another_tenant, bring, everything, of};
 use crate::recovery::actors::Actors;

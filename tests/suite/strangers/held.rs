@@ -4,8 +4,8 @@
 use std::sync::Arc;
 
 use sqlx::Executor as _;
-use waybill::job::status::{FailureReason, Role, Status};
-use waybill::store::{self, Cancellation, Case, Corrected, Correction, Decision, DeliveryOutcome, Write};
+use waybill_rules::job::status::{FailureReason, Role, Status};
+use waybill_store::{self as store, Cancellation, Case, Corrected, Correction, Decision, DeliveryOutcome, Write};
 use waybill_tests::Proxy;
 use waybill_tests::proxy::{Fault, Moment, Rewrite};
 

@@ -20,10 +20,10 @@ use anyhow::{Context, bail};
 use serde_json::json;
 use sqlx::AssertSqlSafe;
 use uuid::Uuid;
-use waybill::job::facts::{FileFacts, Sha256};
-use waybill::job::status::Role;
-use waybill::store::take_over::{self, Resolution};
-use waybill::store::{self, Authorization, Cancellation, Creation, Delivery, DeliveryOutcome, NewJob};
+use waybill_rules::job::facts::{FileFacts, Sha256};
+use waybill_rules::job::status::Role;
+use waybill_store::take_over::{self, Resolution};
+use waybill_store::{self as store, Authorization, Cancellation, Creation, Delivery, DeliveryOutcome, NewJob};
 
 use crate::recovery::actors::{Actors, NOT_DELIVERED, resolving};
 use crate::store::world::{Attempt, World};
@@ -166,7 +166,7 @@ pub async fn of(actors: &Actors, id: Uuid) -> anyhow::Result<Vec<String>> {
     Ok(all.values().flat_map(|rows| rows.lines()).filter(|row| row.contains(&id)).map(str::to_owned).collect())
 }
 
-pub async fn reader(actors: &Actors) -> anyhow::Result<waybill::store::Pool> {
+pub async fn reader(actors: &Actors) -> anyhow::Result<waybill_store::Pool> {
     actors.pool(Role::Reader).await
 }
 

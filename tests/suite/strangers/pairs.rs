@@ -3,12 +3,12 @@
 use futures::future::BoxFuture;
 use serde_json::json;
 use uuid::Uuid;
-use waybill::job::evidence::{Evidence, PublishForm, Receipt};
-use waybill::job::status::FailureReason;
-use waybill::store::take_over::{self, Resolution, TakeOver};
-use waybill::store::{
-    self, Case, Conclusion, Corrected, DeliveryOutcome, Edit, Ground, NextLook, Reconciliation, ReconciliationByHand,
-    TermsEdit, Write,
+use waybill_rules::job::evidence::{Evidence, PublishForm, Receipt};
+use waybill_rules::job::status::FailureReason;
+use waybill_store::take_over::{self, Resolution, TakeOver};
+use waybill_store::{
+    self as store, Case, Conclusion, Corrected, DeliveryOutcome, Edit, Ground, NextLook, Reconciliation,
+    ReconciliationByHand, TermsEdit, Write,
 };
 
 use super::{SOON, STAGES, Stage, another_tenant, bring, delivery, everything, of};

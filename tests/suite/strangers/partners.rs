@@ -3,8 +3,8 @@
 use anyhow::Context;
 use serde_json::json;
 use uuid::Uuid;
-use waybill::job::status::Role;
-use waybill::store::{self, FinishedCheck, PublishedWakeup, Switch, Switched};
+use waybill_rules::job::status::Role;
+use waybill_store::{self as store, FinishedCheck, PublishedWakeup, Switch, Switched};
 
 use super::{SOON, another_tenant};
 use crate::recovery::actors::Actors;

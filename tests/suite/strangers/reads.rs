@@ -5,9 +5,9 @@ use std::time::Duration;
 use anyhow::Context;
 use serde_json::json;
 use uuid::Uuid;
-use waybill::job::on_record::AttemptOnRecord;
-use waybill::job::status::Status;
-use waybill::store::{self, Edit, FinalPlace, JobFilter, NewReplacement, PolicyFacts, TermsEdit, Write};
+use waybill_rules::job::on_record::AttemptOnRecord;
+use waybill_rules::job::status::Status;
+use waybill_store::{self as store, Edit, FinalPlace, JobFilter, NewReplacement, PolicyFacts, TermsEdit, Write};
 
 use super::{SOON, Stage, another_tenant, bring, go_on, of, reader};
 use crate::recovery::actors::Actors;

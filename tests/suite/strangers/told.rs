@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use anyhow::Context;
 use uuid::Uuid;
-use waybill::job::facts::FileFacts;
-use waybill::store::{self, Authorization, Delivery, NewReplacement};
+use waybill_rules::job::facts::FileFacts;
+use waybill_store::{self as store, Authorization, Delivery, NewReplacement};
 
 use super::{Stage, another_tenant, bring, delivery, go_on};
 use crate::recovery::actors::Actors;
@@ -108,7 +108,7 @@ async fn rcv_04_what_is_on_record_of_an_attempt_is_its_own() -> anyhow::Result<(
     assert_eq!((told.original, told.original_expected), (original.job, first.expected.clone()));
     assert_eq!(second.job.created_at, first.job.created_at, "the original's");
     let claimed = actors.found(replacement.job).await?;
-    assert_eq!(claimed.original, Some(waybill::job::status::Status::OutcomeUnknown));
+    assert_eq!(claimed.original, Some(waybill_rules::job::status::Status::OutcomeUnknown));
     assert_eq!(actors.found(original.job).await?.original, None);
 
     // What settles counts from its own end, whatever was recorded since: of another attempt, of another job, or a look.

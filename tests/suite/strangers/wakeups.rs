@@ -2,8 +2,8 @@
 
 use sqlx::Executor as _;
 use uuid::Uuid;
-use waybill::job::status::Role;
-use waybill::store::{self, ConnectOptions, OutboxAnswer, PublishedWakeup};
+use waybill_rules::job::status::Role;
+use waybill_store::{self as store, ConnectOptions, OutboxAnswer, PublishedWakeup};
 
 use super::{SOON, everything, of};
 use crate::recovery::actors::Actors;

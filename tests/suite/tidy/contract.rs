@@ -20,7 +20,7 @@ fn folders(wit: &Path) -> anyhow::Result<BTreeMap<String, BTreeMap<String, Strin
         let mut files = BTreeMap::new();
         for file in std::fs::read_dir(folder.path())? {
             let file = file?;
-            let digest = waybill::job::facts::Sha256(sha2::Sha256::digest(std::fs::read(file.path())?).into());
+            let digest = waybill_rules::job::facts::Sha256(sha2::Sha256::digest(std::fs::read(file.path())?).into());
             files.insert(format!("{version}/{}", file.file_name().to_string_lossy()), digest.to_string());
         }
         folders.insert(version, files);

@@ -1,9 +1,9 @@
-//! The settings of the plugins stand in their sources and in `docs/settings.md`, the conclusions in theirs and in
-//! `docs/conclusions.md`: word for word, so that neither is forgotten.
+//! The settings of the plugins stand in their sources and in `docs/reference/settings.md`, the conclusions in theirs and in
+//! `docs/reference/conclusions.md`: word for word, so that neither is forgotten.
 
 use std::path::Path;
 
-use waybill::job::verdict::{NotDeliveredProof, Proof, WhyUnknown};
+use waybill_rules::job::verdict::{NotDeliveredProof, Proof, WhyUnknown};
 
 const SOURCES: [&str; 8] = [
     "csv-builder/src/options.rs",
@@ -31,11 +31,15 @@ fn missing<'a>(document: &str, source: &'a str) -> Vec<&'a str> {
 #[test]
 fn every_setting_of_a_plugin_is_in_the_guide_as_its_source_has_it() -> anyhow::Result<()> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-    let document = std::fs::read_to_string(root.join("docs/settings.md"))?;
+    let document = std::fs::read_to_string(root.join("docs/reference/settings.md"))?;
     for source in SOURCES {
         let text = std::fs::read_to_string(root.join("plugins").join(source))?;
         assert!(rows(&text).len() > 2, "{source} has no table");
-        assert_eq!(missing(&document, &text), Vec::<&str>::new(), "docs/settings.md lacks rows of plugins/{source}");
+        assert_eq!(
+            missing(&document, &text),
+            Vec::<&str>::new(),
+            "docs/reference/settings.md lacks rows of plugins/{source}"
+        );
     }
     Ok(())
 }
@@ -43,7 +47,7 @@ fn every_setting_of_a_plugin_is_in_the_guide_as_its_source_has_it() -> anyhow::R
 #[test]
 fn every_conclusion_is_in_its_page() -> anyhow::Result<()> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-    let document = std::fs::read_to_string(root.join("docs/conclusions.md"))?;
+    let document = std::fs::read_to_string(root.join("docs/reference/conclusions.md"))?;
     let proofs = Proof::ALL.iter().map(|one| (one.as_str(), one.sentence()));
     let not_delivered = NotDeliveredProof::ALL.iter().map(|one| (one.as_str(), one.sentence()));
     let unknown = WhyUnknown::ALL.iter().map(|one| (one.as_str(), one.sentence()));

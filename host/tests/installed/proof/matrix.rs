@@ -29,7 +29,7 @@ fn del_11_every_cell() -> anyhow::Result<()> {
         assert!(contract != KEEPS || 50 * unknown(&outcomes) < outcomes.len(), "2 % or more stay unknown:\n{page}");
     }
     println!("{page}");
-    is_current("docs/crash-matrix.md", &page);
+    is_current("docs/reference/crash-matrix.md", &page);
     Ok(())
 }
 

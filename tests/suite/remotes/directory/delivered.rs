@@ -1,6 +1,6 @@
 //! Deliveries that only a directory knows: replacements, a full disk, a share that is not there.
 
-use waybill::job::evidence::{Answer, PublishForm};
+use waybill_rules::job::evidence::{Answer, PublishForm};
 use waybill_tests::house::TENANT;
 use waybill_tests::{House, Plan, SmallDisk, wait};
 

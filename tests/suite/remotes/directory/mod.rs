@@ -8,7 +8,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
 use tempfile::TempDir;
-use waybill::job::evidence::PublishForm;
+use waybill_rules::job::evidence::PublishForm;
 
 use super::place::{Before, Fresh, Place};
 

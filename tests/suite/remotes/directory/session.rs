@@ -7,13 +7,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use uuid::Uuid;
-use waybill::job::contract::Contract;
-use waybill::job::evidence::{Answer, PublishForm};
-use waybill::job::facts::Found;
-use waybill::job::names::NamePattern;
-use waybill::remote::{
+use waybill_remote::{
     DirectoryEndpoint, Endpoint, RemoteError, ScratchNames, Session, SessionLimits, Sessions, choose_form, look, prove,
 };
+use waybill_rules::job::contract::Contract;
+use waybill_rules::job::evidence::{Answer, PublishForm};
+use waybill_rules::job::facts::Found;
+use waybill_rules::job::names::NamePattern;
 
 use super::{mode, names};
 use crate::remote::{PATIENCE, Record, built, names as names_of, writer};

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
-use waybill::remote::{Session, SessionLimits};
+use waybill_remote::{Session, SessionLimits};
 use waybill_tests::ObjectStore;
 
 use super::endpoint;

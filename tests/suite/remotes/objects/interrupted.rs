@@ -1,11 +1,11 @@
 //! A create whose answer is missing, wrong, or comes from a line that repeats.
 
 use uuid::Uuid;
-use waybill::job::evidence::{Answer, PublishForm};
-use waybill::job::status::Status;
-use waybill::upkeep::Looked;
+use waybill_rules::job::evidence::{Answer, PublishForm};
+use waybill_rules::job::status::Status;
 use waybill_tests::object_store::Fault;
 use waybill_tests::{House, Plan};
+use waybill_upkeep::Looked;
 
 use super::{Bucket, key};
 use crate::remotes::place::{UNKNOWN, stands};

@@ -10,8 +10,8 @@ mod tls;
 use std::path::PathBuf;
 
 use uuid::Uuid;
-use waybill::job::names::NamePattern;
-use waybill::remote::{Endpoint, ObjectsEndpoint, ScratchNames, SecretRef, StoreAddress};
+use waybill_remote::{Endpoint, ObjectsEndpoint, ScratchNames, SecretRef, StoreAddress};
+use waybill_rules::job::names::NamePattern;
 use waybill_tests::object_store::{BUCKET, KeyFiles, PREFIX, REGION};
 use waybill_tests::{House, ObjectStore};
 

@@ -1,7 +1,7 @@
 //! The same single requests before a store that is not ours. A whole delivery to it is in `suite/servers/products.rs`.
 
-use waybill::job::facts::Found;
-use waybill::remote::{Endpoint, ObjectsEndpoint, RemoteError, Session, SessionLimits, look};
+use waybill_remote::{Endpoint, ObjectsEndpoint, RemoteError, Session, SessionLimits, look};
+use waybill_rules::job::facts::Found;
 use waybill_tests::Moto;
 use waybill_tests::object_store::PREFIX;
 

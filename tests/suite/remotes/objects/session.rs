@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use waybill::job::contract::Contract;
-use waybill::job::evidence::{Answer, PublishForm};
-use waybill::job::facts::Found;
-use waybill::remote::{Endpoint, RemoteError, Session, SessionLimits, choose_form, look, prove};
+use waybill_remote::{Endpoint, RemoteError, Session, SessionLimits, choose_form, look, prove};
+use waybill_rules::job::contract::Contract;
+use waybill_rules::job::evidence::{Answer, PublishForm};
+use waybill_rules::job::facts::Found;
 use waybill_tests::ObjectStore;
 use waybill_tests::object_store::{Fault, Manners};
 

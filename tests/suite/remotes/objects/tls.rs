@@ -10,7 +10,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 use tokio_rustls::rustls::version::{TLS12, TLS13};
-use waybill::remote::{ConnectError, Endpoint, Session, SessionLimits};
+use waybill_remote::{ConnectError, Endpoint, Session, SessionLimits};
 use waybill_tests::ObjectStore;
 use waybill_tests::certificates::{Authority, Identity};
 use waybill_tests::object_store::{ACCESS_KEY, KeyFiles, SECRET_KEY};

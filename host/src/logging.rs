@@ -1,6 +1,6 @@
 //! Starts the log.
 
-pub use waybill_telemetry::log::LogFormat;
+use waybill_telemetry::log::LogFormat;
 
 /// Starts logging to standard error. `filter` is in the syntax of `RUST_LOG`; an unusable one is reported and `info` taken.
 pub fn start(format: LogFormat, filter: &str) {
