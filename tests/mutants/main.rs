@@ -24,7 +24,7 @@ use report::{Report, Tried};
 use serde::Deserialize;
 
 /// Where statements are tested one by one.
-const NEAR: [&str; 5] = ["store::", "strangers::", "recovery::", "broker::", "permissions::"];
+const NEAR: [&str; 5] = ["store::", "row_isolation::", "recovery::", "broker::", "permissions::"];
 
 /// Tests that are asked before all others.
 const FIRST: usize = 4;

@@ -1,4 +1,4 @@
-// What people do in the console. host/tests/installed/console.rs prepares the jobs, and asks the partner's server afterwards.
+// What people do in the console. host/tests/installed/http/console.rs prepares the jobs, and asks the partner's server afterwards.
 import assert from 'node:assert/strict';
 import { readFile } from 'node:fs/promises';
 import axe from 'axe-core';

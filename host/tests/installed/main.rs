@@ -1,53 +1,21 @@
-//! The program as its users have it: in an empty directory, without Cargo's environment and without a compiler.
+//! The tests that run the built program, as its users do. They are one binary, so that everything is linked once.
 //!
-//! Every state is reached by commands and faults, and what arrived is told by the partner's server.
+//! They are in this package and not in `tests/suite` because Cargo builds a program only for its own package's tests.
 #![cfg(test)]
 
-mod access;
 mod acme;
-mod adoption;
-mod answers;
-mod api;
-mod buckets;
-mod builtins;
-mod bundles;
-mod chains;
-mod command_line;
-mod console;
-mod costs;
-mod differing_hosts;
-mod doors;
-mod evidence;
-mod formats;
-mod harm;
-mod holds;
+mod database;
+mod files;
+mod hosts;
+mod http;
+mod input;
+mod job_commands;
 mod lab;
-mod limits;
-mod logins;
-mod many_hosts;
-mod monitoring;
-mod names;
-mod openpgp;
-mod operators;
-mod order;
-mod outages;
-mod partner_add;
-mod periods;
-mod periods_meet;
-mod postgres_sites;
-mod private_servers;
+mod outcomes;
+mod partners;
+mod plugin_commands;
 mod proof;
 mod quick_start;
-mod released;
-mod restores;
-mod retention;
-mod saved_files;
 mod schedules;
-mod server_table;
 mod service;
 mod site;
-mod sources;
-mod standing_orders;
-mod templates;
-mod tenants;
-mod uploads;

@@ -1,6 +1,6 @@
 //! Bad input: whatever is wrong, people get one sentence that says what, where and what to do; nothing half-written stays.
 //!
-//! Manifests are in `plugin`, partners that cannot be reached or refuse us in `delivery::reached` and `remote::connect`.
+//! Manifests are in `plugin`, partners that cannot be reached or refuse us in `delivery::reached` and `sftp_sessions::connect`.
 
 mod builds;
 mod data;

@@ -7,7 +7,7 @@ use waybill_tests::{Plan, SftpServer};
 use waybill_upkeep::Looked;
 
 use super::{Partner, completed, unknown};
-use crate::settled::agreed;
+use crate::settling::agreed;
 
 /// Nothing but the partner's answer can complete a delivery.
 fn answering(name: &str) -> Plan {

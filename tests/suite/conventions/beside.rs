@@ -6,7 +6,7 @@ use waybill_tests::sftp_server::{Action, Fault, When};
 use waybill_tests::{Operation, Plan};
 
 use super::{Partner, completed, not_delivered};
-use crate::settled::{ONE_STEP, agreed};
+use crate::settling::{ONE_STEP, agreed};
 
 /// A checksum in another folder before the data, and a manifest with another extension after it, which the partner acts on.
 fn listed() -> Plan {

@@ -7,7 +7,7 @@ use waybill_tests::sftp_server::{Action, Fault, When};
 use waybill_upkeep::Looked;
 
 use super::{Outcome, Partner, completed, not_delivered, unknown};
-use crate::settled::{ONE_STEP, agreed};
+use crate::settling::{ONE_STEP, agreed};
 
 /// A partner with a misbehaving plugin, whose every job says in its scope what it does.
 async fn lying(contract: &str, read_back_mib: u32) -> anyhow::Result<Partner> {

@@ -2,7 +2,7 @@
 //! in the process that answers as the partner would.
 //!
 //! `beside` delivers done-files, sidecars and manifests, `answers` weighs acknowledgments, `liars` lets plugins claim what is
-//! not so. The same conventions as bundles are in `plugins/bundles`, rehearsed by `host/tests/plugin_commands`.
+//! not so. The same conventions as bundles are in `plugins/bundles`, rehearsed by `host/tests/installed/plugin_commands`.
 
 mod answers;
 mod beside;

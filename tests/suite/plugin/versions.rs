@@ -11,7 +11,7 @@ use waybill_tests::{Database, House, Plan, Reach, SftpServer, wait};
 use waybill_upkeep::Looked;
 
 use super::fixture::guest;
-use crate::settled::{COMPLETED, ONE_STEP, Silent, agreed, renames};
+use crate::settling::{COMPLETED, ONE_STEP, Silent, agreed, renames};
 
 const MANIFEST: &str = "[names]\nfinal = 'out/*-{key}.csv'\ntemporary = 'out/.{attempt}.part'\n\
     [contract]\npublishes_whole = true\none_name_space = true\nmay_remove_temporaries = true\n\

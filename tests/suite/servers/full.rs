@@ -4,7 +4,7 @@
 use waybill_rules::job::status::Status;
 use waybill_tests::{House, PartnerServer, Plan, Product, Reach, SmallDisk, wait};
 
-use crate::settled::NOT_DELIVERED;
+use crate::settling::NOT_DELIVERED;
 
 /// Some megabytes of CSV, for a disk of one.
 const MANY_ROWS: i32 = 60_000;

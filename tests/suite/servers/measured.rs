@@ -16,7 +16,7 @@ use waybill_rules::job::status::{EventKind, FailureReason, Status};
 use waybill_tests::house::PlannedQuery;
 use waybill_tests::{Database, House, Plan, Reach, SftpServer};
 
-use crate::remotes::Place;
+use crate::directories_and_buckets::Place;
 
 /// The files of a server, seen from its own side.
 pub enum Files<'a> {

@@ -5,7 +5,7 @@ use waybill_tests::sftp_server::{Action, Behaviour, Fault, HardLink, Listing, Re
 use waybill_tests::{House, Plan, Reach, SftpServer, wait};
 use waybill_upkeep::Looked;
 
-use crate::settled::{COMPLETED, NOT_DELIVERED, ONE_STEP, Silent, UNKNOWN, agreed, renames};
+use crate::settling::{COMPLETED, NOT_DELIVERED, ONE_STEP, Silent, UNKNOWN, agreed, renames};
 
 fn takes(behaviour: Behaviour) -> Behaviour {
     behaviour.collecting(|name| name.starts_with("/contacts-"))

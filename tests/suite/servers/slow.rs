@@ -8,7 +8,7 @@ use waybill_rules::job::status::{EventKind, FailureReason, Status};
 use waybill_tests::sftp_server::{Action, Behaviour, Fault, Gate, When};
 use waybill_tests::{House, Plan, Reach, SftpServer, wait};
 
-use crate::settled::{NOT_DELIVERED, ONE_STEP, Silent, UNKNOWN, agreed, renames};
+use crate::settling::{NOT_DELIVERED, ONE_STEP, Silent, UNKNOWN, agreed, renames};
 
 /// Long for a server on this machine, short for a test that waits until it is over.
 const BOUND: Duration = Duration::from_secs(3);

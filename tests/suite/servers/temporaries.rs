@@ -6,7 +6,7 @@ use waybill_rules::job::facts::Found;
 use waybill_tests::sftp_server::{Action, Behaviour, Fault, When};
 use waybill_upkeep::Looked;
 
-use crate::settled::{COMPLETED, NOT_DELIVERED, ONE_STEP, Silent, UNKNOWN, agreed, renames};
+use crate::settling::{COMPLETED, NOT_DELIVERED, ONE_STEP, Silent, UNKNOWN, agreed, renames};
 
 const NO_LEAVE: &str = "publishes_whole = true\none_name_space = true\nrename_one_step = true";
 

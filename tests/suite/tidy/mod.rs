@@ -3,8 +3,8 @@
 //! These tests read the sources as text and syntax; each check is also shown to fail on a source that breaks it.
 
 mod contract;
-mod house;
 mod imports;
+mod repository;
 mod requirements;
 mod settings;
 mod sources;

@@ -1,0 +1,8 @@
+//! The database: its set-up, restores, retention, released data, and the load that a delivery causes.
+
+mod costs;
+mod holds;
+mod released;
+mod restores;
+mod retention;
+mod setups;

@@ -1,0 +1,7 @@
+//! The content of delivered files: queries, built-in builders, templates and encryption.
+
+mod builtins;
+pub mod formats;
+pub mod openpgp;
+mod sources;
+mod templates;

@@ -1,0 +1,163 @@
+//! Hosts whose bundles differ from each other or from the database, and the audit of changes to a bundle.
+
+use crate::acme::{Acme, KEEPS};
+use crate::schedules::periods::{BY_PERIOD, DESTINATIONS, OFTEN, assert_one_chain, files, more_files};
+use crate::site::Running;
+
+const DIFFERS: &str = "differs from the one in force";
+const IN_FORCE: &str = "a change of the destination is in force";
+
+/// Starts a host with the partners directory `old`.
+async fn outdated_host(acme: &Acme) -> anyhow::Result<Running> {
+    let host = acme.start("WAYBILL_PARTNERS=old exec waybill serve")?;
+    host.logs("the bundle is served").await.map(|()| host)
+}
+
+fn has_a_schedule_in_force(acme: &Acme) -> bool {
+    acme.ok("waybill schedule list --json").json()[0]["removed"] == false
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_host_that_starts_with_an_older_file_takes_nothing_away_but_an_edit_does() -> anyhow::Result<()> {
+    let acme = Acme::new(&[KEEPS]).await?;
+    acme.set_query(BY_PERIOD);
+    acme.ok("cp -r partners old");
+    let current = acme.host().await?;
+    acme.rule("acme", &format!("files = false\n{OFTEN}"));
+    current.logs(IN_FORCE).await?;
+    // No host has served this text, so nothing shows that it is the older one.
+    acme.edit("old/acme/destinations.toml", "scope = []", "scope = ['unseen']");
+    let outdated = outdated_host(&acme).await?;
+    outdated.logs(DIFFERS).await?;
+    acme.run("waybill doctor").says(4, &["hosts_disagree", "schedule.often.cron removed", "same bundle"]);
+    acme.run("waybill audit --target acme").says(0, &["destination.serve_other_version"]);
+    acme.run("waybill job create --destination acme --file waybill.toml").says(4, &[]);
+    outdated.stop();
+    more_files(&acme, 2).await?;
+
+    // With all hosts stopped, the earlier file takes effect. The edited one returns with its host, although the other runs.
+    current.stop();
+    acme.ok("mv old unseen; cp -r unseen old");
+    acme.edit("old/acme/destinations.toml", "scope = ['unseen']", "scope = []");
+    let outdated = outdated_host(&acme).await?;
+    assert!(!has_a_schedule_in_force(&acme));
+    let current = acme.serve(&["acme"]).await?;
+    assert!(has_a_schedule_in_force(&acme));
+    outdated.logs(DIFFERS).await?;
+    more_files(&acme, 2).await?;
+    outdated.stop();
+
+    // An edit under a running host takes effect. The schedule's last jobs leave, although the rules no longer list their scope.
+    acme.ok("waybill destination pause acme --reason test");
+    acme.until("waybill job list --status queued", "often-").await?;
+    acme.ok("cp old/acme/destinations.toml partners/acme/");
+    current.logs("the schedule was removed").await?;
+    acme.ok("waybill destination enable acme --reason test");
+    assert_one_chain(&acme, &[]).await?;
+    assert_eq!(acme.count("export_jobs WHERE status <> 'Completed'"), 0);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_schedule_that_a_failover_lost_is_registered_again_and_waits() -> anyhow::Result<()> {
+    let (acme, postgres) = Acme::with_postgres(&[KEEPS]).await?;
+    let host = acme.serve(&["acme"]).await?;
+    let standby = postgres.copy().await?;
+    acme.rule("acme", "[[destination.schedule]]\nname = 'daily'\ncron = '0 6 * * *'");
+    host.logs(IN_FORCE).await?;
+    let _postgres = postgres.restore(standby, true).await?;
+    host.logs("the database had lost it").await?;
+    acme.ok("waybill database accept --all --lost a-minute");
+    acme.run("waybill schedule list").says(0, &["acme daily", "waits until a person states its last run"]);
+    acme.run("waybill doctor").says(4, &["schedule_stuck"]);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_scheduled_job_never_runs_with_the_query_of_a_revision_that_was_put_back() -> anyhow::Result<()> {
+    let acme = Acme::new(&[KEEPS]).await?;
+    acme.ok("cp -r partners old");
+    acme.edit("partners/acme/partner.toml", "revision = 1", "revision = 2");
+    acme.set_query(&format!("{BY_PERIOD}, 1 / 0 AS broken"));
+    acme.rule("acme", OFTEN);
+    let host = acme.host().await?;
+    let oldest = |status: &str| {
+        let jobs = acme.ok(&format!("waybill job list --status {status} --json")).json();
+        jobs.as_array().unwrap().last().unwrap()["job"].as_str().unwrap().to_owned()
+    };
+    acme.until("waybill job list --status failed", "often-").await?;
+    acme.ok("waybill destination pause acme --reason broken");
+    acme.until("waybill job list --status running --json", "[]").await?;
+    acme.until("waybill job list --status queued", "often-").await?;
+    let (failed, queued) = (oldest("failed"), oldest("queued"));
+    host.stop();
+
+    // Revision 1 has no schedule, and exports a whole table.
+    let rolled_back = outdated_host(&acme).await?;
+    let jobs = acme.count("export_jobs");
+    acme.ok("waybill destination enable acme --reason test");
+    let replacement = acme.replace(&failed, "");
+    acme.delivered("by-hand").await?;
+    for job in [&queued, &replacement] {
+        acme.tells(job, "No running host has that query").await?.says(0, &["uses no period", "waybill job approve"]);
+    }
+    acme.run("waybill doctor").says(4, &["query_changed", "has revision 1, and the database has revision 2"]);
+    acme.run("waybill schedule approve-query acme often --reason r").says(4, &["Removed"]);
+    assert!(acme.server.collect("/by-hand.csv"));
+    assert_eq!((acme.count("export_jobs"), files(&acme).len()), (jobs + 2, 0));
+    rolled_back.stop();
+
+    // The corrected query is used for new runs, for a person's replacements, and for queued jobs once it is approved.
+    acme.edit(DESTINATIONS, ", 1 / 0 AS broken", "");
+    let host = acme.serve(&["acme"]).await?;
+    more_files(&acme, 1).await?;
+    acme.explain(&queued).says(0, &["Queued", "approves the current query"]);
+    acme.ok(&format!("waybill job cancel {replacement} --reason test"));
+    acme.becomes(&acme.replace(&failed, ""), "Completed").await?;
+    acme.ok("waybill schedule approve-query acme often --reason corrected");
+    acme.becomes(&queued, "Completed").await?;
+    acme.ok("waybill job replace-unsent --destination acme --reason corrected");
+    acme.edit(DESTINATIONS, OFTEN, "");
+    host.logs("the schedule was removed").await?;
+    assert_one_chain(&acme, &[]).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn the_audit_says_what_changed_in_a_bundle_and_has_no_secret() -> anyhow::Result<()> {
+    let acme = Acme::new(&[KEEPS]).await?;
+    acme.rule("acme", "[[destination.schedule]]\nname = 'daily'\ncron = '0 6 * * *'");
+    let host = acme.serve(&["acme"]).await?;
+    let new_key = acme.ok("ssh-keygen -q -t ed25519 -N '' -C '' -f new; cat new.pub").stdout;
+    let mut text = acme.read(DESTINATIONS)?.replace("0 6 * * *", "0 7 * * *").replace("'Ann'", "'hunter2'");
+    for (key, line) in [
+        ("host_keys", format!("host_keys = ['{}']", new_key.trim())),
+        ("password_file", "password_env = 'ACME_PASSWORD'".to_owned()),
+        ("directory", "directory = 'elsewhere'".to_owned()),
+        ("[destination.rules]", "[destination.rules]\nin_order = true".to_owned()),
+    ] {
+        let old = text.lines().find(|old| old.starts_with(key)).expect(key).to_owned();
+        text = text.replace(&old, &line);
+    }
+    std::fs::write(acme.path(DESTINATIONS), text)?;
+    host.logs(IN_FORCE).await?;
+    acme.ok(r#"sed -i 's/revision = 1/revision = 2/; s/"csv"/"json-lines"/' partners/acme/partner.toml"#);
+    host.logs("partner.toml.revision changed").await?;
+    acme.ok("rm -r partners/acme");
+    acme.until("waybill audit --target acme", "destination.withdraw").await?;
+
+    let audit = acme.run("waybill audit --target acme").says(
+        0,
+        &[
+            "destination.register",
+            r#"schedule.daily.cron changed from "0 6 * * *" to "0 7 * * *""#,
+            new_key.trim(),
+            r#"password_env added: "ACME_PASSWORD""#,
+            r#"to "elsewhere""#,
+            "queries.rows.sql changed from (digest",
+            "rules.in_order added: true",
+            r#"partner.toml.builder.file changed from "builtin:csv" to "builtin:json-lines""#,
+        ],
+    );
+    assert!(!(audit.said + &host.log() + &acme.ok("pg_dump $DB").stdout).contains("hunter2"));
+    Ok(())
+}

@@ -1,0 +1,6 @@
+//! Running hosts: which bundles they serve, how several share a database, and how they end.
+
+mod bundles;
+mod differing_hosts;
+mod many_hosts;
+mod private_servers;

@@ -1,0 +1,109 @@
+//! The command line over the API, and what people type.
+
+use uuid::Uuid;
+
+use crate::acme::{Acme, DECIDED, KEEPS};
+use crate::service::{Client, Service, is_current};
+use crate::site::{Site, repository};
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn cli_01_commands_print_the_same_over_the_api() -> anyhow::Result<()> {
+    let acme = Acme::new(&[KEEPS]).await?;
+    acme.no_looks();
+    let service = Service::of(acme, "corrections = true").await?;
+    let Client { url, token } = &service.admin;
+    service.run(&format!("echo wrong | waybill login {url}")).says(1, &["no token that this installation knows"]);
+    service.ok(&format!("echo {token} | waybill login {url} --profile there"));
+    service.run(&format!("WAYBILL_TOKEN={token} waybill token list")).says(1, &["WAYBILL_SERVER is not"]);
+    service.run("waybill destination pause acme --reason r; waybill destination list").says(0, &["disabled"]);
+    service.ok("waybill destination enable acme --reason r");
+    let (done, failed, queued) = (service.delivered("a").await?, service.unsent("b").await?, service.admin.queued());
+    let same = format!(
+        "job list --wide|job list --status failed --limit 1|job show {done}|job explain {failed}|job history {done}|job watch {done}|job show {0}
+         |job create --destination acme --key a|job create --destination none|job create --destination acme --idempotency-key ü --not-before 2999-01-01Z
+         |job cancel {done} --request-id {0}|job edit {queued} --version 9 --no-not-before|job look {queued}|job replace {done} --reason r
+         |job reconcile {done} --outcome completed {DECIDED}|job correct {done} --from Completed --to failed {DECIDED} --dry-run
+         |job replace-unsent --destination acme --reason r --dry-run|destination list|destination resume acme|destination sample acme
+         |destination standing-order acme|partner list|partner show acme|partner check 'a/b c'|partner enable acme --reason r|tenant list
+         |database show|database accept --all --lost none --dry-run|outbox list|audit|job list --tenant nobody|doctor",
+        Uuid::new_v4()
+    );
+    for command in
+        same.split('|').flat_map(|command| ["", "--json"].map(|json| format!("waybill {} {json}", command.trim())))
+    {
+        let (direct, remote) =
+            (service.run(&command), service.run(&format!("WAYBILL_DATABASE_URL= {command} --profile there")));
+        assert_eq!((direct.code, &direct.said), (remote.code, &remote.said), "{command}");
+        assert!(direct.code != Some(1) && !direct.said.contains("Usage"), "{command}: {}", direct.said);
+    }
+    let remote = |command: &str| service.run(&format!("{} waybill {command}", service.admin.environment()));
+    remote("job create --destination acme --key c --wait --as mallory").says(0, &["rosa created the job", "Completed"]);
+    remote(&format!("job edit {queued} --version 1 --scope a=b")).says(0, &["version 2"]);
+    remote(&format!("job replace {failed} --reason again")).says(0, &["Created"]);
+    remote(&format!("job correct {done} --from completed --to failed {DECIDED}")).says(0, &["Corrected"]);
+    remote("destination standing-order acme --times 2 --reason flaky").says(0, &["of rosa"]);
+    assert!(!service.run("waybill profiles --json").says(0, &[url]).said.contains(token));
+    service.run("waybill logout --profile there; waybill job list --profile there").says(2, &["no profile"]);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn cli_01_times_states_and_ids_are_taken_as_people_type_them() -> anyhow::Result<()> {
+    let acme = Acme::new(&[KEEPS]).await?;
+    acme.host().await?.stop();
+    let create = |time: &str| acme.run(&format!("waybill job create --destination acme --not-before '{time}' --json"));
+    for time in [
+        "2027-01-04T06:00Z",
+        "2027-01-04 06:00:00Z",
+        " 2027-01-04 6:00 utc",
+        "2027-01-04 07:00:00+01",
+        "2027-01-04t00:30:00,0−0530",
+    ] {
+        let job = create(time).json()["job"].as_str().unwrap().to_uppercase();
+        assert_eq!(
+            acme.ok(&format!("waybill job show '{}…' --json", &job[..18])).json()["not_before"],
+            "2027-01-04 06:00:00Z",
+            "{time}"
+        );
+    }
+    for (time, cause) in [
+        ("9999-12-31T23:59:59-12:00", "out of range"),
+        ("2027-01-04 06:00", "no time zone"),
+        ("04/01/2027", "ambiguous"),
+        ("2027-02-30T06:00Z", "day"),
+    ] {
+        create(time).says(2, &[cause]);
+    }
+    let job = acme.create(&"k".repeat(150));
+    acme.run(&format!("waybill job cancel {}", &job[..4])).says(2, &["ambiguous"]);
+    acme.ok(&format!("waybill job cancel '{{{job}}}'"));
+    let list = acme.run("waybill job list --status cancelled --status outcome-unknown").says(0, &[&job[..18]]).stdout;
+    assert!(!list.contains("Queued") && list.lines().all(|line| line.chars().count() <= 100), "{list}");
+    acme.run("waybill job list --status lost").says(2, &["the states are"]);
+    Ok(())
+}
+
+#[test]
+fn cli_01_every_command_has_a_man_page_with_an_example_and_completes() -> anyhow::Result<()> {
+    let site = Site::new()?;
+    site.ok("waybill man pages");
+    site.run("cat pages/waybill-job-create.1").says(0, &["idempotency"]);
+    for page in std::fs::read_dir(site.path("pages"))? {
+        let text = std::fs::read_to_string(page?.path())?;
+        assert!(text.contains("Example") || text.contains("SUBCOMMANDS"), "{text}");
+    }
+    let complete = "set +eu; source <(waybill completions bash); COMP_WORDS=(waybill job expl) COMP_CWORD=2; _waybill waybill expl job; echo $COMPREPLY";
+    assert_eq!(site.ok(complete).stdout, "explain\n");
+    site.run("waybill completions zsh; waybill completions fish").says(0, &["#compdef waybill", "complete -c waybill"]);
+    Ok(())
+}
+
+#[test]
+fn the_guide_has_the_reference_of_the_configuration() -> anyhow::Result<()> {
+    let table = Site::new()?.ok("waybill config-reference").stdout;
+    assert!(!table.contains("|  |"), "a key has no comment: {table}");
+    let guide = std::fs::read_to_string(repository().join("docs/reference/configuration.md"))?;
+    let old = guide.split("\n\n").find(|block| block.starts_with("| key |")).unwrap();
+    is_current("docs/reference/configuration.md", &guide.replace(old, table.trim_end()));
+    Ok(())
+}

@@ -1,0 +1,8 @@
+//! The HTTP API and what is built on it: the console, the remote command line, uploads and monitoring.
+
+mod access;
+mod api;
+mod command_line;
+mod console;
+mod monitoring;
+mod uploads;

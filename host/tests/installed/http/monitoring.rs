@@ -1,0 +1,163 @@
+//! Webhooks, dead letters, metrics, health and the doctor.
+
+use serde_json::{Value, json};
+use uuid::Uuid;
+
+use crate::acme::{Acme, KEEPS};
+use crate::service::{Service, documents, receiver};
+use crate::site::{Running, repository};
+
+async fn with_webhooks() -> anyhow::Result<(Service, Running)> {
+    let acme = Acme::new(&[KEEPS]).await?;
+    acme.no_looks();
+    acme.ok("echo whsec_YSBzZWNyZXQgb2YgdGhlIHRlc3RzLCBsb25nIGVub3VnaA== >secret");
+    let (receiver, url) = receiver(&acme).await?;
+    let tables = format!(
+        "[[webhook]]\nname = 'hangs'\nurl = '{url}/hangs'\nsecret_file = 'secret'\n\
+         [[webhook]]\nname = 'other'\nurl = '{url}'\nsecret_file = 'secret'\ntenant = '{}'\n\
+         [[webhook]]\nname = 'shop'\nurl = '{url}'\nsecret_file = 'secret'\nmax_failures = 2\nfirst_retry_seconds = 1",
+        Uuid::new_v4()
+    );
+    Ok((Service::of(acme, &tables).await?, receiver))
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn ops_03_what_needs_a_person_reaches_webhooks_metrics_and_doctor_beside_a_receiver_that_hangs()
+-> anyhow::Result<()> {
+    let (service, receiver) = with_webhooks().await?;
+    let job = service.delivered("a").await?;
+    service.server.put("/a.csv", "")?;
+    service.ok(&format!("waybill job look {job}"));
+    service.collects(".part");
+    service.create("b");
+    for event in ["job.ended", "job.contradicted", "job.outcome_unknown", "destination.needs_attention"] {
+        receiver.logs(event).await?;
+    }
+    let told = documents(&receiver);
+    assert_eq!((told.len(), &told[1]["data"]["job"]), (5, &json!(job)));
+    service.run("waybill doctor").says(4, &["PROBLEM unknown_outcomes", "PROBLEM needs_attention", "fsync is off"]);
+
+    service.admin.get("/livez").is(200, &[]);
+    let metrics = service
+        .admin
+        .get("/metrics")
+        .is(
+            200,
+            &[
+                r#"destination="acme",outcome="Completed"} 1"#,
+                r#"destination="acme",outcome="Failed"} 0"#,
+                r#"state="OutcomeUnknown"} 1"#,
+                "waybill_contradictions_total 1",
+                r#"{channel="broker",outcome="published"} 2"#,
+                r#"{check="unknown_outcomes"} 1"#,
+            ],
+        )
+        .text;
+    assert!(!metrics.contains(&job));
+    std::fs::write(service.path("metrics"), &metrics)?;
+    service.ok("/usr/bin/promtool check metrics <metrics");
+
+    let read = |file| std::fs::read_to_string(repository().join(file));
+    let (alerts, guide, dashboard) = (
+        read("deploy/alerts.yml")?,
+        read("docs/guides/monitoring.md")?,
+        read("deploy/grafana.json")?.parse::<Value>()?,
+    );
+    let all = |pattern, text: &str| -> Vec<String> {
+        regex::Regex::new(pattern).unwrap().captures_iter(text).map(|found| found[1].to_owned()).collect()
+    };
+    for used in all(r#"(waybill_\w+|check="\w+")"#, &format!("{alerts} {dashboard}")) {
+        assert!(metrics.contains(&used), "{used} does not exist");
+    }
+    for documented in
+        [all(r"alert: (\w+)", &alerts), all(r"# TYPE (\w+)", &metrics), all(r#"check="(\w+)"#, &metrics)].concat()
+    {
+        assert!(guide.contains(&documented), "{documented} is not in the guide");
+    }
+    let rules: Vec<_> = dashboard["panels"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .map(|panel| json!({ "record": format!("panel{}", panel["id"]), "expr": panel["targets"][0]["expr"] }))
+        .collect();
+    std::fs::write(
+        service.path("panels.yml"),
+        json!({ "groups": [{ "name": "panels", "rules": rules }] }).to_string(),
+    )?;
+    service.ok("/usr/bin/promtool check rules panels.yml");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn out_11_a_failed_webhook_becomes_a_dead_letter_which_a_person_replays() -> anyhow::Result<()> {
+    let (service, receiver) = with_webhooks().await?;
+    service.ok(&format!("echo >down; {}", service.admin.creating("acme", 2)));
+    service.until("waybill doctor", "webhook:shop: 2 dead").await?;
+    let dead = service
+        .admin
+        .get("/v1/dead-letters?limit=1")
+        .is(200, &["max_failures_exceeded", "receiver_failed"])
+        .at("/next");
+    service.run("rm down; waybill outbox replay").says(2, &["--reason"]);
+    service.run("waybill outbox replay --channel mistyped --reason x").says(3, &["no dead letter has the channel"]);
+    service
+        .run("waybill outbox replay --limit 1 --reason 'it is back'")
+        .says(0, &["1 dead letter will", "There are more"]);
+    service
+        .until(&format!("waybill outbox show {dead}"), "published")
+        .await?
+        .says(0, &["by rosa: it is back", "max_failures_exceeded"]);
+    service.run(&format!("waybill outbox replay {dead} --reason again")).says(4, &["NotDead"]);
+    let answers: Vec<_> =
+        documents(&receiver).iter().filter(|one| one["id"] == dead).map(|one| one["answered"].clone()).collect();
+    assert_eq!(answers, [500, 500, 200]);
+    assert_eq!(service.ok("waybill outbox list").stdout.matches("webhook:shop").count(), 1);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_host_lives_without_its_database_and_is_ready_with_it() -> anyhow::Result<()> {
+    let (acme, postgres) = Acme::with_postgres(&[KEEPS]).await?;
+    let service = Service::of(acme, "").await?;
+    service.admin.get("/readyz").is(200, &[]);
+    let away = async |_: &std::path::Path| {
+        service.admin.get("/livez").is(200, &[]);
+        service.admin.get("/readyz").is(503, &[]);
+        service.admin.get("/v1/jobs").is(503, &["\"retry\":true"]);
+        service.admin.get("/metrics").is(200, &["waybill_database_up 0"]);
+        Ok(())
+    };
+    let _postgres = postgres.restart(away).await?;
+    service.until(&format!("curl -s {}/readyz", service.admin.url), "ok\n").await?;
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn out_02_out_08_leases_that_are_off_and_owners_that_collide_are_said() -> anyhow::Result<()> {
+    let acme = Acme::new(&[KEEPS]).await?;
+    acme.run("waybill doctor").says(4, &["no running host has the role worker"]);
+    let hosts = tokio::try_join!(acme.host(), acme.host())?;
+    assert!(!acme.run("waybill doctor").said.contains("duplicate_workers"));
+    hosts.0.stop();
+    hosts.1.stop();
+    acme.edit("waybill.toml", "dispatcher = {", "dispatcher = { claim_leases = false, owner = 'twin',");
+    let first = acme.host().await?;
+    first.logs("claim leases are off").await?;
+    acme.delivered("a").await?;
+    assert!(!acme.run("waybill doctor").says(4, &["NOTE claim_leases"]).said.contains("duplicate_workers"));
+    acme.edit("waybill.toml", "claim_leases = false,", "");
+    let _second = acme.host().await?;
+    acme.until("waybill doctor", "shares the owner twin").await?.says(4, &["without claim leases, and not alone"]);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn the_doctor_names_a_partners_key_that_ends_soon() -> anyhow::Result<()> {
+    let acme = Acme::new(&[KEEPS]).await?;
+    let key = acme.ok("PATH=/usr/bin; gpg --batch --passphrase '' --quick-gen-key them future-default default 3d; gpgconf --kill all; gpg -a --export").stdout;
+    acme.edit("partners/acme/partner.toml", "[options]", &format!("[options]\nrecipients = '''{key}'''"));
+    acme.edit("partners/acme/partner.toml", "builtin = \"csv\"", "builtin = \"openpgp\"");
+    let _host = acme.serve(&["acme"]).await?;
+    acme.until("waybill doctor", "an OpenPGP key of acme ends at").await?;
+    Ok(())
+}

@@ -1,0 +1,20 @@
+//! The operators' commands, by the program itself, on a real database: what they say, what they write, how they end.
+
+mod advised;
+mod answered;
+mod bundles;
+mod canaries;
+mod checks;
+mod corrections;
+mod creations;
+mod edits;
+mod explained;
+mod help;
+mod looks;
+mod operators;
+mod partners;
+mod reconciliations;
+mod replacements;
+mod stage;
+mod tenants;
+mod watching;

@@ -1,0 +1,10 @@
+//! How a delivery ends, and what may follow it: evidence, acknowledgments, names, order and replacements.
+
+mod acknowledgments;
+mod adoption;
+mod destination_rules;
+mod evidence;
+mod names;
+mod order;
+mod replacements;
+mod standing_orders;

@@ -1,0 +1,183 @@
+//! A replacement is weighed against every attempt of its key that may have arrived, and no other.
+
+use waybill_tests::sftp_server::{Action, Fault, Gate, When};
+use waybill_tests::{Proxy, proxy, wait};
+
+use crate::acme::{ANSWERS, Acme, DECIDED, KEEPS};
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_replacement_fences_an_open_attempt_whatever_a_person_said() -> anyhow::Result<()> {
+    let acme = Acme::new(&[KEEPS]).await?;
+    acme.no_looks();
+    let _host = acme.host().await?;
+    let late = Gate::default();
+    acme.server.once(When::Before, Action::Link, Fault::CutThen(late.clone()));
+    let original = acme.create("a");
+    acme.becomes(&original, "OutcomeUnknown").await?;
+    acme.becomes(&acme.replace(&original, "--cannot-upload surely"), "Completed").await?;
+    assert!(acme.server.collect("/a.csv"));
+    late.open();
+    acme.server.all_answered().await?;
+    assert_eq!((acme.server.times_created("/a.csv"), acme.publishes("a")), (2, 1));
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn the_acceptance_of_an_earlier_replacement_stops_the_next() -> anyhow::Result<()> {
+    let acme = Acme::new(&[KEEPS, ANSWERS]).await?;
+    let _host = acme.host().await?;
+    let original = acme.unsent("a").await?;
+    acme.collects(".csv");
+    let first = acme.replace(&original, "");
+    acme.becomes(&first, "OutcomeUnknown").await?;
+    acme.ok(&format!("waybill job reconcile {first} --outcome not-delivered {DECIDED}"));
+    acme.server.put("/a.csv.ack", "OK a")?;
+    acme.becomes(&acme.replace(&original, "--cannot-upload surely"), "Failed/OriginalDelivered").await?;
+    acme.ok(&format!("waybill job correct {first} --from failed --to completed {DECIDED}"));
+    assert_eq!(acme.publishes("a"), 1);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn the_file_of_an_earlier_replacement_is_not_taken_for_the_originals() -> anyhow::Result<()> {
+    let acme = Acme::new(&[KEEPS]).await?;
+    let _host = acme.host().await?;
+    let original = acme.unsent("a").await?;
+    let first = acme.replace(&original, "");
+    acme.becomes(&first, "Completed").await?;
+    acme.ok(&format!("waybill job correct {first} --from completed --to failed {DECIDED}"));
+    let second = acme.replace(&original, "--file-removed");
+    acme.becomes(&second, "Failed/OriginalDelivered").await?;
+    acme.explain(&second).says(0, &[&format!("job explain {first}"), "was delivered when we sent it before"]);
+    assert_eq!(acme.publishes("a"), 1);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn an_acceptance_during_the_replacements_upload_completes_the_original_and_closes_the_fence() -> anyhow::Result<()>
+{
+    let acme = Acme::new(&[KEEPS, ANSWERS]).await?;
+    let _host = acme.host().await?;
+    acme.collects(".csv");
+    let original = acme.create("a");
+    acme.becomes(&original, "OutcomeUnknown").await?;
+    let upload = acme.hold_close(".part");
+    let replacement = acme.replace(&original, "--cannot-upload surely");
+    upload.reached().await?;
+    acme.server.put("/a.csv.ack", "OK a")?;
+    acme.becomes(&original, "Completed").await?;
+    upload.open();
+    acme.becomes(&replacement, "Failed/OriginalDelivered").await?;
+    assert_eq!(acme.publishes("a"), 1);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn an_original_that_never_passed_the_fence_is_no_rival() -> anyhow::Result<()> {
+    let acme = Acme::new(&[KEEPS]).await?;
+    let _host = acme.host().await?;
+    let original = acme.unsent("a").await?;
+    acme.server.always(When::Before, Action::Read, Fault::refuse(3, "write only"));
+    acme.becomes(&acme.replace(&original, ""), "Completed").await?;
+    assert_eq!(acme.publishes("a"), 1);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_decision_whose_answer_is_lost_is_not_known_and_can_be_repeated() -> anyhow::Result<()> {
+    let acme = Acme::new(&[KEEPS]).await?;
+    let _host = acme.host().await?;
+    let job = acme.delivered("a").await?;
+    assert!(acme.server.collect("/a.csv"));
+    let line = Proxy::before(&acme.database)?;
+    let url = line.address().url("postgres", acme.database.name());
+    for (statement, command) in [
+        ("correct", format!("waybill job correct {job} --from completed --to failed {DECIDED}")),
+        ("create_replacement", format!("waybill job replace {job} --reason lost --file-removed")),
+    ] {
+        line.at(statement, proxy::Fault::cut(proxy::Moment::Before));
+        acme.run(&format!("WAYBILL_DATABASE_URL='{url}' {command}")).says(5, &["not known"]);
+        acme.ok(&command);
+        acme.run(&command).says(4, &[]);
+    }
+    acme.until("waybill job list", "Completed").await?;
+    assert_eq!(acme.publishes("a"), 2);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn only_what_cannot_have_arrived_is_replaced_in_bulk() -> anyhow::Result<()> {
+    let acme = Acme::new(&[KEEPS]).await?;
+    let _host = acme.host().await?;
+    let unsent = [acme.unsent("a").await?, acme.unsent("b").await?];
+    let sent = acme.delivered("c").await?;
+    assert!(acme.server.collect("/c.csv"));
+    acme.ok(&format!("waybill job correct {sent} --from completed --to failed {DECIDED}"));
+    let bulk = "waybill job replace-unsent --destination acme --reason mended";
+    acme.run(&format!("{bulk} --since 2999-01-01T00:00:00Z")).says(0, &["0 jobs replaced"]);
+    acme.run(&format!("{bulk} --dry-run")).says(0, &["2 jobs would be replaced", &unsent[0], &unsent[1]]);
+    acme.run(bulk).says(0, &["2 jobs replaced"]);
+    acme.run(bulk).says(0, &["0 jobs replaced"]);
+    for job in &unsent {
+        acme.tells(job, "delivered the file").await?;
+    }
+    assert_eq!(["a", "b", "c"].map(|key| acme.publishes(key)), [1, 1, 1]);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_standing_order_replaces_later_unsent_jobs_so_many_times_in_its_givers_name() -> anyhow::Result<()> {
+    let acme = Acme::new(&[KEEPS]).await?;
+    let _host = acme.host().await?;
+    acme.unsent("earlier").await?;
+    let order = "waybill destination standing-order acme";
+    acme.run(order).says(0, &["NoOrder"]);
+    acme.run(&format!("{order} --times 11 --reason flaky")).says(2, &["0..=10"]);
+    acme.run(&format!("{order} --times 1 --reason flaky --as ida")).says(0, &["InForce"]);
+    let sent = acme.delivered("sent").await?;
+    assert!(acme.server.collect("/sent.csv"));
+    acme.ok(&format!("waybill job correct {sent} --from completed --to failed {DECIDED}"));
+    acme.server.once(When::Before, Action::Write, Fault::Cut);
+    acme.unsent("twice").await?;
+    let jobs = |key| acme.ok(&format!("waybill job list --key {key} --json")).json().as_array().unwrap().clone();
+    let second = wait::until("a replacement", async || Ok(Some(jobs("twice")).filter(|jobs| jobs.len() > 1))).await?;
+    let second = second[0]["job"].as_str().unwrap();
+    acme.becomes(second, "Failed/NotDelivered").await?;
+    acme.explain(second).says(0, &["ida", "standing order 1: flaky"]);
+
+    // The run that replaces this one has passed over all the others.
+    acme.tells(&acme.unsent("once").await?, "delivered the file").await?;
+    let counts = ["earlier", "sent", "twice", "once"].map(|key| (jobs(key).len(), acme.publishes(key)));
+    assert_eq!(counts, [(1, 0), (1, 1), (2, 0), (2, 1)]);
+    acme.run(&format!("{order} --times 0 --reason mended")).says(0, &["NoOrder"]);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn an_acceptance_that_fits_two_attempts_stops_a_third_before_or_during_its_upload() -> anyhow::Result<()> {
+    let acme = Acme::new(&[KEEPS, ANSWERS]).await?;
+    let _host = acme.host().await?;
+    acme.collects(".csv");
+    for key in ["before", "during"] {
+        let accept = || acme.server.put(&format!("/{key}.csv.ack"), format!("OK {key}"));
+        let original = acme.create(key);
+        acme.becomes(&original, "OutcomeUnknown").await?;
+        let first = acme.replace(&original, "--cannot-upload surely");
+        acme.becomes(&first, "OutcomeUnknown").await?;
+        acme.ok(&format!("waybill job reconcile {first} --outcome not-delivered {DECIDED}"));
+        let upload = (key == "during").then(|| acme.hold_close(".part"));
+        if upload.is_none() {
+            accept()?;
+        }
+        let second = acme.replace(&original, "--cannot-upload surely");
+        if let Some(upload) = upload {
+            upload.reached().await?;
+            accept()?;
+            acme.tells(&original, "says accepted").await?;
+            upload.open();
+        }
+        acme.becomes(&second, "Failed/OriginalDelivered").await?;
+        assert_eq!(acme.publishes(key), 2);
+    }
+    Ok(())
+}

@@ -1,0 +1,192 @@
+//! A delivery is a key with all its jobs: what a standing order does about it, and what people are told meanwhile.
+
+use serde_json::Value;
+use waybill_tests::sftp_server::{Action, Fault, Gate, When};
+use waybill_tests::{Proxy, proxy};
+
+use crate::acme::{Acme, KEEPS, REUSED};
+use crate::site::Running;
+
+/// An installation with a standing order, whose host does not carry it out. `sweeper` starts one that does.
+async fn with_an_order(acme: &Acme) -> anyhow::Result<Running> {
+    acme.ok("cp waybill.toml sweeper.toml");
+    acme.edit("waybill.toml", "sweeper = { every_seconds = 1 }", "sweeper = { every_seconds = 3600 }");
+    let host = acme.host().await?;
+    acme.ok("waybill destination standing-order acme --times 3 --reason flaky");
+    Ok(host)
+}
+
+fn sweeper(acme: &Acme) -> anyhow::Result<Running> {
+    acme.start("exec waybill serve --roles upkeep --config sweeper.toml")
+}
+
+/// The jobs of a key, newest first.
+fn jobs(acme: &Acme, key: &str) -> Vec<Value> {
+    acme.ok(&format!("waybill job list --key {key} --json")).json().as_array().unwrap().clone()
+}
+
+fn latest(acme: &Acme, key: &str) -> String {
+    jobs(acme, key)[0]["job"].as_str().unwrap().to_owned()
+}
+
+async fn replacement(acme: &Acme, key: &str) -> anyhow::Result<String> {
+    acme.until(&format!("waybill job list --key {key} --json"), "\"replaces\": \"").await?;
+    Ok(latest(acme, key))
+}
+
+#[track_caller]
+fn advises_no_new_job(acme: &Acme, job: &str, says: &[&str]) {
+    let said = acme.explain(job).says(0, says).said;
+    assert!(!said.contains("job create") && !said.contains("no delivery is planned"), "{said}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn explain_and_wait_follow_the_key_before_and_after_its_replacement_and_after_a_purge() -> anyhow::Result<()> {
+    let acme = Acme::new(&[KEEPS]).await?;
+    acme.rule("acme", "in_order = true");
+    let _host = with_an_order(&acme).await?;
+    acme.server.once(When::Before, Action::Write, Fault::Cut);
+    let waiting = acme.start("exec waybill job create --destination acme --key a --wait")?;
+    waiting.logs("Failed/NotDelivered: ").await?;
+    let original = latest(&acme, "a");
+    advises_no_new_job(&acme, &original, &["order 1 will replace it", "has not been delivered yet", "job cancel"]);
+    acme.run("waybill job list").says(0, &["awaits a"]);
+    acme.run("waybill job create --destination acme --key a").says(4, &["KeyTaken", "order 1 will replace it"]);
+    assert!(!acme.run("waybill doctor").said.contains("order_blocked"));
+    assert_eq!(acme.count("events WHERE type = 'job.ended' AND detail ->> 'awaits_standing_order' = '1'"), 1);
+    acme.ok(r#"cp waybill.toml purge.toml; echo 'retention.history = "1s"' >>purge.toml"#);
+    let purge = "waybill purge --config purge.toml --admin-url $DB";
+    acme.run(purge).says(0, &["0 jobs"]);
+
+    acme.ok("waybill partner disable acme --reason later");
+    let _sweeper = sweeper(&acme)?;
+    let second = replacement(&acme, "a").await?;
+    advises_no_new_job(&acme, &original, &[&format!("job {second} is Queued, so the delivery goes on")]);
+    acme.ok("waybill partner enable acme --reason now");
+    waiting.logs("Completed: ").await?;
+    waiting.wait();
+    assert_eq!(acme.publishes("a"), 1);
+
+    acme.until(&format!("{purge}; waybill job explain {original}"), "were purged").await?;
+    advises_no_new_job(&acme, &original, &[&format!("job {second} delivered the file"), "a was delivered."]);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn every_recorded_cancellation_takes_its_key_out_of_standing_orders() -> anyhow::Result<()> {
+    const OUT: &str = "no standing order will replace this delivery";
+    let acme = Acme::new(&[KEEPS]).await?;
+    let _host = with_an_order(&acme).await?;
+    let cancel = |job: &str| acme.run(&format!("waybill job cancel {job} --reason 'wrong amounts'"));
+
+    let upload = acme.server.hold(When::Before, Action::Write);
+    acme.server.once(When::Before, Action::Close, Fault::Cut);
+    let late = acme.create("late");
+    upload.reached().await?;
+    cancel(&late).says(4, &["TooLate", OUT]);
+    upload.open();
+    acme.becomes(&late, "Failed/NotDelivered").await?;
+    acme.explain(&late).says(0, &["does not replace it, because a person has canceled"]);
+    let failed = acme.unsent("failed").await?;
+    cancel(&failed).says(4, &["AlreadyEnded", OUT]);
+    let [racing, queued, wanted] =
+        [acme.unsent("racing").await?, acme.unsent("queued").await?, acme.unsent("wanted").await?];
+
+    // This cancellation has not committed when the sweep comes.
+    acme.ok("waybill partner disable acme --reason later");
+    let (line, gate) = (Proxy::before(&acme.database)?, Gate::default());
+    line.at("request_cancellation, the record", proxy::Fault::hold(proxy::Moment::After, gate.clone()));
+    let url = line.address().url("postgres", acme.database.name());
+    let slow = acme.start(&format!("WAYBILL_DATABASE_URL='{url}' exec waybill job cancel {racing}"))?;
+    gate.reached().await?;
+    let _sweeper = sweeper(&acme)?;
+    let (unwanted, second) = (replacement(&acme, "queued").await?, replacement(&acme, "wanted").await?);
+    gate.open();
+    slow.logs(OUT).await?;
+
+    cancel(&queued).says(4, &[OUT, &format!("job {unwanted} is canceled too")]);
+    acme.run(&format!("waybill audit --target {unwanted}")).says(0, &["job.cancel", "wrong amounts"]);
+    acme.ok("waybill partner enable acme --reason now");
+    acme.becomes(&second, "Completed").await?;
+    cancel(&wanted).says(4, &[&format!("job {second} has already delivered the file")]);
+    acme.run("waybill job replace-unsent --destination acme --reason all").says(0, &["has canceled it", "0 jobs"]);
+    let counts =
+        ["late", "failed", "racing", "queued", "wanted"].map(|key| (jobs(&acme, key).len(), acme.publishes(key)));
+    assert_eq!(counts, [(1, 0), (1, 0), (1, 0), (2, 0), (2, 1)]);
+
+    // A person can still decide otherwise, and canceling the original does not overrule that person.
+    acme.ok("waybill partner disable acme --reason later");
+    let by_hand = acme.replace(&late, "");
+    cancel(&late).says(4, &[&format!("job {by_hand} is Queued and will still be sent")]);
+    acme.ok("waybill partner enable acme --reason now");
+    acme.becomes(&by_hand, "Completed").await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn no_order_puts_an_older_file_over_a_newer_one() -> anyhow::Result<()> {
+    let acme = Acme::new(&[KEEPS, REUSED]).await?;
+    acme.set_query("SELECT 'from the query' AS text FROM pg_advisory_xact_lock_shared(7)");
+    let _host = with_an_order(&acme).await?;
+    acme.ok("for n in {1..9}; do echo version $n >v$n; done");
+    let version = |number: u8| format!("v{number} --file v{number}");
+    let partner_has =
+        |number: u8| assert_eq!(acme.server.read("/feed.csv"), Some(format!("version {number}\n").into()));
+
+    // The newer file is delivered, or on its way, when the order looks.
+    let first = acme.unsent(&version(1)).await?;
+    acme.delivered(&version(2)).await?;
+    acme.explain(&first).says(0, &["must not follow a newer one", "v2 has used the same file name"]);
+    let third = acme.unsent(&version(3)).await?;
+    let upload = acme.hold_close(".part");
+    let fourth = acme.create(&version(4));
+    upload.reached().await?;
+    advises_no_new_job(&acme, &third, &["order 1 waits for a newer delivery"]);
+    upload.open();
+    acme.becomes(&fourth, "Completed").await?;
+
+    // The order replaces both, and the newer one gets the name first.
+    acme.unsent(&version(5)).await?;
+    acme.unsent(&version(6)).await?;
+    let sweeping = sweeper(&acme)?;
+    acme.becomes(&replacement(&acme, "v5").await?, "Rejected").await?;
+    sweeping.stop();
+    partner_has(6);
+
+    // The newer file is delivered while the older one's replacement is being built.
+    acme.unsent("v7").await?;
+    acme.run(&format!("waybill job cancel {}", acme.unsent(&version(8)).await?)).says(4, &[]);
+    let lock =
+        acme.start("/usr/bin/mkfifo never; exec psql $DB -c \"SELECT 'locked', pg_advisory_lock(7)\" -f never")?;
+    acme.until("psql $DB -Atc \"SELECT 'locks: ' || count(*) FROM pg_locks JOIN pg_database ON oid = database WHERE objid = 7 AND datname = current_database()\"", "locks: 1").await?;
+    let _sweeper = sweeper(&acme)?;
+    let slow = replacement(&acme, "v7").await?;
+    acme.becomes(&slow, "Running").await?;
+    acme.delivered(&version(9)).await?;
+    drop(lock);
+    acme.becomes(&slow, "Failed/NotDelivered").await?;
+    acme.explain(&slow).says(0, &["v9 has used the same file name"]);
+
+    acme.run("waybill job replace-unsent --destination acme --reason all").says(0, &["a newer delivery", "0 jobs"]);
+    partner_has(9);
+    assert_eq!(acme.publishes("feed"), 4);
+    assert_eq!(["v1", "v3", "v5", "v7"].map(|key| jobs(&acme, key).len()), [1, 1, 2, 2]);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_changed_order_keeps_what_it_had_promised_and_a_withdrawn_one_does_not() -> anyhow::Result<()> {
+    let acme = Acme::new(&[KEEPS]).await?;
+    let _host = with_an_order(&acme).await?;
+    let order =
+        |times: u8| acme.ok(&format!("waybill destination standing-order acme --times {times} --reason changed"));
+    let withdrawn = acme.unsent("withdrawn").await?;
+    order(0);
+    order(3);
+    acme.unsent("promised").await?;
+    order(5);
+    let _sweeper = sweeper(&acme)?;
+    acme.becomes(&replacement(&acme, "promised").await?, "Completed").await?;
+    acme.explain(&withdrawn).says(0, &["failed before the order was given"]);
+    assert_eq!(["promised", "withdrawn"].map(|key| acme.publishes(key)), [1, 0]);
+    Ok(())
+}

@@ -1,0 +1,8 @@
+//! Partners' servers: adding a partner, logging in, outages, and doing no harm there.
+
+mod buckets;
+mod harm;
+mod logins;
+mod outages;
+mod partner_add;
+mod server_table;

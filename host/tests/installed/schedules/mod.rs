@@ -1,0 +1,5 @@
+//! Scheduled jobs, and the periods that they cover.
+
+mod period_changes;
+pub mod periods;
+mod runs;

@@ -1,0 +1,107 @@
+//! Periods stay whole where a changed schedule meets another schedule, a restore or an older bundle.
+
+use waybill_tests::wait;
+
+use super::periods::{BY_PERIOD, DESTINATIONS, OFTEN, assert_one_chain, files, more_files};
+use crate::acme::{Acme, KEEPS};
+use crate::site::Running;
+
+const NEVER_AGAIN: &str = "[[destination.schedule]]\nname = 'rare'\ncron = '0 0 29 2 *'\n";
+const RESTORE: &str = "psql -q -v ON_ERROR_STOP=1 $DB -f dump.sql";
+
+async fn scheduled() -> anyhow::Result<(Acme, Running)> {
+    let acme = Acme::new(&[KEEPS]).await?;
+    acme.set_query(BY_PERIOD);
+    acme.rule("acme", OFTEN);
+    let host = acme.host().await?;
+    more_files(&acme, 1).await.map(|()| (acme, host))
+}
+
+/// Changes `destinations.toml`, and waits until the database has this schedule.
+async fn change(acme: &Acme, old: &str, new: &str, listed: &str) -> anyhow::Result<()> {
+    acme.edit(DESTINATIONS, old, new);
+    acme.until("waybill schedule list", listed).await.map(drop)
+}
+
+/// The end of the latest period that the partner has, once nothing is under way.
+async fn partners_last(acme: &Acme) -> anyhow::Result<String> {
+    acme.until("waybill job list --status queued --status running --status delivering --json", "[]").await?;
+    Ok(files(acme).iter().map(|file| file.trim_end().rsplit(',').next().unwrap().to_owned()).max().unwrap())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn the_time_between_two_schedules_that_are_joined_is_an_open_period() -> anyhow::Result<()> {
+    let (acme, _host) = scheduled().await?;
+    change(&acme, OFTEN, NEVER_AGAIN, "acme rare").await?;
+    // A new schedule's first period begins at most one step before it is added, and the gap must be longer than that.
+    tokio::time::sleep(std::time::Duration::from_secs(3)).await;
+    let both = format!("{NEVER_AGAIN}{OFTEN}");
+    change(&acme, NEVER_AGAIN, &both, "acme often").await?;
+    more_files(&acme, 1).await?;
+    change(&acme, &both, &NEVER_AGAIN.replace("rare", "joined"), "acme joined").await?;
+
+    let listed = acme.ok("waybill schedule list --json").json();
+    let gap = &listed[0]["open_periods"][0];
+    assert!(gap["why"].as_str().is_some_and(|why| why.contains("joined")), "{listed}");
+    assert_one_chain(&acme, &[gap]).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn after_a_restore_a_time_between_changed_runs_is_not_rounded_down() -> anyhow::Result<()> {
+    let (acme, host) = scheduled().await?;
+    acme.ok("pg_dump --clean $DB >dump.sql");
+    more_files(&acme, 3).await?;
+    change(&acme, OFTEN, NEVER_AGAIN, "acme rare").await?;
+    let last = partners_last(&acme).await?;
+    host.stop();
+    acme.ok(RESTORE);
+    let _host = acme.host().await?;
+
+    let resume = format!("waybill schedule resume acme rare --last {last} --reason asked");
+    acme.run(&resume).says(4, &["NotARun", "--exactly"]);
+    acme.run(&format!("{resume} --exactly")).says(0, &[&last]);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_schedule_that_the_backup_lacks_waits_although_the_loss_was_accepted_first() -> anyhow::Result<()> {
+    let acme = Acme::new(&[KEEPS]).await?;
+    acme.set_query(BY_PERIOD);
+    acme.host().await?.stop();
+    acme.ok("pg_dump --clean $DB >dump.sql");
+    acme.rule("acme", OFTEN);
+    let host = acme.host().await?;
+    more_files(&acme, 1).await?;
+    change(&acme, OFTEN, NEVER_AGAIN, "acme rare").await?;
+    let last = partners_last(&acme).await?;
+    host.stop();
+    acme.edit(DESTINATIONS, NEVER_AGAIN, OFTEN);
+    acme.ok(&format!("{RESTORE}; waybill database accept --all --lost asked"));
+
+    let _host = acme.host().await?;
+    acme.run("waybill schedule list").says(0, &["waits until a person states its last run"]);
+    acme.ok(&format!("waybill schedule resume acme often --last {last} --reason asked"));
+    more_files(&acme, 1).await?;
+    change(&acme, OFTEN, NEVER_AGAIN, "acme rare").await?;
+    assert_one_chain(&acme, &[]).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_schedule_that_only_an_older_bundle_brings_back_waits_for_a_person() -> anyhow::Result<()> {
+    let (acme, host) = scheduled().await?;
+    acme.ok("cp -r partners older");
+    change(&acme, OFTEN, &format!("{NEVER_AGAIN}scope = {{ region = 'emea' }}\n"), "acme rare").await?;
+    partners_last(&acme).await?;
+    host.stop();
+    let delivered = files(&acme).len();
+
+    let _older = acme.start("WAYBILL_PARTNERS=older exec waybill serve")?;
+    acme.until("waybill schedule list", "a host with an older bundle brought the schedule back").await?;
+    // Its runs are due by now, and get no jobs.
+    wait::until("a run that is due", async || {
+        Ok(acme.ok("waybill schedule list --json").stdout.contains("\"due\"").then_some(()))
+    })
+    .await?;
+    assert_eq!((acme.count("export_jobs"), files(&acme).len()), (delivered, delivered));
+    Ok(())
+}
