@@ -14,7 +14,7 @@ use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 use waybill_attempt::SharedResources;
 use waybill_broker::{Publisher, Receiver};
-use waybill_delivery::{Bounds, Worker, WorkerParts};
+use waybill_delivery::{RetrySettings, Worker, WorkerParts};
 use waybill_plugin::{Bundle, PluginSettings, Plugins, Registry};
 use waybill_remote::{SessionLimits, Sessions};
 use waybill_rules::job::model::Job;
@@ -23,7 +23,7 @@ use waybill_spool::Spool;
 use waybill_store::{
     self as store, AttemptEvent, Cancellation, CancellationRequest, ConnectOptions, Creation, NewJob, Pool,
 };
-use waybill_upkeep::{Dispatcher, DispatcherSettings, Registered, Registrar};
+use waybill_upkeep::{BundleChange, Dispatcher, DispatcherSettings, Registrar};
 
 use crate::services::TestDirectory;
 use crate::{Database, Proxy, Reach, wait};
@@ -191,7 +191,7 @@ impl House {
         let turn = compiling().await?;
         registrar.run_once().await?;
         for registered in registrar.run_once().await? {
-            if let Registered::Refused { why, .. } = registered {
+            if let BundleChange::Refused { why, .. } = registered {
                 anyhow::bail!("{why}");
             }
         }
@@ -354,15 +354,16 @@ impl House {
             pool,
             keeper_pool,
             registry: self.registry.clone(),
-            means: SharedResources {
+            resources: SharedResources {
                 spool: Spool::open(&self.spool())?,
                 sessions: Sessions::new(self.plan.limits, Duration::from_secs(60)),
             },
+            uploads: waybill_uploads::Uploads::default(),
             lease: self.plan.lease,
             renew_every: self.plan.renew_every,
             watch_stop_every: self.plan.watch_stop_every,
             concurrency: self.plan.concurrency,
-            bounds: Bounds {
+            retries: RetrySettings {
                 max_attempts: self.plan.max_attempts,
                 first_backoff: self.plan.first_backoff,
                 longest_backoff: Duration::from_secs(2),

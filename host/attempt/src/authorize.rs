@@ -17,7 +17,7 @@ use waybill_spool::SpoolFile;
 
 use super::context::AttemptContext;
 use super::early_end::{call_failed, failed, stopped};
-use super::record::{Authorization, End, FinalNameLocation, Record, Release};
+use super::record::{AttemptEnd, AttemptRecord, Authorization, FinalNameLocation, ReleaseReason};
 use super::{name_check, reused_name, server_check};
 
 /// What cutoff 2 authorized.
@@ -37,10 +37,10 @@ pub(super) struct Prepared {
 /// Names, lists, checks and passes cutoff 2, or says how the attempt ends before it.
 pub(super) async fn authorized(
     context: &AttemptContext,
-    record: &dyn Record,
+    record: &dyn AttemptRecord,
     session: &Session,
     built: Built,
-) -> Result<Prepared, End> {
+) -> Result<Prepared, AttemptEnd> {
     let name = context.bundle.final_name(&context.destination, &context.job, context.stop.token()).await;
     let name = name.map_err(|error| call_failed(context, "naming", error))?;
     let Built { file, handed, .. } = built;
@@ -62,7 +62,7 @@ pub(super) async fn authorized(
         None => server_check::proof(context, record, session, &expected.name).await?,
     };
     if seen.answer == Before::CannotTell {
-        return Err(End::Released(seen.release(session)));
+        return Err(AttemptEnd::Released(seen.release(session)));
     }
     let prepared = Prepared { file, handed, expected, names, place, proof };
     ask_the_plugin(context, session, &prepared).await?;
@@ -72,7 +72,7 @@ pub(super) async fn authorized(
 }
 
 /// Every name that this attempt may touch: minted by the host from the manifest's patterns.
-fn mint(context: &AttemptContext, final_name: &str) -> Result<Names, End> {
+fn mint(context: &AttemptContext, final_name: &str) -> Result<Names, AttemptEnd> {
     let manifest = &context.bundle.manifest;
     let (key, attempt) = (&context.job.delivery_key, context.job.attempt.to_string());
     let names = Names::mint(&manifest.contract, Some(&manifest.names.temporary), final_name, key, &attempt)
@@ -93,13 +93,14 @@ fn mint(context: &AttemptContext, final_name: &str) -> Result<Names, End> {
 /// Lists the final name while a stop request can still win. The recorded baseline comes after cutoff 2.
 async fn list(
     context: &AttemptContext,
-    record: &dyn Record,
+    record: &dyn AttemptRecord,
     session: &Session,
     final_name: &str,
     place: &FinalNameLocation,
-) -> Result<name_check::FinalNameCheck, End> {
-    let history =
-        name_check::history(context, record, place).await.map_err(|error| End::Nothing { why: error.to_string() })?;
+) -> Result<name_check::FinalNameCheck, AttemptEnd> {
+    let history = name_check::history(context, record, place)
+        .await
+        .map_err(|error| AttemptEnd::Nothing { why: error.to_string() })?;
     let seen = tokio::select! {
         biased;
         () = context.stop.token().cancelled() => return Err(stopped(context, "listing")),
@@ -111,7 +112,7 @@ async fn list(
             if place.reused {
                 // A person may adopt exactly this file, so its size and digest go on record.
                 let look = Evidence::Observation(Receipt { look: Some(seen.look.clone()), ..Receipt::default() });
-                record.append(&look).await.map_err(|error| End::Nothing { why: error.to_string() })?;
+                record.append(&look).await.map_err(|error| AttemptEnd::Nothing { why: error.to_string() })?;
             }
             Err(failed(FailureReason::FinalNameOccupied, seen.cause()))
         }
@@ -121,26 +122,28 @@ async fn list(
 
 /// The plugin's own baseline is a report. Asking for it before cutoff 2 finds a plugin that traps there while nothing of the
 /// job has left the process.
-async fn ask_the_plugin(context: &AttemptContext, session: &Session, prepared: &Prepared) -> Result<(), End> {
+async fn ask_the_plugin(context: &AttemptContext, session: &Session, prepared: &Prepared) -> Result<(), AttemptEnd> {
     let reader = Reader::new(session.clone(), Arc::clone(&prepared.names), context.stop.token().clone());
     let name = &prepared.expected.name;
     let (destination, stop) = (&context.destination, context.stop.token());
     let listed = context.bundle.baseline(destination, &context.job, name, reader.clone(), &prepared.handed, stop).await;
     listed.map(drop).map_err(|error| match call_failed(context, "listing", error) {
         // The partner did not answer it, or not now, which is no fault of the plugin's and none of the job's.
-        End::Failed { cause, .. } if reader.was_let_down() => End::Released(Release::LookFailed { why: cause }),
+        AttemptEnd::Failed { cause, .. } if reader.was_let_down() => {
+            AttemptEnd::Released(ReleaseReason::LookFailed { why: cause })
+        }
         end => end,
     })
 }
 
-async fn authorize(record: &dyn Record, prepared: &Prepared) -> Result<(), End> {
+async fn authorize(record: &dyn AttemptRecord, prepared: &Prepared) -> Result<(), AttemptEnd> {
     let mut answer = record.authorize(&prepared.expected, &prepared.place).await;
     if answer == Authorization::LeaseLapsed && record.renew_now().await {
         answer = record.authorize(&prepared.expected, &prepared.place).await;
     }
     match answer {
         Authorization::Authorized => Ok(()),
-        Authorization::StopRecorded => Err(End::Stopped { during: "authorizing" }),
+        Authorization::StopRecorded => Err(AttemptEnd::Stopped { during: "authorizing" }),
         Authorization::OriginalCompleted => Err(failed(
             FailureReason::OriginalDelivered,
             "the original of this replacement is recorded as Completed; nothing was sent".to_owned(),
@@ -162,15 +165,15 @@ async fn authorize(record: &dyn Record, prepared: &Prepared) -> Result<(), End> 
             ),
         )),
         Authorization::LeaseLapsed => {
-            Err(End::Nothing { why: "the lease expired and could not be renewed".to_owned() })
+            Err(AttemptEnd::Nothing { why: "the lease expired and could not be renewed".to_owned() })
         }
-        Authorization::NotOwner => Err(End::Nothing { why: "the job was taken over".to_owned() }),
-        Authorization::Unknown { why } => Err(End::Nothing { why }),
+        Authorization::NotOwner => Err(AttemptEnd::Nothing { why: "the job was taken over".to_owned() }),
+        Authorization::Unknown { why } => Err(AttemptEnd::Nothing { why }),
     }
 }
 
 /// Where the final name lies: its folder, as the server resolves it, and its last part.
-fn place(context: &AttemptContext, session: &Session, name: &str) -> Result<FinalNameLocation, End> {
+fn place(context: &AttemptContext, session: &Session, name: &str) -> Result<FinalNameLocation, AttemptEnd> {
     let place = FinalNameLocation {
         endpoint: context.destination.name_space(),
         directory: session.server().folder(name),

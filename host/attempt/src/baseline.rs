@@ -13,7 +13,7 @@ use super::authorize::Prepared;
 use super::context::AttemptContext;
 use super::early_end::never_sent;
 use super::final_look::{self};
-use super::record::{Delivered, End, Record};
+use super::record::{AttemptEnd, AttemptRecord, DeliveryResult};
 use super::{name_check, old_answer};
 
 /// The recorded baseline, and what it allows.
@@ -29,10 +29,10 @@ pub(super) struct Baseline {
 /// Lists, has it recorded with the name that the temporary file will have, and decides whether to send at all.
 pub(super) async fn take(
     context: &AttemptContext,
-    record: &dyn Record,
+    record: &dyn AttemptRecord,
     session: &Session,
     prepared: &Prepared,
-) -> Result<Baseline, End> {
+) -> Result<Baseline, AttemptEnd> {
     // Without the record of the others nothing under the final name is identified, which is the cautious side.
     let history = name_check::history(context, record, &prepared.place).await;
     let (history, unread) = history.map_or_else(|why| (KeyHistory::unreadable(), Some(why)), |read| (read, None));
@@ -66,7 +66,9 @@ pub(super) async fn take(
     }
     if let Err(error) = recorded {
         tracing::error!(job = %context.job.id, attempt = %context.job.attempt, %error, "the baseline could not be recorded; nothing is sent");
-        return Err(End::Delivered(Delivered::Concluded(Conclusion::NotDelivered(NotDeliveredProof::NeverSent))));
+        return Err(AttemptEnd::Delivered(DeliveryResult::Concluded(Conclusion::NotDelivered(
+            NotDeliveredProof::NeverSent,
+        ))));
     }
     match seen.answer {
         Before::Go | Before::GoOver => {
@@ -82,11 +84,11 @@ pub(super) async fn take(
             })
         }
         Before::FinalNameOccupied => match unread {
-            None => Err(End::Delivered(Delivered::Occupied { cause: seen.cause() })),
+            None => Err(AttemptEnd::Delivered(DeliveryResult::Occupied { cause: seen.cause() })),
             // It may be the file that we delivered there last.
             Some(why) => Err(never_sent(record, format!("{} But {why}.", seen.cause())).await),
         },
-        Before::OriginalDelivered => Err(End::Delivered(Delivered::OriginalThere { cause: seen.cause() })),
+        Before::OriginalDelivered => Err(AttemptEnd::Delivered(DeliveryResult::OriginalThere { cause: seen.cause() })),
         Before::CannotTell => Err(never_sent(record, seen.cause()).await),
     }
 }

@@ -6,11 +6,14 @@ use waybill_rules::job::remedy::Remedy;
 
 use super::context::AttemptContext;
 use super::early_end::{call_failed, stopped};
-use super::record::{End, Record, Release};
+use super::record::{AttemptEnd, AttemptRecord, ReleaseReason};
 
 /// Returns the context with the job's inputs in it, and a file that may leave.
-pub(super) async fn prepare(context: &AttemptContext, record: &dyn Record) -> Result<(AttemptContext, Built), End> {
-    let inputs = context.stop.token().run_until_cancelled(record.inputs(&context.means.spool)).await;
+pub(super) async fn prepare(
+    context: &AttemptContext,
+    record: &dyn AttemptRecord,
+) -> Result<(AttemptContext, Built), AttemptEnd> {
+    let inputs = context.stop.token().run_until_cancelled(record.inputs(&context.resources.spool)).await;
     let inputs = inputs.ok_or_else(|| stopped(context, "building"))??;
     let mut context = context.clone();
     if let Some(inputs) = inputs {
@@ -26,13 +29,11 @@ pub(super) async fn prepare(context: &AttemptContext, record: &dyn Record) -> Re
 }
 
 /// Returns the file as it is sent, and the bytes of its content.
-async fn build(context: &AttemptContext) -> Result<(Built, u64), End> {
+async fn build(context: &AttemptContext) -> Result<(Built, u64), AttemptEnd> {
     let limit_bytes = context.bundle.manifest.limits.output_bytes();
-    let draft = context
-        .means
-        .spool
-        .create(limit_bytes)
-        .map_err(|error| End::Released(Release::Host { why: error.to_string(), remedy: Remedy::AnotherAttempt }))?;
+    let draft = context.resources.spool.create(limit_bytes).map_err(|error| {
+        AttemptEnd::Released(ReleaseReason::Host { why: error.to_string(), remedy: Remedy::AnotherAttempt })
+    })?;
     let AttemptContext { bundle, destination, job, stop, .. } = context;
     match waybill_plugin::build_measured(bundle, destination, job, draft, stop.token()).await {
         Ok((built, content_bytes)) => {

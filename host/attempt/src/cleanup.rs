@@ -9,7 +9,7 @@ use waybill_rules::job::evidence::{Answer, Evidence};
 use super::context::AttemptContext;
 use super::final_look::reconnect;
 use super::later_look::remove_temporary;
-use super::record::{Record, Terminal};
+use super::record::{AttemptRecord, LastWrite};
 
 /// A temporary file that the attempt may have left, with the contract's leave to remove it.
 pub(super) struct Leftover {
@@ -20,9 +20,15 @@ pub(super) struct Leftover {
 
 impl Leftover {
     /// Removes it, through a fresh session where the line was lost, and has the answer recorded.
-    pub async fn remove(self, context: &AttemptContext, record: &dyn Record, session: &Session, terminal: &Terminal) {
+    pub async fn remove(
+        self,
+        context: &AttemptContext,
+        record: &dyn AttemptRecord,
+        session: &Session,
+        terminal: &LastWrite,
+    ) {
         // Without the record of its end, the next look has to find things as they are.
-        if !self.never_sent && !matches!(terminal, Terminal::Written(_)) {
+        if !self.never_sent && !matches!(terminal, LastWrite::Written(_)) {
             tracing::info!(job = %context.job.id, attempt = %context.job.attempt, temporary = self.temporary, "the temporary file stays at the partner until a later check has settled the outcome");
             return;
         }

@@ -15,7 +15,7 @@ use super::baseline::Baseline;
 use super::cleanup::Leftover;
 use super::context::AttemptContext;
 use super::final_look::{self, Looks};
-use super::record::{Delivered, End, Record};
+use super::record::{AttemptEnd, AttemptRecord, DeliveryResult};
 
 /// Monotonic times of this process, each taken on its cautious side.
 pub(super) struct ElapsedTimes {
@@ -28,7 +28,7 @@ pub(super) struct ElapsedTimes {
 #[expect(clippy::too_many_arguments, reason = "the end of an attempt brings together everything that it knows")]
 pub(super) async fn conclude(
     context: &AttemptContext,
-    record: &dyn Record,
+    record: &dyn AttemptRecord,
     writer: &Writer,
     baseline: &Baseline,
     prepared: &Prepared,
@@ -36,7 +36,7 @@ pub(super) async fn conclude(
     mut receipt: Receipt,
     looks: Looks,
     waited: ElapsedTimes,
-) -> (End, Option<Leftover>) {
+) -> (AttemptEnd, Option<Leftover>) {
     let same_session = looks.same_session;
     let set_aside = final_look::add_to(&mut receipt, looks);
     if sending.publish.is_some() {
@@ -119,13 +119,13 @@ pub(super) async fn conclude(
         // The conclusion stands on evidence. Where that cannot be kept, recovery looks for itself.
         tracing::error!(job = %context.job.id, attempt = %context.job.attempt, %error, "the receipt could not be recorded");
         if completed {
-            return (End::Nothing { why: error.to_string() }, None);
+            return (AttemptEnd::Nothing { why: error.to_string() }, None);
         }
     }
-    (End::Delivered(Delivered::Concluded(conclusion)), leftover)
+    (AttemptEnd::Delivered(DeliveryResult::Concluded(conclusion)), leftover)
 }
 
 /// False after a takeover, which may have removed the temporary file.
-async fn owns_job(context: &AttemptContext, record: &dyn Record) -> bool {
+async fn owns_job(context: &AttemptContext, record: &dyn AttemptRecord) -> bool {
     record.renew_now().await || !context.stop.lost().is_cancelled()
 }

@@ -7,7 +7,7 @@ use waybill_remote::Sessions;
 use waybill_rules::job::model::ClaimedJob;
 use waybill_spool::Spool;
 
-use super::stop::Stop;
+use super::stop::StopSignal;
 
 /// What all attempts of a host share: where files are built, and the sessions that are kept open.
 #[derive(Clone)]
@@ -22,6 +22,6 @@ pub struct AttemptContext {
     pub job: ClaimedJob,
     pub bundle: Arc<Bundle>,
     pub destination: Arc<Destination>,
-    pub means: SharedResources,
-    pub stop: Stop,
+    pub resources: SharedResources,
+    pub stop: StopSignal,
 }

@@ -22,7 +22,7 @@ use super::context::AttemptContext;
 use super::early_end::never_sent;
 use super::final_look::{self, ReadBack};
 use super::journal::AttemptJournal;
-use super::record::{End, Record};
+use super::record::{AttemptEnd, AttemptRecord};
 use super::{baseline, earlier_attempts};
 
 /// How long a remote operation that a dropped call left behind may still take before it counts as unanswered.
@@ -33,10 +33,10 @@ pub const LONGEST_SETTLE: Duration = Duration::from_secs(30);
 /// Delivers what cutoff 2 authorized, and concludes. With the end comes what is left to clear up after it.
 pub(super) async fn deliver(
     context: &AttemptContext,
-    record: &Arc<dyn Record>,
+    record: &Arc<dyn AttemptRecord>,
     session: &Session,
     prepared: &Prepared,
-) -> (End, Option<Leftover>) {
+) -> (AttemptEnd, Option<Leftover>) {
     // Before the baseline, which lists anew what this leaves.
     match earlier_attempts::close(context, record.as_ref(), session, &prepared.place).await {
         // Wait the full settle time: an earlier listing may be stale.

@@ -17,8 +17,8 @@ use waybill_rules::job::on_record::{AttemptOnRecord, KeyHistory, Recorded};
 use waybill_rules::job::verdict::{Leave, worth_removing};
 
 use super::context::AttemptContext;
-use super::later_look::{OtherAttempts, facts, names_of, observe_attempt, remove_unless_published};
-use super::record::{EarlierAttempt, FinalNameLocation, NotRecorded, Record};
+use super::later_look::{OtherAttempts, facts_after_look, observe_attempt, recorded_names, remove_unless_published};
+use super::record::{AttemptRecord, EarlierAttempt, FinalNameLocation, RecordError};
 
 /// How long a reconciler that looks at the same attempt is waited for.
 const LEASE_WITHIN: Duration = Duration::from_secs(20);
@@ -27,7 +27,7 @@ const ASK_AGAIN_AFTER: Duration = Duration::from_millis(500);
 /// True if a temporary file was asked away. An error says why nothing may be sent.
 pub(super) async fn close(
     context: &AttemptContext,
-    record: &dyn Record,
+    record: &dyn AttemptRecord,
     session: &Session,
     place: &FinalNameLocation,
 ) -> Result<bool, String> {
@@ -49,17 +49,17 @@ pub(super) async fn close(
 /// Removes the temporary file of one attempt, if the rules allow it.
 async fn fence(
     context: &AttemptContext,
-    record: &dyn Record,
+    record: &dyn AttemptRecord,
     session: &Session,
     earlier: &AttemptOnRecord,
     history: &KeyHistory,
     began: Instant,
-) -> Result<bool, NotRecorded> {
+) -> Result<bool, RecordError> {
     let Some(expected) = &earlier.expected else { return Ok(false) };
     let manifest = &context.bundle.manifest;
     let recorded = Recorded::of(earlier, &manifest.contract, &context.destination.digests.contract);
     let Some(temporary) = &recorded.temporary else { return Ok(false) };
-    let names = Arc::new(names_of(earlier, &recorded, expected));
+    let names = Arc::new(recorded_names(earlier, &recorded, expected));
     let mut observation = Receipt::default();
     // Only an overwrite needs the checksum. Otherwise any file under the final name forbids the removal.
     let overwrites = earlier.publish_intended.is_some_and(waybill_rules::job::evidence::PublishForm::overwrites);
@@ -71,7 +71,9 @@ async fn fence(
         expected_of_others.swap_remove(own);
     }
     let others = OtherAttempts { expected: &expected_of_others, past_the_fence: history.past_fence };
-    let Some(facts) = facts(earlier, &recorded, &observation, others, began.elapsed()) else { return Ok(false) };
+    let Some(facts) = facts_after_look(earlier, &recorded, &observation, others, began.elapsed()) else {
+        return Ok(false);
+    };
     let leave = Leave {
         may_remove_temporaries: recorded.contract.may_remove_temporaries,
         one_name_space: recorded.contract.one_name_space,
@@ -91,10 +93,10 @@ async fn fence(
 
 /// Has the intention recorded, under the attempt's look. A reconciler that holds the look is soon done with it.
 async fn intended(
-    record: &dyn Record,
+    record: &dyn AttemptRecord,
     earlier: &AttemptOnRecord,
     temporary: &str,
-) -> Result<Option<Uuid>, NotRecorded> {
+) -> Result<Option<Uuid>, RecordError> {
     let began = Instant::now();
     loop {
         let look = record.intend_removal(earlier, temporary).await?;
@@ -113,6 +115,6 @@ fn still_open(open: &[EarlierAttempt]) -> String {
     )
 }
 
-fn unreadable(error: &NotRecorded) -> String {
+fn unreadable(error: &RecordError) -> String {
     format!("the earlier attempts of this delivery key could not be read or closed: {error}")
 }

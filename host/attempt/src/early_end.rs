@@ -6,15 +6,15 @@ use waybill_rules::job::status::FailureReason;
 use waybill_rules::job::verdict::{Conclusion, NotDeliveredProof};
 
 use super::context::AttemptContext;
-use super::record::{Delivered, End, Record, Release};
+use super::record::{AttemptEnd, AttemptRecord, DeliveryResult, ReleaseReason};
 use super::stop::StopReason;
 
 /// A call before cutoff 2 that brought no result. What the plugin or its input did wrong fails the same way again; what the
 /// host could not do is no failure of the job.
-pub(super) fn call_failed(context: &AttemptContext, during: &'static str, error: CallError) -> End {
+pub(super) fn call_failed(context: &AttemptContext, during: &'static str, error: CallError) -> AttemptEnd {
     match error {
         CallError::Stopped => stopped(context, during),
-        CallError::Host { what, remedy } => End::Released(Release::Host { why: what, remedy }),
+        CallError::Host { what, remedy } => AttemptEnd::Released(ReleaseReason::Host { why: what, remedy }),
         CallError::Failed { .. }
         | CallError::Trapped { .. }
         | CallError::TimedOut { .. }
@@ -23,25 +23,25 @@ pub(super) fn call_failed(context: &AttemptContext, during: &'static str, error:
     }
 }
 
-pub(super) fn stopped(context: &AttemptContext, during: &'static str) -> End {
+pub(super) fn stopped(context: &AttemptContext, during: &'static str) -> AttemptEnd {
     match context.stop.reason() {
-        Some(StopReason::Requested) => End::Stopped { during },
-        Some(StopReason::OwnershipLost) => End::Nothing { why: "the job was taken over".to_owned() },
-        Some(StopReason::ShuttingDown) | None => End::Released(Release::ShuttingDown),
+        Some(StopReason::Requested) => AttemptEnd::Stopped { during },
+        Some(StopReason::OwnershipLost) => AttemptEnd::Nothing { why: "the job was taken over".to_owned() },
+        Some(StopReason::ShuttingDown) | None => AttemptEnd::Released(ReleaseReason::ShuttingDown),
     }
 }
 
-pub(super) fn failed(reason: FailureReason, cause: String) -> End {
-    End::Failed { reason, cause }
+pub(super) fn failed(reason: FailureReason, cause: String) -> AttemptEnd {
+    AttemptEnd::Failed { reason, cause }
 }
 
 /// Nothing was sent, and nothing will be.
-pub(super) async fn never_sent(record: &dyn Record, why: String) -> End {
+pub(super) async fn never_sent(record: &dyn AttemptRecord, why: String) -> AttemptEnd {
     let conclusion = Conclusion::NotDelivered(NotDeliveredProof::NeverSent);
     let receipt =
         Receipt { held_back: Some(why), conclusion: Some(conclusion.code().to_owned()), ..Receipt::default() };
     if let Err(error) = record.append(&Evidence::Receipt(receipt)).await {
         tracing::error!(%error, "could not record why nothing was sent");
     }
-    End::Delivered(Delivered::Concluded(conclusion))
+    AttemptEnd::Delivered(DeliveryResult::Concluded(conclusion))
 }

@@ -66,19 +66,19 @@ pub struct PartnerAnswers {
     pub perhaps: Vec<Acknowledged>,
     /// New files that are too large or match no expression, each in words.
     pub not_understood: Vec<String>,
-    pub set_aside: SetAside,
+    pub set_aside: UncountedAcknowledgments,
 }
 
 /// The answers that a look found and did not count for its attempt.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct SetAside {
+pub struct UncountedAcknowledgments {
     /// The files that were there before the attempt, and have not changed.
     old: Vec<String>,
     /// The files that are not about this delivery.
     untied: Vec<Untied>,
 }
 
-impl SetAside {
+impl UncountedAcknowledgments {
     /// The other delivery keys that the partner's files name.
     pub fn other_keys(&self) -> BTreeSet<String> {
         self.untied.iter().flat_map(Untied::other_keys).map(ToOwned::to_owned).collect()
@@ -152,7 +152,7 @@ pub(super) async fn at_the_end(
 
 pub(super) async fn reconnect(context: &AttemptContext) -> Result<Session, String> {
     let account = waybill_plugin::account(&context.destination);
-    let connect = waybill_remote::checkout(&context.means.sessions, context.destination.id, &account);
+    let connect = waybill_remote::checkout(&context.resources.sessions, context.destination.id, &account);
     match tokio::time::timeout(RECONNECT_WITHIN, connect).await {
         Ok(session) => session.map_err(|error| error.to_string()),
         Err(_) => Err(format!("no session to look with within {} s", RECONNECT_WITHIN.as_secs())),
@@ -169,7 +169,7 @@ fn nothing_known(names: &Arc<Names>, there_before: Option<&[String]>, why: &str)
 }
 
 /// Adds the looks to the receipt, with every difference from the plugin's report.
-pub(super) fn add_to(receipt: &mut Receipt, looks: Looks) -> SetAside {
+pub(super) fn add_to(receipt: &mut Receipt, looks: Looks) -> UncountedAcknowledgments {
     receipt.look = Some(looks.final_name);
     receipt.temporary = looks.temporary;
     looks.answered.add_to(receipt)
@@ -179,11 +179,11 @@ impl PartnerAnswers {
     /// No answers so far, beside the old ones that were `there_before`.
     fn after(there_before: Option<&[String]>) -> Self {
         let old = there_before.unwrap_or_default().to_vec();
-        Self { set_aside: SetAside { old, untied: Vec::new() }, ..Self::default() }
+        Self { set_aside: UncountedAcknowledgments { old, untied: Vec::new() }, ..Self::default() }
     }
 
     /// Adds them to a receipt with its report, and names every difference from it.
-    pub fn add_to(self, receipt: &mut Receipt) -> SetAside {
+    pub fn add_to(self, receipt: &mut Receipt) -> UncountedAcknowledgments {
         receipt.acknowledgments = self.said;
         receipt.unread = self.unread;
         receipt.not_understood = self.not_understood;

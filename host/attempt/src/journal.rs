@@ -8,17 +8,17 @@ use waybill_remote::Journal;
 use waybill_rules::job::contract::Contract;
 use waybill_rules::job::evidence::{Answer, Evidence, PublishForm, Receipt};
 
-use super::record::Record;
+use super::record::AttemptRecord;
 
 pub(super) struct AttemptJournal {
-    record: Arc<dyn Record>,
+    record: Arc<dyn AttemptRecord>,
     /// Otherwise the final look sees the file too, and a commit is saved.
     file_may_go: bool,
     seen: Mutex<Vec<Evidence>>,
 }
 
 impl AttemptJournal {
-    pub fn new(record: Arc<dyn Record>, contract: &Contract) -> Self {
+    pub fn new(record: Arc<dyn AttemptRecord>, contract: &Contract) -> Self {
         let file_may_go = contract.collects || contract.auxiliary.iter().any(|file| file.trigger);
         Self { record, file_may_go, seen: Mutex::default() }
     }

@@ -14,7 +14,7 @@ use waybill_rules::job::on_record::{AttemptOnRecord, Recorded};
 use waybill_rules::job::verdict::compare::{self, OnRecord};
 use waybill_rules::job::verdict::{Facts, Publish, differences};
 
-use super::final_look::{AnswerQuery, PartnerAnswers, SetAside, answered};
+use super::final_look::{AnswerQuery, PartnerAnswers, UncountedAcknowledgments, answered};
 use super::old_answer;
 
 /// What is recorded of the other attempts of a key, as far as evidence is weighed by it.
@@ -27,7 +27,7 @@ pub struct OtherAttempts<'a> {
 }
 
 /// The names to look at: those of the attempt, not those that the manifest of now would mint.
-pub fn names_of(attempt: &AttemptOnRecord, recorded: &Recorded, expected: &FileFacts) -> Names {
+pub fn recorded_names(attempt: &AttemptOnRecord, recorded: &Recorded, expected: &FileFacts) -> Names {
     let (key, id) = (&attempt.job.delivery_key, attempt.job.attempt.to_string());
     let agreed = [&recorded.then, &recorded.now];
     Names::on_record(&recorded.contract, agreed, recorded.temporary.clone(), &expected.name, key, &id)
@@ -57,19 +57,7 @@ pub async fn observe_attempt(
     recorded: &Recorded,
     read_back_up_to: u64,
     observation: &mut Receipt,
-) {
-    observe_with_other_answers(session, names, attempt, recorded, read_back_up_to, observation).await;
-}
-
-/// Does [`observe_attempt`], and answers with the partner's files that it did not count.
-pub async fn observe_with_other_answers(
-    session: &Session,
-    names: &Arc<Names>,
-    attempt: &AttemptOnRecord,
-    recorded: &Recorded,
-    read_back_up_to: u64,
-    observation: &mut Receipt,
-) -> SetAside {
+) -> UncountedAcknowledgments {
     observation.look = Some(remote::look(session, &names.final_name, read_back_up_to).await);
     if let Some(name) = &names.temporary {
         observation.temporary = Some(remote::look(session, name, 0).await);
@@ -97,7 +85,7 @@ pub fn add_plugin_report(observation: &mut Receipt, observed: Result<Reported, C
 
 /// The facts of an attempt on record after a look; `None` without a publish fence, or without what cutoff 2 recorded.
 /// `looked_for`: how long ago the record was read.
-pub fn facts(
+pub fn facts_after_look(
     attempt: &AttemptOnRecord,
     recorded: &Recorded,
     observation: &Receipt,

@@ -1,9 +1,9 @@
 //! One attempt, from the confirmed claim to its last write: build, name, list, check, authorize, baseline, send, fence,
 //! publish, look, conclude.
 //!
-//! The sequence exists once. What it must have recorded goes through one trait, [`Record`]: delivery implements it
+//! The sequence exists once. What it must have recorded goes through one trait, [`AttemptRecord`]: delivery implements it
 //! with the store, so the very code that delivers can also be rehearsed without a database. It decides nothing that a
-//! statement must decide: ownership, both cutoffs and the publish fence are answers of `Record`.
+//! statement must decide: ownership, both cutoffs and the publish fence are answers of `AttemptRecord`.
 //!
 //! It keeps two rules. Nothing of a job reaches the partner before cutoff 2: a server that nobody checked yet is tried with
 //! scratch files, and else only looked at. After it nothing stops the delivery but its own end,
@@ -46,29 +46,29 @@ use std::sync::Arc;
 
 pub use context::{AttemptContext, SharedResources};
 pub use deliver::LONGEST_SETTLE;
-pub use final_look::SetAside;
+pub use final_look::UncountedAcknowledgments;
 use futures::future::BoxFuture;
 pub use later_look::{
-    OtherAttempts, add_plugin_report, facts, names_of, observe_attempt, observe_with_other_answers, remove_temporary,
+    OtherAttempts, add_plugin_report, facts_after_look, observe_attempt, recorded_names, remove_temporary,
     remove_unless_published,
 };
 pub use record::{
-    Authorization, Delivered, EarlierAttempt, End, FinalNameLocation, KnownServer, NotRecorded, Record, Release,
-    Terminal,
+    AttemptEnd, AttemptRecord, Authorization, DeliveryResult, EarlierAttempt, FinalNameLocation, KnownServer,
+    LastWrite, RecordError, ReleaseReason,
 };
-pub use stop::{Stop, StopReason};
+pub use stop::{StopReason, StopSignal};
 
 /// Runs the attempt and makes its terminal write. The answer is for logs and tests; the row is what counts.
-pub async fn run(context: &AttemptContext, record: Arc<dyn Record>) -> Terminal {
+pub async fn run(context: &AttemptContext, record: Arc<dyn AttemptRecord>) -> LastWrite {
     boxed(context, record).await
 }
 
 /// The steps are compiled once, here, and are no part of each caller's future.
-fn boxed(context: &AttemptContext, record: Arc<dyn Record>) -> BoxFuture<'_, Terminal> {
+fn boxed(context: &AttemptContext, record: Arc<dyn AttemptRecord>) -> BoxFuture<'_, LastWrite> {
     Box::pin(steps(context, record))
 }
 
-async fn steps(context: &AttemptContext, record: Arc<dyn Record>) -> Terminal {
+async fn steps(context: &AttemptContext, record: Arc<dyn AttemptRecord>) -> LastWrite {
     let (ref context, built) = match build_file::prepare(context, record.as_ref()).await {
         Ok(built) => built,
         Err(end) => return record.finish(&end).await,

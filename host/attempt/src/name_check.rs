@@ -12,9 +12,9 @@ use waybill_rules::job::verdict::compare::OnRecord;
 use waybill_rules::job::verdict::{Acceptance, Before, Intent, Publish, before_sending, compare};
 
 use super::context::AttemptContext;
-use super::later_look::{answers_to, names_of};
-use super::record::{Record, Release};
-use crate::record::{FinalNameLocation, NotRecorded};
+use super::later_look::{answers_to, recorded_names};
+use super::record::{AttemptRecord, ReleaseReason};
+use crate::record::{FinalNameLocation, RecordError};
 
 /// A look at the final name, and the answer.
 pub(super) struct FinalNameCheck {
@@ -33,9 +33,9 @@ pub(super) fn compares_files(context: &AttemptContext) -> bool {
 /// What [`check`] needs of other attempts.
 pub(super) async fn history(
     context: &AttemptContext,
-    record: &dyn Record,
+    record: &dyn AttemptRecord,
     place: &FinalNameLocation,
-) -> Result<KeyHistory, NotRecorded> {
+) -> Result<KeyHistory, RecordError> {
     if !compares_files(context) {
         return Ok(KeyHistory::default());
     }
@@ -45,7 +45,7 @@ pub(super) async fn history(
 /// Looks at the final name and decides.
 pub(super) async fn check(
     context: &AttemptContext,
-    record: &dyn Record,
+    record: &dyn AttemptRecord,
     session: &Session,
     final_name: &str,
     history: &KeyHistory,
@@ -91,7 +91,7 @@ pub(super) async fn check(
 /// The files of the key's earlier attempts that may have arrived, each with what the partner says of it.
 async fn earlier_files(
     context: &AttemptContext,
-    record: &dyn Record,
+    record: &dyn AttemptRecord,
     session: &Session,
     history: &KeyHistory,
 ) -> Result<Vec<(FileFacts, Acceptance)>, String> {
@@ -116,7 +116,7 @@ async fn acceptance_of(
 ) -> Result<Acceptance, String> {
     let contract = &context.bundle.manifest.contract;
     let recorded = Recorded::of(earlier, contract, &context.destination.digests.contract);
-    let names = Arc::new(names_of(earlier, &recorded, expected));
+    let names = Arc::new(recorded_names(earlier, &recorded, expected));
     let answered = answers_to(session, &names, earlier, &recorded).await;
     if let Some(why) = answered.unread {
         return Err(why);
@@ -151,12 +151,12 @@ async fn acceptance_of(
 
 impl FinalNameCheck {
     /// How the job is handed back where it cannot be told. What is unclear about a replacement's original holds up no other job.
-    pub fn release(&self, session: &Session) -> Release {
+    pub fn release(&self, session: &Session) -> ReleaseReason {
         let why = self.cause();
         if self.unclear.is_some() && session.is_usable() {
-            Release::Host { why, remedy: Remedy::AnotherAttempt }
+            ReleaseReason::Host { why, remedy: Remedy::AnotherAttempt }
         } else {
-            Release::LookFailed { why }
+            ReleaseReason::LookFailed { why }
         }
     }
 

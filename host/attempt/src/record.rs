@@ -13,19 +13,19 @@ use waybill_rules::job::verdict::Conclusion;
 /// The record of one attempt. Every write asks for the attempt; a write that another owner's commit overtook says so.
 ///
 /// The publish fence and the durable journal are parts of it that `remote` calls by itself, so that no plugin passes them by.
-pub trait Record: Fence + Journal {
+pub trait AttemptRecord: Fence + Journal {
     /// The job's serial number and file. None: the destination has all that it needs.
     #[doc(hidden)]
     fn inputs<'a>(
         &'a self,
         _: &'a waybill_spool::Spool,
-    ) -> BoxFuture<'a, Result<Option<waybill_plugin::JobInputs>, End>> {
+    ) -> BoxFuture<'a, Result<Option<waybill_plugin::JobInputs>, AttemptEnd>> {
         Box::pin(async { Ok(None) })
     }
 
     /// Whether an export of this size may leave now.
     #[doc(hidden)]
-    fn admit(&self, _: waybill_rules::export_size::Size, _overwrites: bool) -> BoxFuture<'_, Result<(), End>> {
+    fn admit(&self, _: waybill_rules::export_size::Size, _overwrites: bool) -> BoxFuture<'_, Result<(), AttemptEnd>> {
         Box::pin(async { Ok(()) })
     }
 
@@ -40,22 +40,22 @@ pub trait Record: Fence + Journal {
     /// One renewal now; true if no takeover has been committed.
     fn renew_now(&self) -> BoxFuture<'_, bool>;
     /// Appends evidence of this attempt, whoever owns the job now.
-    fn append<'a>(&'a self, evidence: &'a Evidence) -> BoxFuture<'a, Result<(), NotRecorded>>;
+    fn append<'a>(&'a self, evidence: &'a Evidence) -> BoxFuture<'a, Result<(), RecordError>>;
 
     /// The receipt of a delivery that is about to end as Completed. It may share the commit of that end.
-    fn append_before_end<'a>(&'a self, receipt: &'a Evidence) -> BoxFuture<'a, Result<(), NotRecorded>> {
+    fn append_before_end<'a>(&'a self, receipt: &'a Evidence) -> BoxFuture<'a, Result<(), RecordError>> {
         self.append(receipt)
     }
     /// What is recorded about the other attempts of this delivery key, or of the reused name in this place.
-    fn history<'a>(&'a self, place: &'a FinalNameLocation) -> BoxFuture<'a, Result<KeyHistory, NotRecorded>>;
+    fn history<'a>(&'a self, place: &'a FinalNameLocation) -> BoxFuture<'a, Result<KeyHistory, RecordError>>;
     /// What is recorded of a replacement's original, if it was ever authorized; `None` on an original.
-    fn original(&self) -> BoxFuture<'_, Result<Option<AttemptOnRecord>, NotRecorded>>;
+    fn original(&self) -> BoxFuture<'_, Result<Option<AttemptOnRecord>, RecordError>>;
     /// The earlier attempts of a replacement's key that may still bring their file; none where its creator said in words
     /// why they cannot.
-    fn open_earlier_attempts(&self) -> BoxFuture<'_, Result<Vec<EarlierAttempt>, NotRecorded>>;
+    fn open_earlier_attempts(&self) -> BoxFuture<'_, Result<Vec<EarlierAttempt>, RecordError>>;
     /// The other attempts of a replacement's key that may have arrived; with `open`, only those whose publish may still
     /// take effect, whatever a person said of them.
-    fn earlier_arrivals(&self, open: bool) -> BoxFuture<'_, Result<Vec<AttemptOnRecord>, NotRecorded>> {
+    fn earlier_arrivals(&self, open: bool) -> BoxFuture<'_, Result<Vec<AttemptOnRecord>, RecordError>> {
         Box::pin(async move {
             if open {
                 return Ok(self.open_earlier_attempts().await?.into_iter().filter_map(|one| one.on_record).collect());
@@ -67,7 +67,7 @@ pub trait Record: Fence + Journal {
     fn name_holder<'a>(
         &'a self,
         _place: &'a FinalNameLocation,
-    ) -> BoxFuture<'a, Result<Option<NameHolder>, NotRecorded>> {
+    ) -> BoxFuture<'a, Result<Option<NameHolder>, RecordError>> {
         Box::pin(async { Ok(None) })
     }
     /// Pauses the destination: its server does not take files at the moment.
@@ -81,7 +81,7 @@ pub trait Record: Fence + Journal {
         &'a self,
         earlier: &'a AttemptOnRecord,
         temporary: &'a str,
-    ) -> BoxFuture<'a, Result<Option<Uuid>, NotRecorded>>;
+    ) -> BoxFuture<'a, Result<Option<Uuid>, RecordError>>;
     /// Records the answer to that, and gives the look back.
     fn removal_answered<'a>(
         &'a self,
@@ -89,9 +89,9 @@ pub trait Record: Fence + Journal {
         look: Uuid,
         temporary: &'a str,
         answer: &'a Answer,
-    ) -> BoxFuture<'a, Result<(), NotRecorded>>;
+    ) -> BoxFuture<'a, Result<(), RecordError>>;
     /// What this server was shown to do, if it was, with this banner and these extensions, for the destination as it is.
-    fn known<'a>(&'a self, server: &'a ServerFacts) -> BoxFuture<'a, Result<Option<KnownServer>, NotRecorded>>;
+    fn known<'a>(&'a self, server: &'a ServerFacts) -> BoxFuture<'a, Result<Option<KnownServer>, RecordError>>;
     /// Marks the destination: a person must mend it before the next job goes there.
     fn attention<'a>(&'a self, why: &'a str) -> BoxFuture<'a, ()>;
     /// Keeps a new check, or why nothing could be proven, for the next attempts and for people.
@@ -99,15 +99,15 @@ pub trait Record: Fence + Journal {
         &'a self,
         server: &'a ServerFacts,
         checked: Result<&'a Check, &'a String>,
-    ) -> BoxFuture<'a, Result<(), NotRecorded>>;
+    ) -> BoxFuture<'a, Result<(), RecordError>>;
     /// The terminal write, or the release.
-    fn finish<'a>(&'a self, end: &'a End) -> BoxFuture<'a, Terminal>;
+    fn finish<'a>(&'a self, end: &'a AttemptEnd) -> BoxFuture<'a, LastWrite>;
 }
 
 /// Nothing could be written or read; the attempt must not rely on it.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("the attempt could not be recorded: {why}")]
-pub struct NotRecorded {
+pub struct RecordError {
     pub why: String,
 }
 
@@ -166,22 +166,22 @@ pub struct EarlierAttempt {
 
 /// How an attempt ends.
 #[derive(Debug)]
-pub enum End {
+pub enum AttemptEnd {
     /// Running → Stopped; the statement demands the recorded request.
     Stopped { during: &'static str },
     /// Running → Failed. The cause is for operators and holds no personal data.
     Failed { reason: FailureReason, cause: String },
     /// Running → Queued.
-    Released(Release),
+    Released(ReleaseReason),
     /// `Delivering` → `Completed`, `Failed` or `OutcomeUnknown`.
-    Delivered(Delivered),
+    Delivered(DeliveryResult),
     /// The row is another's, or cannot be reached: nothing is written, recovery takes it from there.
     Nothing { why: String },
 }
 
 /// Why work is handed back before cutoff 2.
 #[derive(Debug)]
-pub enum Release {
+pub enum ReleaseReason {
     /// The file is too small or too late. Policy decides what follows.
     Withheld {
         why: String,
@@ -210,7 +210,7 @@ pub enum Release {
 
 /// The end of an authorized attempt.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Delivered {
+pub enum DeliveryResult {
     /// By the verdict over what was journaled and seen.
     Concluded(Conclusion),
     /// The recorded baseline showed the name occupied: nothing was sent.
@@ -221,7 +221,7 @@ pub enum Delivered {
 
 /// What became of the last write.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Terminal {
+pub enum LastWrite {
     /// The row stands in this state, written by this attempt.
     Written(Status),
     /// It matched nothing: a takeover or another writer came first.

@@ -4,14 +4,17 @@ use waybill_rules::job::on_record::NameHolder;
 use waybill_rules::job::status::FailureReason;
 
 use super::early_end::failed;
-use super::record::{End, FinalNameLocation, Record, Release};
+use super::record::{AttemptEnd, AttemptRecord, FinalNameLocation, ReleaseReason};
 
 /// The settled delivery that had the name last, or the end of an attempt that must wait.
-pub(super) async fn free_after(record: &dyn Record, place: &FinalNameLocation) -> Result<Option<NameHolder>, End> {
+pub(super) async fn free_after(
+    record: &dyn AttemptRecord,
+    place: &FinalNameLocation,
+) -> Result<Option<NameHolder>, AttemptEnd> {
     if !place.reused {
         return Ok(None);
     }
-    match record.name_holder(place).await.map_err(|error| End::Nothing { why: error.to_string() })? {
+    match record.name_holder(place).await.map_err(|error| AttemptEnd::Nothing { why: error.to_string() })? {
         Some(holder) if holder.busy => Err(wait(place, &holder)),
         holder => Ok(holder),
     }
@@ -19,12 +22,14 @@ pub(super) async fn free_after(record: &dyn Record, place: &FinalNameLocation) -
 
 /// Passes on the result of a step. Where it found the name occupied, another job may just have taken its turn.
 pub(super) async fn unless_overtaken<T>(
-    record: &dyn Record,
+    record: &dyn AttemptRecord,
     place: &FinalNameLocation,
     before: Option<&NameHolder>,
-    step: Result<T, End>,
-) -> Result<T, End> {
-    let Err(End::Failed { reason: reason @ FailureReason::FinalNameOccupied, cause }) = step else { return step };
+    step: Result<T, AttemptEnd>,
+) -> Result<T, AttemptEnd> {
+    let Err(AttemptEnd::Failed { reason: reason @ FailureReason::FinalNameOccupied, cause }) = step else {
+        return step;
+    };
     Err(match free_after(record, place).await? {
         Some(holder) if Some(&holder) != before => wait(place, &holder),
         Some(holder) => {
@@ -36,8 +41,8 @@ pub(super) async fn unless_overtaken<T>(
     })
 }
 
-fn wait(place: &FinalNameLocation, holder: &NameHolder) -> End {
-    End::Released(Release::NameBusy {
+fn wait(place: &FinalNameLocation, holder: &NameHolder) -> AttemptEnd {
+    AttemptEnd::Released(ReleaseReason::NameBusy {
         why: format!("the name {:?} is in use until {} is settled", place.last_part, called(holder)),
     })
 }

@@ -12,7 +12,7 @@ use waybill_rules::job::status::FailureReason;
 
 use super::context::AttemptContext;
 use super::early_end::{failed, stopped};
-use super::record::{End, KnownServer, Record, Release};
+use super::record::{AttemptEnd, AttemptRecord, KnownServer, ReleaseReason};
 
 /// More than these would hide what has to be done; the check itself tells all.
 const MOST_TOLD: usize = 3;
@@ -20,10 +20,10 @@ const MOST_TOLD: usize = 3;
 /// How the server publishes, if nothing that it was shown to do contradicts the contract.
 pub(super) async fn proof(
     context: &AttemptContext,
-    record: &dyn Record,
+    record: &dyn AttemptRecord,
     session: &Session,
     final_name: &str,
-) -> Result<Proof, End> {
+) -> Result<Proof, AttemptEnd> {
     let known = match known(record, session).await? {
         Some(known) => known,
         None => in_turn(context, record, session, final_name).await?,
@@ -42,25 +42,25 @@ pub(super) async fn proof(
     if against.is_empty() {
         return Ok(known.proof);
     }
-    Err(End::Released(Release::Attention { why: contradicted(context, &against) }))
+    Err(AttemptEnd::Released(ReleaseReason::Attention { why: contradicted(context, &against) }))
 }
 
-async fn known(record: &dyn Record, session: &Session) -> Result<Option<KnownServer>, End> {
-    let known = record.known(session.server()).await.map_err(|error| End::Nothing { why: error.to_string() })?;
+async fn known(record: &dyn AttemptRecord, session: &Session) -> Result<Option<KnownServer>, AttemptEnd> {
+    let known = record.known(session.server()).await.map_err(|error| AttemptEnd::Nothing { why: error.to_string() })?;
     Ok(known.filter(|known| !known.seen.as_ref().is_some_and(|seen| remote::is_outdated_check(&known.proof, seen))))
 }
 
 /// Jobs that meet a new server at once wait for the first one's check.
 async fn in_turn(
     context: &AttemptContext,
-    record: &dyn Record,
+    record: &dyn AttemptRecord,
     session: &Session,
     final_name: &str,
-) -> Result<KnownServer, End> {
+) -> Result<KnownServer, AttemptEnd> {
     let _turn = tokio::select! {
         biased;
         () = context.stop.token().cancelled() => return Err(stopped(context, "waiting to check the server")),
-        turn = context.means.sessions.turn_to_check(context.destination.id) => turn,
+        turn = context.resources.sessions.turn_to_check(context.destination.id) => turn,
     };
     match known(record, session).await? {
         Some(known) => Ok(known),
@@ -71,13 +71,15 @@ async fn in_turn(
 /// The same check as a person's, kept for the next attempts.
 async fn check(
     context: &AttemptContext,
-    record: &dyn Record,
+    record: &dyn AttemptRecord,
     session: &Session,
     final_name: &str,
-) -> Result<KnownServer, End> {
+) -> Result<KnownServer, AttemptEnd> {
     // It may take a while, and an attempt that lost its job writes nothing at the partner, not even this.
     if !record.renew_now().await {
-        return Err(End::Nothing { why: "the lease could not be renewed before the server was checked".to_owned() });
+        return Err(AttemptEnd::Nothing {
+            why: "the lease could not be renewed before the server was checked".to_owned(),
+        });
     }
     let manifest = &context.bundle.manifest;
     let scratch = ScratchNames::mint(&manifest.names.temporary, final_name)
@@ -89,7 +91,7 @@ async fn check(
         Err(RemoteError::Stopped) => return Err(stopped(context, "checking the server")),
         Err(error @ RemoteError::Refused { .. }) => Err(error),
         // Of the server it says nothing.
-        Err(error) => return Err(End::Released(Release::LookFailed { why: not_tried(&error) })),
+        Err(error) => return Err(AttemptEnd::Released(ReleaseReason::LookFailed { why: not_tried(&error) })),
     };
     let kept = checked.as_ref().map_err(not_tried);
     // An attempt that cannot keep it still has it; the next one checks again.
@@ -100,9 +102,9 @@ async fn check(
         Ok(remote::Check { proof, seen }) => Ok(KnownServer { proof, seen: Some(seen) }),
         Err(error) if error.needs_attention() || matches!(error, RemoteError::Refused { code: None, .. }) => {
             let why = format!("{}. Fix it, then run: {}", not_tried(&error), resume(context));
-            Err(End::Released(Release::Attention { why }))
+            Err(AttemptEnd::Released(ReleaseReason::Attention { why }))
         }
-        Err(error) => Err(End::Released(Release::LookFailed { why: not_tried(&error) })),
+        Err(error) => Err(AttemptEnd::Released(ReleaseReason::LookFailed { why: not_tried(&error) })),
     }
 }
 

@@ -17,13 +17,13 @@ pub enum StopReason {
 
 /// A signal to end preparation, with its reason.
 #[derive(Debug, Clone, Default)]
-pub struct Stop {
+pub struct StopSignal {
     token: CancellationToken,
     lost: CancellationToken,
     reason: Arc<OnceLock<StopReason>>,
 }
 
-impl Stop {
+impl StopSignal {
     pub fn new() -> Self {
         Self::default()
     }
@@ -60,7 +60,7 @@ mod tests {
 
     #[test]
     fn lse_03_a_lost_job_is_told_also_after_a_stop_request_and_nothing_else_is() {
-        let stop = Stop::new();
+        let stop = StopSignal::new();
         stop.signal(StopReason::Requested);
         stop.signal(StopReason::ShuttingDown);
         assert!(!stop.lost().is_cancelled(), "past cutoff 2 neither ends an upload");

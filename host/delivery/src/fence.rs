@@ -7,8 +7,8 @@ use waybill_remote::{Fence, FenceRefused};
 use waybill_rules::job::evidence::PublishForm;
 use waybill_rules::job::status::Status;
 use waybill_store::{self as store, Found, StoreError, Write};
+use waybill_telemetry::log::error_chain;
 
-use super::error_chain::chain;
 use super::record::{HELD, JobRecord};
 use super::retry::until_answered;
 
@@ -20,7 +20,7 @@ impl Fence for JobRecord {
                 return Err(FenceRefused { why: "this attempt has asked before".to_owned() });
             }
             let accepted = self.patiently(|| store::accepted_meanwhile(&self.pool, self.job));
-            if self.is_replacement && accepted.await.map_err(|error| FenceRefused { why: chain(&error) })? {
+            if self.is_replacement && accepted.await.map_err(|error| FenceRefused { why: error_chain(&error) })? {
                 self.original_delivered.store(true, Ordering::SeqCst);
                 return Err(FenceRefused { why: "the partner has accepted an earlier attempt by now".to_owned() });
             }
@@ -36,7 +36,7 @@ impl Fence for JobRecord {
                 }
                 Ok(Write::Absent) => "the job is not there".to_owned(),
                 // Whether it was written cannot be told: without a committed fence nothing is sent.
-                Err(error) => chain(&error),
+                Err(error) => error_chain(&error),
             };
             Err(FenceRefused { why })
         })

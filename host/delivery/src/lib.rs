@@ -5,21 +5,22 @@
 //! what the sequence must have recorded with the store; it does not know how a file is built or sent.
 
 mod admission;
-mod error_chain;
+mod fair_share;
 mod fence;
-pub mod keeper;
+mod lease_keeper;
 mod measure;
 mod pause;
-mod places;
 mod polls;
 mod reach;
 mod record;
 mod retry;
-mod room;
 mod scheduled;
-pub mod stop_watcher;
+mod slots;
+mod stop_watcher;
 mod worker;
 
+pub use lease_keeper::{LeaseHandle, LeaseKeeper, Renewal, RenewalQuery};
 pub use measure::register_metrics;
-pub use record::Bounds;
-pub use worker::{Worker, WorkerParts, policy_input, spawn_worker};
+pub use record::RetrySettings;
+pub use stop_watcher::{StopRequestQuery, StopWatcher, WatchGuard};
+pub use worker::{Worker, WorkerParts, policy_input};

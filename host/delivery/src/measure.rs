@@ -17,13 +17,13 @@ pub fn register_metrics(registry: &Registry) {
     }
 }
 
-pub(crate) fn attempt_ended(destination: &Destination, terminal: &Terminal, took: Duration) {
+pub(crate) fn attempt_ended(destination: &Destination, terminal: &LastWrite, took: Duration) {
     let outcome = match terminal {
-        Terminal::Written(status) => status.as_str(),
-        Terminal::NotOwner => "LeaseLost",
-        Terminal::Unwritten { .. } => "Unwritten",
+        LastWrite::Written(status) => status.as_str(),
+        LastWrite::NotOwner => "LeaseLost",
+        LastWrite::Unwritten { .. } => "Unwritten",
     };
-    metrics::counter!(LEASES_LOST).increment(matches!(terminal, Terminal::NotOwner).into());
+    metrics::counter!(LEASES_LOST).increment(matches!(terminal, LastWrite::NotOwner).into());
     metrics::counter!(ATTEMPTS, &labels(destination, outcome)).increment(1);
     metrics::histogram!(ATTEMPT_SECONDS, &labels(destination, outcome)).record(took);
 }

@@ -11,8 +11,7 @@ use tokio::time::Instant;
 use uuid::Uuid;
 use waybill_remote::ConnectError;
 use waybill_store::{self as store, Pool};
-
-use super::error_chain::chain;
+use waybill_telemetry::log::error_chain;
 
 /// Writes the pauses of destinations.
 #[derive(Clone)]
@@ -35,7 +34,7 @@ impl Pauses {
         let login =
             store::RefusedLogin { destination, attempt: Some((job, &self.worker)), began, idle: self.session_idle };
         store::blame_other_session(&self.pool, &login).await.unwrap_or_else(|error| {
-            tracing::warn!(%destination, error = chain(&error), "could not ask for our other sessions");
+            tracing::warn!(%destination, error = error_chain(&error), "could not ask for our other sessions");
             false
         })
     }
@@ -44,21 +43,21 @@ impl Pauses {
     pub async fn needs_attention(&self, destination: Uuid, why: &str) {
         tracing::error!(%destination, why, "the destination needs attention; its jobs wait until someone fixes and resumes it");
         if let Err(error) = store::mark_attention(&self.pool, destination, why).await {
-            tracing::warn!(%destination, error = chain(&error), "could not record that the destination needs attention");
+            tracing::warn!(%destination, error = error_chain(&error), "could not record that the destination needs attention");
         }
     }
 
     /// It did not answer.
     pub async fn unreachable(&self, destination: Uuid, job: Uuid) {
         if let Err(error) = store::pause_destination(&self.pool, destination, job).await {
-            tracing::warn!(%destination, error = chain(&error), "could not record the destination's pause");
+            tracing::warn!(%destination, error = error_chain(&error), "could not record the destination's pause");
         }
     }
 
     /// It answered.
     pub async fn reached(&self, destination: Uuid) {
         if let Err(error) = store::clear_pause(&self.pool, destination).await {
-            tracing::warn!(%destination, error = chain(&error), "could not record the end of the destination's pause");
+            tracing::warn!(%destination, error = error_chain(&error), "could not record the end of the destination's pause");
         }
     }
 }

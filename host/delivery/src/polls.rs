@@ -4,20 +4,20 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use waybill_store::{self as store, Pool, Write};
+use waybill_telemetry::log::error_chain;
 
-use crate::error_chain::chain;
-use crate::keeper::{Renew, Renewal};
+use crate::lease_keeper::{Renewal, RenewalQuery};
 use crate::stop_watcher::StopRequestQuery;
 
 /// Renews a lease in the database.
-pub(crate) fn renewals(pool: Pool, lease: Duration) -> Renew {
+pub(crate) fn renewals(pool: Pool, lease: Duration) -> RenewalQuery {
     Arc::new(move |job, attempt| {
         let pool = pool.clone();
         Box::pin(async move {
             match store::renew(&pool, job, attempt, lease).await {
                 Ok(Write::Written(())) => Renewal::Renewed,
                 Ok(Write::Refused(_) | Write::Absent) => Renewal::Lost,
-                Err(error) => Renewal::Failed { why: chain(&error) },
+                Err(error) => Renewal::Failed { why: error_chain(&error) },
             }
         })
     })
@@ -31,7 +31,7 @@ pub(crate) fn stop_requests(pool: Pool) -> StopRequestQuery {
             match store::watch_stop(&pool, &attempts).await {
                 Ok(asked) => asked,
                 Err(error) => {
-                    tracing::debug!(error = chain(&error), "could not check for stop requests");
+                    tracing::debug!(error = error_chain(&error), "could not check for stop requests");
                     Vec::new()
                 }
             }

@@ -14,7 +14,7 @@ use futures::future::BoxFuture;
 use tokio::sync::Mutex;
 use uuid::Uuid;
 use waybill_attempt::{
-    Authorization, EarlierAttempt, End, FinalNameLocation, KnownServer, NotRecorded, Record, Terminal,
+    AttemptEnd, AttemptRecord, Authorization, EarlierAttempt, FinalNameLocation, KnownServer, LastWrite, RecordError,
 };
 use waybill_plugin::JobInputs;
 use waybill_remote::{Check, Journal, ServerFacts};
@@ -25,10 +25,10 @@ use waybill_rules::job::facts::FileFacts;
 use waybill_rules::job::on_record::{AttemptOnRecord, KeyHistory, NameHolder};
 use waybill_spool::Spool;
 use waybill_store::{self as store, CheckedServer, FinishedCheck, Pool, Showed, StoreError, Write};
+use waybill_telemetry::log::error_chain;
 
 use self::end::in_words;
-use super::error_chain::chain;
-use super::keeper::Held;
+use super::lease_keeper::LeaseHandle;
 use super::pause::Pauses;
 use super::retry::until_answered;
 
@@ -40,7 +40,7 @@ pub(crate) const HELD: &str = "the job is held back after a restore or failover"
 
 /// Lengths and bounds of this worker's attempts.
 #[derive(Debug, Clone)]
-pub struct Bounds {
+pub struct RetrySettings {
     /// Attempts of a job before it is given up.
     pub max_attempts: i32,
     /// Wait before the wake-up of a job that was handed back, doubled with each attempt.
@@ -63,8 +63,8 @@ pub struct JobRecord {
     /// Digest of what a check of the destination depends on, as this attempt has it.
     pub checked: String,
     pub contract: Contract,
-    pub bounds: Bounds,
-    pub lease: Held,
+    pub retries: RetrySettings,
+    pub lease: LeaseHandle,
     pub pauses: Pauses,
     /// The destination could not be reached lately: reaching it ends its pause.
     pub was_paused: AtomicBool,
@@ -104,12 +104,12 @@ impl Journal for JobRecord {
     }
 }
 
-impl Record for JobRecord {
-    fn inputs<'a>(&'a self, spool: &'a Spool) -> BoxFuture<'a, Result<Option<JobInputs>, End>> {
+impl AttemptRecord for JobRecord {
+    fn inputs<'a>(&'a self, spool: &'a Spool) -> BoxFuture<'a, Result<Option<JobInputs>, AttemptEnd>> {
         Box::pin(async { self.read_inputs(spool).await.map(Some) })
     }
 
-    fn admit(&self, size: Size, overwrites: bool) -> BoxFuture<'_, Result<(), End>> {
+    fn admit(&self, size: Size, overwrites: bool) -> BoxFuture<'_, Result<(), AttemptEnd>> {
         Box::pin(self.admit_export(size, overwrites))
     }
 
@@ -147,7 +147,7 @@ impl Record for JobRecord {
                 Ok(store::Authorization::OriginalCompleted) => Authorization::OriginalCompleted,
                 Ok(store::Authorization::NameTaken { holder }) => Authorization::NameTaken { holder },
                 Ok(store::Authorization::DiffersFromEarlier { .. }) => Authorization::Moved,
-                Err(error) => Authorization::Unknown { why: chain(&error) },
+                Err(error) => Authorization::Unknown { why: error_chain(&error) },
             }
         })
     }
@@ -156,7 +156,7 @@ impl Record for JobRecord {
         Box::pin(self.lease.renew_now())
     }
 
-    fn append<'a>(&'a self, evidence: &'a Evidence) -> BoxFuture<'a, Result<(), NotRecorded>> {
+    fn append<'a>(&'a self, evidence: &'a Evidence) -> BoxFuture<'a, Result<(), RecordError>> {
         Box::pin(async move {
             if let Evidence::Receipt(receipt) = evidence {
                 self.leftover.store(receipt.may_show_a_leftover(), Ordering::SeqCst);
@@ -171,7 +171,7 @@ impl Record for JobRecord {
         })
     }
 
-    fn append_before_end<'a>(&'a self, receipt: &'a Evidence) -> BoxFuture<'a, Result<(), NotRecorded>> {
+    fn append_before_end<'a>(&'a self, receipt: &'a Evidence) -> BoxFuture<'a, Result<(), RecordError>> {
         Box::pin(async move {
             if self.unrecorded.lock().await.is_some() || receipt.look().is_some_and(Receipt::may_show_a_leftover) {
                 return self.append(receipt).await;
@@ -181,7 +181,7 @@ impl Record for JobRecord {
         })
     }
 
-    fn history<'a>(&'a self, place: &'a FinalNameLocation) -> BoxFuture<'a, Result<KeyHistory, NotRecorded>> {
+    fn history<'a>(&'a self, place: &'a FinalNameLocation) -> BoxFuture<'a, Result<KeyHistory, RecordError>> {
         Box::pin(async move {
             let place = store::FinalPlace {
                 endpoint: &place.endpoint,
@@ -194,7 +194,7 @@ impl Record for JobRecord {
         })
     }
 
-    fn original(&self) -> BoxFuture<'_, Result<Option<AttemptOnRecord>, NotRecorded>> {
+    fn original(&self) -> BoxFuture<'_, Result<Option<AttemptOnRecord>, RecordError>> {
         Box::pin(async move {
             let Some(original) = self.original else { return Ok(None) };
             let found = store::find_job(&self.pool, original).await.map_err(|error| not_recorded(&error))?;
@@ -204,7 +204,7 @@ impl Record for JobRecord {
         })
     }
 
-    fn open_earlier_attempts(&self) -> BoxFuture<'_, Result<Vec<EarlierAttempt>, NotRecorded>> {
+    fn open_earlier_attempts(&self) -> BoxFuture<'_, Result<Vec<EarlierAttempt>, RecordError>> {
         Box::pin(async move {
             let open = self
                 .patiently(|| store::open_earlier_attempts(&self.pool, self.job))
@@ -225,7 +225,7 @@ impl Record for JobRecord {
         })
     }
 
-    fn earlier_arrivals(&self, open: bool) -> BoxFuture<'_, Result<Vec<AttemptOnRecord>, NotRecorded>> {
+    fn earlier_arrivals(&self, open: bool) -> BoxFuture<'_, Result<Vec<AttemptOnRecord>, RecordError>> {
         let read = move || async move {
             let mut earlier = Vec::new();
             for one in store::possible_arrivals(&self.pool, self.job).await? {
@@ -241,7 +241,7 @@ impl Record for JobRecord {
     fn name_holder<'a>(
         &'a self,
         place: &'a FinalNameLocation,
-    ) -> BoxFuture<'a, Result<Option<NameHolder>, NotRecorded>> {
+    ) -> BoxFuture<'a, Result<Option<NameHolder>, RecordError>> {
         let place =
             store::FinalPlace { endpoint: &place.endpoint, directory: &place.directory, last_part: &place.last_part };
         Box::pin(async move {
@@ -260,7 +260,7 @@ impl Record for JobRecord {
         &'a self,
         earlier: &'a AttemptOnRecord,
         temporary: &'a str,
-    ) -> BoxFuture<'a, Result<Option<Uuid>, NotRecorded>> {
+    ) -> BoxFuture<'a, Result<Option<Uuid>, RecordError>> {
         let token = Uuid::new_v4();
         Box::pin(async move {
             let fencing = store::Fencing {
@@ -284,25 +284,25 @@ impl Record for JobRecord {
         look: Uuid,
         temporary: &'a str,
         answer: &'a Answer,
-    ) -> BoxFuture<'a, Result<(), NotRecorded>> {
+    ) -> BoxFuture<'a, Result<(), RecordError>> {
         let evidence = Evidence::RemovalAnswered { temporary: temporary.to_owned(), answer: answer.clone() };
         Box::pin(async move {
             let (job, attempt) = (earlier.job.id, earlier.job.attempt);
             let appended = store::append_evidence(&self.pool, job, attempt, &self.worker, &evidence).await;
             // A lease that is not given back runs out.
             if let Err(error) = store::give_back_look(&self.pool, job, attempt, look).await {
-                tracing::warn!(%job, %attempt, error = %chain(&error), "the lease for looking at an earlier attempt could not be released");
+                tracing::warn!(%job, %attempt, error = %error_chain(&error), "the lease for looking at an earlier attempt could not be released");
             }
             match appended.map_err(|error| not_recorded(&error))? {
                 Write::Written(_) => Ok(()),
                 Write::Refused(_) | Write::Absent => {
-                    Err(NotRecorded { why: "the earlier attempt is not there".to_owned() })
+                    Err(RecordError { why: "the earlier attempt is not there".to_owned() })
                 }
             }
         })
     }
 
-    fn known<'a>(&'a self, server: &'a ServerFacts) -> BoxFuture<'a, Result<Option<KnownServer>, NotRecorded>> {
+    fn known<'a>(&'a self, server: &'a ServerFacts) -> BoxFuture<'a, Result<Option<KnownServer>, RecordError>> {
         Box::pin(async move {
             let found = store::find_check(&self.pool, self.destination, &self.checked, &server.fingerprint()).await;
             let Some(Showed { proof, seen }) = found.map_err(|error| not_recorded(&error))? else { return Ok(None) };
@@ -320,9 +320,9 @@ impl Record for JobRecord {
         &'a self,
         server: &'a ServerFacts,
         checked: Result<&'a Check, &'a String>,
-    ) -> BoxFuture<'a, Result<(), NotRecorded>> {
+    ) -> BoxFuture<'a, Result<(), RecordError>> {
         Box::pin(async move {
-            let unwritable = |error: serde_json::Error| NotRecorded { why: error.to_string() };
+            let unwritable = |error: serde_json::Error| RecordError { why: error.to_string() };
             let facts = serde_json::to_value(server).map_err(unwritable)?;
             let result = match checked {
                 Ok(Check { proof, seen }) => Ok(Showed {
@@ -342,22 +342,22 @@ impl Record for JobRecord {
         })
     }
 
-    fn finish<'a>(&'a self, end: &'a End) -> BoxFuture<'a, Terminal> {
+    fn finish<'a>(&'a self, end: &'a AttemptEnd) -> BoxFuture<'a, LastWrite> {
         Box::pin(async move {
             let terminal = self.write(end).await;
             // Right after the last write, so that no renewal takes it for a loss.
             self.lease.finish().await;
             match &terminal {
-                Terminal::Written(status) => {
+                LastWrite::Written(status) => {
                     tracing::info!(job = %self.job, attempt = %self.attempt, key = self.key, to = %status, why = %in_words(end), "attempt ended");
                 }
-                Terminal::NotOwner => {
+                LastWrite::NotOwner => {
                     tracing::warn!(job = %self.job, attempt = %self.attempt, why = %in_words(end), "the job was taken over; its row was left unchanged");
                 }
-                Terminal::Unwritten { why } if why == HELD => {
+                LastWrite::Unwritten { why } if why == HELD => {
                     tracing::warn!(job = %self.job, attempt = %self.attempt, key = self.key, why, saw = %in_words(end), "attempt ended; its outcome waits until the job is released");
                 }
-                Terminal::Unwritten { why } => {
+                LastWrite::Unwritten { why } => {
                     tracing::error!(job = %self.job, attempt = %self.attempt, why, "the attempt's end could not be recorded; recovery takes over");
                 }
             }
@@ -374,20 +374,20 @@ impl JobRecord {
         until_answered(self.lease_length, |_| false, call).await
     }
 
-    async fn keep(&self, evidence: &Evidence) -> Result<(), NotRecorded> {
+    async fn keep(&self, evidence: &Evidence) -> Result<(), RecordError> {
         match self
             .patiently(|| store::append_evidence(&self.pool, self.job, self.attempt, &self.worker, evidence))
             .await
         {
             Ok(Write::Written(_)) => Ok(()),
             Ok(Write::Refused(_) | Write::Absent) => {
-                Err(NotRecorded { why: "the job or the attempt is not there".to_owned() })
+                Err(RecordError { why: "the job or the attempt is not there".to_owned() })
             }
             Err(error) => Err(not_recorded(&error)),
         }
     }
 }
 
-fn not_recorded(error: &StoreError) -> NotRecorded {
-    NotRecorded { why: chain(error) }
+fn not_recorded(error: &StoreError) -> RecordError {
+    RecordError { why: error_chain(error) }
 }

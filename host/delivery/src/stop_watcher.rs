@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use uuid::Uuid;
-use waybill_attempt::{Stop, StopReason};
+use waybill_attempt::{StopReason, StopSignal};
 
 /// Answers which of these attempts have a recorded stop request.
 pub type StopRequestQuery = Arc<dyn Fn(Vec<Uuid>) -> BoxFuture<'static, Vec<Uuid>> + Send + Sync>;
@@ -17,11 +17,11 @@ pub type StopRequestQuery = Arc<dyn Fn(Vec<Uuid>) -> BoxFuture<'static, Vec<Uuid
 /// Watches the attempts of a host.
 #[derive(Clone, Default)]
 pub struct StopWatcher {
-    watched: Arc<Mutex<HashMap<Uuid, Stop>>>,
+    watched: Arc<Mutex<HashMap<Uuid, StopSignal>>>,
 }
 
 /// One attempt under watch, until it is dropped.
-pub struct Watched {
+pub struct WatchGuard {
     attempt: Uuid,
     watcher: StopWatcher,
 }
@@ -43,9 +43,9 @@ impl StopWatcher {
     }
 
     /// Watches one attempt, until what is returned is dropped.
-    pub fn watch(&self, attempt: Uuid, stop: Stop) -> Watched {
+    pub fn watch(&self, attempt: Uuid, stop: StopSignal) -> WatchGuard {
         self.watched().insert(attempt, stop);
-        Watched { attempt, watcher: self.clone() }
+        WatchGuard { attempt, watcher: self.clone() }
     }
 
     async fn look(&self, asked: &StopRequestQuery) {
@@ -61,12 +61,12 @@ impl StopWatcher {
     }
 
     /// The map is whole after every single change, so a panic elsewhere leaves it usable.
-    fn watched(&self) -> MutexGuard<'_, HashMap<Uuid, Stop>> {
+    fn watched(&self) -> MutexGuard<'_, HashMap<Uuid, StopSignal>> {
         self.watched.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Drop for Watched {
+impl Drop for WatchGuard {
     fn drop(&mut self) {
         self.watcher.watched().remove(&self.attempt);
     }

@@ -15,7 +15,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tracing::Instrument;
 use uuid::Uuid;
-use waybill_attempt::{self as attempt, AttemptContext, SharedResources, Stop, StopReason, Terminal};
+use waybill_attempt::{self as attempt, AttemptContext, LastWrite, SharedResources, StopReason, StopSignal};
 use waybill_broker::{Receiver, Subscription, Wakeup};
 use waybill_plugin::{Registry, Served};
 use waybill_remote::{close_kept_session, session_idle_time};
@@ -24,18 +24,18 @@ use waybill_rules::job::remedy::Remedy;
 use waybill_rules::job::status::Status;
 use waybill_rules::policy::{self, Decision, DestinationRules, Facts};
 use waybill_store::{self as store, Claim, PolicyFacts, Pool, SessionSlot, Write};
+use waybill_telemetry::log::error_chain;
 use waybill_telemetry::trace;
 use waybill_uploads::Uploads;
 
 use super::admission;
-use super::error_chain::chain;
-use super::keeper::Keeper;
+use super::fair_share::FairShare;
+use super::lease_keeper::LeaseKeeper;
 use super::pause::Pauses;
-use super::places::Places;
 use super::reach::reach;
-use super::record::{Bounds, JobRecord};
-use super::room::Room;
+use super::record::{JobRecord, RetrySettings};
 use super::scheduled::{self, Admission};
+use super::slots::WorkerSlots;
 use super::stop_watcher::StopWatcher;
 use crate::polls::{renewals, stop_requests};
 
@@ -51,19 +51,20 @@ pub struct WorkerParts {
     pub poll: Duration,
     /// What this host can serve; it changes while the worker runs.
     pub registry: Registry,
-    pub means: SharedResources,
+    pub resources: SharedResources,
+    pub uploads: Uploads,
     pub lease: Duration,
     pub renew_every: Duration,
     /// How often stop requests are looked for. Cutoff 2 refuses what was asked to stop in any case.
     pub watch_stop_every: Duration,
     pub concurrency: usize,
-    pub bounds: Bounds,
+    pub retries: RetrySettings,
 }
 
 /// Runs attempts until it is told to end.
 pub struct Worker {
     shared: Arc<Shared>,
-    room: Room,
+    slots: WorkerSlots,
     attempts: TaskTracker,
     poll: Duration,
 }
@@ -74,15 +75,15 @@ struct Shared {
     pool: Pool,
     receiver: Receiver,
     registry: Registry,
-    means: SharedResources,
+    resources: SharedResources,
     lease: Duration,
-    keeper: Keeper,
+    keeper: LeaseKeeper,
     watcher: StopWatcher,
     pauses: Pauses,
-    places: Places,
+    fair_share: FairShare,
     /// The last look left a destination out, so the end of an attempt is a reason to look again.
     has_left_out: AtomicBool,
-    bounds: Bounds,
+    retries: RetrySettings,
     /// Ends preparation; deliveries go on within the shutdown's bound.
     shutdown: CancellationToken,
 }
@@ -94,40 +95,35 @@ const LONGEST_DEFERRAL: Duration = Duration::from_mins(30);
 /// Wait of a job that would have probed a paused destination, had not another one been faster.
 const PROBE_AGAIN: Duration = Duration::from_secs(15);
 
-/// Does [`Worker::run`] in a task of its own, which is aborted when the answer is dropped.
-pub fn spawn_worker(worker: Worker, shutdown: CancellationToken, grace: Duration) -> JoinSet<bool> {
-    JoinSet::from_iter([async move { worker.run(shutdown, grace).await }])
-}
-
 impl Worker {
     pub fn new(parts: WorkerParts) -> Self {
-        Self::with_uploads(parts, Uploads::default())
-    }
-
-    #[doc(hidden)]
-    pub fn with_uploads(parts: WorkerParts, uploads: Uploads) -> Self {
         let shared = Shared {
-            uploads,
+            uploads: parts.uploads,
             name: parts.name.clone(),
             has_left_out: AtomicBool::new(false),
             watcher: StopWatcher::start(stop_requests(parts.pool.clone()), parts.watch_stop_every),
-            pauses: Pauses::new(parts.pool.clone(), parts.name, session_idle_time(&parts.means.sessions)),
+            pauses: Pauses::new(parts.pool.clone(), parts.name, session_idle_time(&parts.resources.sessions)),
             pool: parts.pool,
             receiver: parts.receiver,
             registry: parts.registry,
-            means: parts.means,
-            keeper: Keeper::start(renewals(parts.keeper_pool, parts.lease), parts.renew_every),
+            resources: parts.resources,
+            keeper: LeaseKeeper::start(renewals(parts.keeper_pool, parts.lease), parts.renew_every),
             lease: parts.lease,
-            places: Places::of(parts.concurrency),
-            bounds: parts.bounds,
+            fair_share: FairShare::of(parts.concurrency),
+            retries: parts.retries,
             shutdown: CancellationToken::new(),
         };
         Self {
             shared: Arc::new(shared),
-            room: Room::for_attempts(parts.concurrency),
+            slots: WorkerSlots::for_attempts(parts.concurrency),
             attempts: TaskTracker::new(),
             poll: parts.poll,
         }
+    }
+
+    /// Does [`Worker::run`] in a task of its own. Dropping the returned set aborts that task.
+    pub fn spawn(self, shutdown: CancellationToken, grace: Duration) -> JoinSet<bool> {
+        JoinSet::from_iter([async move { self.run(shutdown, grace).await }])
     }
 
     /// Receives and runs until `shutdown`, then hands back what is being prepared and waits at most `grace` for
@@ -138,7 +134,7 @@ impl Worker {
             for (wakeup, permit) in received {
                 let (shared, again) = (Arc::clone(&self.shared), subscription.again());
                 let served = shared.registry.find(wakeup.destination);
-                let place = served.map(|served| shared.places.take(&served));
+                let place = served.map(|served| shared.fair_share.take(&served));
                 self.attempts.spawn(async move {
                     Box::pin(shared.handle(wakeup)).await;
                     drop((place, permit));
@@ -151,7 +147,7 @@ impl Worker {
         self.shared.shutdown.cancel();
         self.attempts.close();
         let ended = tokio::time::timeout(grace, self.attempts.wait()).await.is_ok();
-        self.shared.means.sessions.close().await;
+        self.shared.resources.sessions.close().await;
         ended
     }
 
@@ -165,7 +161,7 @@ impl Worker {
             let permits = tokio::select! {
                 biased;
                 () = shutdown.cancelled() => return None,
-                permits = self.room.gather() => permits,
+                permits = self.slots.gather() => permits,
             };
             let most = u32::try_from(permits.len().min(self.shared.most_at_once())).unwrap_or(u32::MAX);
             let received = tokio::select! {
@@ -177,7 +173,7 @@ impl Worker {
                 Ok(wakeups) if wakeups.is_empty() => {}
                 Ok(wakeups) => return Some(wakeups.into_iter().zip(permits).collect()),
                 Err(error) => {
-                    tracing::warn!(error = chain(&error), "could not receive wake-ups; trying again");
+                    tracing::warn!(error = error_chain(&error), "could not receive wake-ups; trying again");
                     tokio::select! {
                         () = shutdown.cancelled() => return None,
                         () = tokio::time::sleep(Duration::from_secs(1)) => {}
@@ -191,14 +187,14 @@ impl Worker {
 impl Shared {
     /// Where wake-ups are received for.
     fn receives_for(&self) -> Vec<Uuid> {
-        let left = self.places.left(&self.registry.bundles());
+        let left = self.fair_share.left(&self.registry.bundles());
         self.has_left_out.store(left.iter().any(|(_, left)| *left == 0), Ordering::Relaxed);
         left.into_iter().filter(|(_, left)| *left > 0).map(|(destination, _)| destination).collect()
     }
 
     /// So many wake-ups are too many for no destination, should all be for the same one.
     fn most_at_once(&self) -> usize {
-        self.places.left(&self.registry.bundles()).into_iter().map(|(_, left)| left.max(1)).min().unwrap_or(1)
+        self.fair_share.left(&self.registry.bundles()).into_iter().map(|(_, left)| left.max(1)).min().unwrap_or(1)
     }
 
     async fn handle(&self, wakeup: Wakeup) {
@@ -208,10 +204,10 @@ impl Shared {
                 if !after.is_zero()
                     && let Err(error) = store::defer(&self.pool, wakeup.job, after).await
                 {
-                    tracing::debug!(job = %wakeup.job, error = chain(&error), "the sweeper may wake this job early");
+                    tracing::debug!(job = %wakeup.job, error = error_chain(&error), "the sweeper may wake this job early");
                 }
                 if let Err(error) = self.receiver.hand_back(&wakeup, after).await {
-                    tracing::warn!(job = %wakeup.job, error = chain(&error), "could not return a wake-up to the queue; it will come back by itself");
+                    tracing::warn!(job = %wakeup.job, error = error_chain(&error), "could not return a wake-up to the queue; it will come back by itself");
                 }
             }
             Next::LeaveIt => {}
@@ -235,16 +231,16 @@ impl Shared {
     /// Where sessions are limited, none is kept open: the next one may be another host's.
     async fn give_back(&self, destination: Uuid, slot: Option<SessionSlot>) {
         if let Some(slot) = slot {
-            close_kept_session(&self.means.sessions, destination).await;
+            close_kept_session(&self.resources.sessions, destination).await;
             slot.release().await;
-            self.places.has_room(destination);
+            self.fair_share.mark_free(destination);
         }
     }
 
     async fn settle(&self, wakeup: &Wakeup) {
         if let Err(error) = self.receiver.settle(wakeup).await {
             // It finds the job claimed or ended then, and does nothing.
-            tracing::warn!(job = %wakeup.job, error = chain(&error), "the wake-up was not settled; it will come again");
+            tracing::warn!(job = %wakeup.job, error = error_chain(&error), "the wake-up was not settled; it will come again");
         }
     }
 
@@ -295,8 +291,8 @@ impl Shared {
                 let is_probe = policy::is_probe(&facts);
                 let Some(served) = served else { return Next::HandBack(LOOK_AGAIN) };
                 // Nothing is claimed that could not be built here: the job keeps its attempts, and another host may take it.
-                if let Err(error) = waybill_spool::check(&self.means.spool) {
-                    tracing::error!(error = chain(&error), "this host takes no jobs until its spool can be used");
+                if let Err(error) = waybill_spool::check(&self.resources.spool) {
+                    tracing::error!(error = error_chain(&error), "this host takes no jobs until its spool can be used");
                     return Next::HandBack(PROBE_AGAIN);
                 }
                 if is_probe && !self.takes_the_probe(read.destination, wakeup.job).await {
@@ -315,7 +311,7 @@ impl Shared {
         match store::take_probe(&self.pool, destination, job, self.lease).await {
             Ok(taken) => taken,
             Err(error) => {
-                tracing::warn!(%destination, error = chain(&error), "could not reserve the test delivery to a paused destination");
+                tracing::warn!(%destination, error = error_chain(&error), "could not reserve the test delivery to a paused destination");
                 false
             }
         }
@@ -328,14 +324,14 @@ impl Shared {
             Ok(Some(slot)) => sessions_limited.then_some(slot),
             Ok(None) => return false,
             Err(error) => {
-                tracing::warn!(destination = %destination.id, error = chain(&error), "could not ask for a session");
+                tracing::warn!(destination = %destination.id, error = error_chain(&error), "could not ask for a session");
                 return false;
             }
         };
         let tried = tokio::select! {
             biased;
             () = self.shutdown.cancelled() => return false,
-            tried = reach(&self.means.sessions, &self.pauses, served, job) => tried,
+            tried = reach(&self.resources.sessions, &self.pauses, served, job) => tried,
         };
         self.give_back(destination.id, slot).await;
         match tried {
@@ -374,7 +370,7 @@ impl Shared {
                     return held(wakeup);
                 }
                 if found.due && found.destination_enabled {
-                    self.places.is_full(facts.destination);
+                    self.fair_share.mark_full(facts.destination);
                     return Next::HandBack(Duration::ZERO);
                 }
                 tracing::warn!(job = %wakeup.job, due = found.due, enabled = found.destination_enabled,
@@ -387,17 +383,17 @@ impl Shared {
     }
 
     fn leave(&self, wakeup: &Wakeup, error: &store::StoreError) -> Next {
-        tracing::warn!(job = %wakeup.job, worker = self.name, error = chain(error), "the wake-up is left unsettled; it will come back");
+        tracing::warn!(job = %wakeup.job, worker = self.name, error = error_chain(error), "the wake-up is left unsettled; it will come back");
         Next::LeaveIt
     }
 
     /// From the confirmed claim to the attempt's last write.
     async fn attempt(&self, job: ClaimedJob, served: Served, facts: &PolicyFacts) {
         let Served { bundle, destination } = served;
-        let (stop, began) = (Stop::new(), Instant::now());
+        let (stop, began) = (StopSignal::new(), Instant::now());
         let lease = self.keeper.keep(job.id, job.attempt, stop.clone());
         let _watched = self.watcher.watch(job.attempt, stop.clone());
-        let record: Arc<dyn attempt::Record> = Arc::new(JobRecord {
+        let record: Arc<dyn attempt::AttemptRecord> = Arc::new(JobRecord {
             pool: self.pool.clone(),
             worker: self.name.clone(),
             job: job.id,
@@ -407,7 +403,7 @@ impl Shared {
             destination: job.destination,
             checked: destination.digests.checked.clone(),
             contract: bundle.manifest.contract.clone(),
-            bounds: self.bounds.clone(),
+            retries: self.retries.clone(),
             lease,
             pauses: self.pauses.clone(),
             was_paused: facts.pause.is_some().into(),
@@ -426,14 +422,14 @@ impl Shared {
             receipt: std::sync::OnceLock::new(),
             unrecorded: tokio::sync::Mutex::default(),
         });
-        let work = AttemptContext { job, bundle, destination, means: self.means.clone(), stop: stop.clone() };
+        let work = AttemptContext { job, bundle, destination, resources: self.resources.clone(), stop: stop.clone() };
         let run = attempt::run(&work, record);
         let shutting_down = async {
             self.shutdown.cancelled().await;
             stop.signal(StopReason::ShuttingDown);
             std::future::pending::<()>().await;
         };
-        let terminal: Terminal = tokio::select! {
+        let terminal: LastWrite = tokio::select! {
             terminal = run => terminal,
             () = shutting_down => return,
         };

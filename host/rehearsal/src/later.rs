@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use tokio_util::sync::CancellationToken;
 use waybill_attempt::{
-    AttemptContext, OtherAttempts, add_plugin_report, facts, names_of, observe_with_other_answers,
+    AttemptContext, OtherAttempts, add_plugin_report, facts_after_look, observe_attempt, recorded_names,
     remove_unless_published,
 };
 use waybill_remote::{Names, Reader, Session};
@@ -76,7 +76,7 @@ impl Looked {
         // Of the key there is no other attempt.
         let others = OtherAttempts { expected: &[], past_the_fence: 1 };
         let recorded = Recorded { contract: contract.clone(), ..self.recorded.clone() };
-        facts(&self.attempt, &recorded, &self.observation, others, Duration::ZERO)
+        facts_after_look(&self.attempt, &recorded, &self.observation, others, Duration::ZERO)
     }
 
     fn conclude(&self, contract: &Contract) -> Conclusion {
@@ -108,7 +108,7 @@ const fn leave(contract: &Contract) -> Leave {
 impl Looking<'_> {
     async fn once(&self) -> Looked {
         let (attempt, recorded) = self.on_record();
-        let names = Arc::new(names_of(&attempt, &recorded, self.expected));
+        let names = Arc::new(recorded_names(&attempt, &recorded, self.expected));
         let observation = self.observe(&attempt, &recorded, &names).await;
         self.record.add(Evidence::Observation(observation.clone()));
         Looked { attempt, recorded, observation }
@@ -141,8 +141,7 @@ impl Looking<'_> {
         let AttemptContext { bundle, destination, job, .. } = self.work;
         let read_back = bundle.manifest.limits.read_back_bytes();
         let mut observation = Receipt::default();
-        let set_aside =
-            observe_with_other_answers(self.session, names, attempt, recorded, read_back, &mut observation).await;
+        let set_aside = observe_attempt(self.session, names, attempt, recorded, read_back, &mut observation).await;
         let reader = Reader::new(self.session.clone(), Arc::clone(names), CancellationToken::new());
         let observed = bundle.observe(destination, job, self.expected, recorded.baseline.as_ref(), reader).await;
         add_plugin_report(&mut observation, observed);

@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use waybill_attempt::{Stop, StopReason};
+use waybill_attempt::{StopReason, StopSignal};
 use waybill_remote::Names;
 use waybill_rules::job::contract::{Contract, PublishBy};
 use waybill_simulated::{
@@ -158,7 +158,7 @@ pub(super) struct Scene<'a> {
     pub naming: Naming,
     /// A file is replaced by agreement.
     pub replaces: bool,
-    pub stop: &'a Stop,
+    pub stop: &'a StopSignal,
 }
 
 /// What the folders show that the partner hides: nothing, whatever goes wrong.

@@ -6,8 +6,8 @@ use futures::future::BoxFuture;
 use tokio::time::Instant;
 use uuid::Uuid;
 use waybill_attempt::{
-    Authorization, Delivered, EarlierAttempt, End, FinalNameLocation, KnownServer, NotRecorded, Record, Release,
-    Terminal,
+    AttemptEnd, AttemptRecord, Authorization, DeliveryResult, EarlierAttempt, FinalNameLocation, KnownServer,
+    LastWrite, RecordError, ReleaseReason,
 };
 use waybill_remote::{Check, Fence, FenceRefused, Journal, Proof, ServerFacts};
 use waybill_rules::job::evidence::{Answer, Evidence, PublishForm, Receipt};
@@ -154,7 +154,7 @@ impl Journal for MemoryRecord {
     }
 }
 
-impl Record for MemoryRecord {
+impl AttemptRecord for MemoryRecord {
     fn authorize<'a>(&'a self, expected: &'a FileFacts, _: &'a FinalNameLocation) -> BoxFuture<'a, Authorization> {
         Box::pin(async move {
             if self.orders.stop_requested {
@@ -172,26 +172,26 @@ impl Record for MemoryRecord {
         Box::pin(async move { !self.kept_now().taken_over })
     }
 
-    fn append<'a>(&'a self, evidence: &'a Evidence) -> BoxFuture<'a, Result<(), NotRecorded>> {
+    fn append<'a>(&'a self, evidence: &'a Evidence) -> BoxFuture<'a, Result<(), RecordError>> {
         Box::pin(async move {
             self.add(evidence.clone());
             Ok(())
         })
     }
 
-    fn history<'a>(&'a self, _: &'a FinalNameLocation) -> BoxFuture<'a, Result<KeyHistory, NotRecorded>> {
+    fn history<'a>(&'a self, _: &'a FinalNameLocation) -> BoxFuture<'a, Result<KeyHistory, RecordError>> {
         Box::pin(async move {
             let past_fence = u32::from(self.kept_now().intended.is_some());
             Ok(KeyHistory { others: Vec::new(), past_fence, last: self.last.clone() })
         })
     }
 
-    fn original(&self) -> BoxFuture<'_, Result<Option<AttemptOnRecord>, NotRecorded>> {
+    fn original(&self) -> BoxFuture<'_, Result<Option<AttemptOnRecord>, RecordError>> {
         Box::pin(async { Ok(None) })
     }
 
     /// A rehearsed job replaces nothing.
-    fn open_earlier_attempts(&self) -> BoxFuture<'_, Result<Vec<EarlierAttempt>, NotRecorded>> {
+    fn open_earlier_attempts(&self) -> BoxFuture<'_, Result<Vec<EarlierAttempt>, RecordError>> {
         Box::pin(async { Ok(Vec::new()) })
     }
 
@@ -199,7 +199,7 @@ impl Record for MemoryRecord {
         &'a self,
         _: &'a AttemptOnRecord,
         _: &'a str,
-    ) -> BoxFuture<'a, Result<Option<Uuid>, NotRecorded>> {
+    ) -> BoxFuture<'a, Result<Option<Uuid>, RecordError>> {
         Box::pin(async { Ok(None) })
     }
 
@@ -209,12 +209,12 @@ impl Record for MemoryRecord {
         _: Uuid,
         _: &'a str,
         _: &'a Answer,
-    ) -> BoxFuture<'a, Result<(), NotRecorded>> {
+    ) -> BoxFuture<'a, Result<(), RecordError>> {
         Box::pin(async { Ok(()) })
     }
 
     /// As `waybill partner check` left it, before anything went wrong.
-    fn known<'a>(&'a self, _: &'a ServerFacts) -> BoxFuture<'a, Result<Option<KnownServer>, NotRecorded>> {
+    fn known<'a>(&'a self, _: &'a ServerFacts) -> BoxFuture<'a, Result<Option<KnownServer>, RecordError>> {
         Box::pin(async move { Ok(Some(KnownServer { proof: self.proof.clone(), seen: None })) })
     }
 
@@ -226,52 +226,54 @@ impl Record for MemoryRecord {
         &'a self,
         _: &'a ServerFacts,
         _: Result<&'a Check, &'a String>,
-    ) -> BoxFuture<'a, Result<(), NotRecorded>> {
+    ) -> BoxFuture<'a, Result<(), RecordError>> {
         Box::pin(async { Ok(()) })
     }
 
-    fn finish<'a>(&'a self, end: &'a End) -> BoxFuture<'a, Terminal> {
+    fn finish<'a>(&'a self, end: &'a AttemptEnd) -> BoxFuture<'a, LastWrite> {
         Box::pin(async move {
             let concluded = Concluded::of(end);
             let mut kept = self.kept_now();
             kept.concluded = Some(concluded.clone());
-            if kept.taken_over { Terminal::NotOwner } else { concluded.terminal() }
+            if kept.taken_over { LastWrite::NotOwner } else { concluded.terminal() }
         })
     }
 }
 
 impl Concluded {
-    fn of(end: &End) -> Self {
+    fn of(end: &AttemptEnd) -> Self {
         match end {
-            End::Stopped { .. } => Self::Stopped,
-            End::Failed { reason, cause } => Self::Failed { reason: *reason, cause: cause.clone() },
-            End::Released(Release::Partner(error)) => Self::Released { why: error.to_string() },
-            End::Released(
-                Release::LookFailed { why }
-                | Release::Host { why, .. }
-                | Release::Attention { why }
-                | Release::NameBusy { why }
-                | Release::Withheld { why },
+            AttemptEnd::Stopped { .. } => Self::Stopped,
+            AttemptEnd::Failed { reason, cause } => Self::Failed { reason: *reason, cause: cause.clone() },
+            AttemptEnd::Released(ReleaseReason::Partner(error)) => Self::Released { why: error.to_string() },
+            AttemptEnd::Released(
+                ReleaseReason::LookFailed { why }
+                | ReleaseReason::Host { why, .. }
+                | ReleaseReason::Attention { why }
+                | ReleaseReason::NameBusy { why }
+                | ReleaseReason::Withheld { why },
             ) => Self::Released { why: why.clone() },
-            End::Released(Release::ShuttingDown) => Self::Released { why: "the host is shutting down".to_owned() },
-            End::Delivered(Delivered::Concluded(conclusion)) => Self::By(*conclusion),
-            End::Delivered(Delivered::Occupied { cause }) => {
+            AttemptEnd::Released(ReleaseReason::ShuttingDown) => {
+                Self::Released { why: "the host is shutting down".to_owned() }
+            }
+            AttemptEnd::Delivered(DeliveryResult::Concluded(conclusion)) => Self::By(*conclusion),
+            AttemptEnd::Delivered(DeliveryResult::Occupied { cause }) => {
                 Self::Failed { reason: FailureReason::FinalNameOccupied, cause: cause.clone() }
             }
-            End::Delivered(Delivered::OriginalThere { cause }) => {
+            AttemptEnd::Delivered(DeliveryResult::OriginalThere { cause }) => {
                 Self::Failed { reason: FailureReason::OriginalDelivered, cause: cause.clone() }
             }
-            End::Nothing { why } => Self::Nothing { why: why.clone() },
+            AttemptEnd::Nothing { why } => Self::Nothing { why: why.clone() },
         }
     }
 
-    fn terminal(&self) -> Terminal {
+    fn terminal(&self) -> LastWrite {
         match self {
-            Self::By(conclusion) => Terminal::Written(conclusion.status().0),
-            Self::Failed { .. } => Terminal::Written(Status::Failed),
-            Self::Released { .. } => Terminal::Written(Status::Queued),
-            Self::Stopped => Terminal::Written(Status::Stopped),
-            Self::Nothing { why } => Terminal::Unwritten { why: why.clone() },
+            Self::By(conclusion) => LastWrite::Written(conclusion.status().0),
+            Self::Failed { .. } => LastWrite::Written(Status::Failed),
+            Self::Released { .. } => LastWrite::Written(Status::Queued),
+            Self::Stopped => LastWrite::Written(Status::Stopped),
+            Self::Nothing { why } => LastWrite::Unwritten { why: why.clone() },
         }
     }
 

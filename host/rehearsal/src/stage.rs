@@ -9,7 +9,7 @@ use sha2::Digest as _;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 use uuid::Uuid;
-use waybill_attempt::{self as attempt, AttemptContext, Record, SharedResources, Stop};
+use waybill_attempt::{self as attempt, AttemptContext, AttemptRecord, SharedResources, StopSignal};
 use waybill_plugin::{Bundle, Destination, Measured, Meter};
 use waybill_remote::{
     self as remote, Endpoint, Names, Proof, ScratchNames, SecretRef, SessionLimits, Sessions, SftpEndpoint,
@@ -125,7 +125,7 @@ impl Stage {
         let replaces = last.is_some() && contract.overwrites_last.is_some();
         let counted = Arc::clone(&server);
         let record = Arc::new(MemoryRecord::new(move || counted.log().len(), orders, proof, last));
-        let stop = Stop::new();
+        let stop = StopSignal::new();
         self.acknowledge_when_published(&server, &record, &names);
         let scene = Scene { server: &server, record: &record, names: &names, naming, replaces, stop: &stop };
         let placed = placed::place(fault, &scene);
@@ -138,10 +138,10 @@ impl Stage {
             job,
             bundle: Arc::clone(&self.bundle),
             destination: Arc::new(self.destination(server.port(), server.host_key(), meter.clone())),
-            means: SharedResources { spool: self.spool.clone(), sessions: sessions.clone() },
+            resources: SharedResources { spool: self.spool.clone(), sessions: sessions.clone() },
             stop,
         };
-        attempt::run(&work, Arc::clone(&record) as Arc<dyn Record>).await;
+        attempt::run(&work, Arc::clone(&record) as Arc<dyn AttemptRecord>).await;
         sessions.close().await;
 
         server.clear_hooks();

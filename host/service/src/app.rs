@@ -8,12 +8,12 @@ use std::time::Duration;
 use anyhow::anyhow;
 use tokio_util::sync::CancellationToken;
 use waybill_broker::Nats;
-use waybill_delivery::{Worker, spawn_worker};
+use waybill_delivery::Worker;
 use waybill_plugin::{PluginSettings, Plugins, Registry};
 use waybill_rules::job::status::Role;
 use waybill_store::Pool;
 use waybill_store::hosts::{self, HostRole};
-use waybill_upkeep::{Duties, Registered, Registrar};
+use waybill_upkeep::{BundleChange, Duties, Registrar};
 
 use crate::assembly::Assembly;
 use crate::config::Config;
@@ -108,7 +108,7 @@ impl Host {
 
     /// Runs until the shutdown, and after it no longer than the grace. True if nothing was under way at its end.
     pub async fn run(self) -> bool {
-        let worker = self.worker.map(|worker| spawn_worker(worker, self.shutdown, self.grace)).unwrap_or_default();
+        let worker = self.worker.map(|worker| worker.spawn(self.shutdown, self.grace)).unwrap_or_default();
         let (kept, ended) = tokio::join!(self.duties.into_inner().run(self.grace), worker.join_all());
         if !matches!(
             tokio::time::timeout(Duration::from_secs(1), hosts::stopped(&self.pool, &self.name)).await,
@@ -136,15 +136,14 @@ async fn registrar(parts: &mut Assembly<'_>) -> anyhow::Result<Option<(Arc<Regis
     let plugins = Plugins::open(&PluginSettings { most: Some(settings.limits), ..PluginSettings::new(compiled) })?;
     let every = Duration::from_secs(settings.every_seconds);
     let registrar = Registrar::new(pool, plugins, directories.partners.clone(), parts.registry.clone());
-    let registrar = waybill_upkeep::registrar_of_host(registrar, &parts.name);
-    let registrar = Arc::new(registrar.looking_every(every).until(parts.stop.clone()));
-    let registered = waybill_upkeep::look_twice(&registrar, every.min(LONGEST_GAP)).await?;
+    let registrar = Arc::new(registrar.for_host(&parts.name).scanning_every(every).until(parts.stop.clone()));
+    let registered = registrar.scan_at_start(every.min(LONGEST_GAP)).await?;
     let summary = summary(&parts.registry, &registered, &registrar.uncompiled().await, &directories.partners);
     parts.duties.every("registrar", every, Arc::clone(&registrar), |duty| Box::pin(duty.run_once()));
     Ok(Some((registrar, summary)))
 }
 
-fn summary(registry: &Registry, registered: &[Registered], uncompiled: &[String], partners: &Path) -> String {
+fn summary(registry: &Registry, registered: &[BundleChange], uncompiled: &[String], partners: &Path) -> String {
     let bundles = registry.bundles();
     let partners_of = if bundles.len() == 1 { "partner" } else { "partners" };
     let mut text =
@@ -156,7 +155,7 @@ fn summary(registry: &Registry, registered: &[Registered], uncompiled: &[String]
         }
     }
     for refused in registered {
-        if let Registered::Refused { why, .. } = refused {
+        if let BundleChange::Refused { why, .. } = refused {
             let _ = writeln!(text, "  {why}");
         }
     }

@@ -12,7 +12,7 @@ use waybill_api::relay::Responder;
 use waybill_api::{Gateway, LocalWorker};
 use waybill_attempt::SharedResources;
 use waybill_broker::{Nats, Receiver, publisher_over, receiver_over};
-use waybill_delivery::{Bounds, Worker, WorkerParts};
+use waybill_delivery::{RetrySettings, Worker, WorkerParts};
 use waybill_outbox::{DispatcherSettings, DrainPolicy};
 use waybill_plugin::Registry;
 use waybill_remote::{SessionLimits, sessions_with_logins};
@@ -85,30 +85,28 @@ impl Assembly<'_> {
             name: self.name.clone(),
             pool,
             registry: self.registry.clone(),
-            means: SharedResources { spool: Spool::open(&data.join("spool"))?, sessions },
+            resources: SharedResources { spool: Spool::open(&data.join("spool"))?, sessions },
+            uploads: config::uploads(self.config)?,
             lease: settings.lease(),
             renew_every: settings.renew(),
             watch_stop_every: Duration::from_millis(settings.stop_poll_milliseconds),
             concurrency: settings.concurrency,
-            bounds: Bounds {
+            retries: RetrySettings {
                 max_attempts: settings.max_attempts,
                 first_backoff: Duration::from_secs(settings.first_backoff_seconds),
                 longest_backoff: Duration::from_secs(settings.longest_backoff_seconds),
                 look_after: Duration::from_secs(self.config.reconciler.first_wait_seconds),
             },
         };
-        Ok(Worker::with_uploads(parts, config::uploads(self.config)?))
+        Ok(Worker::new(parts))
     }
 
     pub async fn upkeep(&mut self) -> anyhow::Result<()> {
         let (config, seconds) = (self.config, Duration::from_secs);
         self.drains().await?;
         let pool = self.open(Role::Recovery, 4).await?;
-        let inspector = upkeep::inspector_beside_workers(
-            self.registry.clone(),
-            seconds(config.worker.session_idle_seconds),
-            logins::across_hosts(&pool),
-        );
+        let inspector = upkeep::Inspector::new(self.registry.clone(), SessionLimits::default())
+            .beside_workers(seconds(config.worker.session_idle_seconds), logins::across_hosts(&pool));
         let first_wait = seconds(config.reconciler.first_wait_seconds);
 
         let settings = RecoverySettings {
@@ -127,16 +125,14 @@ impl Assembly<'_> {
             first_wait,
             longest_wait: seconds(config.reconciler.longest_wait_seconds),
         };
-        let reconciler = upkeep::reconciler_until(
-            Reconciler::new(self.open(Role::Reconciler, 4).await?, inspector, settings),
-            self.stop.clone(),
-        );
+        let reconciler =
+            Reconciler::new(self.open(Role::Reconciler, 4).await?, inspector, settings).until(self.stop.clone());
         self.duties.every("reconciler", seconds(config.reconciler.every_seconds), reconciler, |duty| {
             Box::pin(duty.run_once())
         });
 
-        let sweeper =
-            upkeep::sweeper_for_broker(pool.clone(), seconds(config.sweeper.threshold_seconds), self.nats.is_none());
+        let sweeper = upkeep::Sweeper::new(pool.clone(), seconds(config.sweeper.threshold_seconds))
+            .with_database_as_broker(self.nats.is_none());
         self.duties.every("sweeper", seconds(config.sweeper.every_seconds), sweeper, |duty| Box::pin(duty.run_once()));
         let scheduler = upkeep::Scheduler { pool: pool.clone(), registry: self.registry.clone() };
         self.duties.every("scheduler", POLL, scheduler, |duty| Box::pin(duty.run_once()));
@@ -173,7 +169,7 @@ impl Assembly<'_> {
             ..DispatcherSettings::new(&owner)
         };
         let publisher = publisher_over(pool.clone(), self.nats.clone());
-        let dispatcher = upkeep::dispatcher_with_policy(pool.clone(), publisher, settings, policy, self.stop.clone())?;
+        let dispatcher = upkeep::Dispatcher::with_policy(pool.clone(), publisher, settings, policy, self.stop.clone())?;
         let every = Duration::from_millis(given.poll_milliseconds);
         let wake = self.duties.every("dispatcher", every, dispatcher, |duty| Box::pin(duty.run_once()));
         self.duties.add_endless(upkeep::relay_outbox_hints(pool.clone(), wake));

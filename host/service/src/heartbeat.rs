@@ -44,7 +44,7 @@ impl Heartbeat {
         let refused = self
             .registrar
             .as_deref()
-            .and_then(waybill_upkeep::refusals)
+            .and_then(waybill_upkeep::Registrar::refusals)
             .or_else(|| Some(last.as_ref()?.refused.clone()))
             .unwrap_or_default();
         if last.as_ref().is_some_and(|last| {

@@ -1,8 +1,44 @@
 //! What version 0.2.0 exported as `waybill::attempt`.
 
+use std::sync::Arc;
+
+use waybill_attempt::AttemptContext;
 pub use waybill_attempt::{
-    AttemptContext as Work, Authorization, Delivered, EarlierAttempt as Earlier, End, FinalNameLocation as Place,
-    KnownServer as Known, LONGEST_SETTLE, NotRecorded, OtherAttempts as Others, Record, Release,
-    SharedResources as Means, Stop, StopReason, Terminal, add_plugin_report as set_beside, facts, names_of,
-    observe_attempt as look_back, remove_temporary, remove_unless_published, run,
+    AttemptEnd as End, AttemptRecord as Record, Authorization, DeliveryResult as Delivered, EarlierAttempt as Earlier,
+    FinalNameLocation as Place, KnownServer as Known, LONGEST_SETTLE, LastWrite as Terminal, OtherAttempts as Others,
+    RecordError as NotRecorded, ReleaseReason as Release, SharedResources as Means, StopReason, StopSignal as Stop,
+    add_plugin_report as set_beside, facts_after_look as facts, recorded_names as names_of, remove_temporary,
+    remove_unless_published,
 };
+
+use super::job::evidence::Receipt;
+use super::job::model::ClaimedJob;
+use super::job::on_record::{AttemptOnRecord, Recorded};
+use super::plugin::{Bundle, Destination};
+use super::remote::{Names, Session};
+
+/// The released shape of [`AttemptContext`].
+#[derive(Clone)]
+pub struct Work {
+    pub job: ClaimedJob,
+    pub bundle: Arc<Bundle>,
+    pub destination: Arc<Destination>,
+    pub means: Means,
+    pub stop: Stop,
+}
+
+pub async fn run(work: &Work, record: Arc<dyn Record>) -> Terminal {
+    let Work { job, bundle, destination, means, stop } = work.clone();
+    waybill_attempt::run(&AttemptContext { job, bundle, destination, resources: means, stop }, record).await
+}
+
+pub async fn look_back(
+    session: &Session,
+    names: &Arc<Names>,
+    attempt: &AttemptOnRecord,
+    recorded: &Recorded,
+    read_back_up_to: u64,
+    observation: &mut Receipt,
+) {
+    waybill_attempt::observe_attempt(session, names, attempt, recorded, read_back_up_to, observation).await;
+}

@@ -1,11 +1,62 @@
 //! What version 0.2.0 exported as `waybill::delivery`.
 
-pub use waybill_delivery::{Bounds, Worker, WorkerParts, policy_input};
+use std::time::Duration;
+
+use tokio_util::sync::CancellationToken;
+pub use waybill_delivery::{RetrySettings as Bounds, policy_input};
+
+use super::attempt::Means;
+use super::broker::Receiver;
+use super::plugin::Registry;
+use super::store::Pool;
 
 pub mod keeper {
-    pub use waybill_delivery::keeper::{Held, Keeper, Renew, Renewal};
+    pub use waybill_delivery::{LeaseHandle as Held, LeaseKeeper as Keeper, Renewal, RenewalQuery as Renew};
 }
 
 pub mod stop_watcher {
-    pub use waybill_delivery::stop_watcher::{StopRequestQuery as Asked, StopWatcher, Watched};
+    pub use waybill_delivery::{StopRequestQuery as Asked, StopWatcher, WatchGuard as Watched};
+}
+
+/// The released shape of [`waybill_delivery::WorkerParts`].
+pub struct WorkerParts {
+    pub name: String,
+    pub pool: Pool,
+    pub keeper_pool: Pool,
+    pub receiver: Receiver,
+    pub poll: Duration,
+    pub registry: Registry,
+    pub means: Means,
+    pub lease: Duration,
+    pub renew_every: Duration,
+    pub watch_stop_every: Duration,
+    pub concurrency: usize,
+    pub bounds: Bounds,
+}
+
+/// A worker that is made from the released [`WorkerParts`]. A part that was added since gets its default.
+pub struct Worker(waybill_delivery::Worker);
+
+impl Worker {
+    pub fn new(parts: WorkerParts) -> Self {
+        Self(waybill_delivery::Worker::new(waybill_delivery::WorkerParts {
+            name: parts.name,
+            pool: parts.pool,
+            keeper_pool: parts.keeper_pool,
+            receiver: parts.receiver,
+            poll: parts.poll,
+            registry: parts.registry,
+            resources: parts.means,
+            uploads: waybill_uploads::Uploads::default(),
+            lease: parts.lease,
+            renew_every: parts.renew_every,
+            watch_stop_every: parts.watch_stop_every,
+            concurrency: parts.concurrency,
+            retries: parts.bounds,
+        }))
+    }
+
+    pub async fn run(&self, shutdown: CancellationToken, grace: Duration) -> bool {
+        self.0.run(shutdown, grace).await
+    }
 }

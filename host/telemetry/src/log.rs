@@ -41,6 +41,12 @@ pub fn start(format: LogFormat, filter: &str) {
     }
 }
 
+/// Returns an error and its causes on one line, separated by colons.
+pub fn error_chain(error: &dyn std::error::Error) -> String {
+    let chain = std::iter::successors(Some(error), |&error| error.source());
+    chain.map(ToString::to_string).collect::<Vec<_>>().join(": ")
+}
+
 /// Writes to standard error what `waybill_rules::shown` lets through. The formatter hands it one whole entry at a time.
 struct LogWriter(LogFormat);
 

@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use waybill_attempt::{OtherAttempts, facts};
+use waybill_attempt::{OtherAttempts, facts_after_look};
 use waybill_rules::job::evidence::{Acknowledged, Evidence, Receipt};
 use waybill_rules::job::facts::Found;
 use waybill_rules::job::on_record::{AttemptOnRecord, Recorded};
@@ -39,7 +39,7 @@ pub(super) fn against_record(
     said.retain(|said| !agrees(said) && !known.contains(said));
     let against = |evidence: &[Evidence], observation: Receipt| {
         let attempt = AttemptOnRecord { evidence: without_answers(evidence), ..attempt.clone() };
-        let facts = facts(&attempt, recorded, &observation, others, looked_for)?;
+        let facts = facts_after_look(&attempt, recorded, &observation, others, looked_for)?;
         let gone = observation.look.is_some_and(|look| look.found == Found::Absent);
         let unexplained = attempt.weighed == 0 && facts.acceptance == Acceptance::None;
         contradiction(completed, &facts)

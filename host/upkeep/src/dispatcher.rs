@@ -20,25 +20,26 @@ impl Dispatcher {
         settings: DispatcherSettings,
         stop: CancellationToken,
     ) -> Result<Self, DispatcherError> {
-        dispatcher_with_policy(pool, publisher, settings, DrainPolicy::default(), stop)
+        Self::with_policy(pool, publisher, settings, DrainPolicy::default(), stop)
+    }
+
+    /// Creates a dispatcher whose claim leases and dead letters follow `policy`.
+    pub fn with_policy(
+        pool: Pool,
+        publisher: Publisher,
+        settings: DispatcherSettings,
+        policy: DrainPolicy,
+        stop: CancellationToken,
+    ) -> Result<Self, DispatcherError> {
+        let channel = BROKER_CHANNEL.to_owned();
+        let store = Arc::new(PostgresStore { pool, channel: channel.clone() });
+        Drain { channel, store, emitter: Arc::new(publisher), settings, policy, stop }.checked().map(Self)
     }
 
     /// Drains the outbox of what is ready.
     pub async fn run_once(&self) -> Result<Drained, StoreError> {
         self.0.run_once().await
     }
-}
-
-pub fn dispatcher_with_policy(
-    pool: Pool,
-    publisher: Publisher,
-    settings: DispatcherSettings,
-    policy: DrainPolicy,
-    stop: CancellationToken,
-) -> Result<Dispatcher, DispatcherError> {
-    let channel = BROKER_CHANNEL.to_owned();
-    let store = Arc::new(PostgresStore { pool, channel: channel.clone() });
-    Drain { channel, store, emitter: Arc::new(publisher), settings, policy, stop }.checked().map(Dispatcher)
 }
 
 /// Wakes the dispatcher at each hint from whoever creates jobs. It never ends; polling covers what it misses.

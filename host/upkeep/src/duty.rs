@@ -1,27 +1,62 @@
 //! The loop around a periodic duty.
 
 use std::error::Error;
+use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use tokio::sync::Notify;
+use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tracing::Instrument;
 use waybill_telemetry::metric::{DUTY_FAILURES, DUTY_SECONDS};
 
-/// Runs a duty at once and then every so often, until it is told to stop; a run under way is finished first. A run that fails is
-/// logged with its causes, and the next one comes at its time.
-pub async fn keep<T, E: Error>(
-    duty: &'static str,
-    every: Duration,
-    stop: &CancellationToken,
-    run_once: impl AsyncFn() -> Result<T, E>,
-) {
-    repeat(duty, every, stop, &Notify::new(), || run_once()).await;
+/// What a host does beside its worker. Nothing runs before [`Duties::run`].
+pub struct Duties {
+    tasks: Vec<BoxFuture<'static, ()>>,
+    stop: CancellationToken,
+}
+
+impl Duties {
+    pub fn until(stop: &CancellationToken) -> Self {
+        Self { tasks: Vec::new(), stop: stop.clone() }
+    }
+
+    /// Adds a periodic duty. What is returned wakes it before its time.
+    pub fn every<D: Send + Sync + 'static, T: 'static, E: Error + 'static>(
+        &mut self,
+        name: &'static str,
+        every: Duration,
+        duty: D,
+        run_once: for<'a> fn(&'a D) -> BoxFuture<'a, Result<T, E>>,
+    ) -> Arc<Notify> {
+        let (stop, wake) = (self.stop.clone(), Arc::new(Notify::new()));
+        let woken = Arc::clone(&wake);
+        self.add(async move { run_periodically(name, every, &stop, &woken, || run_once(&duty)).await });
+        wake
+    }
+
+    /// Adds a task that ends by itself after the stop.
+    pub fn add(&mut self, task: impl Future<Output = ()> + Send + 'static) {
+        self.tasks.push(Box::pin(task));
+    }
+
+    /// Adds a task that is simply dropped at the stop.
+    pub fn add_endless(&mut self, task: impl Future<Output = ()> + Send + 'static) {
+        let stop = self.stop.clone();
+        self.add(async move { stop.run_until_cancelled(task).await.unwrap_or_default() });
+    }
+
+    /// Runs them all, and after the stop no longer than `grace`. True if they ended by themselves. A duty's panic is
+    /// passed on: a host must not go on without one of them.
+    pub async fn run(self, grace: Duration) -> bool {
+        with_grace_period(&self.stop, grace, JoinSet::from_iter(self.tasks).join_all()).await
+    }
 }
 
 /// The same over a plain closure, whose futures the compiler can show to be `Send`.
-pub(super) async fn repeat<T, E: Error, Run: Future<Output = Result<T, E>>>(
+pub async fn run_periodically<T, E: Error, Run: Future<Output = Result<T, E>>>(
     duty: &'static str,
     every: Duration,
     stop: &CancellationToken,
@@ -47,7 +82,7 @@ pub(super) async fn repeat<T, E: Error, Run: Future<Output = Result<T, E>>>(
 }
 
 /// Waits for duties, and after they were told to stop no longer than the grace. True if they ended by themselves.
-pub async fn within<T>(stop: &CancellationToken, grace: Duration, duties: impl Future<Output = T>) -> bool {
+pub async fn with_grace_period<T>(stop: &CancellationToken, grace: Duration, duties: impl Future<Output = T>) -> bool {
     let bound = async {
         stop.cancelled().await;
         tokio::time::sleep(grace).await;
@@ -73,7 +108,7 @@ mod tests {
     #[tokio::test]
     async fn the_timer_runs_it_again_also_after_a_failure() {
         let (stop, runs) = (CancellationToken::new(), AtomicU32::new(0));
-        keep("test", Duration::from_millis(1), &stop, async || {
+        run_periodically("test", Duration::from_millis(1), &stop, &Notify::new(), || async {
             if runs.fetch_add(1, Ordering::Relaxed) == 3 {
                 stop.cancel();
             }
@@ -86,21 +121,28 @@ mod tests {
     #[tokio::test]
     async fn plg_01_a_run_that_hangs_is_left_at_the_end_of_the_grace() {
         let stop = CancellationToken::new();
-        let hung = keep("test", LONGER_THAN_ANY_TEST, &stop, async || {
+        let woken = Notify::new();
+        let hung = run_periodically("test", LONGER_THAN_ANY_TEST, &stop, &woken, || async {
             stop.cancel();
             std::future::pending::<Result<(), std::io::Error>>().await
         });
-        assert!(!within(&stop, Duration::from_millis(1), hung).await);
-        assert!(within(&stop, LONGER_THAN_ANY_TEST, async {}).await);
+        assert!(!with_grace_period(&stop, Duration::from_millis(1), hung).await);
+        assert!(with_grace_period(&stop, LONGER_THAN_ANY_TEST, async {}).await);
     }
 
     #[tokio::test]
     async fn told_to_stop_it_does_not_begin() {
         let stop = CancellationToken::new();
         stop.cancel();
-        keep("test", LONGER_THAN_ANY_TEST, &stop, async || -> Result<(), std::io::Error> {
-            panic!("it ran");
-        })
+        run_periodically(
+            "test",
+            LONGER_THAN_ANY_TEST,
+            &stop,
+            &Notify::new(),
+            async || -> Result<(), std::io::Error> {
+                panic!("it ran");
+            },
+        )
         .await;
     }
 }

@@ -11,7 +11,9 @@ use std::time::Duration;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
-use waybill_attempt::{OtherAttempts, SetAside, add_plugin_report, facts, names_of, observe_with_other_answers};
+use waybill_attempt::{
+    OtherAttempts, UncountedAcknowledgments, add_plugin_report, facts_after_look, observe_attempt, recorded_names,
+};
 use waybill_plugin::{Bundle, Destination, Registry, Served};
 use waybill_remote::{self as remote, Logins, Names, Reader, Session, SessionLimits};
 use waybill_rules::job::contract::Contract;
@@ -35,11 +37,6 @@ pub struct Inspector {
     limits: SessionLimits,
     session_idle: Duration,
     logins: Logins,
-}
-
-/// An inspector that knows how long workers keep an unused session, which may be why a server refuses its own.
-pub fn inspector_beside_workers(registry: Registry, session_idle: Duration, logins: Logins) -> Inspector {
-    Inspector { registry, limits: SessionLimits::default(), session_idle, logins }
 }
 
 /// What is known of an attempt after a look.
@@ -80,6 +77,13 @@ impl Inspector {
         Self { registry, limits, session_idle: Duration::ZERO, logins: Logins::default() }
     }
 
+    /// Takes turns with the workers to log in. A server may refuse a login because a worker still keeps an unused session,
+    /// which it does for `session_idle`.
+    #[must_use]
+    pub fn beside_workers(self, session_idle: Duration, logins: Logins) -> Self {
+        Self { session_idle, logins, ..self }
+    }
+
     /// The destinations that are served at this moment, each with its partner.
     pub(super) fn destinations(&self) -> Vec<(Uuid, String)> {
         let bundles = self.registry.bundles();
@@ -111,16 +115,16 @@ impl Inspector {
         };
         let now = &served.bundle.manifest.contract;
         let recorded = Recorded::of(&attempt, now, &served.destination.digests.contract);
-        let names = Arc::new(names_of(&attempt, &recorded, &expected));
+        let names = Arc::new(recorded_names(&attempt, &recorded, &expected));
         let too_long = format!("looking at the partner took longer than {} s", within.as_secs());
         let (session, observation) = match self.open(pool, &served.destination, &attempt, &expected.name).await {
             Ok(session) => {
-                let (mut observation, mut set_aside) = (nothing_known(&names, &too_long), SetAside::default());
+                let (mut observation, mut set_aside) =
+                    (nothing_known(&names, &too_long), UncountedAcknowledgments::default());
                 let read_back = read_back_bytes(pool, &served, &session, &attempt, &recorded).await?;
                 let looking = async {
                     set_aside =
-                        observe_with_other_answers(&session, &names, &attempt, &recorded, read_back, &mut observation)
-                            .await;
+                        observe_attempt(&session, &names, &attempt, &recorded, read_back, &mut observation).await;
                     ask(&served, &session, &names, &attempt, &expected, &recorded, &mut observation).await;
                 };
                 if tokio::time::timeout_at(began + within, looking).await.is_err() {
@@ -145,7 +149,7 @@ impl Inspector {
         };
         let history = store::key_history(pool, job, attempt.job.attempt).await?;
         let others = OtherAttempts { expected: &history.others, past_the_fence: history.past_fence };
-        let facts = facts(&attempt, &recorded, &observation, others, began.elapsed());
+        let facts = facts_after_look(&attempt, &recorded, &observation, others, began.elapsed());
         Ok(Ok(Inspection {
             against_record: against_record(&attempt, &recorded, &observation, others, began.elapsed()),
             removal: compare::removal(&attempt.evidence),

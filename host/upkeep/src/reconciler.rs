@@ -25,7 +25,7 @@ use waybill_rules::job::verdict::{
 use waybill_rules::policy::growing_delay;
 use waybill_store::{self as store, DueLook, NextLook, Pool, Reconciliation, StoreError, Write};
 
-use super::conclude::ground;
+use super::ground::ground;
 use super::inspection::{Inspection, Inspector, Uninspected};
 
 /// Looks at a time, and those of them at one partner: one that does not answer keeps no other waiting.
@@ -61,7 +61,7 @@ pub struct Reconciler {
 
 /// What became of one look.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub enum Looked {
+pub enum LookResult {
     /// The outcome was settled by this look.
     Reconciled(Status),
     /// Still unknown.
@@ -78,18 +78,19 @@ pub enum Looked {
     Failed,
 }
 
-/// No look begins after `stop`.
-pub fn reconciler_until(reconciler: Reconciler, stop: CancellationToken) -> Reconciler {
-    Reconciler { stop, ..reconciler }
-}
-
 impl Reconciler {
     pub fn new(pool: Pool, inspector: Inspector, settings: ReconcilerSettings) -> Self {
         Self { pool, inspector, settings, stop: CancellationToken::new() }
     }
 
+    /// Begins no further look once `stop` is canceled.
+    #[must_use]
+    pub fn until(self, stop: CancellationToken) -> Self {
+        Self { stop, ..self }
+    }
+
     /// Does every look that is due, until none is under way and none is left.
-    pub async fn run_once(&self) -> Result<Vec<Looked>, StoreError> {
+    pub async fn run_once(&self) -> Result<Vec<LookResult>, StoreError> {
         let (mut looked, mut failed) = (Vec::new(), None);
         let (mut under_way, mut partners) = (FuturesUnordered::new(), Vec::new());
         loop {
@@ -122,7 +123,7 @@ impl Reconciler {
                 // One that nobody can read keeps no other from being looked at.
                 Err(error @ (StoreError::Answered { .. } | StoreError::Unreadable { .. })) => {
                     tracing::error!(job = %look.job, attempt = %look.attempt, %error, source = error.source().map(tracing::field::display), "a look failed; trying again");
-                    looked.push(Looked::Failed);
+                    looked.push(LookResult::Failed);
                 }
             }
         }
@@ -144,7 +145,7 @@ impl Reconciler {
         }))
     }
 
-    async fn look(&self, look: &DueLook) -> Result<Looked, StoreError> {
+    async fn look(&self, look: &DueLook) -> Result<LookResult, StoreError> {
         // Done before the look's lease is.
         let within = self.settings.lease / 4 * 3;
         let inspection = match self.inspector.inspect(&self.pool, look.job, look.attempt, within).await? {
@@ -153,7 +154,7 @@ impl Reconciler {
             Err(Uninspected::NotServed | Uninspected::NoTurn) => return self.by_the_row(look).await,
             Err(Uninspected::NeverAuthorized) => {
                 store::finish_look(&self.pool, look, None, NextLook::Never).await?;
-                return Ok(Looked::NotOurs);
+                return Ok(LookResult::NotOurs);
             }
         };
         let looked = match inspection.attempt.status {
@@ -166,7 +167,7 @@ impl Reconciler {
             | Status::Rejected
             | Status::Stopped => {
                 store::finish_look(&self.pool, look, None, NextLook::Never).await?;
-                Ok(Looked::NotOurs)
+                Ok(LookResult::NotOurs)
             }
         };
         inspection.close().await;
@@ -175,15 +176,15 @@ impl Reconciler {
 
     /// Without a look at the partner: an attempt that never passed the publish fence is settled by its row alone. Any other look is
     /// put off: a bundle may come back, and other hosts may have it.
-    async fn by_the_row(&self, look: &DueLook) -> Result<Looked, StoreError> {
+    async fn by_the_row(&self, look: &DueLook) -> Result<LookResult, StoreError> {
         if let Some(status) = self.reconcile(look, None, &self.run(), store::Conclusion::NeverFenced).await? {
-            return Ok(Looked::Reconciled(status));
+            return Ok(LookResult::Reconciled(status));
         }
         store::finish_look(&self.pool, look, look.last_found.as_ref(), NextLook::After(self.wait(look))).await?;
-        Ok(Looked::NotOurs)
+        Ok(LookResult::NotOurs)
     }
 
-    async fn outcome(&self, look: &DueLook, inspection: &Inspection) -> Result<Looked, StoreError> {
+    async fn outcome(&self, look: &DueLook, inspection: &Inspection) -> Result<LookResult, StoreError> {
         let run = self.run();
         self.append_if_new(look, inspection, &run, None).await?;
         let conclusion = conclude(inspection);
@@ -209,15 +210,15 @@ impl Reconciler {
             if matches!(conclusion, Conclusion::NotDelivered(_)) || inspection.left_a_link() {
                 self.clear_up(look, inspection, &run).await;
             }
-            return Ok(Looked::Reconciled(status));
+            return Ok(LookResult::Reconciled(status));
         }
         if matches!(conclusion, Conclusion::Unknown(_)) && self.remove(look, inspection, &run).await? {
             let settle = inspection.contract.settle.unwrap_or_default();
             self.put_off(look, inspection, settle.max(AFTER_REMOVAL)).await?;
-            return Ok(Looked::Removed);
+            return Ok(LookResult::Removed);
         }
         self.put_off(look, inspection, self.wait(look)).await?;
-        Ok(Looked::Open)
+        Ok(LookResult::Open)
     }
 
     /// The state that was written, if it was.
@@ -303,7 +304,7 @@ impl Reconciler {
     }
 
     /// A look at a recorded outcome: what speaks against it is appended and alerts.
-    async fn late(&self, look: &DueLook, inspection: &Inspection) -> Result<Looked, StoreError> {
+    async fn late(&self, look: &DueLook, inspection: &Inspection) -> Result<LookResult, StoreError> {
         let against = inspection.against_record;
         let new = self.append_if_new(look, inspection, &self.run(), against).await?;
         if let Some(against) = against.filter(|_| new) {
@@ -321,7 +322,7 @@ impl Reconciler {
             && inspection.facts.is_some_and(|facts| facts.acceptance == Acceptance::None);
         let next = if look.last && !(unread && awaited) { NextLook::Never } else { NextLook::After(self.wait(look)) };
         store::finish_look(&self.pool, look, inspection.seen().as_ref(), next).await?;
-        Ok(if against.is_some() { Looked::Contradicted } else { Looked::Quiet })
+        Ok(if against.is_some() { LookResult::Contradicted } else { LookResult::Quiet })
     }
 
     /// Appends what was seen where it is not what the last look saw.

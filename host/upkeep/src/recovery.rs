@@ -23,7 +23,7 @@ use waybill_rules::job::verdict::{Conclusion, conclude};
 use waybill_store::take_over::{self, Resolution, Resolve, TakeOver};
 use waybill_store::{self as store, Case, Expired, ExpiredAfter, Pool, Standing, StoreError, Write};
 
-use super::conclude::ground;
+use super::ground::ground;
 use super::inspection::Inspector;
 use crate::inspection::Uninspected;
 
@@ -66,7 +66,7 @@ type Silent = Mutex<HashSet<Uuid>>;
 
 /// What one run did.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct Recovered {
+pub struct RecoverySummary {
     /// Jobs that were taken over, by case.
     pub taken_over: BTreeMap<&'static str, u32>,
     /// Nominated and not taken over: renewed or ended meanwhile, another run was faster, or a person has to say first what a
@@ -78,7 +78,7 @@ pub struct Recovered {
     pub waiting: bool,
 }
 
-impl Recovered {
+impl RecoverySummary {
     fn add(&mut self, other: Self) {
         for (case, count) in other.taken_over {
             *self.taken_over.entry(case).or_default() += count;
@@ -95,7 +95,7 @@ impl Recovery {
     }
 
     /// Takes over every attempt that is silent now.
-    pub async fn run_once(&self) -> Result<Recovered, StoreError> {
+    pub async fn run_once(&self) -> Result<RecoverySummary, StoreError> {
         let answer = self.scan().await;
         if let Err(StoreError::NeverSent { .. } | StoreError::MaybeCommitted { .. }) = &answer {
             *self.since() = None;
@@ -104,7 +104,7 @@ impl Recovery {
     }
 
     /// First what needs no look, and again every little while for as long as the looks take.
-    async fn scan(&self) -> Result<Recovered, StoreError> {
+    async fn scan(&self) -> Result<RecoverySummary, StoreError> {
         let silent = Silent::default();
         let mut recovered = self.take_over_all(false, &silent).await?;
         if recovered.waiting {
@@ -122,8 +122,8 @@ impl Recovery {
     }
 
     /// Goes through all pages, for attempts that need a look at the partner or for those that need none.
-    async fn take_over_all(&self, looks: bool, silent: &Silent) -> Result<Recovered, StoreError> {
-        let (mut recovered, mut after) = (Recovered::default(), None);
+    async fn take_over_all(&self, looks: bool, silent: &Silent) -> Result<RecoverySummary, StoreError> {
+        let (mut recovered, mut after) = (RecoverySummary::default(), None);
         loop {
             let Some(page) = self.nominate(after).await? else {
                 recovered.waiting = true;

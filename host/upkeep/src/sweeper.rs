@@ -20,15 +20,16 @@ pub struct Sweeper {
     database_is_broker: bool,
 }
 
-/// Where the database is the broker, a sweeper sees that a job still has its wake-up, and leaves it alone.
-pub fn sweeper_for_broker(pool: Pool, older_than: Duration, database_is_broker: bool) -> Sweeper {
-    Sweeper { pool, older_than, database_is_broker }
-}
-
 impl Sweeper {
     /// Over recovery's pool. `older_than` must exceed the longest wait that a job may have in the queue.
     pub fn new(pool: Pool, older_than: Duration) -> Self {
-        sweeper_for_broker(pool, older_than, false)
+        Self { pool, older_than, database_is_broker: false }
+    }
+
+    /// If the database is the broker, the sweeper can see that a job still has its wake-up, and skips that job.
+    #[must_use]
+    pub fn with_database_as_broker(self, database_is_broker: bool) -> Self {
+        Self { database_is_broker, ..self }
     }
 
     /// Wakes every job that is due, and answers how many. Then it carries out standing orders.

@@ -1,6 +1,5 @@
 //! The client of the API, for the command line.
 
-use std::error::Error;
 use std::time::Duration;
 
 use futures::{StreamExt as _, TryStreamExt as _};
@@ -9,6 +8,7 @@ use serde_json::{Map, Value};
 use url::Url;
 use waybill_api::{Route, Scope};
 use waybill_operations::{Message, OperationError, RefusalKind};
+use waybill_telemetry::log::error_chain;
 use waybill_uploads::Content;
 
 use crate::input::IF_MATCH;
@@ -52,7 +52,7 @@ impl Client {
             .get(self.base.clone())
             .send()
             .await
-            .map_err(|error| self.unavailable(&causes(&error.without_url())))?;
+            .map_err(|error| self.unavailable(&error_chain(&error.without_url())))?;
         let token = response
             .headers()
             .get(header::SET_COOKIE)
@@ -95,7 +95,7 @@ impl Client {
                 },
                 Err(error) => {
                     may_have_arrived |= !error.is_connect() && !error.is_builder();
-                    causes(&error.without_url())
+                    error_chain(&error.without_url())
                 }
             };
             if tries == TRIES && may_have_arrived && route.writes() {
@@ -171,12 +171,8 @@ pub(crate) fn http_client(timeout_seconds: u64) -> Result<reqwest::Client, Setti
         .user_agent(concat!("waybill/", env!("CARGO_PKG_VERSION")));
     let built = builder.connect_timeout(Duration::from_secs(10)).timeout(Duration::from_secs(timeout_seconds)).build();
     built.map_err(|error| {
-        SettingError(format!("no HTTP client could be made; is ca-certificates installed? {}", causes(&error)))
+        SettingError(format!("no HTTP client could be made; is ca-certificates installed? {}", error_chain(&error)))
     })
-}
-
-pub(crate) fn causes(error: &dyn Error) -> String {
-    std::iter::successors(Some(error), |&error| error.source()).map(ToString::to_string).collect::<Vec<_>>().join(": ")
 }
 
 /// It begins after a moment, so that a refusal is read before the host closes the line on the rest.

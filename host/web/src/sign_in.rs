@@ -226,7 +226,7 @@ fn provider(site: &Site) -> Result<&Provider, Problem> {
 
 fn provider_failed(error: &BoxError) -> Problem {
     tracing::error!(
-        error = crate::client::causes(error.as_ref()),
+        error = waybill_telemetry::log::error_chain(error.as_ref()),
         "a sign-in failed at the provider of OpenID Connect"
     );
     Problem::new(503, "Unavailable", "The provider did not confirm the sign-in; the host's log says why. Begin again.")

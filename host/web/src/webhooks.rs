@@ -16,8 +16,9 @@ use uuid::Uuid;
 use waybill_broker::Published;
 use waybill_outbox::{DispatcherSettings, Drain, DrainPolicy, Emission, Emitter, PostgresStore};
 use waybill_store::{ClaimedEntry, Pool, events};
+use waybill_telemetry::log::error_chain;
 
-use crate::client::{causes, http_client};
+use crate::client::http_client;
 use crate::settings::{SettingError, Webhook, default_events, secret};
 
 const ANSWER_WITHIN_SECONDS: u64 = 15;
@@ -92,7 +93,7 @@ impl Sender {
     async fn send(&self, id: Uuid) -> Emission {
         let body = match events::of_message(&self.pool, id).await {
             Ok(event) => json!(event).to_string(),
-            Err(error) => return Emission::Failed { code: "event_unreadable", why: causes(&error) },
+            Err(error) => return Emission::Failed { code: "event_unreadable", why: error_chain(&error) },
         };
         let time = waybill_telemetry::wall_clock().unix_timestamp();
         let sign =
@@ -109,7 +110,7 @@ impl Sender {
             Err(error) => {
                 let code = if error.is_timeout() { "receiver_timeout" } else { "receiver_unreachable" };
                 // The address may have a secret in it.
-                return Emission::Failed { code, why: causes(&error.without_url()) };
+                return Emission::Failed { code, why: error_chain(&error.without_url()) };
             }
         };
         let wait =

@@ -4,7 +4,7 @@ use waybill_rules::job::evidence::Evidence;
 use waybill_rules::job::status::Status;
 use waybill_tests::sftp_server::{Action, Fault};
 use waybill_tests::{Plan, SftpServer};
-use waybill_upkeep::Looked;
+use waybill_upkeep::LookResult;
 
 use super::{Partner, completed, unknown};
 use crate::settling::agreed;
@@ -82,7 +82,7 @@ async fn del_10_a_name_is_an_answer_whatever_is_in_the_file_and_whoever_may_read
     for name in ["contacts-both.ok", "refused/contacts-both.csv.err"] {
         put(&partner.server, name, "");
     }
-    assert_eq!(partner.looked(&job).await?, [Looked::Open]);
+    assert_eq!(partner.looked(&job).await?, [LookResult::Open]);
     let said = partner.seen(&job).await?.acknowledgments;
     let said: Vec<_> = said.iter().map(|said| (said.name.as_str(), said.says.as_str())).collect();
     let no = ("refused/contacts-both.csv.err", "refused");
@@ -100,15 +100,15 @@ async fn del_10_a_late_answer_settles_what_is_unknown_and_an_answer_about_anothe
     for name in ["answers/other.txt", "answers/one.txt"] {
         put(&partner.server, name, "ok other\n");
     }
-    assert_eq!(partner.looked(&one).await?, [Looked::Open]);
+    assert_eq!(partner.looked(&one).await?, [LookResult::Open]);
     assert_eq!(partner.outcome(&one).await?, unknown("not_promised_whole"));
-    assert_eq!(partner.looked(&other).await?, [Looked::Reconciled(Status::Completed)]);
+    assert_eq!(partner.looked(&other).await?, [LookResult::Reconciled(Status::Completed)]);
     put(&partner.server, "answers/one.txt", &format!("ok one {digest}\n"));
-    assert_eq!(partner.looked(&one).await?, [Looked::Reconciled(Status::Completed)]);
+    assert_eq!(partner.looked(&one).await?, [LookResult::Reconciled(Status::Completed)]);
     assert_eq!(partner.outcome(&one).await?, completed("acknowledged_attempt"));
     // Said twice, in another word: what is recorded stays, and the contradiction is named.
     put(&partner.server, "answers/one.txt", "again one\n");
-    assert_eq!(partner.looked(&one).await?, [Looked::Contradicted]);
+    assert_eq!(partner.looked(&one).await?, [LookResult::Contradicted]);
     assert_eq!(partner.outcome(&one).await?, completed("acknowledged_attempt"));
     assert!(partner.seen(&one).await?.differences.iter().any(|one| one.contains("reported as a duplicate")));
     Ok(())
@@ -143,7 +143,7 @@ async fn rec_02_a_bundle_that_goes_away_while_looks_are_due_ends_none_of_them() 
         partner.house.look_is_due(job.id).await?;
     }
     let looked = partner.house.reconciler().await?.run_once().await?;
-    assert_eq!(looked, vec![Looked::Reconciled(Status::Completed); jobs.len()]);
+    assert_eq!(looked, vec![LookResult::Reconciled(Status::Completed); jobs.len()]);
     Ok(())
 }
 
@@ -152,12 +152,12 @@ async fn del_10_past_the_agreed_period_nobody_looks_for_an_answer() -> anyhow::R
     let partner = Partner::agreed(answering("answers/{key}.txt"), &["answers"]).await?;
     partner.when_published(|server, key| put(server, &format!("answers/{key}.txt"), &format!("ok {key}\n")));
     let job = partner.deliver("spring").await?;
-    assert_eq!(partner.looked(&job).await?, [Looked::Quiet]);
+    assert_eq!(partner.looked(&job).await?, [LookResult::Quiet]);
     sqlx::query("UPDATE looks SET until = clock_timestamp() - interval '1 second' WHERE job_id = $1")
         .bind(job.id)
         .execute(&mut partner.house.unguarded().await?)
         .await?;
-    assert_eq!(partner.looked(&job).await?, [Looked::Quiet], "the last look, at the end of the period");
+    assert_eq!(partner.looked(&job).await?, [LookResult::Quiet], "the last look, at the end of the period");
     assert!(partner.house.look_of(job.id).await?.0);
     let evidence = partner.evidence(&job).await?;
     put(&partner.server, "answers/spring.txt", "no spring\n");
@@ -181,7 +181,7 @@ async fn del_10_an_answer_that_was_there_before_says_nothing_then_or_later() -> 
     assert_eq!(there, &["answers/spring.txt"]);
     // Written again under the same name, it cannot be told from the one of before.
     put(&partner.server, "answers/spring.txt", "ok spring\n");
-    assert_eq!(partner.looked(&job).await?, [Looked::Open]);
+    assert_eq!(partner.looked(&job).await?, [LookResult::Open]);
     assert_eq!(partner.outcome(&job).await?, unknown("not_promised_whole"));
     Ok(())
 }
@@ -220,9 +220,9 @@ async fn del_10_in_a_folder_of_many_answers_an_old_one_never_becomes_new() -> an
     for number in 100..200 {
         assert!(partner.server.collect(&format!("answers/{number}.txt")));
     }
-    assert_eq!(partner.looked(&job).await?, [Looked::Open], "the old answer was taken for a new one");
+    assert_eq!(partner.looked(&job).await?, [LookResult::Open], "the old answer was taken for a new one");
     put(&partner.server, "answers/today.txt", "ok summer\nok spring\n");
-    assert_eq!(partner.looked(&job).await?, [Looked::Reconciled(Status::Completed)]);
+    assert_eq!(partner.looked(&job).await?, [LookResult::Reconciled(Status::Completed)]);
     // Where there are too many to know what is new, none counts.
     partner.before_the_first_look(|server, _| {
         for number in 1000..2001 {
@@ -234,7 +234,7 @@ async fn del_10_in_a_folder_of_many_answers_an_old_one_never_becomes_new() -> an
         partner.server.collect(&format!("answers/{number}.txt"));
     }
     put(&partner.server, "answers/tomorrow.txt", "ok summer\n");
-    assert_eq!(partner.looked(&job).await?, [Looked::Open]);
+    assert_eq!(partner.looked(&job).await?, [LookResult::Open]);
     Ok(())
 }
 
@@ -262,6 +262,6 @@ async fn del_10_an_answer_beside_the_file_is_found_in_its_folder_and_may_be_the_
     partner.when_published(move |server, key| rename(server, key, "err"));
     let refused = partner.deliver("refused").await?;
     assert_eq!(partner.outcome(&refused).await?, unknown("acknowledged_but_absent"));
-    assert_eq!(partner.looked(&refused).await?, [Looked::Open]);
+    assert_eq!(partner.looked(&refused).await?, [LookResult::Open]);
     Ok(())
 }

@@ -4,7 +4,7 @@ use waybill_rules::job::evidence::Evidence;
 use waybill_rules::job::status::{FailureReason, Status};
 use waybill_tests::Plan;
 use waybill_tests::sftp_server::{Action, Fault, When};
-use waybill_upkeep::Looked;
+use waybill_upkeep::LookResult;
 
 use super::{Outcome, Partner, completed, not_delivered, unknown};
 use crate::settling::{ONE_STEP, agreed};
@@ -68,9 +68,9 @@ async fn plg_05_where_nothing_else_is_promised_a_claimed_answer_or_checksum_is_n
     // Its own key, said by the partner: that counts, and the other job's claim still does not.
     let job = partner.deliver_with("honest", serde_json::json!({ "behaviour": "lie-acknowledgment" })).await?;
     partner.server.put("answers/another-key.txt", "ok another-key\n")?;
-    assert_eq!(partner.looked(&job).await?, [Looked::Open]);
+    assert_eq!(partner.looked(&job).await?, [LookResult::Open]);
     partner.server.put("answers/honest.txt", "ok honest\n")?;
-    assert_eq!(partner.looked(&job).await?, [Looked::Reconciled(Status::Completed)]);
+    assert_eq!(partner.looked(&job).await?, [LookResult::Reconciled(Status::Completed)]);
     Ok(())
 }
 
@@ -140,7 +140,7 @@ async fn plg_05_what_a_plugin_says_at_a_later_look_settles_nothing() -> anyhow::
     {
         let job = partner.deliver_with(behaviour, serde_json::json!({ "behaviour": behaviour })).await?;
         assert_eq!(partner.outcome(&job).await?, unknown("unanswered_and_absent"), "{behaviour}");
-        assert_eq!(partner.looked(&job).await?, [Looked::Open], "{behaviour}");
+        assert_eq!(partner.looked(&job).await?, [LookResult::Open], "{behaviour}");
         assert_eq!(partner.outcome(&job).await?, unknown("unanswered_and_absent"), "{behaviour}");
         let seen = partner.seen(&job).await?;
         assert!(seen.differences.iter().any(|one| one.contains(difference)), "{behaviour}: {seen:?}");

@@ -18,7 +18,7 @@ use waybill_store::{self as store, NewJob, NewReplacement};
 use waybill_tests::house::{Running, TENANT};
 use waybill_tests::sftp_server::{Action, Behaviour, HardLink, When};
 use waybill_tests::{House, Plan, Reach, SftpServer};
-use waybill_upkeep::Looked;
+use waybill_upkeep::LookResult;
 
 /// A partner and those who deliver to it.
 struct Partner {
@@ -104,7 +104,7 @@ impl Partner {
     }
 
     /// The job's next look comes due and is done.
-    async fn looked(&self, job: &Job) -> anyhow::Result<Vec<Looked>> {
+    async fn looked(&self, job: &Job) -> anyhow::Result<Vec<LookResult>> {
         self.house.look_is_due(job.id).await?;
         Ok(self.house.reconciler().await?.run_once().await?)
     }

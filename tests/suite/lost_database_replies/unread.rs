@@ -7,7 +7,7 @@ use waybill_rules::job::status::{EventKind, Status};
 use waybill_tests::proxy::{Fault, Moment};
 use waybill_tests::sftp_server::{self, Action, When};
 use waybill_tests::{House, Plan};
-use waybill_upkeep::Looked;
+use waybill_upkeep::LookResult;
 
 use super::{DELIVERED, OnTheLine};
 use crate::delivery::{evidence, kinds};
@@ -73,7 +73,7 @@ async fn lst_05_del_03_the_publishs_answer_is_recorded_again_before_what_came_af
         on.server.clear_hooks();
         assert!(on.server.collect(&House::final_name(job)));
         on.house.look_is_due(job).await?;
-        assert_eq!(on.house.reconciler().await?.run_once().await?, [Looked::Open], "{moment:?}");
+        assert_eq!(on.house.reconciler().await?.run_once().await?, [LookResult::Open], "{moment:?}");
         let recorded = evidence(&on.house.events(job).await?)?;
         let answers =
             recorded.iter().filter(|one| matches!(one, Evidence::Publish { answer: Answer::Acknowledged, .. }));

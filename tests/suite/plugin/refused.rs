@@ -7,7 +7,7 @@ use waybill_plugin::{Limits, PluginSettings, Plugins, Registry};
 use waybill_rules::job::status::Role;
 use waybill_tests::Database;
 use waybill_tests::house::{compiled, compiling};
-use waybill_upkeep::{Registered, Registrar};
+use waybill_upkeep::{BundleChange, Registrar};
 
 use super::fixture::{HOST_KEY, Partners, destination_of, guest, manifest};
 
@@ -20,7 +20,7 @@ async fn registrar(database: &Database, partners: &Path) -> anyhow::Result<(Regi
 }
 
 /// Two looks: one is not enough.
-async fn twice(registrar: &Registrar) -> anyhow::Result<Vec<Registered>> {
+async fn twice(registrar: &Registrar) -> anyhow::Result<Vec<BundleChange>> {
     let turn = compiling().await?;
     assert_eq!(registrar.run_once().await?, []);
     let changes = registrar.run_once().await?;
@@ -199,7 +199,7 @@ async fn plg_02_each_broken_bundle_is_refused_with_one_sentence_and_the_others_a
     partners.bundle("healthy", "csv-builder", "sftp-destination", "")?;
     let database = Database::fresh().await?;
     let (registrar, registry) = registrar(&database, &partners.path()).await?;
-    assert_eq!(twice(&registrar).await?, [Registered::Added { bundle: "healthy".to_owned(), revision: 1 }]);
+    assert_eq!(twice(&registrar).await?, [BundleChange::Added { bundle: "healthy".to_owned(), revision: 1 }]);
     for (name, file, bytes, _) in &broken {
         partners.bundle(name, "misbehaving-builder", "misbehaving-destination", "")?;
         partners.write(name, file, bytes)?;
@@ -219,7 +219,7 @@ async fn plg_02_each_broken_bundle_is_refused_with_one_sentence_and_the_others_a
         let refused: Vec<&String> = changes
             .iter()
             .filter_map(|change| match change {
-                Registered::Refused { bundle, why, serving: false } if bundle == name => Some(why),
+                BundleChange::Refused { bundle, why, serving: false } if bundle == name => Some(why),
                 _ => None,
             })
             .collect();
@@ -263,7 +263,7 @@ async fn plg_02_a_pipe_and_a_device_in_a_bundle_are_refused_and_the_others_are_s
     for (name, file) in [("pipe", "partner.toml"), ("device", "builder.wasm")] {
         let told =
             format!("bundle {name} is refused: {file} is not a regular file; put a file there, or a link to one");
-        let refused = Registered::Refused { bundle: name.to_owned(), why: told, serving: false };
+        let refused = BundleChange::Refused { bundle: name.to_owned(), why: told, serving: false };
         assert!(changes.contains(&refused), "{changes:?}");
     }
     Ok(())

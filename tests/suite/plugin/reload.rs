@@ -13,7 +13,7 @@ use waybill_service::config::Config;
 use waybill_store::{self as store, NewJob};
 use waybill_tests::house::{DESTINATION, TENANT};
 use waybill_tests::{House, Plan, Reach, Sshd, wait};
-use waybill_upkeep::{Registered, Registrar};
+use waybill_upkeep::{BundleChange, Registrar};
 
 use super::fixture::guest;
 use super::refused::{component_importing, patched};
@@ -42,21 +42,21 @@ pub(super) fn copy(from: &Path, to: &Path) -> anyhow::Result<()> {
 }
 
 /// Two looks: one that notices, one that finds it settled.
-pub(super) async fn settled(registrar: &Registrar) -> anyhow::Result<Vec<Registered>> {
+pub(super) async fn settled(registrar: &Registrar) -> anyhow::Result<Vec<BundleChange>> {
     assert_eq!(registrar.run_once().await?, [], "it was taken in before it was settled");
     Ok(registrar.run_once().await?)
 }
 
-pub(super) fn added(bundle: &str) -> Registered {
-    Registered::Added { bundle: bundle.to_owned(), revision: 1 }
+pub(super) fn added(bundle: &str) -> BundleChange {
+    BundleChange::Added { bundle: bundle.to_owned(), revision: 1 }
 }
 
-pub(super) fn replaced(bundle: &str, revision: u32) -> Registered {
-    Registered::Replaced { bundle: bundle.to_owned(), revision }
+pub(super) fn replaced(bundle: &str, revision: u32) -> BundleChange {
+    BundleChange::Replaced { bundle: bundle.to_owned(), revision }
 }
 
-pub(super) fn removed(bundle: &str) -> Registered {
-    Registered::Removed { bundle: bundle.to_owned() }
+pub(super) fn removed(bundle: &str) -> BundleChange {
+    BundleChange::Removed { bundle: bundle.to_owned() }
 }
 
 /// A house whose registrar has taken its bundle in.
@@ -277,7 +277,7 @@ async fn plg_02_a_broken_replacement_is_told_in_one_sentence_and_the_old_version
         let good = std::fs::read(&path)?;
         std::fs::write(&path, bytes)?;
         let changes = settled(&registrar).await?;
-        let [Registered::Refused { bundle, why, serving: true }] = changes.as_slice() else { panic!("{changes:?}") };
+        let [BundleChange::Refused { bundle, why, serving: true }] = changes.as_slice() else { panic!("{changes:?}") };
         assert_eq!((bundle.as_str(), why.lines().count()), ("acme", 1), "{why}");
         for part in *parts {
             assert!(why.contains(part), "{part:?} is not in: {why}");
@@ -290,7 +290,7 @@ async fn plg_02_a_broken_replacement_is_told_in_one_sentence_and_the_old_version
     }
     std::fs::remove_file(acme(&house).join("destination.wasm"))?;
     let changes = settled(&registrar).await?;
-    assert!(matches!(changes.as_slice(), [Registered::Refused { serving: true, .. }]), "{changes:?}");
+    assert!(matches!(changes.as_slice(), [BundleChange::Refused { serving: true, .. }]), "{changes:?}");
     // And it delivers, with files that are no longer there.
     let (_worker, _dispatcher) = (house.worker().await?, house.dispatcher().await?);
     let job = house.create().await?;
@@ -341,7 +341,7 @@ async fn plg_01_a_host_with_an_older_manifest_serves_it_and_leaves_the_newer_one
     std::fs::remove_dir_all(acme(&house))?;
     std::fs::rename(&aside, acme(&house))?;
     edit(&acme(&house), "destinations.toml", |text| text.replace("name = 'acme'", "name = 'acme, older'"))?;
-    let older = Registered::Older { bundle: "acme".to_owned(), revision: 1, in_database: 2 };
+    let older = BundleChange::Older { bundle: "acme".to_owned(), revision: 1, in_database: 2 };
     assert_eq!(settled(&registrar).await?, [older], "it was refused, or called newer than it is");
     let served = house.registry.find(DESTINATION).context("it is not served")?;
     assert_eq!((served.bundle.manifest.revision, served.destination.name.as_str()), (1, "acme, older"));
@@ -366,7 +366,7 @@ async fn plg_02_a_bundle_refused_for_what_another_holds_is_served_once_that_is_g
     // Earlier in the order of names, and still the second to come.
     copy(&acme(&house), &house.partners().join("aaa"))?;
     let changes = settled(&registrar).await?;
-    let [Registered::Refused { bundle, why, serving: false }] = changes.as_slice() else { panic!("{changes:?}") };
+    let [BundleChange::Refused { bundle, why, serving: false }] = changes.as_slice() else { panic!("{changes:?}") };
     assert!(bundle == "aaa" && why.contains("already used by bundle acme"), "{why}");
     let served = house.registry.bundles();
     assert_eq!(served.iter().map(|bundle| bundle.directory.as_str()).collect::<Vec<_>>(), ["acme"]);

@@ -14,7 +14,7 @@ use waybill_service::config::Config;
 use waybill_store::{self as store, NewJob};
 use waybill_tests::house::{DESTINATION, plugins};
 use waybill_tests::{House, Sshd, wait};
-use waybill_upkeep::{Registered, Registrar};
+use waybill_upkeep::{BundleChange, Registrar};
 
 use super::fixture::guest;
 use super::reload::{acme, added, copy, edit, house, removed, replaced, settled};
@@ -59,7 +59,7 @@ async fn plg_01_while_a_version_is_compiled_the_old_one_delivers_and_others_come
     let compiler = Plugins::open(&PluginSettings::new(cache_dir.clone()))?;
     let pool = house.database.store(Role::Worker).await?;
     let registrar = Registrar::new(pool, compiler, house.partners(), house.registry.clone())
-        .looking_every(Duration::from_millis(20));
+        .scanning_every(Duration::from_millis(20));
     assert_eq!(settled(&registrar).await?, [added("acme")]);
 
     // Nothing is compiled while another process has its turn.
@@ -97,7 +97,7 @@ async fn plg_01_while_a_version_is_compiled_the_old_one_delivers_and_others_come
         Ok((served(DESTINATION) == Some(3)).then_some(()))
     })
     .await?;
-    let beta = Registered::Added { bundle: "beta".to_owned(), revision: 2 };
+    let beta = BundleChange::Added { bundle: "beta".to_owned(), revision: 2 };
     assert_eq!(changes, [beta, removed("beta"), replaced("acme", 3)], "a version was served that is not there");
     Ok(())
 }
@@ -169,7 +169,7 @@ async fn plg_02_a_bundle_of_which_one_destination_is_refused_changes_no_row_and_
     raise(&acme(&house), 1)?;
     std::fs::write(acme(&house).join("destinations.toml"), second("beta"))?;
     let changes = settled(&registrar).await?;
-    let [Registered::Refused { why, serving: true, .. }] = changes.as_slice() else { panic!("{changes:?}") };
+    let [BundleChange::Refused { why, serving: true, .. }] = changes.as_slice() else { panic!("{changes:?}") };
     assert!(why.contains("a destination named \"beta\""), "{why}");
     let revision = async |id| anyhow::Ok(store::destination_state(&house.api, id).await?.map(|state| state.revision));
     assert_eq!((revision(DESTINATION).await?, revision(SECOND).await?), (Some(1), None));
@@ -314,7 +314,7 @@ async fn plg_01_a_compile_is_not_waited_for_once_its_bundle_is_gone() -> anyhow:
     turn.lock()?;
     let pool = house.database.store(Role::Worker).await?;
     let registrar =
-        Registrar::new(pool, compiler, house.partners(), Registry::default()).looking_every(Duration::from_millis(20));
+        Registrar::new(pool, compiler, house.partners(), Registry::default()).scanning_every(Duration::from_millis(20));
     assert_eq!(registrar.run_once().await?, []);
     let gone = async {
         opened(&cache.path().canonicalize()?.join("compiled/lock"), 2).await?;
@@ -335,7 +335,7 @@ async fn plg_02_a_bundle_refused_for_a_destinations_name_is_served_once_that_is_
     another(&house, "beta", OTHER)?;
     edit(&house.partners().join("beta"), "destinations.toml", |text| text.replace("'beta'", "'acme'"))?;
     let changes = settled(&registrar).await?;
-    let [Registered::Refused { bundle, why, serving: false }] = changes.as_slice() else { panic!("{changes:?}") };
+    let [BundleChange::Refused { bundle, why, serving: false }] = changes.as_slice() else { panic!("{changes:?}") };
     assert!(bundle == "beta" && why.contains("a destination named \"acme\""), "{why}");
     assert_eq!(registrar.run_once().await?, [], "told again and again");
     edit(&acme(&house), "destinations.toml", |text| text.replace("'acme'", "'acme, moved'"))?;

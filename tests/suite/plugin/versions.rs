@@ -8,7 +8,7 @@ use waybill_store::NewJob;
 use waybill_tests::house::PlannedQuery;
 use waybill_tests::sftp_server::{Action, When};
 use waybill_tests::{Database, House, Plan, Reach, SftpServer, wait};
-use waybill_upkeep::Looked;
+use waybill_upkeep::LookResult;
 
 use super::fixture::guest;
 use crate::settling::{COMPLETED, ONE_STEP, Silent, agreed, renames};
@@ -86,12 +86,12 @@ async fn plg_01_rec_02_an_outcome_that_an_earlier_version_left_open_is_looked_at
         Ok(evidence.filter_map(|one| if let Evidence::Observation(seen) = one { Some(seen) } else { None }).collect())
     };
     // Its worker is held before the publish: the file is not there, for recovery's look and for a later one.
-    assert_eq!(silent.looked().await?, [Looked::Open]);
+    assert_eq!(silent.looked().await?, [LookResult::Open]);
     let before = seen().await?;
     silent.gate.open();
     wait::until("the file", async || Ok(silent.server.read(&silent.name()))).await?;
     silent.until_receipt().await?;
-    assert_eq!(silent.looked().await?, [Looked::Reconciled(Status::Completed)]);
+    assert_eq!(silent.looked().await?, [LookResult::Reconciled(Status::Completed)]);
     assert_eq!(silent.stands().await?, COMPLETED);
     let after = seen().await?;
     let (name, last) = (silent.name(), after.last().cloned().unwrap_or_default());

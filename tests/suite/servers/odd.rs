@@ -3,7 +3,7 @@
 use waybill_rules::job::status::{EventKind, Status};
 use waybill_tests::sftp_server::{Action, Behaviour, Fault, HardLink, Listing, RenameOver, When};
 use waybill_tests::{House, Plan, Reach, SftpServer, wait};
-use waybill_upkeep::Looked;
+use waybill_upkeep::LookResult;
 
 use crate::settling::{COMPLETED, NOT_DELIVERED, ONE_STEP, Silent, UNKNOWN, agreed, renames};
 
@@ -111,11 +111,11 @@ async fn del_07_a_server_that_was_tried_and_shows_nothing_any_more_leaves_an_unk
     assert_eq!((job.status, job.failure_reason), UNKNOWN);
     assert_eq!(server.times_written(&House::final_name(id)), 1, "the partner has it");
     house.look_is_due(id).await?;
-    assert_eq!(house.reconciler().await?.run_once().await?, [Looked::Open]);
+    assert_eq!(house.reconciler().await?.run_once().await?, [LookResult::Open]);
     // The right to look is given again.
     server.set_behaviour(renames());
     house.look_is_due(id).await?;
-    assert_eq!(house.reconciler().await?.run_once().await?, [Looked::Reconciled(Status::Completed)]);
+    assert_eq!(house.reconciler().await?.run_once().await?, [LookResult::Reconciled(Status::Completed)]);
     Ok(())
 }
 
@@ -151,7 +151,7 @@ async fn del_07_a_size_of_0_during_the_upload_is_taken_for_nothing_by_a_takeover
     };
     let mut silent = Silent::at(behaviour, plan, When::Before, Action::Close).await?;
     assert_eq!(silent.taken_over().await?.status, Status::OutcomeUnknown);
-    assert_eq!(silent.looked().await?, [Looked::Open]);
+    assert_eq!(silent.looked().await?, [LookResult::Open]);
     assert_eq!(silent.stands().await?, UNKNOWN, "a file that grows is neither delivered nor not");
     silent.gate.open();
     silent.until_receipt().await?;

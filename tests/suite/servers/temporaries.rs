@@ -4,7 +4,7 @@
 use waybill_rules::job::evidence::{Answer, Evidence, Receipt};
 use waybill_rules::job::facts::Found;
 use waybill_tests::sftp_server::{Action, Behaviour, Fault, When};
-use waybill_upkeep::Looked;
+use waybill_upkeep::LookResult;
 
 use crate::settling::{COMPLETED, NOT_DELIVERED, ONE_STEP, Silent, UNKNOWN, agreed, renames};
 
@@ -72,7 +72,7 @@ async fn del_09_after_an_unanswered_publish_only_the_reconciler_removes_the_temp
     silent.house.recovery().await?.run_once().await?;
     assert_eq!(silent.removals().await?, 0, "somebody asked before the reconciler's look was due");
     assert!(silent.server.read(&temporary).is_some());
-    assert_eq!(silent.looked().await?, [Looked::Removed]);
+    assert_eq!(silent.looked().await?, [LookResult::Removed]);
     assert_eq!((silent.server.read(&temporary), silent.removals().await?), (None, 1));
     let evidence = silent.evidence().await?;
     let intended =
@@ -93,7 +93,7 @@ async fn del_09_after_an_unanswered_publish_and_without_leave_nobody_removes_it_
     })
     .await?;
     for _ in 0..3 {
-        assert_eq!(silent.looked().await?, [Looked::Open]);
+        assert_eq!(silent.looked().await?, [LookResult::Open]);
     }
     let temporary = silent.temporary().await?;
     assert_eq!((silent.stands().await?, silent.removals().await?), (UNKNOWN, 0));

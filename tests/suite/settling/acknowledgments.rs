@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use waybill_rules::job::status::{EventKind, Status};
 use waybill_tests::sftp_server::{Action, Fault, When};
-use waybill_upkeep::Looked;
+use waybill_upkeep::LookResult;
 
 use super::replacements::replace;
 use super::{COMPLETED, Silent, UNKNOWN, agreed, renames};
@@ -30,13 +30,13 @@ async fn vrd_03_del_10_an_acceptance_that_names_only_the_key_hides_none_that_nam
         }
         let (key, attempt) = (&original.delivery_key, original.attempt.unwrap_or_default());
         silent.server.put(&format!("{}.{vague}.ack", silent.name()), format!("ok {key}\n"))?;
-        assert_eq!(silent.looked().await?, [Looked::Open]);
+        assert_eq!(silent.looked().await?, [LookResult::Open]);
         assert_eq!(silent.stands().await?, UNKNOWN, "two attempts passed the fence, and the key names both");
         silent.server.put(&format!("{}.{tied}.ack", silent.name()), format!("ok {key} {attempt}\n"))?;
-        assert_eq!(silent.looked().await?, [Looked::Reconciled(Status::Completed)], "the tied one is {tied}");
+        assert_eq!(silent.looked().await?, [LookResult::Reconciled(Status::Completed)], "the tied one is {tied}");
         assert_eq!(silent.stands().await?, COMPLETED);
         assert_eq!(silent.detail(EventKind::Reconciled).await?["proof"]["conclusion"], "acknowledged_attempt");
-        assert_eq!(silent.looked_at(replacement.id).await?, [Looked::Open], "it is the original's alone");
+        assert_eq!(silent.looked_at(replacement.id).await?, [LookResult::Open], "it is the original's alone");
     }
     Ok(())
 }
@@ -63,14 +63,14 @@ async fn del_10_beside_an_answer_that_cannot_be_read_only_a_refusal_counts() -> 
             let unreadable = event.action == Action::Open && event.path.ends_with(".1.ack");
             (unreadable && event.when == When::Before).then(|| Fault::refuse(3, "permission denied"))
         });
-        assert_eq!((silent.looked().await?, silent.stands().await?), (vec![Looked::Open], UNKNOWN));
+        assert_eq!((silent.looked().await?, silent.stands().await?), (vec![LookResult::Open], UNKNOWN));
         let seen = silent.evidence().await?.into_iter().rev().find_map(|one| one.look().cloned()).unwrap_or_default();
         let said: Vec<&str> = seen.acknowledgments.iter().map(|said| said.says.as_str()).collect();
         assert_eq!(said, if refusal { vec!["refused"] } else { vec![] });
         assert!(seen.unread.as_ref().is_some_and(|why| why.contains(".1.ack\" cannot be read")), "{seen:?}");
         silent.server.clear_hooks();
         let (looked, stands) = (silent.looked().await?, silent.stands().await?);
-        assert_eq!((looked == [Looked::Open], stands), (refusal, if refusal { UNKNOWN } else { COMPLETED }));
+        assert_eq!((looked == [LookResult::Open], stands), (refusal, if refusal { UNKNOWN } else { COMPLETED }));
     }
     Ok(())
 }
@@ -87,10 +87,10 @@ async fn rec_04_a_look_for_a_late_answer_reads_no_delivered_file_back() -> anyho
         met.fetch_add(usize::from(event.action == Action::Read && event.path.ends_with(&name)), Ordering::SeqCst);
         None
     });
-    assert_eq!((silent.looked().await?, read.load(Ordering::SeqCst)), (vec![Looked::Quiet], 0));
+    assert_eq!((silent.looked().await?, read.load(Ordering::SeqCst)), (vec![LookResult::Quiet], 0));
     let bytes = silent.server.read(&silent.name()).unwrap_or_default();
     silent.server.put(&silent.name(), [bytes.as_slice(), b"more"].concat())?;
-    assert_eq!(silent.looked().await?, [Looked::Contradicted], "another size tells, unread");
+    assert_eq!(silent.looked().await?, [LookResult::Contradicted], "another size tells, unread");
     assert_eq!(read.load(Ordering::SeqCst), 0);
     Ok(())
 }

@@ -7,7 +7,7 @@ use waybill_rules::job::status::{EventKind, Status};
 use waybill_tests::proxy::{Fault as LineFault, Moment};
 use waybill_tests::sftp_server::{Action, Behaviour, Event, Fault, Gate, RenameSteps, When};
 use waybill_tests::{House, Plan, Proxy, Reach, SftpServer, Sshd, wait};
-use waybill_upkeep::Looked;
+use waybill_upkeep::LookResult;
 
 use super::{COMPLETED, NOT_DELIVERED, ONE_STEP, Silent, UNKNOWN, agreed, renames};
 use crate::delivery::LONG;
@@ -123,7 +123,7 @@ async fn cut_at_the_publish(when: When, plan: Plan) -> anyhow::Result<Silent> {
 
 /// The next look settles it as Completed, by this kind of evidence, and nothing was sent again.
 async fn completes_by(silent: &Silent, kind: &str) -> anyhow::Result<()> {
-    assert_eq!(silent.looked().await?, [Looked::Reconciled(Status::Completed)]);
+    assert_eq!(silent.looked().await?, [LookResult::Reconciled(Status::Completed)]);
     assert_eq!(silent.stands().await?, COMPLETED);
     assert_eq!(silent.detail(EventKind::Reconciled).await?["proof"]["conclusion"], kind);
     assert_eq!(silent.server.times_created(&silent.name()), 1);
@@ -152,7 +152,7 @@ async fn del_03_cut_at_the_publish_a_tied_acknowledgment_settles_it_later() -> a
     let silent = cut_at_the_publish(When::After, agreed(contract)).await?;
     // The partner took the file, so neither listing nor checksum is left.
     assert!(silent.server.collect(&silent.name()));
-    assert_eq!(silent.looked().await?, [Looked::Open]);
+    assert_eq!(silent.looked().await?, [LookResult::Open]);
     let job = silent.house.job(silent.job).await?;
     let words = format!("ok {} {}\n", job.delivery_key, job.attempt.unwrap_or_default());
     silent.server.put(&format!("{}.ack", silent.name()), words)?;
@@ -164,9 +164,9 @@ async fn del_03_cut_at_a_publish_that_did_not_happen_it_is_unknown_until_the_tem
 {
     let silent = cut_at_the_publish(When::Before, agreed(ONE_STEP)).await?;
     assert_eq!(silent.server.read(&silent.name()), None);
-    assert_eq!(silent.looked().await?, [Looked::Removed]);
+    assert_eq!(silent.looked().await?, [LookResult::Removed]);
     assert_eq!(silent.stands().await?, UNKNOWN);
-    assert_eq!(silent.looked().await?, [Looked::Reconciled(Status::Failed)]);
+    assert_eq!(silent.looked().await?, [LookResult::Reconciled(Status::Failed)]);
     assert_eq!(silent.stands().await?, NOT_DELIVERED);
     assert_eq!(silent.detail(EventKind::Reconciled).await?["proof"]["conclusion"], "temporary_removed");
     Ok(())
@@ -177,7 +177,7 @@ async fn del_03_cut_between_the_two_steps_of_a_rename_only_the_checksum_settles_
     let contract = "publishes_whole = true\none_name_space = true\nmay_remove_temporaries = true";
     let silent = cut_at_the_publish(When::Between, agreed(contract)).await?;
     for _ in 0..2 {
-        assert_eq!(silent.looked().await?, [Looked::Open]);
+        assert_eq!(silent.looked().await?, [LookResult::Open]);
         assert_eq!((silent.stands().await?, silent.removals().await?), (UNKNOWN, 0));
     }
     let mut plan = agreed(contract);
@@ -243,7 +243,7 @@ async fn del_03_openssh_gone_after_the_publish_it_is_unknown_until_it_is_back() 
     let job = house.job(id).await?;
     assert_eq!((job.status, job.failure_reason), UNKNOWN);
     house.look_is_due(id).await?;
-    assert_eq!(house.reconciler().await?.run_once().await?, [Looked::Reconciled(Status::Completed)]);
+    assert_eq!(house.reconciler().await?.run_once().await?, [LookResult::Reconciled(Status::Completed)]);
     assert_eq!(server.times_created(&House::final_name(id))?, 1);
     assert!(server.files().join(House::final_name(id)).exists());
     Ok(())

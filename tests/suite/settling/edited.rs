@@ -6,7 +6,7 @@ use waybill_store as store;
 use waybill_tests::house::DESTINATION;
 use waybill_tests::sftp_server::{Action, Event, Fault, When};
 use waybill_tests::{Plan, wait};
-use waybill_upkeep::{Looked, Registered};
+use waybill_upkeep::{BundleChange, LookResult};
 
 use super::replacements::replace;
 use super::{COMPLETED, ONE_STEP, Silent, UNKNOWN, agreed, renames};
@@ -43,7 +43,7 @@ async fn agree_anew(silent: &Silent, contract: &str) -> anyhow::Result<()> {
     let registrar = silent.house.registrar().await?;
     wait::until("the new revision", async || {
         let changes = registrar.run_once().await?;
-        anyhow::ensure!(!changes.iter().any(|one| matches!(one, Registered::Refused { .. })), "{changes:?}");
+        anyhow::ensure!(!changes.iter().any(|one| matches!(one, BundleChange::Refused { .. })), "{changes:?}");
         let bundles = silent.house.registry.bundles();
         Ok(bundles.iter().any(|bundle| bundle.manifest.revision == revision).then_some(()))
     })
@@ -84,9 +84,9 @@ async fn del_10_rec_02_an_acceptance_completes_only_by_both_contracts() -> anyho
     // Nothing but an answer can complete it.
     let vague = |accept: &str| answers("old/{key}.txt", accept, "NO").replace("publishes_whole = true\n", "");
     for (says, looked, stands) in [
-        ("OK", Looked::Open, UNKNOWN),
-        ("TAKEN", Looked::Open, UNKNOWN),
-        ("FINE", Looked::Reconciled(Status::Completed), COMPLETED),
+        ("OK", LookResult::Open, UNKNOWN),
+        ("TAKEN", LookResult::Open, UNKNOWN),
+        ("FINE", LookResult::Reconciled(Status::Completed), COMPLETED),
     ] {
         let silent = taken(&vague("(?:OK|FINE)")).await?;
         let key = key(&silent).await?;
@@ -143,7 +143,7 @@ async fn rpl_05_del_10_a_folder_that_only_the_earlier_contract_names_may_be_gone
     agree_anew(&silent, &answers("new/{key}.txt", "OK", "NO")).await?;
     let key = key(&silent).await?;
     silent.server.put(&format!("new/{key}.txt"), format!("NO {key}\n"))?;
-    assert_eq!(silent.looked().await?, [Looked::Open]);
+    assert_eq!(silent.looked().await?, [LookResult::Open]);
     let last = silent.evidence().await?.into_iter().rev().find_map(|one| one.look().cloned()).unwrap_or_default();
     assert_eq!((last.acknowledgments.len(), last.unread), (1, None));
     // It is sent: the partner has refused the original.
@@ -160,7 +160,7 @@ async fn rec_04_del_10_an_answer_is_waited_for_as_long_as_either_contract_says()
     for (then, now) in [(86_400, 60), (60, 86_400)] {
         let silent = taken(&agreed_for(then)).await?;
         agree_anew(&silent, &agreed_for(now)).await?;
-        assert_eq!(silent.looked().await?, [Looked::Reconciled(Status::Completed)]);
+        assert_eq!(silent.looked().await?, [LookResult::Reconciled(Status::Completed)]);
         let left: f64 = sqlx::query_scalar(
             "SELECT extract(epoch FROM until - clock_timestamp())::float8 FROM looks WHERE job_id = $1",
         )

@@ -7,7 +7,7 @@ use waybill_rules::job::status::{EventKind, Role, Status};
 use waybill_store as store;
 use waybill_tests::sftp_server::{Action, Behaviour, Fault, Gate, RenameSteps, When};
 use waybill_tests::{Plan, wait};
-use waybill_upkeep::Looked;
+use waybill_upkeep::LookResult;
 
 use super::replacements::reconciled_to_completed;
 use super::{COMPLETED, NOT_DELIVERED, ONE_STEP, Silent, UNKNOWN, agreed, renames};
@@ -31,7 +31,7 @@ async fn fen_05_the_removed_temporary_proves_not_delivered_and_the_old_process_p
 {
     let silent = cut_before(renames(), agreed(ONE_STEP)).await?;
     let temporary = silent.temporary().await?;
-    assert_eq!(silent.looked().await?, [Looked::Removed]);
+    assert_eq!(silent.looked().await?, [LookResult::Removed]);
     assert_eq!(silent.stands().await?, UNKNOWN, "the first look after a removal concludes nothing by itself");
     silent.looked().await?;
     assert_eq!(silent.stands().await?, NOT_DELIVERED);
@@ -56,17 +56,17 @@ async fn fen_05_the_removed_temporary_proves_not_delivered_and_the_old_process_p
 async fn fen_06_a_link_is_disproven_only_while_the_partner_keeps_final_names() -> anyhow::Result<()> {
     let keeps = format!("{ONE_STEP}\nkeeps_seconds = 3600");
     let silent = cut_before_link(&keeps).await?;
-    assert_eq!(silent.looked().await?, [Looked::Removed]);
+    assert_eq!(silent.looked().await?, [LookResult::Removed]);
     silent.looked().await?;
     assert_eq!(silent.stands().await?, NOT_DELIVERED);
 
     let silent = cut_before_link(ONE_STEP).await?;
-    assert_eq!(silent.looked().await?, [Looked::Removed]);
+    assert_eq!(silent.looked().await?, [LookResult::Removed]);
     silent.looked().await?;
     assert_eq!(silent.stands().await?, UNKNOWN, "without keeps a link may have been made and collected");
 
     let silent = cut_before_link(&keeps).await?;
-    assert_eq!(silent.looked().await?, [Looked::Removed]);
+    assert_eq!(silent.looked().await?, [LookResult::Removed]);
     silent.house.ages(silent.job, Duration::from_hours(2)).await?;
     silent.looked().await?;
     assert_eq!(silent.stands().await?, UNKNOWN, "the look came after the time that final names are kept");
@@ -80,7 +80,7 @@ async fn fen_06_a_file_seen_after_the_removal_is_weighed_like_any_other() -> any
     {
         let silent = cut_before(renames(), agreed(&contract)).await?;
         let bytes = silent.server.read(&silent.temporary().await?).unwrap_or_default();
-        assert_eq!(silent.looked().await?, [Looked::Removed]);
+        assert_eq!(silent.looked().await?, [LookResult::Removed]);
         silent.server.put(&silent.name(), bytes)?;
         silent.looked().await?;
         assert_eq!(silent.stands().await?, stands, "{contract}");
@@ -124,7 +124,7 @@ async fn fen_06_beside_a_final_name_the_temporary_stays_until_the_conclusion() -
 async fn fen_06_neither_name_there_stays_unknown() -> anyhow::Result<()> {
     let silent = cut_before(renames(), agreed(ONE_STEP)).await?;
     silent.server.collect(&silent.temporary().await?);
-    assert_eq!(silent.looked().await?, [Looked::Open]);
+    assert_eq!(silent.looked().await?, [LookResult::Open]);
     assert_eq!((silent.stands().await?, silent.removals().await?), (UNKNOWN, 0));
     Ok(())
 }
@@ -136,7 +136,7 @@ async fn fen_06_fen_08_without_leave_or_one_name_space_nothing_is_removed() -> a
         "publishes_whole = true\nmay_remove_temporaries = true\nrename_one_step = true",
     ] {
         let silent = cut_before(renames(), agreed(contract)).await?;
-        assert_eq!(silent.looked().await?, [Looked::Open], "{contract}");
+        assert_eq!(silent.looked().await?, [LookResult::Open], "{contract}");
         assert_eq!((silent.stands().await?, silent.removals().await?), (UNKNOWN, 0), "{contract}");
     }
     Ok(())
@@ -145,10 +145,10 @@ async fn fen_06_fen_08_without_leave_or_one_name_space_nothing_is_removed() -> a
 #[tokio::test]
 async fn fen_06_a_settle_time_is_waited_for_after_the_removal() -> anyhow::Result<()> {
     let silent = cut_before(renames(), agreed(&format!("{ONE_STEP}\nsettle_seconds = 600"))).await?;
-    assert_eq!(silent.looked().await?, [Looked::Open], "a look within the settle time shows no absence");
+    assert_eq!(silent.looked().await?, [LookResult::Open], "a look within the settle time shows no absence");
     silent.house.ages(silent.job, Duration::from_secs(601)).await?;
-    assert_eq!(silent.looked().await?, [Looked::Removed]);
-    assert_eq!(silent.looked().await?, [Looked::Open], "nor does one within it after the removal");
+    assert_eq!(silent.looked().await?, [LookResult::Removed]);
+    assert_eq!(silent.looked().await?, [LookResult::Open], "nor does one within it after the removal");
     silent.house.ages(silent.job, Duration::from_secs(601)).await?;
     silent.looked().await?;
     assert_eq!(silent.stands().await?, NOT_DELIVERED);
@@ -197,7 +197,7 @@ async fn fen_11_the_intention_is_on_record_before_the_server_is_asked() -> anyho
     let evidence = silent.evidence().await?;
     assert!(matches!(evidence.last(), Some(Evidence::RemovalIntended { .. })), "{evidence:?}");
     gate.open();
-    assert_eq!(run.await??, [Looked::Removed]);
+    assert_eq!(run.await??, [LookResult::Removed]);
     let evidence = silent.evidence().await?;
     assert!(
         matches!(evidence.last(), Some(Evidence::RemovalAnswered { answer: Answer::Acknowledged, .. })),
@@ -220,7 +220,7 @@ async fn fen_11_a_reconciler_that_died_after_its_removal_leaves_an_absence_that_
         .execute(&mut silent.house.unguarded().await?)
         .await?;
     for _ in 0..2 {
-        assert_eq!(silent.looked().await?, [Looked::Open]);
+        assert_eq!(silent.looked().await?, [LookResult::Open]);
     }
     assert_eq!(silent.stands().await?, UNKNOWN);
     Ok(())
@@ -234,7 +234,7 @@ async fn fen_11_of_two_reconcilers_one_removes() -> anyhow::Result<()> {
     let (one, other) = tokio::join!(one.run_once(), other.run_once());
     let mut looked = one?;
     looked.extend(other?);
-    assert_eq!(looked.iter().filter(|looked| **looked == Looked::Removed).count(), 1, "{looked:?}");
+    assert_eq!(looked.iter().filter(|looked| **looked == LookResult::Removed).count(), 1, "{looked:?}");
     assert_eq!(silent.removals().await?, 1);
     Ok(())
 }
@@ -277,7 +277,7 @@ async fn fen_11_an_outcome_that_a_person_settles_during_the_look_keeps_its_tempo
     gate.reached().await?;
     reconciled_to_completed(&silent).await?;
     gate.open();
-    assert_eq!(run.await??, [Looked::Open]);
+    assert_eq!(run.await??, [LookResult::Open]);
     assert_eq!(silent.removals().await?, 0);
     assert!(silent.server.read(&temporary).is_some());
     assert_eq!(silent.stands().await?, COMPLETED);

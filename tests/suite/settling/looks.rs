@@ -14,7 +14,7 @@ use waybill_store::{self as store, Corrected, Correction, Decision, NewJob, Reco
 use waybill_tests::house::DESTINATION;
 use waybill_tests::sftp_server::{Action, Event, Fault, When};
 use waybill_tests::{House, Reach, SftpServer, wait};
-use waybill_upkeep::Looked;
+use waybill_upkeep::LookResult;
 
 use super::{COMPLETED, ONE_STEP, Silent, UNKNOWN, agreed, renames};
 
@@ -37,7 +37,7 @@ async fn rec_02_looks_come_at_growing_intervals_and_append_only_what_is_new() ->
     let mut waits = Vec::new();
     let mut appended = Vec::new();
     for _ in 0..3 {
-        assert_eq!(silent.looked().await?, [Looked::Open]);
+        assert_eq!(silent.looked().await?, [LookResult::Open]);
         waits.push(next_look(&silent).await?.1);
         appended.push(silent.evidence().await?.len());
     }
@@ -48,7 +48,7 @@ async fn rec_02_looks_come_at_growing_intervals_and_append_only_what_is_new() ->
     // Something new is appended, and settles it.
     let expected = silent.house.job(silent.job).await?.expected.unwrap();
     silent.server.put(&silent.name(), vec![b'x'; usize::try_from(expected.bytes)? + 1])?;
-    assert_eq!(silent.looked().await?, [Looked::Open]);
+    assert_eq!(silent.looked().await?, [LookResult::Open]);
     assert_eq!(silent.evidence().await?.len(), appended[0] + 1);
     assert_eq!(silent.stands().await?, UNKNOWN, "another size is a contradiction");
     Ok(())
@@ -63,7 +63,7 @@ async fn rec_02_only_the_verdict_concludes_and_later_looks_settle_nothing_twice(
         Ok(silent.evidence().await?.iter().any(|one| matches!(one, Evidence::Receipt(_))).then_some(()))
     })
     .await?;
-    assert_eq!(silent.looked().await?, [Looked::Reconciled(Status::Completed)]);
+    assert_eq!(silent.looked().await?, [LookResult::Reconciled(Status::Completed)]);
     assert_eq!(silent.stands().await?, COMPLETED);
     assert!(next_look(&silent).await?.2, "no acknowledgment is agreed, so nothing is left to look for");
     assert_eq!(silent.looked().await?, []);
@@ -78,11 +78,11 @@ async fn rec_04_del_10_a_late_refusal_is_appended_and_changes_no_state() -> anyh
     let silent = Silent::at(renames(), agreed(ACKNOWLEDGED), When::Before, Action::Rename).await?;
     silent.gate.open();
     silent.house.until(silent.job, Status::Completed).await?;
-    assert_eq!(silent.looked().await?, [Looked::Quiet]);
+    assert_eq!(silent.looked().await?, [LookResult::Quiet]);
     let key = silent.house.job(silent.job).await?.delivery_key;
     silent.server.put(&format!("{}.ack", silent.name()), format!("no {key}\n").into_bytes())?;
     let before = silent.evidence().await?.len();
-    assert_eq!(silent.looked().await?, [Looked::Contradicted]);
+    assert_eq!(silent.looked().await?, [LookResult::Contradicted]);
     let evidence = silent.evidence().await?;
     assert_eq!(evidence.len(), before + 1);
     let Some(Evidence::Observation(seen)) = evidence.last() else { panic!("{evidence:?}") };
@@ -93,7 +93,7 @@ async fn rec_04_del_10_a_late_refusal_is_appended_and_changes_no_state() -> anyh
         .bind(silent.job)
         .execute(&mut silent.house.unguarded().await?)
         .await?;
-    assert_eq!(silent.looked().await?, [Looked::Contradicted]);
+    assert_eq!(silent.looked().await?, [LookResult::Contradicted]);
     assert_eq!(silent.evidence().await?.len(), before + 1);
     assert!(next_look(&silent).await?.2);
     Ok(())
@@ -104,10 +104,10 @@ async fn rec_04_a_late_acceptance_settles_an_unknown_outcome_and_contradicts_a_f
     let mut silent = Silent::at(renames(), agreed(ACKNOWLEDGED), When::Before, Action::Rename).await?;
     assert_eq!(silent.taken_over().await?.status, Status::OutcomeUnknown);
     silent.server.collect(&silent.temporary().await?);
-    assert_eq!(silent.looked().await?, [Looked::Open]);
+    assert_eq!(silent.looked().await?, [LookResult::Open]);
     let key = silent.house.job(silent.job).await?.delivery_key;
     silent.server.put(&format!("{}.ack", silent.name()), format!("ok {key}\n").into_bytes())?;
-    assert_eq!(silent.looked().await?, [Looked::Reconciled(Status::Completed)]);
+    assert_eq!(silent.looked().await?, [LookResult::Reconciled(Status::Completed)]);
     Ok(())
 }
 
@@ -122,7 +122,7 @@ async fn rec_04_cor_01_a_refusal_agrees_with_a_record_that_was_corrected_to_fail
     let job = silent.house.job(silent.job).await?;
     let answer = format!("{}.ack", silent.name());
     silent.server.put(&answer, format!("no {}\n", job.delivery_key))?;
-    assert_eq!((silent.looked().await?, silent.stands().await?), (vec![Looked::Contradicted], COMPLETED));
+    assert_eq!((silent.looked().await?, silent.stands().await?), (vec![LookResult::Contradicted], COMPLETED));
     let correction = Correction {
         tenant: job.tenant,
         job: job.id,
@@ -131,12 +131,12 @@ async fn rec_04_cor_01_a_refusal_agrees_with_a_record_that_was_corrected_to_fail
         decision: decision()?,
     };
     store::correct(&silent.house.database.store(Role::Corrector).await?, correction).await??;
-    assert_eq!(silent.looked().await?, [Looked::Quiet], "the refused file still lies there");
+    assert_eq!(silent.looked().await?, [LookResult::Quiet], "the refused file still lies there");
     silent.server.collect(&silent.name());
-    assert_eq!(silent.looked().await?, [Looked::Quiet], "something else changed");
+    assert_eq!(silent.looked().await?, [LookResult::Quiet], "something else changed");
     // That they have it after all does contradict the record, whatever they said before.
     silent.server.put(&answer, format!("ok {}\n", job.delivery_key))?;
-    assert_eq!(silent.looked().await?, [Looked::Contradicted]);
+    assert_eq!(silent.looked().await?, [LookResult::Contradicted]);
     Ok(())
 }
 
@@ -151,7 +151,7 @@ async fn rec_04_rec_01_what_a_person_knew_is_not_held_against_their_completed() 
     let job = silent.house.job(silent.job).await?;
     let answer = format!("{}.ack", silent.name());
     silent.server.put(&answer, format!("no {}\n", job.delivery_key))?;
-    assert_eq!((silent.looked().await?, silent.stands().await?), (vec![Looked::Open], UNKNOWN));
+    assert_eq!((silent.looked().await?, silent.stands().await?), (vec![LookResult::Open], UNKNOWN));
     let by_hand = ReconciliationByHand {
         tenant: job.tenant,
         job: job.id,
@@ -164,9 +164,9 @@ async fn rec_04_rec_01_what_a_person_knew_is_not_held_against_their_completed() 
     let settled = store::reconcile_by_hand(&silent.house.database.store(Role::Corrector).await?, by_hand).await?;
     assert!(settled.is_written());
     silent.server.collect(&silent.name());
-    assert_eq!(silent.looked().await?, [Looked::Quiet], "the refusal was known");
+    assert_eq!(silent.looked().await?, [LookResult::Quiet], "the refusal was known");
     silent.server.put(&answer, format!("ok {}\n", job.delivery_key))?;
-    assert_eq!(silent.looked().await?, [Looked::Quiet], "and they accepted it later");
+    assert_eq!(silent.looked().await?, [LookResult::Quiet], "and they accepted it later");
     Ok(())
 }
 
@@ -251,7 +251,7 @@ async fn rec_02_a_person_has_a_delivered_file_looked_at_again_and_the_record_sta
             silent.server.collect(&silent.name());
         }
         assert!(store::request_look(&corrector, job.tenant, job.id, job.attempt.context("no attempt")?, "rosa").await?);
-        assert_eq!(silent.house.reconciler().await?.run_once().await?, [Looked::Quiet], "{found}");
+        assert_eq!(silent.house.reconciler().await?.run_once().await?, [LookResult::Quiet], "{found}");
         let evidence = silent.evidence().await?;
         let Some(Evidence::Observation(seen)) = evidence.last() else { panic!("{evidence:?}") };
         let look = seen.look.as_ref().context("no look")?;

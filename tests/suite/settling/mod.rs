@@ -24,7 +24,7 @@ use waybill_rules::job::status::{EventKind, FailureReason, Status};
 use waybill_tests::house::Running;
 use waybill_tests::sftp_server::{Action, Behaviour, Event, Fault, Gate, HardLink, When};
 use waybill_tests::{House, Operation, Plan, Reach, SftpServer, wait};
-use waybill_upkeep::Looked;
+use waybill_upkeep::LookResult;
 
 /// A job that an attempt holds while the partner's server, held at a gate, does not answer it.
 pub struct Silent {
@@ -156,11 +156,11 @@ impl Silent {
     }
 
     /// The next look comes due and is done.
-    pub async fn looked(&self) -> anyhow::Result<Vec<Looked>> {
+    pub async fn looked(&self) -> anyhow::Result<Vec<LookResult>> {
         self.looked_at(self.job).await
     }
 
-    pub async fn looked_at(&self, job: Uuid) -> anyhow::Result<Vec<Looked>> {
+    pub async fn looked_at(&self, job: Uuid) -> anyhow::Result<Vec<LookResult>> {
         self.house.look_is_due(job).await?;
         Ok(self.house.reconciler().await?.run_once().await?)
     }

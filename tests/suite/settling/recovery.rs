@@ -10,7 +10,7 @@ use waybill_rules::job::status::{CancellationOutcome, EventKind, FailureReason, 
 use waybill_store::Cancellation;
 use waybill_tests::sftp_server::{Action, Behaviour, Fault, When};
 use waybill_tests::{House, Plan, Reach, SftpServer, wait};
-use waybill_upkeep::Looked;
+use waybill_upkeep::LookResult;
 
 use super::{COMPLETED, NOT_DELIVERED, ONE_STEP, Silent, UNKNOWN, agreed, renames};
 
@@ -352,7 +352,7 @@ async fn rec_02_a_plugin_that_takes_too_long_costs_its_own_report_and_no_look_of
     assert_eq!(silent.stands().await?, UNKNOWN);
     silent.house.look_is_due(silent.job).await?;
     let reconciler = silent.house.reconciler_with(Duration::from_secs(4)).await?;
-    assert_eq!(reconciler.run_once().await?, [Looked::Reconciled(Status::Completed)]);
+    assert_eq!(reconciler.run_once().await?, [LookResult::Reconciled(Status::Completed)]);
     let seen = silent.evidence().await?.into_iter().rev().find_map(|one| one.look().cloned()).unwrap_or_default();
     assert!(
         seen.call.as_deref().is_some_and(|call| call.contains("looking at the partner took longer than 3 s")),
@@ -365,7 +365,7 @@ async fn rec_02_a_plugin_that_takes_too_long_costs_its_own_report_and_no_look_of
 /// Its partner's bundle was taken away for good, and the row tells enough.
 #[tokio::test]
 async fn fen_03_what_never_passed_the_fence_is_settled_though_nobody_serves_its_destination() -> anyhow::Result<()> {
-    let overdue = async |silent: &Silent| -> anyhow::Result<Vec<Looked>> {
+    let overdue = async |silent: &Silent| -> anyhow::Result<Vec<LookResult>> {
         silent.house.registry.replace(Vec::new());
         assert_eq!(silent.looked().await?, [], "another host may have the bundle");
         sqlx::query("UPDATE looks SET next_at = clock_timestamp() - interval '11 minutes'")
@@ -378,7 +378,7 @@ async fn fen_03_what_never_passed_the_fence_is_settled_though_nobody_serves_its_
     })
     .await?;
     assert_eq!(silent.taken_over().await?.status, Status::OutcomeUnknown);
-    assert_eq!(overdue(&silent).await?, [Looked::Reconciled(Status::Failed)]);
+    assert_eq!(overdue(&silent).await?, [LookResult::Reconciled(Status::Failed)]);
     assert_eq!(silent.stands().await?, NOT_DELIVERED);
     assert_eq!(silent.detail(EventKind::Reconciled).await?["rests_on"], "absent_fence");
     let mut fenced = Silent::at(renames(), agreed(ONE_STEP), When::Before, Action::Rename).await?;

@@ -3,7 +3,7 @@
 use waybill_rules::job::evidence::Answer;
 use waybill_rules::job::status::{EventKind, Status};
 use waybill_tests::sftp_server::{Action, Behaviour, Fault, When};
-use waybill_upkeep::Looked;
+use waybill_upkeep::LookResult;
 
 use super::{NOT_DELIVERED, ONE_STEP, Silent, UNKNOWN, agreed, renames};
 
@@ -152,7 +152,7 @@ async fn del_09_what_a_later_look_shows_to_be_refused_leaves_no_temporary_either
         .await?;
         assert_eq!(silent.stands().await?, UNKNOWN);
         silent.server.clear_hooks();
-        assert_eq!(silent.looked().await?, [Looked::Reconciled(Status::Failed)]);
+        assert_eq!(silent.looked().await?, [LookResult::Reconciled(Status::Failed)]);
         assert_eq!(silent.stands().await?, NOT_DELIVERED);
         assert_eq!(silent.detail(EventKind::Reconciled).await?["proof"]["conclusion"], "refused_and_unchanged");
         let left = silent.server.read(&silent.temporary().await?).is_some();

@@ -9,7 +9,7 @@ use waybill_store::{self as store, Decision, NewReplacement, ReconciliationByHan
 use waybill_tests::house::{DESTINATION, TENANT};
 use waybill_tests::sftp_server::{Action, Fault, Gate, When};
 use waybill_tests::wait;
-use waybill_upkeep::Looked;
+use waybill_upkeep::LookResult;
 
 use super::{NOT_DELIVERED, ONE_STEP, Silent, UNKNOWN, agreed, renames};
 use crate::delivery::HeldBuilds;
@@ -290,7 +290,7 @@ async fn rpl_08_a_file_that_may_lie_in_another_folder_is_neither_looked_for_here
     silent.server.put(&silent.name(), bytes.clone())?;
     silent.server.make_directory("new")?;
     moved(&silent, "/", "/new").await?;
-    assert_eq!((silent.looked().await?, silent.stands().await?), (vec![Looked::Open], UNKNOWN));
+    assert_eq!((silent.looked().await?, silent.stands().await?), (vec![LookResult::Open], UNKNOWN));
     let told = events_text(&silent, silent.job).await?;
     assert!(told.contains("the destination lies elsewhere now"), "{told}");
     let replacement = replace(&silent, None).await?;
@@ -316,7 +316,7 @@ async fn rpl_09_a_removal_that_the_server_confirmed_closes_the_earlier_attempt()
     let silent = unknown_original(&format!("{ONE_STEP}\nsettle_seconds = 0"), 0).await?;
     let open = store::open_attempts(&silent.house.api, TENANT, silent.job).await?;
     assert_eq!(open.len(), 1);
-    assert_eq!(silent.looked().await?, [Looked::Removed]);
+    assert_eq!(silent.looked().await?, [LookResult::Removed]);
     let open = store::open_attempts(&silent.house.api, TENANT, silent.job).await?;
     assert_eq!(open, []);
     Ok(())
@@ -391,8 +391,8 @@ async fn rcv_11_rec_05_a_replacement_without_a_baseline_is_unknown_and_the_origi
     assert_eq!(silent.house.job(replacement).await?.status, Status::OutcomeUnknown);
     // The replacement never passed the fence, so the file can only be the original's.
     silent.server.collect(&silent.temporary().await?);
-    assert_eq!(silent.looked().await?, [Looked::Reconciled(Status::Completed)]);
-    assert_eq!(silent.looked_at(replacement).await?, [Looked::Reconciled(Status::Failed)]);
+    assert_eq!(silent.looked().await?, [LookResult::Reconciled(Status::Completed)]);
+    assert_eq!(silent.looked_at(replacement).await?, [LookResult::Reconciled(Status::Failed)]);
     let job = silent.house.job(replacement).await?;
     assert_eq!((job.status, job.failure_reason), NOT_DELIVERED);
     let events = silent.house.events(replacement).await?;

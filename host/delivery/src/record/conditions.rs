@@ -1,20 +1,20 @@
 //! A job's conditions during its attempt: its number and file before the build, its size and time after it.
 
 use tokio::time::Instant;
-use waybill_attempt::{End, Release};
+use waybill_attempt::{AttemptEnd, ReleaseReason};
 use waybill_plugin::JobInputs;
 use waybill_rules::export_size::{self, Size};
 use waybill_rules::job::remedy::Remedy;
 use waybill_rules::job::status::FailureReason;
 use waybill_spool::Spool;
 use waybill_store::{self as store, StoreError};
+use waybill_telemetry::log::error_chain;
 use waybill_uploads::UploadError;
 
 use super::JobRecord;
-use crate::error_chain::chain;
 
 impl JobRecord {
-    pub(super) async fn read_inputs(&self, spool: &Spool) -> Result<JobInputs, End> {
+    pub(super) async fn read_inputs(&self, spool: &Spool) -> Result<JobInputs, AttemptEnd> {
         let mut inputs = JobInputs { serial: self.conditions.serial, file: None };
         // The claim gives the number, and a person may have taken an earlier one away just before it.
         if self.conditions.order.is_some() {
@@ -22,19 +22,23 @@ impl JobRecord {
         }
         if let Some(upload) = &self.conditions.upload {
             inputs.file = Some(self.uploads.fetch(&self.pool, upload, spool).await.map_err(|error| match error {
-                UploadError::Lost => End::Failed { reason: FailureReason::BuildFailed, cause: error.to_string() },
-                UploadError::NoBucket => End::Released(Release::Attention { why: error.to_string() }),
-                _ => End::Released(Release::Host { why: error.to_string(), remedy: Remedy::AnotherAttempt }),
+                UploadError::Lost => {
+                    AttemptEnd::Failed { reason: FailureReason::BuildFailed, cause: error.to_string() }
+                }
+                UploadError::NoBucket => AttemptEnd::Released(ReleaseReason::Attention { why: error.to_string() }),
+                _ => {
+                    AttemptEnd::Released(ReleaseReason::Host { why: error.to_string(), remedy: Remedy::AnotherAttempt })
+                }
             })?);
         }
         Ok(inputs)
     }
 
     /// What may not leave returns to the queue, where policy ends it or keeps it waiting.
-    pub(super) async fn admit_export(&self, size: Size, overwrites: bool) -> Result<(), End> {
+    pub(super) async fn admit_export(&self, size: Size, overwrites: bool) -> Result<(), AttemptEnd> {
         self.rows.get_or_init(|| size.rows);
         if let Some(why) = self.too_late().await.map_err(again)? {
-            return Err(End::Released(Release::Withheld { why }));
+            return Err(AttemptEnd::Released(ReleaseReason::Withheld { why }));
         }
         if self
             .conditions
@@ -52,7 +56,7 @@ impl JobRecord {
         };
         let Some(small) = export_size::judge(&self.contract, size, last, overwrites) else { return Ok(()) };
         store::export_sizes::hold(&self.pool, self.job, self.attempt, &small).await.map_err(again)?;
-        Err(End::Released(Release::Withheld { why: small.why }))
+        Err(AttemptEnd::Released(ReleaseReason::Withheld { why: small.why }))
     }
 
     /// Measures the time left by the database's clock, and counts it down by this process's.
@@ -61,7 +65,7 @@ impl JobRecord {
         let (now, here) = match store::clock(&self.pool).await {
             Ok(now) => (now, asked),
             Err(error) => {
-                tracing::debug!(job = %self.job, error = chain(&error), "the time left is counted from the claim");
+                tracing::debug!(job = %self.job, error = error_chain(&error), "the time left is counted from the claim");
                 (self.conditions.now, self.began)
             }
         };
@@ -77,6 +81,6 @@ impl JobRecord {
 }
 
 #[expect(clippy::needless_pass_by_value, reason = "for map_err")]
-fn again(error: StoreError) -> End {
-    End::Released(Release::Host { why: chain(&error), remedy: Remedy::AnotherAttempt })
+fn again(error: StoreError) -> AttemptEnd {
+    AttemptEnd::Released(ReleaseReason::Host { why: error_chain(&error), remedy: Remedy::AnotherAttempt })
 }

@@ -4,41 +4,43 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use uuid::Uuid;
-use waybill_attempt::{Delivered, End, Release, Terminal};
+use waybill_attempt::{AttemptEnd, DeliveryResult, LastWrite, ReleaseReason};
 use waybill_rules::job::remedy::Remedy;
 use waybill_rules::job::status::{FailureReason, Status};
 use waybill_rules::job::verdict::{Conclusion, WhyUnknown};
 use waybill_rules::policy::growing_delay;
 use waybill_store::{self as store, DeliveryOutcome, Released, StoreError, Write};
+use waybill_telemetry::log::error_chain;
 
 use super::{HELD, JobRecord};
-use crate::error_chain::chain;
 use crate::retry::until_answered;
 
 impl JobRecord {
-    pub(super) async fn write(&self, end: &End) -> Terminal {
+    pub(super) async fn write(&self, end: &AttemptEnd) -> LastWrite {
         match end {
-            End::Nothing { why } => Terminal::Unwritten { why: why.clone() },
-            End::Stopped { during } => {
+            AttemptEnd::Nothing { why } => LastWrite::Unwritten { why: why.clone() },
+            AttemptEnd::Stopped { during } => {
                 terminal(self.attempt, store::finish_stopped(&self.pool, self.job, self.attempt, during).await, |()| {
                     Status::Stopped
                 })
             }
-            End::Failed { reason, cause } => terminal(
+            AttemptEnd::Failed { reason, cause } => terminal(
                 self.attempt,
                 store::finish_failed(&self.pool, self.job, self.attempt, *reason, cause).await,
                 |()| Status::Failed,
             ),
-            End::Released(release) => self.release(release).await,
-            End::Delivered(delivered) => self.delivered(delivered).await,
+            AttemptEnd::Released(release) => self.release(release).await,
+            AttemptEnd::Delivered(delivered) => self.delivered(delivered).await,
         }
     }
 
-    async fn release(&self, release: &Release) -> Terminal {
-        let mut counts =
-            !matches!(release, Release::ShuttingDown | Release::NameBusy { .. } | Release::Withheld { .. });
+    async fn release(&self, release: &ReleaseReason) -> LastWrite {
+        let mut counts = !matches!(
+            release,
+            ReleaseReason::ShuttingDown | ReleaseReason::NameBusy { .. } | ReleaseReason::Withheld { .. }
+        );
         let (why, backoff) = match release {
-            Release::Partner(error)
+            ReleaseReason::Partner(error)
                 if self.pauses.was_crowded_out(self.destination, self.job, self.began, error).await =>
             {
                 counts = false;
@@ -48,7 +50,7 @@ impl JobRecord {
                     Duration::ZERO,
                 )
             }
-            Release::Partner(error) => {
+            ReleaseReason::Partner(error) => {
                 if error.needs_attention() {
                     self.pauses.needs_attention(self.destination, &error.to_string()).await;
                 } else {
@@ -56,11 +58,11 @@ impl JobRecord {
                 }
                 (error.to_string(), self.backoff())
             }
-            Release::LookFailed { why } => {
+            ReleaseReason::LookFailed { why } => {
                 self.pauses.unreachable(self.destination, self.job).await;
                 (why.clone(), self.backoff())
             }
-            Release::Host { why, remedy } => {
+            ReleaseReason::Host { why, remedy } => {
                 match remedy {
                     Remedy::Person => self.pauses.needs_attention(self.destination, why).await,
                     Remedy::Reachable => self.pauses.unreachable(self.destination, self.job).await,
@@ -68,14 +70,14 @@ impl JobRecord {
                 }
                 (why.clone(), self.backoff())
             }
-            Release::Attention { why } => {
+            ReleaseReason::Attention { why } => {
                 self.pauses.needs_attention(self.destination, why).await;
                 (why.clone(), self.backoff())
             }
-            Release::NameBusy { why } => (why.clone(), self.backoff()),
-            Release::Withheld { why } => (why.clone(), Duration::ZERO),
+            ReleaseReason::NameBusy { why } => (why.clone(), self.backoff()),
+            ReleaseReason::Withheld { why } => (why.clone(), Duration::ZERO),
             // Nothing is wrong with the partner: another host may go on at once.
-            Release::ShuttingDown => ("the host is shutting down".to_owned(), Duration::ZERO),
+            ReleaseReason::ShuttingDown => ("the host is shutting down".to_owned(), Duration::ZERO),
         };
         let release = store::Release {
             job: self.job,
@@ -83,7 +85,7 @@ impl JobRecord {
             worker: self.worker.clone(),
             why,
             backoff,
-            max_attempts: self.bounds.max_attempts,
+            max_attempts: self.retries.max_attempts,
         };
         let written = if counts {
             store::release(&self.pool, release).await
@@ -99,19 +101,19 @@ impl JobRecord {
 
     fn backoff(&self) -> Duration {
         let attempts = u32::try_from(self.attempt_count).unwrap_or(1);
-        growing_delay(attempts, self.bounds.first_backoff, self.bounds.longest_backoff)
+        growing_delay(attempts, self.retries.first_backoff, self.retries.longest_backoff)
     }
 
-    async fn delivered(&self, delivered: &Delivered) -> Terminal {
+    async fn delivered(&self, delivered: &DeliveryResult) -> LastWrite {
         let (outcome, proof) = match delivered {
-            Delivered::Concluded(
+            DeliveryResult::Concluded(
                 Conclusion::NotDelivered(_) | Conclusion::Unknown(WhyUnknown::AcknowledgedThoughNeverSent),
             ) if self.original_delivered.load(Ordering::SeqCst) => {
                 let because =
                     "An earlier job of its key turned out to be delivered during the upload; nothing was published.";
                 (DeliveryOutcome::Failed(FailureReason::OriginalDelivered), serde_json::json!({ "because": because }))
             }
-            Delivered::Concluded(conclusion) => {
+            DeliveryResult::Concluded(conclusion) => {
                 let outcome = match conclusion {
                     Conclusion::Completed(_) => DeliveryOutcome::Completed,
                     Conclusion::NotDelivered(_) => DeliveryOutcome::Failed(FailureReason::NotDelivered),
@@ -119,10 +121,10 @@ impl JobRecord {
                 };
                 (outcome, serde_json::json!({ "code": conclusion.code(), "because": conclusion.sentence() }))
             }
-            Delivered::Occupied { cause } => {
+            DeliveryResult::Occupied { cause } => {
                 (DeliveryOutcome::Failed(FailureReason::FinalNameOccupied), serde_json::json!({ "because": cause }))
             }
-            Delivered::OriginalThere { cause } => {
+            DeliveryResult::OriginalThere { cause } => {
                 (DeliveryOutcome::Failed(FailureReason::OriginalDelivered), serde_json::json!({ "because": cause }))
             }
         };
@@ -137,7 +139,7 @@ impl JobRecord {
             attempt: self.attempt,
             outcome,
             proof,
-            look_after: self.contract.settle.unwrap_or_default().max(self.bounds.look_after),
+            look_after: self.contract.settle.unwrap_or_default().max(self.retries.look_after),
             acknowledgment_within,
         };
         let was_cut = |write: &Write<()>| matches!(write, Write::Refused(found) if found.is(Status::Delivering, self.attempt) && found.history_known);
@@ -158,38 +160,40 @@ impl JobRecord {
     }
 }
 
-fn terminal<T>(attempt: Uuid, written: Result<Write<T>, StoreError>, status: impl FnOnce(T) -> Status) -> Terminal {
+fn terminal<T>(attempt: Uuid, written: Result<Write<T>, StoreError>, status: impl FnOnce(T) -> Status) -> LastWrite {
     match written {
-        Ok(Write::Written(value)) => Terminal::Written(status(value)),
+        Ok(Write::Written(value)) => LastWrite::Written(status(value)),
         Ok(Write::Refused(found)) if found.attempt == Some(attempt) && !found.history_known => {
-            Terminal::Unwritten { why: HELD.to_owned() }
+            LastWrite::Unwritten { why: HELD.to_owned() }
         }
         // Its line was cut before the commit. The attempt still owns the row, and recovery will find it.
         Ok(Write::Refused(found)) if found.attempt == Some(attempt) && !found.status.is_terminal() => {
-            Terminal::Unwritten {
+            LastWrite::Unwritten {
                 why: format!("the last write did not take effect, and the job is still {}", found.status),
             }
         }
-        Ok(Write::Refused(_) | Write::Absent) => Terminal::NotOwner,
-        Err(error) => Terminal::Unwritten { why: chain(&error) },
+        Ok(Write::Refused(_) | Write::Absent) => LastWrite::NotOwner,
+        Err(error) => LastWrite::Unwritten { why: error_chain(&error) },
     }
 }
 
-pub(super) fn in_words(end: &End) -> String {
+pub(super) fn in_words(end: &AttemptEnd) -> String {
     match end {
-        End::Stopped { during } => format!("stopped while {during}"),
-        End::Failed { reason, cause } => format!("{reason}: {cause}"),
-        End::Released(Release::Partner(error)) => error.to_string(),
-        End::Released(
-            Release::LookFailed { why }
-            | Release::Host { why, .. }
-            | Release::Attention { why }
-            | Release::NameBusy { why }
-            | Release::Withheld { why },
+        AttemptEnd::Stopped { during } => format!("stopped while {during}"),
+        AttemptEnd::Failed { reason, cause } => format!("{reason}: {cause}"),
+        AttemptEnd::Released(ReleaseReason::Partner(error)) => error.to_string(),
+        AttemptEnd::Released(
+            ReleaseReason::LookFailed { why }
+            | ReleaseReason::Host { why, .. }
+            | ReleaseReason::Attention { why }
+            | ReleaseReason::NameBusy { why }
+            | ReleaseReason::Withheld { why },
         )
-        | End::Nothing { why } => why.clone(),
-        End::Released(Release::ShuttingDown) => "the host is shutting down".to_owned(),
-        End::Delivered(Delivered::Concluded(conclusion)) => conclusion.sentence().to_owned(),
-        End::Delivered(Delivered::Occupied { cause } | Delivered::OriginalThere { cause }) => cause.clone(),
+        | AttemptEnd::Nothing { why } => why.clone(),
+        AttemptEnd::Released(ReleaseReason::ShuttingDown) => "the host is shutting down".to_owned(),
+        AttemptEnd::Delivered(DeliveryResult::Concluded(conclusion)) => conclusion.sentence().to_owned(),
+        AttemptEnd::Delivered(DeliveryResult::Occupied { cause } | DeliveryResult::OriginalThere { cause }) => {
+            cause.clone()
+        }
     }
 }

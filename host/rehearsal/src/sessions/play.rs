@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::Instant;
-use waybill_attempt::{self as attempt, AttemptContext, Record, SharedResources, Stop};
+use waybill_attempt::{self as attempt, AttemptContext, AttemptRecord, SharedResources, StopSignal};
 use waybill_plugin::{Measured, Meter};
 use waybill_remote::recorded::{self, Difference};
 use waybill_remote::{self as remote, ScratchNames, SessionLimits, Sessions};
@@ -55,10 +55,10 @@ pub(super) async fn play(
         job: stage::job(&stage.case, ids.attempt),
         bundle: Arc::clone(&stage.bundle),
         destination: Arc::new(destination),
-        means: SharedResources { spool: stage.spool.clone(), sessions: sessions.clone() },
-        stop: Stop::new(),
+        resources: SharedResources { spool: stage.spool.clone(), sessions: sessions.clone() },
+        stop: StopSignal::new(),
     };
-    attempt::run(&work, Arc::clone(&record) as Arc<dyn Record>).await;
+    attempt::run(&work, Arc::clone(&record) as Arc<dyn AttemptRecord>).await;
     sessions.close().await;
 
     let kept = record.kept();

@@ -2,7 +2,7 @@
 
 /// What one run changed, each with the name of the bundle's directory.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Registered {
+pub enum BundleChange {
     Added {
         bundle: String,
         revision: u32,
@@ -28,7 +28,7 @@ pub enum Registered {
     },
 }
 
-impl Registered {
+impl BundleChange {
     pub(super) fn bundle(&self) -> &str {
         match self {
             Self::Added { bundle, .. }

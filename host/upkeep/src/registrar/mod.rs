@@ -6,7 +6,7 @@
 //! longer: its wake-ups are received by nobody here, and its jobs wait in the queue.
 //!
 //! Bundles do not wait for each other: what must be compiled comes last, one at a time, and meanwhile the directory is
-//! looked at as ever. A host that starts only looks ([`Registrar::look_once`]), and compiles in the runs that follow. A compile
+//! looked at as ever. A host that starts only looks ([`Registrar::scan_once`]), and compiles in the runs that follow. A compile
 //! whose bundle is gone or another one by then is waited for no longer. What a bundle is refused for because another has it (a
 //! partner's name, a destination's id or name) is asked again at each look. Whatever is wrong with one bundle, in its files or in
 //! the database, is that bundle's; an error that is not is the run's, and the next run comes back to what it left. A partners
@@ -20,7 +20,7 @@ mod changes;
 mod comparison;
 mod joining;
 pub(crate) mod rivals;
-pub(crate) mod start;
+mod start;
 mod state;
 
 use std::collections::BTreeMap;
@@ -38,7 +38,7 @@ use waybill_rules::job::facts::Sha256;
 use waybill_store::versions::Occasion;
 use waybill_store::{self as store, Joining, Pool, Presented, StoreError};
 
-pub use self::changes::Registered;
+pub use self::changes::BundleChange;
 pub use self::joining::registration_problem;
 use self::joining::{joined, may_be_a_mixture, newer_in_database, refusal, warn_of_weaknesses};
 use self::state::{Candidate, Compiling, Known, State, Waiting, conflict};
@@ -65,7 +65,7 @@ type Joined = Result<Vec<(Uuid, Joining)>, (usize, BundleFault)>;
 /// What a run brought so far.
 #[derive(Default)]
 struct Run {
-    changes: Vec<Registered>,
+    changes: Vec<BundleChange>,
     /// The first error that was no bundle's.
     failed: Option<RegistrarError>,
 }
@@ -95,9 +95,15 @@ impl Registrar {
         }
     }
 
+    /// Sets the id under which the registrar's host sends its heartbeat.
+    #[must_use]
+    pub fn for_host(self, host: &str) -> Self {
+        Self { host: host.to_owned(), ..self }
+    }
+
     /// How often it looks while a run waits for a compiler; two seconds unless told.
     #[must_use]
-    pub fn looking_every(self, look_every: Duration) -> Self {
+    pub fn scanning_every(self, look_every: Duration) -> Self {
         Self { look_every, ..self }
     }
 
@@ -109,7 +115,7 @@ impl Registrar {
     }
 
     /// Takes in what has changed, is settled, and is compiled already; for a host that starts. The next run compiles the rest.
-    pub async fn look_once(&self) -> Result<Vec<Registered>, RegistrarError> {
+    pub async fn scan_once(&self) -> Result<Vec<BundleChange>, RegistrarError> {
         let mut state = self.state.lock().await;
         let mut run = Run::default();
         self.look(&mut state, &mut run).await;
@@ -123,8 +129,13 @@ impl Registrar {
         compiling.chain(state.uncompiled.keys()).map(|directory| name(directory)).collect()
     }
 
+    /// Returns the reason for each bundle that is refused at present, or `None` while a run is under way.
+    pub fn refusals(&self) -> Option<Vec<String>> {
+        Some(self.state.try_lock().ok()?.known.values().filter_map(|known| known.refusal.clone()).collect())
+    }
+
     /// Takes in what has changed and is settled. It ends when nothing is left to be compiled.
-    pub async fn run_once(&self) -> Result<Vec<Registered>, RegistrarError> {
+    pub async fn run_once(&self) -> Result<Vec<BundleChange>, RegistrarError> {
         let mut state = self.state.lock().await;
         let mut run = Run::default();
         if !std::mem::take(&mut state.has_just_looked) {
@@ -195,7 +206,7 @@ impl Registrar {
         for directory in gone {
             state.known.remove(&directory);
             self.publish(state);
-            run.tell(Registered::Removed { bundle: name(&directory) });
+            run.tell(BundleChange::Removed { bundle: name(&directory) });
         }
         for batch in new.chunks(new.len() / BATCHES + 1) {
             let loading = batch.iter().map(|(directory, _)| {
@@ -330,9 +341,9 @@ impl Registrar {
             let old = state.known.insert(directory, known).and_then(|known| known.served);
             changed.extend(old.is_some().then_some(bundle));
             run.tell(match (newer, old) {
-                (Some(in_database), _) => Registered::Older { bundle: name, revision, in_database },
-                (None, Some(_)) => Registered::Replaced { bundle: name, revision },
-                (None, None) => Registered::Added { bundle: name, revision },
+                (Some(in_database), _) => BundleChange::Older { bundle: name, revision, in_database },
+                (None, Some(_)) => BundleChange::Replaced { bundle: name, revision },
+                (None, None) => BundleChange::Added { bundle: name, revision },
             });
         }
         if any {
@@ -392,11 +403,11 @@ impl Registrar {
 }
 
 impl Run {
-    fn tell(&mut self, change: Registered) {
+    fn tell(&mut self, change: BundleChange) {
         change.log();
         // What was refused only until another gave it up was not refused.
         let bundle = change.bundle();
-        self.changes.retain(|told| !(matches!(told, Registered::Refused { .. }) && told.bundle() == bundle));
+        self.changes.retain(|told| !(matches!(told, BundleChange::Refused { .. }) && told.bundle() == bundle));
         self.changes.push(change);
     }
 
@@ -404,7 +415,7 @@ impl Run {
         self.failed.get_or_insert(error);
     }
 
-    fn ended(self) -> Result<Vec<Registered>, RegistrarError> {
+    fn ended(self) -> Result<Vec<BundleChange>, RegistrarError> {
         match self.failed {
             None => Ok(self.changes),
             Some(error) => Err(error),
@@ -429,7 +440,7 @@ fn refuse(
     let serving = served.is_some();
     state.known.insert(directory, Known { refusal: Some(refused.to_string()), contents, served, waits });
     if !told {
-        run.tell(Registered::Refused { bundle, why: refused.to_string(), serving });
+        run.tell(BundleChange::Refused { bundle, why: refused.to_string(), serving });
     }
 }
 
@@ -451,14 +462,4 @@ async fn with_scanner<T: Send + 'static>(
 
 fn name(directory: &Path) -> String {
     directory.file_name().unwrap_or(directory.as_os_str()).to_string_lossy().into_owned()
-}
-
-/// Gives the registrar the id under which its host reports signs of life.
-pub fn registrar_of_host(registrar: Registrar, host: &str) -> Registrar {
-    Registrar { host: host.to_owned(), ..registrar }
-}
-
-/// Why bundles are refused at present; none while a run is under way.
-pub fn refusals(registrar: &Registrar) -> Option<Vec<String>> {
-    Some(registrar.state.try_lock().ok()?.known.values().filter_map(|known| known.refusal.clone()).collect())
 }

@@ -5,7 +5,7 @@ use waybill_rules::job::evidence::{Answer, PublishForm};
 use waybill_rules::job::status::Status;
 use waybill_tests::object_store::Fault;
 use waybill_tests::{House, Plan};
-use waybill_upkeep::Looked;
+use waybill_upkeep::LookResult;
 
 use super::{Bucket, key};
 use crate::directories_and_buckets::place::{UNKNOWN, stands};
@@ -26,7 +26,7 @@ async fn broken(fault: Fault) -> anyhow::Result<(Bucket, Uuid)> {
     Ok((bucket, id))
 }
 
-async fn looked(bucket: &Bucket, job: Uuid) -> anyhow::Result<Vec<Looked>> {
+async fn looked(bucket: &Bucket, job: Uuid) -> anyhow::Result<Vec<LookResult>> {
     bucket.house.look_is_due(job).await?;
     Ok(bucket.house.reconciler().await?.run_once().await?)
 }
@@ -37,7 +37,7 @@ async fn fen_09_a_create_that_was_done_and_not_answered_is_unknown_until_a_later
         let (bucket, id) = broken(fault).await?;
         let published = bucket.published(id).await?;
         assert!(matches!(&published, Some((PublishForm::CreateWhole, Answer::Unanswered { .. }))), "{published:?}");
-        assert_eq!(looked(&bucket, id).await?, [Looked::Reconciled(Status::Completed)]);
+        assert_eq!(looked(&bucket, id).await?, [LookResult::Reconciled(Status::Completed)]);
         assert_eq!(bucket.receipt(id).await?.conclusion.as_deref(), Some("interrupted"), "the worker's own receipt");
         assert_eq!(bucket.place.asked("PUT", &House::final_name(id)).len(), 1, "it was sent again");
     }
@@ -50,7 +50,7 @@ async fn fen_09_a_create_that_was_not_done_and_not_answered_stays_unknown_and_is
         let (bucket, id) = broken(fault).await?;
         let published = bucket.published(id).await?;
         assert!(matches!(&published, Some((PublishForm::CreateWhole, Answer::Unanswered { .. }))), "{published:?}");
-        assert_eq!(looked(&bucket, id).await?, [Looked::Open]);
+        assert_eq!(looked(&bucket, id).await?, [LookResult::Open]);
         assert_eq!(bucket.place.content(&key(id)), None);
         assert_eq!(bucket.place.asked("PUT", &House::final_name(id)).len(), 1, "it was sent again");
     }
@@ -63,7 +63,11 @@ async fn del_03_a_create_that_took_effect_and_was_answered_exists_already_is_not
     let (bucket, id) = broken(Fault::AnswerAfter(412)).await?;
     let published = bucket.published(id).await?;
     assert!(matches!(&published, Some((_, Answer::Refused { code: Some(11), .. }))), "{published:?}");
-    assert_eq!(looked(&bucket, id).await?, [Looked::Reconciled(Status::Completed)], "a refusal was taken for proof");
+    assert_eq!(
+        looked(&bucket, id).await?,
+        [LookResult::Reconciled(Status::Completed)],
+        "a refusal was taken for proof"
+    );
     assert!(bucket.place.content(&key(id)).is_some());
     Ok(())
 }

@@ -15,7 +15,7 @@ const FULL_FOR: Duration = Duration::from_millis(900);
 /// For this long afterwards, wake-ups are received one by one: most of a batch would be refused.
 const NARROW_FOR: Duration = Duration::from_secs(10);
 
-pub struct Places {
+pub struct FairShare {
     most: usize,
     state: Mutex<State>,
 }
@@ -38,7 +38,7 @@ fn groups(bundle: &Bundle, destination: &Destination) -> [Group; 3] {
     [Group::Tenant(destination.tenant), Group::Partner(bundle.partner.clone()), Group::Destination(destination.id)]
 }
 
-impl Places {
+impl FairShare {
     /// Of so many attempts at once a quarter, and at least one, is left to others.
     pub fn of(concurrency: usize) -> Self {
         let others = (concurrency / 4).max(1);
@@ -77,12 +77,12 @@ impl Places {
     }
 
     /// A claim was refused at a limit.
-    pub fn is_full(&self, destination: Uuid) {
+    pub fn mark_full(&self, destination: Uuid) {
         self.state().full_until.insert(destination, Instant::now() + FULL_FOR);
     }
 
     /// One of our sessions there has ended.
-    pub fn has_room(&self, destination: Uuid) {
+    pub fn mark_free(&self, destination: Uuid) {
         self.state().full_until.entry(destination).and_modify(|until| *until = Instant::now());
     }
 

@@ -1,5 +1,5 @@
 //! Room for attempts. Under a backlog it is handed out in batches: one statement then receives them all, and attempts that
-//! take their steps together share the database's flushes. Whose jobs may fill it is decided in `places`.
+//! take their steps together share the database's flushes. Whose jobs may fill it is decided in `fair_share`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,12 +10,12 @@ use tokio::time::{Instant, timeout_at};
 /// How long a worker that was full waits for more attempts to end, after the first.
 const GATHER_FOR: Duration = Duration::from_millis(25);
 
-pub struct Room {
+pub struct WorkerSlots {
     permits: Arc<Semaphore>,
     attempts: usize,
 }
 
-impl Room {
+impl WorkerSlots {
     pub fn for_attempts(attempts: usize) -> Self {
         let attempts = attempts.max(1);
         Self { permits: Arc::new(Semaphore::new(attempts)), attempts }
@@ -47,15 +47,15 @@ mod tests {
     #[tokio::test]
     async fn a_worker_that_was_full_gathers_places_but_does_not_wait_for_a_slow_attempt() {
         for slow in [0, 1] {
-            let room = Room::for_attempts(3);
-            let mut running = room.gather().now_or_never().unwrap();
-            let mut next = std::pin::pin!(room.gather());
+            let slots = WorkerSlots::for_attempts(3);
+            let mut running = slots.gather().now_or_never().unwrap();
+            let mut next = std::pin::pin!(slots.gather());
             assert!(next.as_mut().now_or_never().is_none());
             running.pop();
             assert!(next.as_mut().now_or_never().is_none(), "the first place alone is handed out");
             running.truncate(slow);
             assert_eq!(next.await.len(), 3 - slow);
-            assert_eq!(room.gather().now_or_never().map(|free| free.len()), Some(3 - slow), "with room, it waits");
+            assert_eq!(slots.gather().now_or_never().map(|free| free.len()), Some(3 - slow), "with room, it waits");
         }
     }
 }

@@ -15,7 +15,7 @@ use futures::stream::FuturesUnordered;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 use uuid::Uuid;
-use waybill_attempt::{Stop, StopReason};
+use waybill_attempt::{StopReason, StopSignal};
 
 /// What became of one renewal.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -30,46 +30,46 @@ pub enum Renewal {
 }
 
 /// Renews one attempt's lease in the database.
-pub type Renew = Arc<dyn Fn(Uuid, Uuid) -> BoxFuture<'static, Renewal> + Send + Sync>;
+pub type RenewalQuery = Arc<dyn Fn(Uuid, Uuid) -> BoxFuture<'static, Renewal> + Send + Sync>;
 
 /// Tries of a renewal that is asked for, before the attempt gives up.
 const TRIES: u32 = 4;
 
 /// Keeps the leases of a host's attempts.
 #[derive(Clone)]
-pub struct Keeper {
+pub struct LeaseKeeper {
     commands: mpsc::UnboundedSender<Command>,
 }
 
-/// One attempt's hold on the keeper. Dropping it without [`Held::finish`] ends the renewals too.
-pub struct Held {
+/// One attempt's hold on the keeper. Dropping it without [`LeaseHandle::finish`] ends the renewals too.
+pub struct LeaseHandle {
     attempt: Uuid,
     commands: mpsc::UnboundedSender<Command>,
 }
 
 enum Command {
-    Keep { job: Uuid, attempt: Uuid, stop: Stop },
+    Keep { job: Uuid, attempt: Uuid, stop: StopSignal },
     RenewNow { attempt: Uuid, answer: oneshot::Sender<bool> },
     Finish { attempt: Uuid, done: Option<oneshot::Sender<()>> },
 }
 
-impl Keeper {
+impl LeaseKeeper {
     /// Starts the actor. `every` should leave room for a few failures within the length of a lease.
-    pub fn start(renew: Renew, every: Duration) -> Self {
+    pub fn start(renew: RenewalQuery, every: Duration) -> Self {
         let (commands, inbox) = mpsc::unbounded_channel();
         tokio::spawn(Actor { renew, every, leases: HashMap::new(), renewals: FuturesUnordered::new() }.run(inbox));
         Self { commands }
     }
 
     /// Keeps the attempt's lease from now on.
-    pub fn keep(&self, job: Uuid, attempt: Uuid, stop: Stop) -> Held {
+    pub fn keep(&self, job: Uuid, attempt: Uuid, stop: StopSignal) -> LeaseHandle {
         // The actor ends only with its last sender, so the send cannot fail while `self` lives.
         let _ = self.commands.send(Command::Keep { job, attempt, stop });
-        Held { attempt, commands: self.commands.clone() }
+        LeaseHandle { attempt, commands: self.commands.clone() }
     }
 }
 
-impl Held {
+impl LeaseHandle {
     /// Renews now, a few times if the database does not answer. False if a takeover was committed or the tries ran out.
     pub async fn renew_now(&self) -> bool {
         let (answer, answered) = oneshot::channel();
@@ -85,14 +85,14 @@ impl Held {
     }
 }
 
-impl Drop for Held {
+impl Drop for LeaseHandle {
     fn drop(&mut self) {
         let _ = self.commands.send(Command::Finish { attempt: self.attempt, done: None });
     }
 }
 
 struct Actor {
-    renew: Renew,
+    renew: RenewalQuery,
     every: Duration,
     leases: HashMap<Uuid, Lease>,
     renewals: FuturesUnordered<BoxFuture<'static, (Uuid, Renewal)>>,
@@ -100,7 +100,7 @@ struct Actor {
 
 struct Lease {
     job: Uuid,
-    stop: Stop,
+    stop: StopSignal,
     /// When the next renewal is due; none while one is under way, and none after a loss.
     due: Option<Instant>,
     under_way: bool,
@@ -222,7 +222,7 @@ impl Actor {
     fn forget(&mut self, attempt: Uuid) {
         if let Some(lease) = self.leases.remove(&attempt) {
             lease.finishing.into_iter().flatten().for_each(|done| tell(done, ()));
-            lease.asked.into_iter().chain(lease.served).for_each(|answer| tell(answer, false));
+            lease.asked.into_iter().error_chain(lease.served).for_each(|answer| tell(answer, false));
         }
     }
 }
@@ -266,7 +266,7 @@ mod tests {
             Arc::new(Self { answers: Mutex::new(answers.into()), begun: Semaphore::new(0), may_end: Semaphore::new(0) })
         }
 
-        fn renew(self: &Arc<Self>) -> Renew {
+        fn renew(self: &Arc<Self>) -> RenewalQuery {
             let script = Arc::clone(self);
             Arc::new(move |_, _| {
                 let script = Arc::clone(&script);
@@ -300,8 +300,8 @@ mod tests {
     #[tokio::test]
     async fn lse_04_a_renewal_that_fails_stops_nothing_and_is_tried_again() {
         let script = Script::new(vec![failed(), failed(), failed()]);
-        let stop = Stop::new();
-        let held = Keeper::start(script.renew(), SOON).keep(Uuid::nil(), Uuid::nil(), stop.clone());
+        let stop = StopSignal::new();
+        let held = LeaseKeeper::start(script.renew(), SOON).keep(Uuid::nil(), Uuid::nil(), stop.clone());
         script.let_end(1000);
         for _ in 0..4 {
             script.one_begins().await;
@@ -313,8 +313,8 @@ mod tests {
     #[tokio::test]
     async fn lse_04_a_renewal_that_matches_nothing_ends_preparation_at_once() {
         let script = Script::new(vec![Renewal::Lost]);
-        let stop = Stop::new();
-        let held = Keeper::start(script.renew(), SOON).keep(Uuid::nil(), Uuid::nil(), stop.clone());
+        let stop = StopSignal::new();
+        let held = LeaseKeeper::start(script.renew(), SOON).keep(Uuid::nil(), Uuid::nil(), stop.clone());
         script.let_end(1);
         tokio::time::timeout(BOUND, stop.token().cancelled()).await.expect("preparation goes on without the job");
         assert_eq!(stop.reason(), Some(StopReason::OwnershipLost));
@@ -326,8 +326,8 @@ mod tests {
     #[tokio::test]
     async fn lse_05_an_asked_and_a_scheduled_renewal_do_not_run_at_once() {
         let script = Script::new(Vec::new());
-        let keeper = Keeper::start(script.renew(), SOON);
-        let held = keeper.keep(Uuid::nil(), Uuid::nil(), Stop::new());
+        let keeper = LeaseKeeper::start(script.renew(), SOON);
+        let held = keeper.keep(Uuid::nil(), Uuid::nil(), StopSignal::new());
         script.one_begins().await;
         let asked = async {
             let answers = futures::join!(held.renew_now(), held.renew_now());
@@ -335,7 +335,7 @@ mod tests {
         };
         let watched = async {
             // The keeper obeys in order: once it answered about this unknown attempt, it has seen both askings.
-            let other = Held { attempt: Uuid::max(), commands: keeper.commands.clone() };
+            let other = LeaseHandle { attempt: Uuid::max(), commands: keeper.commands.clone() };
             tokio::task::yield_now().await;
             assert!(!other.renew_now().await);
             assert_eq!(script.begun.available_permits(), 0, "a second renewal ran beside the first");
@@ -349,8 +349,8 @@ mod tests {
     #[tokio::test]
     async fn lse_05_a_renewal_under_way_at_the_last_write_reports_no_loss() {
         let script = Script::new(vec![Renewal::Lost]);
-        let stop = Stop::new();
-        let held = Keeper::start(script.renew(), SOON).keep(Uuid::nil(), Uuid::nil(), stop.clone());
+        let stop = StopSignal::new();
+        let held = LeaseKeeper::start(script.renew(), SOON).keep(Uuid::nil(), Uuid::nil(), stop.clone());
         script.one_begins().await;
         let ending = async { script.let_end(1) };
         futures::join!(held.finish(), ending);
@@ -361,7 +361,8 @@ mod tests {
     #[tokio::test]
     async fn a_database_that_never_answers_makes_an_asked_renewal_give_up() {
         let script = Script::new(std::iter::repeat_with(failed).take(20).collect());
-        let held = Keeper::start(script.renew(), NEVER / 3_600_000).keep(Uuid::nil(), Uuid::nil(), Stop::new());
+        let held =
+            LeaseKeeper::start(script.renew(), NEVER / 3_600_000).keep(Uuid::nil(), Uuid::nil(), StopSignal::new());
         script.let_end(1000);
         assert!(!held.renew_now().await);
     }
