@@ -1,8 +1,6 @@
-//! Up to cutoff 2: name the file, see that the name is free, check the server, authorize.
+//! The steps between the login and cutoff 2: name the file, see that the name is free, check the server, and authorize.
 //!
-//! Everything here can be undone by letting go of it: the file has no name, and at the partner nothing of it was written.
-//! A stop request, a lost lease and a shutdown end it at once. `Stopped` needs the recorded request; a lost lease
-//! writes nothing, and a shutdown hands the work back.
+//! Nothing of the job is at the partner yet, so a stop request, a takeover or a shutdown can end these steps at once.
 
 use std::sync::Arc;
 
@@ -20,59 +18,58 @@ use super::early_end::{call_failed, failed, stopped};
 use super::record::{AttemptEnd, AttemptRecord, Authorization, FinalNameLocation, ReleaseReason};
 use super::{name_check, reused_name, server_check};
 
-/// What cutoff 2 authorized.
-pub(super) struct Prepared {
+/// The file and the names that cutoff 2 authorizes.
+pub(super) struct PreparedDelivery {
     pub file: SpoolFile,
-    /// What the builder was handed.
+    /// The values that the builder received, which must be redacted from what a plugin reports.
     pub handed: Arc<Handed>,
     pub expected: FileFacts,
     /// All names that this attempt may touch.
     pub names: Arc<Names>,
-    /// Where the final name lies.
-    pub place: FinalNameLocation,
+    pub location: FinalNameLocation,
     /// How the server was shown to publish.
     pub proof: Proof,
 }
 
-/// Names, lists, checks and passes cutoff 2, or says how the attempt ends before it.
-pub(super) async fn authorized(
+/// Runs the steps up to and including cutoff 2. An error says how the attempt ends instead.
+pub(super) async fn run(
     context: &AttemptContext,
     record: &dyn AttemptRecord,
     session: &Session,
     built: Built,
-) -> Result<Prepared, AttemptEnd> {
+) -> Result<PreparedDelivery, AttemptEnd> {
     let name = context.bundle.final_name(&context.destination, &context.job, context.stop.token()).await;
     let name = name.map_err(|error| call_failed(context, "naming", error))?;
     let Built { file, handed, .. } = built;
     let expected = FileFacts { name, bytes: file.bytes(), sha256: file.sha256() };
-    let names = Arc::new(mint(context, &expected.name)?);
-    let place = place(context, session, &expected.name)?;
-    let holder = reused_name::free_after(record, &place).await?;
-    // No file is read at a server that was not shown to leave it there.
+    let names = Arc::new(mint_names(context, &expected.name)?);
+    let location = locate(context, session, &expected.name)?;
+    let holder = reused_name::previous_holder(record, &location).await?;
+    // Some servers remove a file when it is read, so the server check must come before any read.
     let early_proof = if name_check::compares_files(context) {
         Some(server_check::proof(context, record, session, &expected.name).await?)
     } else {
         None
     };
-    let seen = list(context, record, session, &expected.name, &place).await;
-    let seen = reused_name::unless_overtaken(record, &place, holder.as_ref(), seen).await?;
-    // Where the look can tell nothing, the check says why, if it is a word of the contract that is not kept.
+    let name_check = check_final_name(context, record, session, &expected.name, &location).await;
+    let name_check = reused_name::wait_if_taken_meanwhile(record, &location, holder.as_ref(), name_check).await?;
+    // The check also runs if the observation was inconclusive, because a broken term of the contract may be the reason.
     let proof = match early_proof {
         Some(proof) => proof,
         None => server_check::proof(context, record, session, &expected.name).await?,
     };
-    if seen.answer == Before::CannotTell {
-        return Err(AttemptEnd::Released(seen.release(session)));
+    if name_check.decision == Before::CannotTell {
+        return Err(AttemptEnd::Released(name_check.release_reason(session)));
     }
-    let prepared = Prepared { file, handed, expected, names, place, proof };
-    ask_the_plugin(context, session, &prepared).await?;
+    let prepared = PreparedDelivery { file, handed, expected, names, location, proof };
+    try_plugin_baseline(context, session, &prepared).await?;
     let authorized = authorize(record, &prepared).await;
-    reused_name::unless_overtaken(record, &prepared.place, holder.as_ref(), authorized).await?;
+    reused_name::wait_if_taken_meanwhile(record, &prepared.location, holder.as_ref(), authorized).await?;
     Ok(prepared)
 }
 
-/// Every name that this attempt may touch: minted by the host from the manifest's patterns.
-fn mint(context: &AttemptContext, final_name: &str) -> Result<Names, AttemptEnd> {
+/// Makes every name that this attempt may touch from the manifest's patterns.
+fn mint_names(context: &AttemptContext, final_name: &str) -> Result<Names, AttemptEnd> {
     let manifest = &context.bundle.manifest;
     let (key, attempt) = (&context.job.delivery_key, context.job.attempt.to_string());
     let names = Names::mint(&manifest.contract, Some(&manifest.names.temporary), final_name, key, &attempt)
@@ -90,45 +87,48 @@ fn mint(context: &AttemptContext, final_name: &str) -> Result<Names, AttemptEnd>
     Ok(names)
 }
 
-/// Lists the final name while a stop request can still win. The recorded baseline comes after cutoff 2.
-async fn list(
+/// Observes the final name while a stop request can still win. The recorded baseline comes after cutoff 2.
+async fn check_final_name(
     context: &AttemptContext,
     record: &dyn AttemptRecord,
     session: &Session,
     final_name: &str,
-    place: &FinalNameLocation,
+    location: &FinalNameLocation,
 ) -> Result<name_check::FinalNameCheck, AttemptEnd> {
-    let history = name_check::history(context, record, place)
-        .await
-        .map_err(|error| AttemptEnd::Nothing { why: error.to_string() })?;
-    let seen = tokio::select! {
+    let history = name_check::history(context, record, location).await?;
+    let name_check = tokio::select! {
         biased;
         () = context.stop.token().cancelled() => return Err(stopped(context, "listing")),
-        seen = name_check::check(context, record, session, final_name, &history) => seen,
+        name_check = name_check::check(context, record, session, final_name, &history) => name_check,
     };
-    match seen.answer {
-        Before::Go | Before::GoOver | Before::CannotTell => Ok(seen),
+    match name_check.decision {
+        Before::Go | Before::GoOver | Before::CannotTell => Ok(name_check),
         Before::FinalNameOccupied => {
-            if place.reused {
+            if location.reused {
                 // A person may adopt exactly this file, so its size and digest go on record.
-                let look = Evidence::Observation(Receipt { look: Some(seen.look.clone()), ..Receipt::default() });
-                record.append(&look).await.map_err(|error| AttemptEnd::Nothing { why: error.to_string() })?;
+                let look =
+                    Evidence::Observation(Receipt { look: Some(name_check.observation.clone()), ..Receipt::default() });
+                record.append(&look).await?;
             }
-            Err(failed(FailureReason::FinalNameOccupied, seen.cause()))
+            Err(failed(FailureReason::FinalNameOccupied, name_check.cause()))
         }
-        Before::OriginalDelivered => Err(failed(FailureReason::OriginalDelivered, seen.cause())),
+        Before::OriginalDelivered => Err(failed(FailureReason::OriginalDelivered, name_check.cause())),
     }
 }
 
-/// The plugin's own baseline is a report. Asking for it before cutoff 2 finds a plugin that traps there while nothing of the
-/// job has left the process.
-async fn ask_the_plugin(context: &AttemptContext, session: &Session, prepared: &Prepared) -> Result<(), AttemptEnd> {
+/// Calls the plugin's `baseline` and discards its report. If the plugin traps there, the job fails before anything is
+/// sent.
+async fn try_plugin_baseline(
+    context: &AttemptContext,
+    session: &Session,
+    prepared: &PreparedDelivery,
+) -> Result<(), AttemptEnd> {
     let reader = Reader::new(session.clone(), Arc::clone(&prepared.names), context.stop.token().clone());
     let name = &prepared.expected.name;
     let (destination, stop) = (&context.destination, context.stop.token());
     let listed = context.bundle.baseline(destination, &context.job, name, reader.clone(), &prepared.handed, stop).await;
     listed.map(drop).map_err(|error| match call_failed(context, "listing", error) {
-        // The partner did not answer it, or not now, which is no fault of the plugin's and none of the job's.
+        // The server failed the plugin's request, which is the fault of neither the plugin nor the job.
         AttemptEnd::Failed { cause, .. } if reader.was_let_down() => {
             AttemptEnd::Released(ReleaseReason::LookFailed { why: cause })
         }
@@ -136,10 +136,10 @@ async fn ask_the_plugin(context: &AttemptContext, session: &Session, prepared: &
     })
 }
 
-async fn authorize(record: &dyn AttemptRecord, prepared: &Prepared) -> Result<(), AttemptEnd> {
-    let mut answer = record.authorize(&prepared.expected, &prepared.place).await;
+async fn authorize(record: &dyn AttemptRecord, prepared: &PreparedDelivery) -> Result<(), AttemptEnd> {
+    let mut answer = record.authorize(&prepared.expected, &prepared.location).await;
     if answer == Authorization::LeaseLapsed && record.renew_now().await {
-        answer = record.authorize(&prepared.expected, &prepared.place).await;
+        answer = record.authorize(&prepared.expected, &prepared.location).await;
     }
     match answer {
         Authorization::Authorized => Ok(()),
@@ -161,7 +161,7 @@ async fn authorize(record: &dyn AttemptRecord, prepared: &Prepared) -> Result<()
             FailureReason::BuildFailed,
             format!(
                 "a replacement must go where the earlier attempts with its key went, under the same final name, but this one would write {:?} into {} at {}; if the outcome of one of them is unknown, settle it first",
-                prepared.expected.name, prepared.place.directory, prepared.place.endpoint
+                prepared.expected.name, prepared.location.directory, prepared.location.endpoint
             ),
         )),
         Authorization::LeaseLapsed => {
@@ -172,20 +172,20 @@ async fn authorize(record: &dyn AttemptRecord, prepared: &Prepared) -> Result<()
     }
 }
 
-/// Where the final name lies: its folder, as the server resolves it, and its last part.
-fn place(context: &AttemptContext, session: &Session, name: &str) -> Result<FinalNameLocation, AttemptEnd> {
-    let place = FinalNameLocation {
+/// Splits the final name into its folder, as the server resolves it, and its last part.
+fn locate(context: &AttemptContext, session: &Session, name: &str) -> Result<FinalNameLocation, AttemptEnd> {
+    let location = FinalNameLocation {
         endpoint: context.destination.name_space(),
         directory: session.server().folder(name),
         last_part: name.rsplit_once('/').map_or(name, |(_, last)| last).to_owned(),
         reused: context.bundle.manifest.contract.names_reused,
     };
-    // The bounds of `ck_final_names_size`.
-    for (what, text, most) in [("folder", &place.directory, 1024), ("server's address", &place.endpoint, 300)] {
+    // These are the limits of the constraint `ck_final_names_size`.
+    for (what, text, most) in [("folder", &location.directory, 1024), ("server's address", &location.endpoint, 300)] {
         if text.len() > most {
             let cause = format!("the {what} has {} bytes, and the limit is {most}; use a shorter one", text.len());
             return Err(failed(FailureReason::BuildFailed, cause));
         }
     }
-    Ok(place)
+    Ok(location)
 }

@@ -1,4 +1,4 @@
-//! The baseline: what is under the final name after cutoff 2 and before the first byte, recorded before anything is sent.
+//! The baseline is the observation of the final name after cutoff 2. It is recorded before anything is sent.
 
 use std::sync::Arc;
 
@@ -9,12 +9,11 @@ use waybill_rules::job::facts::{Found, Listing};
 use waybill_rules::job::on_record::KeyHistory;
 use waybill_rules::job::verdict::{Before, Conclusion, NotDeliveredProof, differences};
 
-use super::authorize::Prepared;
+use super::authorize::PreparedDelivery;
 use super::context::AttemptContext;
 use super::early_end::never_sent;
-use super::final_look::{self};
 use super::record::{AttemptEnd, AttemptRecord, DeliveryResult};
-use super::{name_check, old_answer};
+use super::{acknowledgments, name_check, old_acknowledgment};
 
 /// The recorded baseline, and what it allows.
 pub(super) struct Baseline {
@@ -22,42 +21,43 @@ pub(super) struct Baseline {
     pub acknowledgments: Option<Vec<String>>,
     pub overwrite: bool,
     pub old_answer: Option<Listing>,
-    /// All that was recorded before the receipt.
+    /// The evidence that was recorded before the receipt.
     pub evidence: Vec<Evidence>,
 }
 
-/// Lists, has it recorded with the name that the temporary file will have, and decides whether to send at all.
+/// Observes the final name, records that together with the temporary name, and decides whether to send.
 pub(super) async fn take(
     context: &AttemptContext,
     record: &dyn AttemptRecord,
     session: &Session,
-    prepared: &Prepared,
+    prepared: &PreparedDelivery,
 ) -> Result<Baseline, AttemptEnd> {
-    // Without the record of the others nothing under the final name is identified, which is the cautious side.
-    let history = name_check::history(context, record, &prepared.place).await;
+    // If the history is unreadable, no file under the final name is recognized as ours, which is the cautious choice.
+    let history = name_check::history(context, record, &prepared.location).await;
     let (history, unread) = history.map_or_else(|why| (KeyHistory::unreadable(), Some(why)), |read| (read, None));
     let seen = name_check::check(context, record, session, &prepared.expected.name, &history).await;
-    let acknowledgments = final_look::acknowledgments_there(context, session, &prepared.names).await;
-    // The plugin is asked without a way to stop it: from here on a stop request is too late.
-    let asked = CancellationToken::new();
+    let acknowledgments = acknowledgments::list_existing(context, session, &prepared.names).await;
+    let never_stopped = CancellationToken::new();
     let reader = waybill_remote::reader_after(
-        &seen.look.found,
-        Reader::new(session.clone(), Arc::clone(&prepared.names), asked.clone()),
+        &seen.observation.found,
+        Reader::new(session.clone(), Arc::clone(&prepared.names), never_stopped.clone()),
     );
     let (name, handed) = (&prepared.expected.name, &prepared.handed);
-    let reported = context.bundle.baseline(&context.destination, &context.job, name, reader, handed, &asked).await.ok();
-    for difference in reported.iter().flat_map(|reported| differences::of_listing(&seen.look, reported)) {
+    let reported =
+        context.bundle.baseline(&context.destination, &context.job, name, reader, handed, &never_stopped).await.ok();
+    for difference in reported.iter().flat_map(|reported| differences::of_listing(&seen.observation, reported)) {
         tracing::warn!(job = %context.job.id, attempt = %context.job.attempt, difference, "the plugin's baseline differs from the host's");
     }
     let evidence = Evidence::Baseline {
-        look: seen.look.clone(),
+        look: seen.observation.clone(),
         temporary: prepared.names.temporary.clone(),
         acknowledgments: acknowledgments.clone(),
         reported,
         contract: Some(Box::new(context.bundle.manifest.contract.clone())),
     };
     let there = acknowledgments.as_deref().unwrap_or_default();
-    let old_answer = old_answer::look(session, &context.bundle.manifest.contract, &prepared.names, there).await;
+    let old_answer =
+        old_acknowledgment::observe(session, &context.bundle.manifest.contract, &prepared.names, there).await;
     let mut recorded = record.append(&evidence).await;
     if recorded.is_ok() && old_answer.is_some() {
         recorded = record
@@ -70,14 +70,14 @@ pub(super) async fn take(
             NotDeliveredProof::NeverSent,
         ))));
     }
-    match seen.answer {
+    match seen.decision {
         Before::Go | Before::GoOver => {
             if let Some(name) = existing_auxiliary_file(session, &prepared.names).await {
                 return Err(never_sent(record, auxiliary_name_taken(name)).await);
             }
             Ok(Baseline {
-                overwrite: seen.answer == Before::GoOver,
-                look: seen.look,
+                overwrite: seen.decision == Before::GoOver,
+                look: seen.observation,
                 acknowledgments,
                 old_answer,
                 evidence: vec![evidence],
@@ -93,11 +93,12 @@ pub(super) async fn take(
     }
 }
 
-/// A file that lies where the contract has one follow the data. Ours could then not be written, and the partner could take that
-/// one for it: an old checksum, or a trigger that starts too early. What comes before the data the plugin compares instead.
+/// Finds an existing file under the name of an auxiliary file that follows the data. Ours could not be written then,
+/// and the partner could take the old checksum or trigger for the new one. The plugin itself compares the auxiliary
+/// files that come before the data.
 async fn existing_auxiliary_file<'a>(session: &Session, names: &'a Names) -> Option<&'a str> {
     for follows in names.auxiliary.iter().filter(|auxiliary| !auxiliary.before_publish) {
-        // What cannot be told is told by the put, which replaces nothing.
+        // An inconclusive stat is harmless, because the later write never replaces a file.
         if matches!(session.stat(&follows.name).await, Ok(Found::Present(_))) {
             return Some(&follows.name);
         }
@@ -105,7 +106,6 @@ async fn existing_auxiliary_file<'a>(session: &Session, names: &'a Names) -> Opt
     None
 }
 
-/// The same in words.
 fn auxiliary_name_taken(name: &str) -> String {
     format!(
         "{name:?} is already there, where this delivery writes its own after the data; have it removed, then replace this job"

@@ -8,7 +8,7 @@ use super::context::AttemptContext;
 use super::early_end::{call_failed, stopped};
 use super::record::{AttemptEnd, AttemptRecord, ReleaseReason};
 
-/// Returns the context with the job's inputs in it, and a file that may leave.
+/// Builds the file and checks that it may be sent. The returned context includes the job's inputs.
 pub(super) async fn prepare(
     context: &AttemptContext,
     record: &dyn AttemptRecord,
@@ -28,7 +28,7 @@ pub(super) async fn prepare(
     Ok((context, built))
 }
 
-/// Returns the file as it is sent, and the bytes of its content.
+/// Returns the file as it will be sent, and the size of its content in bytes.
 async fn build(context: &AttemptContext) -> Result<(Built, u64), AttemptEnd> {
     let limit_bytes = context.bundle.manifest.limits.output_bytes();
     let draft = context.resources.spool.create(limit_bytes).map_err(|error| {

@@ -1,34 +1,34 @@
-//! Our temporary file at the partner, after an attempt that has proven that it published nothing.
+//! Removes the temporary file of an attempt that is proven not to have published.
 //!
-//! It is removed once the end of the attempt is on record, and not before: the file may be part of the proof, which a crash
-//! between removal and record would take away.
+//! The removal comes after the attempt's last write. The file may be part of the proof, and a crash between its removal
+//! and that write would lose the proof.
 
 use waybill_remote::Session;
 use waybill_rules::job::evidence::{Answer, Evidence};
 
+use super::connect::reconnect;
 use super::context::AttemptContext;
-use super::final_look::reconnect;
 use super::later_look::remove_temporary;
 use super::record::{AttemptRecord, LastWrite};
 
-/// A temporary file that the attempt may have left, with the contract's leave to remove it.
-pub(super) struct Leftover {
+/// A temporary file that the attempt may have left, and that the contract allows the host to remove.
+pub(super) struct LeftoverTemporary {
     pub temporary: String,
     /// No request to publish it was sent, and none will be.
     pub never_sent: bool,
 }
 
-impl Leftover {
-    /// Removes it, through a fresh session where the line was lost, and has the answer recorded.
+impl LeftoverTemporary {
+    /// Removes the file and records the server's reply. It opens a new session if `session` is broken.
     pub async fn remove(
         self,
         context: &AttemptContext,
         record: &dyn AttemptRecord,
         session: &Session,
-        terminal: &LastWrite,
+        last_write: &LastWrite,
     ) {
-        // Without the record of its end, the next look has to find things as they are.
-        if !self.never_sent && !matches!(terminal, LastWrite::Written(_)) {
+        // If the outcome is not recorded, the next look must find the file as it is.
+        if !self.never_sent && !matches!(last_write, LastWrite::Written(_)) {
             tracing::info!(job = %context.job.id, attempt = %context.job.attempt, temporary = self.temporary, "the temporary file stays at the partner until a later check has settled the outcome");
             return;
         }

@@ -1,4 +1,4 @@
-//! The verdict over what the attempt sent and saw, recorded with its receipt.
+//! Reaches the verdict from what the attempt sent and observed, and records the receipt.
 
 use std::time::Duration;
 
@@ -10,19 +10,19 @@ use waybill_rules::job::read_back;
 use waybill_rules::job::verdict::compare::{self, OnRecord};
 use waybill_rules::job::verdict::{Conclusion, WhyUnknown, conclude_own};
 
-use super::authorize::Prepared;
+use super::authorize::PreparedDelivery;
 use super::baseline::Baseline;
-use super::cleanup::Leftover;
+use super::cleanup::LeftoverTemporary;
 use super::context::AttemptContext;
-use super::final_look::{self, Looks};
+use super::final_observation::FinalObservation;
 use super::record::{AttemptEnd, AttemptRecord, DeliveryResult};
 
-/// Monotonic times of this process, each taken on its cautious side.
+/// Durations by this process's monotonic clock. Each errs on the side that proves less.
 pub(super) struct ElapsedTimes {
-    /// From before the first byte until after the last look: a file may have come and gone within it.
+    /// From before the first byte until after the last observation. A file may have come and gone within this time.
     pub since_began: Duration,
-    /// From the publish's answer until before the first look: no look was later than this, at the least.
-    pub since_answer: Duration,
+    /// From the reply to the publish until the first observation began.
+    pub since_reply: Duration,
 }
 
 #[expect(clippy::too_many_arguments, reason = "the end of an attempt brings together everything that it knows")]
@@ -31,16 +31,16 @@ pub(super) async fn conclude(
     record: &dyn AttemptRecord,
     writer: &Writer,
     baseline: &Baseline,
-    prepared: &Prepared,
+    prepared: &PreparedDelivery,
     sending: Sending,
     mut receipt: Receipt,
-    looks: Looks,
-    waited: ElapsedTimes,
-) -> (AttemptEnd, Option<Leftover>) {
-    let same_session = looks.same_session;
-    let set_aside = final_look::add_to(&mut receipt, looks);
+    observation: FinalObservation,
+    elapsed: ElapsedTimes,
+) -> (AttemptEnd, Option<LeftoverTemporary>) {
+    let same_session = observation.same_session;
+    let uncounted = observation.add_to(&mut receipt);
     if sending.publish.is_some() {
-        set_aside.count_reported_refusal(&prepared.names, &mut receipt);
+        uncounted.count_reported_refusal(&prepared.names, &mut receipt);
     }
     if receipt.look.as_ref().is_some_and(read_back::vanished_on_read) {
         record.attention(&read_back::attention(&prepared.expected.name)).await;
@@ -58,19 +58,20 @@ pub(super) async fn conclude(
             evidence: &evidence,
             others: &history.others,
             attempts_past_the_fence: history.past_fence,
-            looked_after: waited.since_began,
-            looked_since_answer: waited.since_answer,
+            looked_after: elapsed.since_began,
+            looked_since_answer: elapsed.since_reply,
         });
         conclude_own(&facts, receipt.call.is_some())
     };
-    // What is Completed beside the worst of other attempts is so beside any, and then their record is not read.
+    // An unreadable history is the worst case. If the delivery is Completed even then, the real history need not be
+    // read.
     let mut conclusion = verdict(KeyHistory::unreadable());
     if !(matches!(conclusion, Conclusion::Completed(_)) && receipt.acknowledgments.is_empty()) {
-        conclusion = verdict(record.history(&prepared.place).await.unwrap_or_else(|_| KeyHistory::unreadable()));
+        conclusion = verdict(record.history(&prepared.location).await.unwrap_or_else(|_| KeyHistory::unreadable()));
     }
     let gone = receipt.temporary.as_ref().filter(|look| look.found == Found::Absent && !contract.is_hidden());
     match (upload_result(writer), gone) {
-        // The server took all of it, and we neither published nor removed it.
+        // The upload succeeded and the host neither published nor removed the file, so the partner must have taken it.
         (Some(Ok(())), Some(gone)) if sending.publish.is_none() && same_session && owns_job(context, record).await => {
             conclusion = Conclusion::Unknown(WhyUnknown::TemporaryTaken);
             let advice =
@@ -79,13 +80,14 @@ pub(super) async fn conclude(
                 .attention(&format!("the temporary file {:?} vanished before it was published; {advice}", gone.at))
                 .await;
         }
-        // A full disk, say. The next job would fail in the same way.
+        // The server refused the upload, perhaps because its disk is full. The next job would fail in the same way.
         (Some(Err(RemoteError::Refused { .. })), _) => record.pause().await,
         _ => {}
     }
+    // A refusal that is due to a missing temporary file concerns this attempt alone, not the destination.
     if let Some((form, Answer::Refused { code, text })) = publish
-// A missing temporary file is a matter of this attempt alone.
-&& gone.is_none() && (RemoteError::Refused { code: *code, text: String::new() }).needs_attention()
+        && gone.is_none()
+        && (RemoteError::Refused { code: *code, text: String::new() }).needs_attention()
     {
         let (who, hint) = if form.has_temporary() {
             ("server", "; if it holds new files to scan them, set `wait_before_publish_seconds`")
@@ -95,14 +97,14 @@ pub(super) async fn conclude(
         record.attention(&format!("the {who} refused to create {:?}: {text}{hint}", prepared.expected.name)).await;
     }
     let seen_absent = receipt.temporary.as_ref().is_none_or(|look| look.found == Found::Absent);
-    let cleared = contract.may_remove_temporaries
+    let should_remove = contract.may_remove_temporaries
         && (matches!(conclusion, Conclusion::NotDelivered(_))
             || (sending.publish.is_none() && context.job.replacement.is_some()))
         && !seen_absent;
     let leftover = writer
         .leftover()
-        .filter(|_| cleared)
-        .map(|temporary| Leftover { temporary, never_sent: sending.publish.is_none() });
+        .filter(|_| should_remove)
+        .map(|temporary| LeftoverTemporary { temporary, never_sent: sending.publish.is_none() });
     receipt.conclusion = Some(conclusion.code().to_owned());
     for why in receipt.unread.iter().chain(&receipt.not_understood) {
         tracing::warn!(job = %context.job.id, attempt = %context.job.attempt, why, "the partner's answers could not be read");
@@ -116,16 +118,16 @@ pub(super) async fn conclude(
     let (receipt, completed) = (Evidence::Receipt(receipt), matches!(conclusion, Conclusion::Completed(_)));
     let recorded = if completed { record.append_before_end(&receipt) } else { record.append(&receipt) };
     if let Err(error) = recorded.await {
-        // The conclusion stands on evidence. Where that cannot be kept, recovery looks for itself.
+        // Completed needs recorded evidence. Without it the job is left to recovery, which makes its own look.
         tracing::error!(job = %context.job.id, attempt = %context.job.attempt, %error, "the receipt could not be recorded");
         if completed {
-            return (AttemptEnd::Nothing { why: error.to_string() }, None);
+            return (error.into(), None);
         }
     }
     (AttemptEnd::Delivered(DeliveryResult::Concluded(conclusion)), leftover)
 }
 
-/// False after a takeover, which may have removed the temporary file.
+/// Returns false after a takeover, since the new owner may have removed the temporary file.
 async fn owns_job(context: &AttemptContext, record: &dyn AttemptRecord) -> bool {
     record.renew_now().await || !context.stop.lost().is_cancelled()
 }

@@ -1,4 +1,6 @@
-//! Takes a session with the partner's server for the attempt, and gives it back.
+//! Takes a session with the partner's server for the attempt, and gives it back afterwards.
+
+use std::time::Duration;
 
 use waybill_remote::Session;
 
@@ -6,7 +8,10 @@ use super::context::AttemptContext;
 use super::early_end::stopped;
 use super::record::{AttemptEnd, ReleaseReason};
 
-/// A session with the partner's server. Nothing is written there.
+/// How long it may take to replace a broken session.
+const RECONNECT_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// Takes a kept session or logs in. A stop signal ends the wait.
 pub(super) async fn connect(context: &AttemptContext) -> Result<Session, AttemptEnd> {
     let account = waybill_plugin::account(&context.destination);
     tokio::select! {
@@ -15,6 +20,16 @@ pub(super) async fn connect(context: &AttemptContext) -> Result<Session, Attempt
         session = waybill_remote::checkout(&context.resources.sessions, context.destination.id, &account) => {
             session.map_err(|error| AttemptEnd::Released(ReleaseReason::Partner(error)))
         }
+    }
+}
+
+/// Opens another session in place of a broken one. A stop signal does not end the wait.
+pub(super) async fn reconnect(context: &AttemptContext) -> Result<Session, String> {
+    let account = waybill_plugin::account(&context.destination);
+    let connect = waybill_remote::checkout(&context.resources.sessions, context.destination.id, &account);
+    match tokio::time::timeout(RECONNECT_TIMEOUT, connect).await {
+        Ok(session) => session.map_err(|error| error.to_string()),
+        Err(_) => Err(format!("no session to look with within {} s", RECONNECT_TIMEOUT.as_secs())),
     }
 }
 

@@ -9,14 +9,14 @@ use waybill_spool::Spool;
 
 use super::stop::StopSignal;
 
-/// What all attempts of a host share: where files are built, and the sessions that are kept open.
+/// What all attempts of a host share: the spool, and the sessions that are kept open.
 #[derive(Clone)]
 pub struct SharedResources {
     pub spool: Spool,
     pub sessions: Sessions,
 }
 
-/// What one attempt works with, from its claim on. It keeps the components and the contract that it started with.
+/// What one attempt works with. It keeps the plugins and the contract of its claim, even if the bundle changes.
 #[derive(Clone)]
 pub struct AttemptContext {
     pub job: ClaimedJob,

@@ -1,7 +1,8 @@
-//! From cutoff 2 to the conclusion: baseline, form, send and publish by the plugin, look, conclude.
+//! The steps after cutoff 2: record the baseline, choose the form of publish, let the plugin upload and publish,
+//! observe the result, and conclude.
 //!
-//! Stop requests and lost leases no longer end anything here: an upload cannot be stopped safely, and the publish fence
-//! refuses an attempt that lost its job. Whatever happens, the journal says what was sent and the verdict what it means.
+//! A stop request no longer ends the attempt. An attempt that has lost its job is refused by the publish fence.
+//! Whatever happens, the journal records what was sent, and the verdict says what that means.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,30 +16,32 @@ use waybill_rules::job::evidence::{Answer, Evidence, Receipt};
 use waybill_rules::job::facts::Found;
 use waybill_rules::job::read_back::is_left_unread;
 
-use super::authorize::Prepared;
-use super::cleanup::Leftover;
+use super::authorize::PreparedDelivery;
+use super::cleanup::LeftoverTemporary;
 use super::conclude::{ElapsedTimes, conclude};
 use super::context::AttemptContext;
 use super::early_end::never_sent;
-use super::final_look::{self, ReadBack};
+use super::final_observation::{self, ReadBack};
 use super::journal::AttemptJournal;
 use super::record::{AttemptEnd, AttemptRecord};
 use super::{baseline, earlier_attempts};
 
-/// How long a remote operation that a dropped call left behind may still take before it counts as unanswered.
-const PATIENCE: Duration = Duration::from_secs(60);
+/// How long to wait for a request that is still under way when the plugin's call has ended. After that it counts as
+/// unanswered.
+const PENDING_REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 /// The longest `settle` of a contract that an attempt waits for.
 pub const LONGEST_SETTLE: Duration = Duration::from_secs(30);
 
-/// Delivers what cutoff 2 authorized, and concludes. With the end comes what is left to clear up after it.
+/// Delivers the authorized file and concludes. It also returns a temporary file that should be removed after the last
+/// write.
 pub(super) async fn deliver(
     context: &AttemptContext,
     record: &Arc<dyn AttemptRecord>,
     session: &Session,
-    prepared: &Prepared,
-) -> (AttemptEnd, Option<Leftover>) {
-    // Before the baseline, which lists anew what this leaves.
-    match earlier_attempts::close(context, record.as_ref(), session, &prepared.place).await {
+    prepared: &PreparedDelivery,
+) -> (AttemptEnd, Option<LeftoverTemporary>) {
+    // This comes first, so that the baseline shows the server as it is after any removal.
+    match earlier_attempts::close(context, record.as_ref(), session, &prepared.location).await {
         // Wait the full settle time: an earlier listing may be stale.
         Ok(true) => tokio::time::sleep(context.bundle.manifest.contract.settle.unwrap_or_default()).await,
         Ok(false) => {}
@@ -55,7 +58,8 @@ pub(super) async fn deliver(
         &context.bundle.manifest.contract,
         overwrite,
     ) else {
-        // An overwrite that a replacement's own record agrees on is not the contract's, so no check was held against it.
+        // An overwrite can be agreed for one replacement outside the contract, so the server check may not have caught
+        // this.
         let why = if overwrite {
             "the server has no way to replace a file in one step, so the agreed overwrite is not possible"
         } else {
@@ -88,7 +92,7 @@ pub(super) async fn deliver(
         fence: Arc::clone(record) as Arc<dyn Fence>,
         journal: Arc::clone(&journal) as Arc<dyn Journal>,
     };
-    // With a temporary file the fence follows the upload, and keeps `not_after` itself.
+    // With a temporary file the fence comes after the upload, and enforces `not_after` itself.
     let not_after = if form.has_temporary() { None } else { record.not_after().await };
     let writer =
         remote::timed_writer(parts, WriterTimes { wait: contract.wait_before_publish.unwrap_or_default(), not_after });
@@ -105,9 +109,9 @@ pub(super) async fn deliver(
             &prepared.handed,
         )
         .await;
-    // A call that was dropped leaves its remote operation running: the journal is read when that has ended.
-    let sending = writer.outcome(PATIENCE).await;
-    let answered = Instant::now();
+    // A call that timed out may have left a request running, so wait for it before reading the journal.
+    let sending = writer.outcome(PENDING_REQUEST_TIMEOUT).await;
+    let replied_at = Instant::now();
     baseline.evidence.extend(journal.seen().await);
     let mut receipt = receipt(&sending);
     match called {
@@ -115,11 +119,11 @@ pub(super) async fn deliver(
         Err(error) => receipt.call = Some(error.to_string()),
     }
     if sending.publish.is_some() {
-        settle(context).await;
+        wait_for_settle_time(context).await;
     }
-    let since_answer = answered.elapsed();
+    let since_reply = replied_at.elapsed();
     let read_back = read_back(context, &sending, &baseline.evidence, &reader);
-    let looks = final_look::at_the_end(
+    let observation = final_observation::observe(
         context,
         session,
         &names,
@@ -129,14 +133,14 @@ pub(super) async fn deliver(
         read_back,
     )
     .await;
-    let waited = ElapsedTimes { since_began: began.elapsed(), since_answer };
-    conclude(context, record.as_ref(), &writer, &baseline, prepared, sending, receipt, looks, waited).await
+    let elapsed = ElapsedTimes { since_began: began.elapsed(), since_reply };
+    conclude(context, record.as_ref(), &writer, &baseline, prepared, sending, receipt, observation, elapsed).await
 }
 
 fn read_back(context: &AttemptContext, sending: &Sending, evidence: &[Evidence], reader: &Reader) -> ReadBack {
     let manifest = &context.bundle.manifest;
     let acknowledged = sending.publish.as_ref().filter(|(_, answer)| *answer == Answer::Acknowledged);
-    // Test cases and recorded sessions expect the read, and it costs no partner a file there.
+    // A rehearsal always reads back: its test cases expect the read, and no partner can lose a file to it.
     let is_unread = is_left_unread(&manifest.contract, acknowledged.map(|(form, _)| *form), evidence)
         && !waybill_plugin::is_rehearsed(&context.destination);
     let up_to = if is_unread { 0 } else { manifest.limits.read_back_bytes() };
@@ -152,9 +156,9 @@ fn receipt(sending: &Sending) -> Receipt {
     }
 }
 
-/// A look that comes earlier than the contract's `settle` proves neither absence nor sameness. An attempt waits for a
-/// short one; for a long one the outcome stays open until a later look.
-async fn settle(context: &AttemptContext) {
+/// Waits for the contract's `settle` time, because an earlier observation proves neither that a file is absent nor that
+/// it is unchanged. If that time is long, the attempt does not wait and leaves the outcome to a later look.
+async fn wait_for_settle_time(context: &AttemptContext) {
     if let Some(settle) = context.bundle.manifest.contract.settle.filter(|settle| *settle <= LONGEST_SETTLE) {
         tokio::time::sleep(settle).await;
     }

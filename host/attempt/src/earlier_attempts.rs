@@ -1,10 +1,9 @@
-//! What a replacement does about earlier attempts of its key that may still bring their file: it closes them, or it sends
-//! nothing.
+//! Before a replacement sends anything, it closes the earlier attempts of its key that may still deliver their file.
 //!
-//! It acts before its own baseline, so that the baseline lists anew what the fencing left. An attempt is closed by removing
-//! its temporary file, by the reconciler's rules and under the same lease: only where the contract gives leave, never
-//! while a file shows under the final name, and with "removal intended" on record first. What cannot be closed so demands
-//! the words of the replacement's creator; without them nothing is sent.
+//! An attempt is closed by removing its temporary file, by the reconciler's rules and under the reconciliation lease:
+//! only if the contract allows it, never after its publish may have taken effect, and with the planned removal recorded
+//! first. If an attempt cannot be closed, nothing is sent, unless the replacement's creator has stated that it can no
+//! longer upload.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,37 +16,39 @@ use waybill_rules::job::on_record::{AttemptOnRecord, KeyHistory, Recorded};
 use waybill_rules::job::verdict::{Leave, worth_removing};
 
 use super::context::AttemptContext;
-use super::later_look::{OtherAttempts, facts_after_look, observe_attempt, recorded_names, remove_unless_published};
+use super::later_look::{
+    OtherAttempts, expected_of_others, facts_after_look, observe_attempt, recorded_names, remove_unless_published,
+};
 use super::record::{AttemptRecord, EarlierAttempt, FinalNameLocation, RecordError};
 
-/// How long a reconciler that looks at the same attempt is waited for.
-const LEASE_WITHIN: Duration = Duration::from_secs(20);
-const ASK_AGAIN_AFTER: Duration = Duration::from_millis(500);
+/// How long to wait for a reconciliation lease that a reconciler holds.
+const LEASE_TIMEOUT: Duration = Duration::from_secs(20);
+const LEASE_POLL: Duration = Duration::from_millis(500);
 
-/// True if a temporary file was asked away. An error says why nothing may be sent.
+/// Returns true if it tried to remove a temporary file. An error says why nothing may be sent.
 pub(super) async fn close(
     context: &AttemptContext,
     record: &dyn AttemptRecord,
     session: &Session,
-    place: &FinalNameLocation,
+    location: &FinalNameLocation,
 ) -> Result<bool, String> {
     if context.job.replacement.is_none() {
         return Ok(false);
     }
     let began = Instant::now();
     let open = record.earlier_arrivals(true).await.map_err(|error| unreadable(&error))?;
-    let history = record.history(place).await.unwrap_or_else(|_| KeyHistory::unreadable());
+    let history = record.history(location).await.unwrap_or_else(|_| KeyHistory::unreadable());
     let mut removed = false;
     for attempt in open.iter().filter(|earlier| earlier.status.is_terminal()) {
         removed |=
-            fence(context, record, session, attempt, &history, began).await.map_err(|error| unreadable(&error))?;
+            close_one(context, record, session, attempt, &history, began).await.map_err(|error| unreadable(&error))?;
     }
     let open = record.open_earlier_attempts().await.map_err(|error| unreadable(&error))?;
     if open.is_empty() { Ok(removed) } else { Err(still_open(&open)) }
 }
 
-/// Removes the temporary file of one attempt, if the rules allow it.
-async fn fence(
+/// Removes the temporary file of one attempt if the rules allow it. Returns true if it tried.
+async fn close_one(
     context: &AttemptContext,
     record: &dyn AttemptRecord,
     session: &Session,
@@ -65,45 +66,41 @@ async fn fence(
     let overwrites = earlier.publish_intended.is_some_and(waybill_rules::job::evidence::PublishForm::overwrites);
     let read_back = if overwrites { manifest.limits.read_back_bytes() } else { 0 };
     observe_attempt(session, &names, earlier, &recorded, read_back, &mut observation).await;
-    // The history is this replacement's; the earlier attempt is one of its others.
-    let mut expected_of_others = history.others.clone();
-    if let Some(own) = expected_of_others.iter().position(|other| other.as_ref() == Some(expected)) {
-        expected_of_others.swap_remove(own);
-    }
-    let others = OtherAttempts { expected: &expected_of_others, past_the_fence: history.past_fence };
+    let others = OtherAttempts { expected: &expected_of_others(history, expected), past_the_fence: history.past_fence };
     let Some(facts) = facts_after_look(earlier, &recorded, &observation, others, began.elapsed()) else {
         return Ok(false);
     };
-    let leave = Leave {
+    let permission = Leave {
         may_remove_temporaries: recorded.contract.may_remove_temporaries,
         one_name_space: recorded.contract.one_name_space,
     };
-    if !worth_removing(&facts, leave) {
+    if !worth_removing(&facts, permission) {
         return Ok(false);
     }
-    let Some(look) = intended(record, earlier, temporary).await? else { return Ok(false) };
+    let Some(lease) = record_planned_removal(record, earlier, temporary).await? else { return Ok(false) };
     let answer = remove_unless_published(session, &expected.name, temporary, facts.publish_overwrites()).await;
     tracing::info!(
         job = %context.job.id, attempt = %context.job.attempt, earlier_job = %earlier.job.id, earlier_attempt = %earlier.job.attempt, temporary,
         ?answer, "removal of an earlier attempt's temporary file"
     );
-    record.removal_answered(earlier, look, temporary, &answer).await?;
+    record.removal_answered(earlier, lease, temporary, &answer).await?;
     Ok(true)
 }
 
-/// Has the intention recorded, under the attempt's look. A reconciler that holds the look is soon done with it.
-async fn intended(
+/// Records the planned removal under the reconciliation lease, and returns the lease's token. It retries for a while,
+/// because a reconciler holds the lease only briefly.
+async fn record_planned_removal(
     record: &dyn AttemptRecord,
     earlier: &AttemptOnRecord,
     temporary: &str,
 ) -> Result<Option<Uuid>, RecordError> {
     let began = Instant::now();
     loop {
-        let look = record.intend_removal(earlier, temporary).await?;
-        if look.is_some() || began.elapsed() >= LEASE_WITHIN {
-            return Ok(look);
+        let lease = record.intend_removal(earlier, temporary).await?;
+        if lease.is_some() || began.elapsed() >= LEASE_TIMEOUT {
+            return Ok(lease);
         }
-        tokio::time::sleep(ASK_AGAIN_AFTER).await;
+        tokio::time::sleep(LEASE_POLL).await;
     }
 }
 

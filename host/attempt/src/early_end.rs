@@ -1,4 +1,4 @@
-//! The ends of an attempt that sends nothing, which several steps share.
+//! The ways in which an attempt ends without sending anything. Several steps share them.
 
 use waybill_plugin::CallError;
 use waybill_rules::job::evidence::{Evidence, Receipt};
@@ -9,8 +9,8 @@ use super::context::AttemptContext;
 use super::record::{AttemptEnd, AttemptRecord, DeliveryResult, ReleaseReason};
 use super::stop::StopReason;
 
-/// A call before cutoff 2 that brought no result. What the plugin or its input did wrong fails the same way again; what the
-/// host could not do is no failure of the job.
+/// Ends the attempt after a plugin call failed before cutoff 2. A fault of the plugin or its input would happen again,
+/// so it fails the job. A fault of the host returns the job to the queue.
 pub(super) fn call_failed(context: &AttemptContext, during: &'static str, error: CallError) -> AttemptEnd {
     match error {
         CallError::Stopped => stopped(context, during),
@@ -35,7 +35,7 @@ pub(super) fn failed(reason: FailureReason, cause: String) -> AttemptEnd {
     AttemptEnd::Failed { reason, cause }
 }
 
-/// Nothing was sent, and nothing will be.
+/// Ends an authorized attempt that has sent nothing, and records why.
 pub(super) async fn never_sent(record: &dyn AttemptRecord, why: String) -> AttemptEnd {
     let conclusion = Conclusion::NotDelivered(NotDeliveredProof::NeverSent);
     let receipt =

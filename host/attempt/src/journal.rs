@@ -1,4 +1,4 @@
-//! Records at once what the attempt sees on its way, and keeps it for the verdict.
+//! Records observations as soon as they are made during the delivery, and keeps them for the verdict.
 
 use std::sync::Arc;
 
@@ -12,15 +12,16 @@ use super::record::AttemptRecord;
 
 pub(super) struct AttemptJournal {
     record: Arc<dyn AttemptRecord>,
-    /// Otherwise the final look sees the file too, and a commit is saved.
-    file_may_go: bool,
+    /// The partner may take the file away before the final observation. If not, recording an earlier one wastes a
+    /// commit.
+    file_may_vanish: bool,
     seen: Mutex<Vec<Evidence>>,
 }
 
 impl AttemptJournal {
     pub fn new(record: Arc<dyn AttemptRecord>, contract: &Contract) -> Self {
-        let file_may_go = contract.collects || contract.auxiliary.iter().any(|file| file.trigger);
-        Self { record, file_may_go, seen: Mutex::default() }
+        let file_may_vanish = contract.collects || contract.auxiliary.iter().any(|file| file.trigger);
+        Self { record, file_may_vanish, seen: Mutex::default() }
     }
 
     pub async fn seen(&self) -> Vec<Evidence> {
@@ -36,7 +37,7 @@ impl Journal for AttemptJournal {
     fn saw(&self, seen: Receipt) -> BoxFuture<'_, ()> {
         Box::pin(async move {
             self.record.saw(seen.clone()).await;
-            if !self.file_may_go {
+            if !self.file_may_vanish {
                 return;
             }
             let evidence = Evidence::Observation(seen);

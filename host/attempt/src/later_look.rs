@@ -1,7 +1,7 @@
-//! A look at an earlier attempt by somebody else than its worker: the host's own looks, the facts that follow from them
-//! and from the record, and the one request by which a silent attempt's temporary file is asked away.
+//! The parts of a look: observing an attempt that has ended, deriving facts from that and from its record, and removing
+//! its temporary file.
 //!
-//! For recovery, for the reconciler, and for a replacement that closes what came before it.
+//! Recovery, the reconciler and a replacement that closes earlier attempts all use them.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,46 +10,60 @@ use waybill_plugin::{CallError, Reported};
 use waybill_remote::{self as remote, Names, RemoteError, Session};
 use waybill_rules::job::evidence::{Answer, Evidence, Receipt};
 use waybill_rules::job::facts::{FileFacts, Found};
-use waybill_rules::job::on_record::{AttemptOnRecord, Recorded};
+use waybill_rules::job::on_record::{AttemptOnRecord, KeyHistory, Recorded};
 use waybill_rules::job::verdict::compare::{self, OnRecord};
 use waybill_rules::job::verdict::{Facts, Publish, differences};
 
-use super::final_look::{AnswerQuery, PartnerAnswers, UncountedAcknowledgments, answered};
-use super::old_answer;
+use super::acknowledgments::{self, AcknowledgmentFindings, AcknowledgmentQuery, UncountedAcknowledgments};
+use super::old_acknowledgment;
 
-/// What is recorded of the other attempts of a key, as far as evidence is weighed by it.
+/// What the verdict needs to know about the other attempts of a delivery key.
 #[derive(Debug, Clone, Copy)]
 pub struct OtherAttempts<'a> {
-    /// What each other authorized attempt was to deliver; `None` where it is not known.
+    /// The file that each other authorized attempt was to deliver, if it is known.
     pub expected: &'a [Option<FileFacts>],
-    /// Attempts of the key that passed the publish fence, the one that is looked at included.
+    /// How many attempts of the key passed the publish fence, including the one that is looked at.
     pub past_the_fence: u32,
 }
 
-/// The names to look at: those of the attempt, not those that the manifest of now would mint.
+/// Returns the files of the attempts in `history`, except for the one attempt that was to deliver `own`.
+pub(super) fn expected_of_others(history: &KeyHistory, own: &FileFacts) -> Vec<Option<FileFacts>> {
+    let mut others = history.others.clone();
+    if let Some(index) = others.iter().position(|other| other.as_ref() == Some(own)) {
+        others.swap_remove(index);
+    }
+    others
+}
+
+/// Returns the names that the attempt used. The current manifest might give different ones.
 pub fn recorded_names(attempt: &AttemptOnRecord, recorded: &Recorded, expected: &FileFacts) -> Names {
     let (key, id) = (&attempt.job.delivery_key, attempt.job.attempt.to_string());
     let agreed = [&recorded.then, &recorded.now];
     Names::on_record(&recorded.contract, agreed, recorded.temporary.clone(), &expected.name, key, &id)
 }
 
-/// What the partner's answers say of an attempt on record.
-pub async fn answers_to(
+/// Reads the partner's acknowledgments of a recorded attempt.
+pub async fn acknowledgments_of(
     session: &Session,
     names: &Arc<Names>,
     attempt: &AttemptOnRecord,
     recorded: &Recorded,
-) -> PartnerAnswers {
+) -> AcknowledgmentFindings {
     let looks = attempt.evidence.iter().filter_map(Evidence::look);
     let ours: Vec<_> = looks.clone().flat_map(|look| look.auxiliary.clone()).collect();
     let Recorded { then, now, acknowledgments, .. } = recorded;
     let old = looks.clone().find_map(|look| look.old_answer.as_ref());
-    let there = old_answer::still_old(session, acknowledgments.as_deref(), old).await;
-    answered(session, names, AnswerQuery { then, now, there_before: there.as_deref(), ours: &ours }).await
+    let there = old_acknowledgment::still_old(session, acknowledgments.as_deref(), old).await;
+    acknowledgments::read(
+        session,
+        names,
+        AcknowledgmentQuery { then, now, there_before: there.as_deref(), ours: &ours },
+    )
+    .await
 }
 
-/// Looks at final name, temporary name and acknowledgments, one after the other: what was looked at stands in `observation`,
-/// should the rest take too long.
+/// Observes the final name, the temporary name, unconfirmed triggers and the acknowledgments. Each result is written to
+/// `observation` at once, so a caller that times out keeps the earlier ones.
 pub async fn observe_attempt(
     session: &Session,
     names: &Arc<Names>,
@@ -69,10 +83,10 @@ pub async fn observe_attempt(
             observation.triggers.push(remote::look(session, &file.name, 0).await);
         }
     }
-    answers_to(session, names, attempt, recorded).await.add_to(observation)
+    acknowledgments_of(session, names, attempt, recorded).await.add_to(observation)
 }
 
-/// Sets beside the host's look what the plugin says that it observed, and names every difference.
+/// Adds the plugin's report to the host's observation, with every difference between the two.
 pub fn add_plugin_report(observation: &mut Receipt, observed: Result<Reported, CallError>) {
     match observed {
         Ok(reported) => {
@@ -83,8 +97,8 @@ pub fn add_plugin_report(observation: &mut Receipt, observed: Result<Reported, C
     }
 }
 
-/// The facts of an attempt on record after a look; `None` without a publish fence, or without what cutoff 2 recorded.
-/// `looked_for`: how long ago the record was read.
+/// Combines an attempt's record and a new observation into facts for the verdict. Returns `None` if the attempt did not
+/// pass cutoff 2 and the publish fence. `looked_for` is the time since the record was read.
 pub fn facts_after_look(
     attempt: &AttemptOnRecord,
     recorded: &Recorded,
@@ -96,7 +110,8 @@ pub fn facts_after_look(
     let publish = compare::publish_on_record(attempt.publish_intended, &attempt.evidence, &recorded.contract)
         .filter(|_| attempt.fenced)?;
     let mut evidence = attempt.evidence.clone();
-    // A publish is sent only after the size was read back, so its answer shows that too, should the worker have left no receipt.
+    // A publish is sent only after the size was checked, so its reply proves the size even if the worker left no
+    // receipt.
     let was_read_back = matches!(publish, Publish::Acknowledged(_)) && !recorded.then.is_hidden();
     let bytes_read_back = was_read_back.then_some(expected.bytes);
     evidence.push(Evidence::Observation(Receipt { bytes_read_back, ..observation.clone() }));
@@ -114,9 +129,10 @@ pub fn facts_after_look(
     }))
 }
 
-/// Asks a temporary file away whose removal is worth it and whose intention is on record. It looks at the final name
-/// once more: the publish may have taken effect since. `overwrites`: an agreed overwrite in one step has its file from
-/// before there, so only the temporary tells.
+/// Deletes the temporary file, unless the final name shows that the publish may have taken effect meanwhile. The caller
+/// must have recorded the planned removal.
+///
+/// If the publish `overwrites`, the final name holds a file either way, and so does not prevent the removal.
 pub async fn remove_unless_published(session: &Session, final_name: &str, temporary: &str, overwrites: bool) -> Answer {
     let still_absent = match session.stat(final_name).await {
         Ok(Found::Absent) => true,
@@ -128,7 +144,7 @@ pub async fn remove_unless_published(session: &Session, final_name: &str, tempor
     remove_temporary(session, temporary).await
 }
 
-/// Asks for the removal of a temporary file, whatever else is there.
+/// Deletes the temporary file and returns the server's reply.
 pub async fn remove_temporary(session: &Session, temporary: &str) -> Answer {
     match session.remove(temporary).await {
         Ok(()) => Answer::Acknowledged,

@@ -1,16 +1,18 @@
-//! One attempt, from the confirmed claim to its last write: build, name, list, check, authorize, baseline, send, fence,
-//! publish, look, conclude.
+//! One attempt, from the confirmed claim to its last write. It builds the file, names it, checks the name and the
+//! server, passes cutoff 2, records the baseline, uploads, publishes, observes the result and concludes.
 //!
-//! The sequence exists once. What it must have recorded goes through one trait, [`AttemptRecord`]: delivery implements it
-//! with the store, so the very code that delivers can also be rehearsed without a database. It decides nothing that a
-//! statement must decide: ownership, both cutoffs and the publish fence are answers of `AttemptRecord`.
+//! Everything that an attempt records goes through one trait, [`AttemptRecord`]. The worker implements it with the
+//! store and a rehearsal implements it in memory, so both run the same steps. Ownership, the cutoffs and the publish
+//! fence are decided by the record, never here.
 //!
-//! It keeps two rules. Nothing of a job reaches the partner before cutoff 2: a server that nobody checked yet is tried with
-//! scratch files, and else only looked at. After it nothing stops the delivery but its own end,
-//! and whatever that end is, the evidence is appended before the terminal write or in its commit. What comes after that write is the removal
-//! of a temporary file, and its answer (`cleanup`).
+//! The steps keep two rules:
+//!
+//! - Nothing of a job reaches the partner before cutoff 2. Until then the host only reads at the server, or checks it
+//!   with scratch files.
+//! - After cutoff 2 a stop request no longer ends the delivery, and its evidence is recorded before the last write or
+//!   in the same commit. Only the removal of a temporary file follows that write.
 
-// Up to cutoff 2, in this order. `authorize` runs the two checks first.
+// The steps up to cutoff 2, in order. `authorize` runs the two checks first.
 mod build_file;
 
 mod connect;
@@ -20,34 +22,36 @@ mod server_check;
 
 mod authorize;
 
-// After it. `deliver` runs the others, and has the plugin send and publish between baseline and final look.
+// The steps after cutoff 2. `deliver` runs the others, and has the plugin upload and publish after the baseline.
 mod deliver;
 mod earlier_attempts;
 
 mod baseline;
-mod final_look;
+mod final_observation;
 
 mod conclude;
 
-// After the last write.
+// The step after the last write, and the looks that others make later.
 mod cleanup;
-mod journal;
 mod later_look;
-mod old_answer;
-mod reused_name;
 
 // What the steps share.
+mod acknowledgments;
 mod context;
 mod early_end;
+mod journal;
+mod old_acknowledgment;
 mod record;
+mod reused_name;
 mod stop;
 
 use std::sync::Arc;
 
+use futures::future::BoxFuture;
+
+pub use acknowledgments::UncountedAcknowledgments;
 pub use context::{AttemptContext, SharedResources};
 pub use deliver::LONGEST_SETTLE;
-pub use final_look::UncountedAcknowledgments;
-use futures::future::BoxFuture;
 pub use later_look::{
     OtherAttempts, add_plugin_report, facts_after_look, observe_attempt, recorded_names, remove_temporary,
     remove_unless_published,
@@ -58,12 +62,12 @@ pub use record::{
 };
 pub use stop::{StopReason, StopSignal};
 
-/// Runs the attempt and makes its terminal write. The answer is for logs and tests; the row is what counts.
+/// Runs the attempt and makes its last write. The result is for logs and metrics: the job's row is what counts.
 pub async fn run(context: &AttemptContext, record: Arc<dyn AttemptRecord>) -> LastWrite {
     boxed(context, record).await
 }
 
-/// The steps are compiled once, here, and are no part of each caller's future.
+/// Boxing keeps the steps out of each caller's future, so they are compiled only once.
 fn boxed(context: &AttemptContext, record: Arc<dyn AttemptRecord>) -> BoxFuture<'_, LastWrite> {
     Box::pin(steps(context, record))
 }
@@ -77,14 +81,14 @@ async fn steps(context: &AttemptContext, record: Arc<dyn AttemptRecord>) -> Last
         Ok(session) => session,
         Err(end) => return record.finish(&end).await,
     };
-    let (end, leftover) = match authorize::authorized(context, record.as_ref(), &session, built).await {
+    let (end, leftover) = match authorize::run(context, record.as_ref(), &session, built).await {
         Ok(prepared) => deliver::deliver(context, &record, &session, &prepared).await,
         Err(end) => (end, None),
     };
-    let terminal = record.finish(&end).await;
+    let last_write = record.finish(&end).await;
     if let Some(leftover) = leftover {
-        leftover.remove(context, record.as_ref(), &session, &terminal).await;
+        leftover.remove(context, record.as_ref(), &session, &last_write).await;
     }
     connect::give_back(context, session).await;
-    terminal
+    last_write
 }

@@ -1,4 +1,4 @@
-//! May this attempt send? The host's look at the final name, before and after cutoff 2, and what follows from it.
+//! Observes the final name and decides whether the attempt may send. This happens before cutoff 2, and again after it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,37 +12,36 @@ use waybill_rules::job::verdict::compare::OnRecord;
 use waybill_rules::job::verdict::{Acceptance, Before, Intent, Publish, before_sending, compare};
 
 use super::context::AttemptContext;
-use super::later_look::{answers_to, recorded_names};
-use super::record::{AttemptRecord, ReleaseReason};
-use crate::record::{FinalNameLocation, RecordError};
+use super::later_look::{acknowledgments_of, expected_of_others, recorded_names};
+use super::record::{AttemptRecord, FinalNameLocation, RecordError, ReleaseReason};
 
-/// A look at the final name, and the answer.
+/// An observation of the final name, and the decision that follows from it.
 pub(super) struct FinalNameCheck {
-    pub look: Listing,
-    pub answer: Before,
-    /// Why it cannot be told, where that was not the look itself.
+    pub observation: Listing,
+    pub decision: Before,
+    /// Why no decision was possible, if the reason is not in the observation itself.
     unclear: Option<String>,
 }
 
-/// True if a file under the final name may be one of ours, so that [`check`] reads it. To an original under a name of its own,
-/// any file there is in the way.
+/// Returns true if a file under the final name may be one of ours, so that [`check`] has to read it. For an original
+/// job whose name is not reused, any file there is in the way.
 pub(super) fn compares_files(context: &AttemptContext) -> bool {
     context.job.replacement.is_some() || context.bundle.manifest.contract.names_reused
 }
 
-/// What [`check`] needs of other attempts.
+/// Reads what [`check`] needs to know about other attempts.
 pub(super) async fn history(
     context: &AttemptContext,
     record: &dyn AttemptRecord,
-    place: &FinalNameLocation,
+    location: &FinalNameLocation,
 ) -> Result<KeyHistory, RecordError> {
     if !compares_files(context) {
         return Ok(KeyHistory::default());
     }
-    record.history(place).await
+    record.history(location).await
 }
 
-/// Looks at the final name and decides.
+/// Observes the final name and decides whether to send.
 pub(super) async fn check(
     context: &AttemptContext,
     record: &dyn AttemptRecord,
@@ -51,14 +50,14 @@ pub(super) async fn check(
     history: &KeyHistory,
 ) -> FinalNameCheck {
     let up_to = if compares_files(context) { context.bundle.manifest.limits.read_back_bytes() } else { 0 };
-    let look = remote::look(session, final_name, up_to).await;
-    // The name is free now, but the partner may or may not have the file that was there.
-    if read_back::vanished_on_read(&look) {
+    let observation = remote::look(session, final_name, up_to).await;
+    // Reading the file made it vanish. The name is free now, but the partner may or may not have that file.
+    if read_back::vanished_on_read(&observation) {
         let why = read_back::attention(final_name);
         record.attention(&why).await;
         return FinalNameCheck {
-            answer: Before::CannotTell,
-            look,
+            decision: Before::CannotTell,
+            observation,
             unclear: Some(format!("Nothing was sent, because {why}.")),
         };
     }
@@ -73,22 +72,24 @@ pub(super) async fn check(
         Err(why) => {
             let unclear =
                 Some(format!("The partner's answers about the original could not be read ({why}); nothing was sent."));
-            return FinalNameCheck { answer: Before::CannotTell, look, unclear };
+            return FinalNameCheck { decision: Before::CannotTell, observation, unclear };
         }
     };
-    let beside =
-        |file, said| before_sending(&compare::before(&look, intent, file, said, history.last.as_ref(), contract));
-    // The most cautious answer that any earlier attempt gives.
-    let answer = earlier.iter().map(|(file, said)| beside(Some(file), *said)).max_by_key(|answer| match answer {
+    let decide = |file, said| {
+        before_sending(&compare::before(&observation, intent, file, said, history.last.as_ref(), contract))
+    };
+    // Each earlier file leads to a decision, and the most cautious one wins.
+    let decision = earlier.iter().map(|(file, said)| decide(Some(file), *said)).max_by_key(|decision| match decision {
         Before::Go | Before::GoOver => 0,
         Before::FinalNameOccupied => 1,
         Before::CannotTell => 2,
         Before::OriginalDelivered => 3,
     });
-    FinalNameCheck { answer: answer.unwrap_or_else(|| beside(None, Acceptance::None)), look, unclear: None }
+    FinalNameCheck { decision: decision.unwrap_or_else(|| decide(None, Acceptance::None)), observation, unclear: None }
 }
 
-/// The files of the key's earlier attempts that may have arrived, each with what the partner says of it.
+/// Lists the files of earlier attempts that may have arrived, each with what the partner's acknowledgments say about
+/// it.
 async fn earlier_files(
     context: &AttemptContext,
     record: &dyn AttemptRecord,
@@ -105,8 +106,8 @@ async fn earlier_files(
     Ok(files)
 }
 
-/// What the partner says about an earlier attempt, read by the host itself. An error where the answers cannot be read:
-/// the partner may have taken its file, so nothing may be sent then.
+/// Reads the partner's acknowledgments of an earlier attempt. It fails if they are unreadable or ambiguous: the partner
+/// may have accepted that file, so nothing may be sent.
 async fn acceptance_of(
     context: &AttemptContext,
     session: &Session,
@@ -117,14 +118,9 @@ async fn acceptance_of(
     let contract = &context.bundle.manifest.contract;
     let recorded = Recorded::of(earlier, contract, &context.destination.digests.contract);
     let names = Arc::new(recorded_names(earlier, &recorded, expected));
-    let answered = answers_to(session, &names, earlier, &recorded).await;
-    if let Some(why) = answered.unread {
+    let findings = acknowledgments_of(session, &names, earlier, &recorded).await;
+    if let Some(why) = findings.unread {
         return Err(why);
-    }
-    // It is one of the others of this attempt; what remains are its own others.
-    let mut others = history.others.clone();
-    if let Some(own) = others.iter().position(|other| other.as_ref() == Some(expected)) {
-        others.swap_remove(own);
     }
     let on_record = OnRecord {
         expected,
@@ -133,14 +129,14 @@ async fn acceptance_of(
         contract: &recorded.contract,
         publish: Publish::NeverSent,
         evidence: &[],
-        others: &others,
+        others: &expected_of_others(history, expected),
         // An acceptance of the key stops a replacement, whichever earlier attempt it is about.
         attempts_past_the_fence: 1,
         looked_after: Duration::MAX,
         looked_since_answer: Duration::ZERO,
     };
-    let perhaps = answered.perhaps.iter().find(|one| compare::acceptance(&on_record, &[one]).is_of_the_delivery());
-    match (compare::acceptance(&on_record, &answered.said.iter().collect::<Vec<_>>()), perhaps) {
+    let doubtful = findings.doubtful.iter().find(|one| compare::acceptance(&on_record, &[one]).is_of_the_delivery());
+    match (compare::acceptance(&on_record, &findings.said.iter().collect::<Vec<_>>()), doubtful) {
         (acceptance, Some(answer)) if !acceptance.is_of_the_delivery() => Err(format!(
             "{:?} may be its acceptance, but the contract was different when it was sent, or the file may have been there before",
             answer.name
@@ -150,8 +146,9 @@ async fn acceptance_of(
 }
 
 impl FinalNameCheck {
-    /// How the job is handed back where it cannot be told. What is unclear about a replacement's original holds up no other job.
-    pub fn release(&self, session: &Session) -> ReleaseReason {
+    /// Says how the job returns to the queue when no decision was possible. A doubt about a replacement's original
+    /// concerns this job alone, so it does not mark the destination as unreachable.
+    pub fn release_reason(&self, session: &Session) -> ReleaseReason {
         let why = self.cause();
         if self.unclear.is_some() && session.is_usable() {
             ReleaseReason::Host { why, remedy: Remedy::AnotherAttempt }
@@ -160,12 +157,12 @@ impl FinalNameCheck {
         }
     }
 
-    /// The answer and what was seen, in words.
+    /// Describes the decision and the observation for an operator.
     pub fn cause(&self) -> String {
         if let Some(unclear) = &self.unclear {
             return unclear.clone();
         }
-        let seen = match &self.look.found {
+        let seen = match &self.observation.found {
             Found::Absent => "no file".to_owned(),
             Found::Present(entry) => {
                 entry.bytes.map_or_else(|| "a file".to_owned(), |bytes| format!("a file of {bytes} bytes"))
@@ -173,6 +170,6 @@ impl FinalNameCheck {
             Found::NotVisible { why } => format!("nothing, because the server does not let us look ({why})"),
             Found::Unknown { why } => format!("nothing certain ({why})"),
         };
-        format!("{} At {:?} the host found {seen}.", self.answer.sentence(), self.look.at)
+        format!("{} At {:?} the host found {seen}.", self.decision.sentence(), self.observation.at)
     }
 }

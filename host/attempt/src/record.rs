@@ -1,4 +1,6 @@
-//! What an attempt must have recorded, and the answers that decide how it goes on.
+//! The trait through which an attempt reads and writes its record, and the values that pass through it.
+
+use std::fmt;
 
 use futures::future::BoxFuture;
 use uuid::Uuid;
@@ -10,12 +12,11 @@ use waybill_rules::job::remedy::Remedy;
 use waybill_rules::job::status::{FailureReason, Status};
 use waybill_rules::job::verdict::Conclusion;
 
-/// The record of one attempt. Every write asks for the attempt; a write that another owner's commit overtook says so.
+/// The durable record of one attempt. A write that needs ownership of the job reports it if another owner came first.
 ///
-/// The publish fence and the durable journal are parts of it that `remote` calls by itself, so that no plugin passes them by.
+/// `waybill_remote` calls the [`Fence`] and the [`Journal`] itself, so that no plugin can bypass them.
 pub trait AttemptRecord: Fence + Journal {
-    /// The job's serial number and file. None: the destination has all that it needs.
-    #[doc(hidden)]
+    /// Returns the job's serial number and uploaded file, or `None` if the destination already has all that it needs.
     fn inputs<'a>(
         &'a self,
         _: &'a waybill_spool::Spool,
@@ -23,38 +24,40 @@ pub trait AttemptRecord: Fence + Journal {
         Box::pin(async { Ok(None) })
     }
 
-    /// Whether an export of this size may leave now.
-    #[doc(hidden)]
+    /// Checks that an export of this size may be sent now.
     fn admit(&self, _: waybill_rules::export_size::Size, _overwrites: bool) -> BoxFuture<'_, Result<(), AttemptEnd>> {
         Box::pin(async { Ok(()) })
     }
 
-    /// When the job's `not_after` passes, by this process's clock. None: the job has none.
-    #[doc(hidden)]
+    /// Returns when the job's `not_after` passes by this process's clock, if the job has one.
     fn not_after(&self) -> BoxFuture<'_, Option<tokio::time::Instant>> {
         Box::pin(async { None })
     }
 
-    /// Cutoff 2.
-    fn authorize<'a>(&'a self, expected: &'a FileFacts, place: &'a FinalNameLocation) -> BoxFuture<'a, Authorization>;
-    /// One renewal now; true if no takeover has been committed.
+    /// Asks for the authorization to deliver, which is cutoff 2.
+    fn authorize<'a>(
+        &'a self,
+        expected: &'a FileFacts,
+        location: &'a FinalNameLocation,
+    ) -> BoxFuture<'a, Authorization>;
+    /// Renews the lease at once. Returns false if the job was taken over or the renewal failed.
     fn renew_now(&self) -> BoxFuture<'_, bool>;
     /// Appends evidence of this attempt, whoever owns the job now.
     fn append<'a>(&'a self, evidence: &'a Evidence) -> BoxFuture<'a, Result<(), RecordError>>;
 
-    /// The receipt of a delivery that is about to end as Completed. It may share the commit of that end.
+    /// Appends the receipt of a delivery that is about to end as Completed. It may share a commit with the last write.
     fn append_before_end<'a>(&'a self, receipt: &'a Evidence) -> BoxFuture<'a, Result<(), RecordError>> {
         self.append(receipt)
     }
-    /// What is recorded about the other attempts of this delivery key, or of the reused name in this place.
-    fn history<'a>(&'a self, place: &'a FinalNameLocation) -> BoxFuture<'a, Result<KeyHistory, RecordError>>;
-    /// What is recorded of a replacement's original, if it was ever authorized; `None` on an original.
+    /// Reads the record of the other attempts of this delivery key, or of the reused name at this location.
+    fn history<'a>(&'a self, location: &'a FinalNameLocation) -> BoxFuture<'a, Result<KeyHistory, RecordError>>;
+    /// Reads the record of a replacement's original. Returns `None` if there is none, or it was never authorized.
     fn original(&self) -> BoxFuture<'_, Result<Option<AttemptOnRecord>, RecordError>>;
-    /// The earlier attempts of a replacement's key that may still bring their file; none where its creator said in words
-    /// why they cannot.
+    /// Lists the earlier attempts of a replacement's key that may still deliver their file. The list is empty if the
+    /// replacement's creator has stated why they cannot.
     fn open_earlier_attempts(&self) -> BoxFuture<'_, Result<Vec<EarlierAttempt>, RecordError>>;
-    /// The other attempts of a replacement's key that may have arrived; with `open`, only those whose publish may still
-    /// take effect, whatever a person said of them.
+    /// Lists the other attempts of a replacement's key whose file may have arrived. With `open`, it lists only those
+    /// whose publish may still take effect, whatever a person has stated about them.
     fn earlier_arrivals(&self, open: bool) -> BoxFuture<'_, Result<Vec<AttemptOnRecord>, RecordError>> {
         Box::pin(async move {
             if open {
@@ -63,111 +66,113 @@ pub trait AttemptRecord: Fence + Journal {
             Ok(self.original().await?.into_iter().filter(|one| one.fenced || !one.fences_known).collect())
         })
     }
-    /// The delivery of another key that had this name last, if its contract lets it hand the name on.
+    /// Finds the delivery of another key that used this name last, if its contract lets the name be reused.
     fn name_holder<'a>(
         &'a self,
-        _place: &'a FinalNameLocation,
+        _location: &'a FinalNameLocation,
     ) -> BoxFuture<'a, Result<Option<NameHolder>, RecordError>> {
         Box::pin(async { Ok(None) })
     }
-    /// Pauses the destination: its server does not take files at the moment.
+    /// Marks the destination as unreachable, because its server takes no files at the moment.
     fn pause(&self) -> BoxFuture<'_, ()> {
         Box::pin(async {})
     }
-    /// Takes the look of an earlier attempt and commits "removal intended" in one; the answer is the look's lease. Without
-    /// it the attempt's temporary file must not be asked away: somebody else looks at it, it is closed, or this attempt no
-    /// longer owns its own job.
+    /// Takes the reconciliation lease of an earlier attempt and records the planned removal of its temporary file, in
+    /// one commit. Returns the lease's token.
+    ///
+    /// `None` means that the file must not be removed: someone else holds the lease, the earlier attempt is closed, or
+    /// this attempt no longer owns its job.
     fn intend_removal<'a>(
         &'a self,
         earlier: &'a AttemptOnRecord,
         temporary: &'a str,
     ) -> BoxFuture<'a, Result<Option<Uuid>, RecordError>>;
-    /// Records the answer to that, and gives the look back.
+    /// Records the server's reply to the removal, and releases the reconciliation lease.
     fn removal_answered<'a>(
         &'a self,
         earlier: &'a AttemptOnRecord,
-        look: Uuid,
+        lease: Uuid,
         temporary: &'a str,
         answer: &'a Answer,
     ) -> BoxFuture<'a, Result<(), RecordError>>;
-    /// What this server was shown to do, if it was, with this banner and these extensions, for the destination as it is.
+    /// Finds the server check that is valid for this banner, these extensions and the destination's current settings.
     fn known<'a>(&'a self, server: &'a ServerFacts) -> BoxFuture<'a, Result<Option<KnownServer>, RecordError>>;
-    /// Marks the destination: a person must mend it before the next job goes there.
+    /// Marks the destination as needing attention. Its jobs then wait for a person.
     fn attention<'a>(&'a self, why: &'a str) -> BoxFuture<'a, ()>;
-    /// Keeps a new check, or why nothing could be proven, for the next attempts and for people.
+    /// Saves a new server check, or the reason why it failed.
     fn keep_check<'a>(
         &'a self,
         server: &'a ServerFacts,
         checked: Result<&'a Check, &'a String>,
     ) -> BoxFuture<'a, Result<(), RecordError>>;
-    /// The terminal write, or the release.
+    /// Makes the attempt's last write, which ends the job or returns it to the queue.
     fn finish<'a>(&'a self, end: &'a AttemptEnd) -> BoxFuture<'a, LastWrite>;
 }
 
-/// Nothing could be written or read; the attempt must not rely on it.
+/// The record could not be read or written.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("the attempt could not be recorded: {why}")]
 pub struct RecordError {
     pub why: String,
 }
 
-/// What a server was shown to do before.
+/// The result of a server check.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct KnownServer {
     pub proof: Proof,
-    /// `None` in a rehearsal, which tries how its server publishes and nothing else.
+    /// This is `None` in a rehearsal, which checks only how its server publishes.
     pub seen: Option<ServerVisibility>,
 }
 
-/// Where the names of this attempt lie. No two delivery keys get the same final name there.
+/// Where the final name is. Two delivery keys never hold the same location at once.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FinalNameLocation {
-    /// What tells the partner's server from others, such as host and port.
+    /// What identifies the partner's server, such as its host and port.
     pub endpoint: String,
     /// The final name's directory, as the server resolves it.
     pub directory: String,
     /// The last part of the final name.
     pub last_part: String,
-    /// The contract lets a settled holder hand the name on.
+    /// The contract lets another delivery use the name once this one is settled.
     pub reused: bool,
 }
 
-/// The answer to cutoff 2.
+/// The result of cutoff 2.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Authorization {
     /// This attempt may deliver.
     Authorized,
     /// A stop request was recorded first.
     StopRecorded,
-    /// Still the owner, but the lease ran out; one renewal may help.
+    /// The attempt still owns the job, but its lease has expired. A renewal may help.
     LeaseLapsed,
-    /// Another attempt or a terminal state holds the row.
+    /// Another attempt owns the job, or the job has ended.
     NotOwner,
     /// The original of this replacement is Completed.
     OriginalCompleted,
     /// Another delivery key holds this final name.
     NameTaken {
-        /// Which one, if it is the same tenant's.
+        /// That key, if it belongs to the same tenant.
         holder: Option<String>,
     },
-    /// A replacement must keep its original's destination and final name.
+    /// This replacement would go to another location than its original, which is not allowed.
     Moved,
-    /// The answer was lost and the row could not be read again; recovery takes it from there.
+    /// It is not known whether the authorization was recorded. The job is left to recovery.
     Unknown { why: String },
 }
 
-/// An attempt that came before a replacement and may still bring its file.
+/// An attempt that came before a replacement and may still deliver its file.
 #[derive(Debug, Clone, PartialEq)]
 pub struct EarlierAttempt {
     pub job: Uuid,
-    /// `None` where it is under way: then nothing closes it but its own end.
+    /// This is `None` while the attempt is still running, and so cannot be closed by anyone else.
     pub on_record: Option<AttemptOnRecord>,
 }
 
 /// How an attempt ends.
 #[derive(Debug)]
 pub enum AttemptEnd {
-    /// Running → Stopped; the statement demands the recorded request.
+    /// Running → Stopped. The store accepts it only if a stop request is recorded.
     Stopped { during: &'static str },
     /// Running → Failed. The cause is for operators and holds no personal data.
     Failed { reason: FailureReason, cause: String },
@@ -175,29 +180,35 @@ pub enum AttemptEnd {
     Released(ReleaseReason),
     /// `Delivering` → `Completed`, `Failed` or `OutcomeUnknown`.
     Delivered(DeliveryResult),
-    /// The row is another's, or cannot be reached: nothing is written, recovery takes it from there.
+    /// The job was taken over or the database cannot be reached. Nothing is written, and the job is left to recovery.
     Nothing { why: String },
 }
 
-/// Why work is handed back before cutoff 2.
+impl From<RecordError> for AttemptEnd {
+    fn from(error: RecordError) -> Self {
+        Self::Nothing { why: error.to_string() }
+    }
+}
+
+/// Why a job returns to the queue before cutoff 2.
 #[derive(Debug)]
 pub enum ReleaseReason {
     /// The file is too small or too late. Policy decides what follows.
     Withheld {
         why: String,
     },
-    /// The partner could not be reached, or refused us; the destination is paused or needs attention.
+    /// The connection or login failed. The destination becomes unreachable or needs attention.
     Partner(ConnectError),
-    /// The partner's server went silent while we looked.
+    /// The partner's server failed during an observation or the server check.
     LookFailed {
         why: String,
     },
-    /// Nothing is wrong with the job: the tenant's data, or a place for the file, could not be had.
+    /// The job is not at fault: the tenant's database or the spool was unavailable.
     Host {
         why: String,
         remedy: Remedy,
     },
-    /// The destination is not what was agreed: a person must mend it.
+    /// The destination does not work as agreed, and a person must fix it.
     Attention {
         why: String,
     },
@@ -208,24 +219,38 @@ pub enum ReleaseReason {
     ShuttingDown,
 }
 
-/// The end of an authorized attempt.
+impl fmt::Display for ReleaseReason {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Partner(error) => error.fmt(f),
+            Self::Withheld { why }
+            | Self::LookFailed { why }
+            | Self::Host { why, .. }
+            | Self::Attention { why }
+            | Self::NameBusy { why } => f.write_str(why),
+            Self::ShuttingDown => f.write_str("the host is shutting down"),
+        }
+    }
+}
+
+/// How an attempt ends after cutoff 2, whether or not its file arrived.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum DeliveryResult {
-    /// By the verdict over what was journaled and seen.
+    /// The verdict reached this conclusion from the evidence.
     Concluded(Conclusion),
-    /// The recorded baseline showed the name occupied: nothing was sent.
+    /// The baseline showed another file under the final name, so nothing was sent.
     Occupied { cause: String },
-    /// A replacement found its original's file: nothing was sent.
+    /// A replacement found its original's file, so nothing was sent.
     OriginalThere { cause: String },
 }
 
-/// What became of the last write.
+/// The result of an attempt's last write.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum LastWrite {
-    /// The row stands in this state, written by this attempt.
+    /// This attempt moved the job to this state.
     Written(Status),
-    /// It matched nothing: a takeover or another writer came first.
+    /// A takeover or another writer came first.
     NotOwner,
-    /// Nothing was tried, or the answer was lost and the row could not be read again.
+    /// No write was tried, or it is not known to have taken effect.
     Unwritten { why: String },
 }

@@ -6,48 +6,50 @@ use waybill_rules::job::status::FailureReason;
 use super::early_end::failed;
 use super::record::{AttemptEnd, AttemptRecord, FinalNameLocation, ReleaseReason};
 
-/// The settled delivery that had the name last, or the end of an attempt that must wait.
-pub(super) async fn free_after(
+/// Returns the settled delivery that used the name last. If that delivery is not settled, the attempt ends and its job
+/// waits.
+pub(super) async fn previous_holder(
     record: &dyn AttemptRecord,
-    place: &FinalNameLocation,
+    location: &FinalNameLocation,
 ) -> Result<Option<NameHolder>, AttemptEnd> {
-    if !place.reused {
+    if !location.reused {
         return Ok(None);
     }
-    match record.name_holder(place).await.map_err(|error| AttemptEnd::Nothing { why: error.to_string() })? {
-        Some(holder) if holder.busy => Err(wait(place, &holder)),
+    match record.name_holder(location).await? {
+        Some(holder) if holder.busy => Err(wait(location, &holder)),
         holder => Ok(holder),
     }
 }
 
-/// Passes on the result of a step. Where it found the name occupied, another job may just have taken its turn.
-pub(super) async fn unless_overtaken<T>(
+/// Passes on the result of a step, unless it found the name occupied and another job has taken the name since `before`.
+/// Then this job waits instead of failing.
+pub(super) async fn wait_if_taken_meanwhile<T>(
     record: &dyn AttemptRecord,
-    place: &FinalNameLocation,
+    location: &FinalNameLocation,
     before: Option<&NameHolder>,
     step: Result<T, AttemptEnd>,
 ) -> Result<T, AttemptEnd> {
     let Err(AttemptEnd::Failed { reason: reason @ FailureReason::FinalNameOccupied, cause }) = step else {
         return step;
     };
-    Err(match free_after(record, place).await? {
-        Some(holder) if Some(&holder) != before => wait(place, &holder),
+    Err(match previous_holder(record, location).await? {
+        Some(holder) if Some(&holder) != before => wait(location, &holder),
         Some(holder) => {
             let rule = "Its file is replaced only under `overwrites_last`, and recognized only up to `read_back_mib`. \
                         If a restore has forgotten a later delivery, `waybill job adopt` accepts its file.";
-            failed(reason, format!("{cause} The name was last used by {}. {rule}", called(&holder)))
+            failed(reason, format!("{cause} The name was last used by {}. {rule}", describe(&holder)))
         }
         None => failed(reason, cause),
     })
 }
 
-fn wait(place: &FinalNameLocation, holder: &NameHolder) -> AttemptEnd {
+fn wait(location: &FinalNameLocation, holder: &NameHolder) -> AttemptEnd {
     AttemptEnd::Released(ReleaseReason::NameBusy {
-        why: format!("the name {:?} is in use until {} is settled", place.last_part, called(holder)),
+        why: format!("the name {:?} is in use until {} is settled", location.last_part, describe(holder)),
     })
 }
 
-fn called(holder: &NameHolder) -> String {
+fn describe(holder: &NameHolder) -> String {
     holder.key.as_ref().map_or_else(
         || "another tenant's delivery".to_owned(),
         |key| format!("our delivery {key:?} (job {})", holder.job),

@@ -1,9 +1,9 @@
-//! What this server was shown to do, before a job is authorized to go there.
+//! Makes sure before cutoff 2 that the server was checked, and that it does what the contract says.
 //!
-//! A check of this very server counts, whoever made it: a person, or an attempt before this one. Where there is none, because
-//! nobody asked, or banner, extensions or `destinations.toml` changed since, the attempt makes it. Nothing of the job is in
-//! it: scratch files with a text of ours, under temporary names. What contradicts the contract holds the destination for a
-//! person, and the job goes back into the queue.
+//! Any saved check of this server counts, whether a person or an earlier attempt made it. If there is none, or the
+//! banner, the extensions or `destinations.toml` have changed since, the attempt makes the check itself. The check
+//! writes only scratch files under temporary names. If the server contradicts the contract, the destination needs
+//! attention and the job returns to the queue.
 
 use waybill_remote::{
     self as remote, About, Finding, Proof, RemoteError, ScratchNames, Session, contradictions, findings,
@@ -14,19 +14,19 @@ use super::context::AttemptContext;
 use super::early_end::{failed, stopped};
 use super::record::{AttemptEnd, AttemptRecord, KnownServer, ReleaseReason};
 
-/// More than these would hide what has to be done; the check itself tells all.
-const MOST_TOLD: usize = 3;
+/// How many contradictions a message lists. More would hide the advice, and `waybill partner check` shows them all.
+const MOST_LISTED: usize = 3;
 
-/// How the server publishes, if nothing that it was shown to do contradicts the contract.
+/// Returns how the server publishes, unless its check contradicts the contract.
 pub(super) async fn proof(
     context: &AttemptContext,
     record: &dyn AttemptRecord,
     session: &Session,
     final_name: &str,
 ) -> Result<Proof, AttemptEnd> {
-    let known = match known(record, session).await? {
+    let known = match saved_check(record, session).await? {
         Some(known) => known,
-        None => in_turn(context, record, session, final_name).await?,
+        None => check_in_turn(context, record, session, final_name).await?,
     };
     let manifest = &context.bundle.manifest;
     let mut found = findings(&About {
@@ -42,16 +42,16 @@ pub(super) async fn proof(
     if against.is_empty() {
         return Ok(known.proof);
     }
-    Err(AttemptEnd::Released(ReleaseReason::Attention { why: contradicted(context, &against) }))
+    Err(AttemptEnd::Released(ReleaseReason::Attention { why: describe_contradictions(context, &against) }))
 }
 
-async fn known(record: &dyn AttemptRecord, session: &Session) -> Result<Option<KnownServer>, AttemptEnd> {
-    let known = record.known(session.server()).await.map_err(|error| AttemptEnd::Nothing { why: error.to_string() })?;
+async fn saved_check(record: &dyn AttemptRecord, session: &Session) -> Result<Option<KnownServer>, AttemptEnd> {
+    let known = record.known(session.server()).await?;
     Ok(known.filter(|known| !known.seen.as_ref().is_some_and(|seen| remote::is_outdated_check(&known.proof, seen))))
 }
 
-/// Jobs that meet a new server at once wait for the first one's check.
-async fn in_turn(
+/// Checks the server for one attempt at a time. Those that had to wait use the result of the first.
+async fn check_in_turn(
     context: &AttemptContext,
     record: &dyn AttemptRecord,
     session: &Session,
@@ -62,20 +62,20 @@ async fn in_turn(
         () = context.stop.token().cancelled() => return Err(stopped(context, "waiting to check the server")),
         turn = context.resources.sessions.turn_to_check(context.destination.id) => turn,
     };
-    match known(record, session).await? {
+    match saved_check(record, session).await? {
         Some(known) => Ok(known),
         None => check(context, record, session, final_name).await,
     }
 }
 
-/// The same check as a person's, kept for the next attempts.
+/// Runs the check of `waybill partner check`, and saves it for later attempts.
 async fn check(
     context: &AttemptContext,
     record: &dyn AttemptRecord,
     session: &Session,
     final_name: &str,
 ) -> Result<KnownServer, AttemptEnd> {
-    // It may take a while, and an attempt that lost its job writes nothing at the partner, not even this.
+    // An attempt that has lost its job must not write at the partner, not even a scratch file.
     if !record.renew_now().await {
         return Err(AttemptEnd::Nothing {
             why: "the lease could not be renewed before the server was checked".to_owned(),
@@ -90,25 +90,25 @@ async fn check(
         Ok(checked) => Ok(checked),
         Err(RemoteError::Stopped) => return Err(stopped(context, "checking the server")),
         Err(error @ RemoteError::Refused { .. }) => Err(error),
-        // Of the server it says nothing.
-        Err(error) => return Err(AttemptEnd::Released(ReleaseReason::LookFailed { why: not_tried(&error) })),
+        // A broken connection says nothing about what the server can do, so it is not saved.
+        Err(error) => return Err(AttemptEnd::Released(ReleaseReason::LookFailed { why: describe_failure(&error) })),
     };
-    let kept = checked.as_ref().map_err(not_tried);
-    // An attempt that cannot keep it still has it; the next one checks again.
+    let kept = checked.as_ref().map_err(describe_failure);
+    // If saving fails, this attempt still uses the result, and the next one checks again.
     if let Err(error) = record.keep_check(session.server(), kept.as_ref().copied()).await {
         tracing::warn!(job = %context.job.id, %error, "could not save the server check");
     }
     match checked {
         Ok(remote::Check { proof, seen }) => Ok(KnownServer { proof, seen: Some(seen) }),
         Err(error) if error.needs_attention() || matches!(error, RemoteError::Refused { code: None, .. }) => {
-            let why = format!("{}. Fix it, then run: {}", not_tried(&error), resume(context));
+            let why = format!("{}. Fix it, then run: {}", describe_failure(&error), resume_command(context));
             Err(AttemptEnd::Released(ReleaseReason::Attention { why }))
         }
-        Err(error) => Err(AttemptEnd::Released(ReleaseReason::LookFailed { why: not_tried(&error) })),
+        Err(error) => Err(AttemptEnd::Released(ReleaseReason::LookFailed { why: describe_failure(&error) })),
     }
 }
 
-fn not_tried(error: &RemoteError) -> String {
+fn describe_failure(error: &RemoteError) -> String {
     let hint = if error.says_absent() {
         "; its folder does not exist: have the partner create it, or correct [names] in partner.toml"
     } else {
@@ -117,23 +117,23 @@ fn not_tried(error: &RemoteError) -> String {
     format!("the server could not be checked with a scratch file: {error}{hint}")
 }
 
-/// What was contradicted, and what to do.
-fn contradicted(context: &AttemptContext, against: &[&Finding]) -> String {
-    let told = |finding: &&Finding| {
+/// Tells an operator where the server contradicts the contract, and what to do.
+fn describe_contradictions(context: &AttemptContext, against: &[&Finding]) -> String {
+    let describe = |finding: &&Finding| {
         let next = finding.next.as_deref().map_or_else(String::new, |next| format!(" ({next})"));
         format!("{}: {}{next}", finding.about, finding.sentence)
     };
-    let mut points: Vec<String> = against.iter().take(MOST_TOLD).map(told).collect();
-    if against.len() > MOST_TOLD {
-        points.push(format!("and {} more", against.len() - MOST_TOLD));
+    let mut points: Vec<String> = against.iter().take(MOST_LISTED).map(describe).collect();
+    if against.len() > MOST_LISTED {
+        points.push(format!("and {} more", against.len() - MOST_LISTED));
     }
-    let (id, resume) = (context.destination.id, resume(context));
+    let (id, resume) = (context.destination.id, resume_command(context));
     format!(
         "the contract promises more than the server does: {}. Have the partner fix it, or correct partner.toml and raise `revision`. Then run: waybill partner check {id} --as YOU, and once it agrees: {resume}",
         points.join("; ")
     )
 }
 
-fn resume(context: &AttemptContext) -> String {
+fn resume_command(context: &AttemptContext) -> String {
     format!("waybill destination resume {} --tenant {} --as YOU", context.destination.id, context.destination.tenant)
 }

@@ -1,21 +1,22 @@
-//! Why preparation should end early. Past cutoff 2 only a lost job is listened to, and only before the publish fence.
+//! The signal that ends an attempt early. After cutoff 2 only a takeover still counts, and only until the publish
+//! fence.
 
 use std::sync::{Arc, OnceLock};
 
 use tokio_util::sync::CancellationToken;
 
-/// The first reason counts; later ones find the attempt already ending.
+/// Why an attempt should end early.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum StopReason {
-    /// An operator's request is recorded on the row.
+    /// A stop request is recorded for the job.
     Requested,
-    /// A renewal matched nothing: a takeover was committed.
+    /// A renewal of the lease found that the job was taken over.
     OwnershipLost,
-    /// The host is shutting down: the work is handed back.
+    /// The host is shutting down, so the job returns to the queue.
     ShuttingDown,
 }
 
-/// A signal to end preparation, with its reason.
+/// Tells an attempt to end early, and why. Clones share their state.
 #[derive(Debug, Clone, Default)]
 pub struct StopSignal {
     token: CancellationToken,
@@ -28,9 +29,8 @@ impl StopSignal {
         Self::default()
     }
 
-    /// Signals the end.
+    /// Tells the attempt to end. If this is called more than once, the first reason counts.
     pub fn signal(&self, reason: StopReason) {
-        // A second reason is not an error: the attempt ends by the first.
         let _ = self.reason.set(reason);
         if reason == StopReason::OwnershipLost {
             self.lost.cancel();
@@ -38,17 +38,17 @@ impl StopSignal {
         self.token.cancel();
     }
 
-    /// The reason, once it was signalled.
+    /// Returns the first reason that was signaled.
     pub fn reason(&self) -> Option<StopReason> {
         self.reason.get().copied()
     }
 
-    /// Fires when the job was lost to a takeover, whatever was signalled before.
+    /// Returns a token that is canceled by a takeover, even if another reason was signaled before.
     pub fn lost(&self) -> &CancellationToken {
         &self.lost
     }
 
-    /// For code that ends its work when the signal comes.
+    /// Returns a token that is canceled by any reason.
     pub fn token(&self) -> &CancellationToken {
         &self.token
     }

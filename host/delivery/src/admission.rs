@@ -5,7 +5,7 @@ use waybill_plugin::Served;
 use waybill_rules::policy::{self, Decision, Facts, FileTerms, Rejection};
 use waybill_store::{self as store, PolicyFacts, Pool, StoreError};
 
-/// Asks policy, and adds what depends on the served bundle or on the other jobs of the delivery.
+/// Asks policy, and then applies the rules that depend on the served bundle or on the delivery's other jobs.
 pub(super) async fn decide(
     pool: &Pool,
     job: Uuid,
@@ -14,7 +14,7 @@ pub(super) async fn decide(
     served: Option<&Served>,
 ) -> Result<Decision, StoreError> {
     let decision = policy::decide(facts, &read.conditions);
-    // As in policy, nothing is judged before its time: the job can still be edited.
+    // As in policy, a job is not judged before its start time, because it can still be edited.
     if matches!(decision, Decision::Reject(_)) || !read.starts_in.is_zero() {
         return Ok(decision);
     }

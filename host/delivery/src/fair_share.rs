@@ -1,6 +1,7 @@
-//! Shares a worker's attempts fairly: no tenant, partner or destination gets all of them while another one is served.
+//! Shares a worker's slots fairly: no tenant, partner or destination gets all of them while another one is served.
 //!
-//! It also remembers for a moment which destinations are at a limit, so that their backlog is not received in vain.
+//! It also remembers for a moment which destinations are at a limit, so that the worker does not receive their wake-ups
+//! in vain.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -10,19 +11,20 @@ use tokio::time::Instant;
 use uuid::Uuid;
 use waybill_plugin::{Bundle, Destination, Served};
 
-/// How long a destination at its limit is left out, unless one of our attempts there ends.
+/// How long a destination at its limit is skipped, unless one of this worker's sessions there ends.
 const FULL_FOR: Duration = Duration::from_millis(900);
-/// For this long afterwards, wake-ups are received one by one: most of a batch would be refused.
-const NARROW_FOR: Duration = Duration::from_secs(10);
+/// For this long afterwards, wake-ups are received one by one, because most of a batch would be refused.
+const ONE_BY_ONE_FOR: Duration = Duration::from_secs(10);
 
 pub struct FairShare {
-    most: usize,
+    most_per_group: usize,
     state: Mutex<State>,
 }
 
 #[derive(Default)]
 struct State {
-    /// Each attempt under way holds a clone of the entries of its groups.
+    /// Each running attempt holds a clone of its groups' entries, so the reference count is the number of attempts plus
+    /// one.
     taken: HashMap<Group, Arc<()>>,
     full_until: HashMap<Uuid, Instant>,
 }
@@ -39,14 +41,14 @@ fn groups(bundle: &Bundle, destination: &Destination) -> [Group; 3] {
 }
 
 impl FairShare {
-    /// Of so many attempts at once a quarter, and at least one, is left to others.
-    pub fn of(concurrency: usize) -> Self {
+    /// A quarter of `concurrency`, and at least one slot, is kept for other groups. A single slot is not shared out.
+    pub fn new(concurrency: usize) -> Self {
         let others = (concurrency / 4).max(1);
-        Self { most: concurrency.saturating_sub(others).max(1), state: Mutex::default() }
+        Self { most_per_group: concurrency.saturating_sub(others).max(1), state: Mutex::default() }
     }
 
-    /// How many more attempts each destination may begin.
-    pub fn left(&self, bundles: &[Arc<Bundle>]) -> Vec<(Uuid, usize)> {
+    /// Returns how many more attempts each destination may begin.
+    pub fn remaining(&self, bundles: &[Arc<Bundle>]) -> Vec<(Uuid, usize)> {
         let all: Vec<_> = bundles
             .iter()
             .flat_map(|bundle| bundle.destinations.iter().map(|one| (one.id, groups(bundle, one))))
@@ -59,29 +61,29 @@ impl FairShare {
         let left = |(id, groups): &(Uuid, [Group; 3])| {
             let by_limit = match state.full_until.get(id) {
                 Some(until) if now < *until => 0,
-                Some(until) if now < *until + NARROW_FOR => 1,
+                Some(until) if now < *until + ONE_BY_ONE_FOR => 1,
                 Some(_) | None => usize::MAX,
             };
-            // A group that has all destinations keeps nobody waiting.
+            // A group that contains every destination keeps nobody waiting, so it is not limited.
             let rivals = groups.iter().filter(|group| members.get(group) != Some(&all.len()));
             let under_way = rivals.map(|group| state.taken.get(group).map_or(0, |taken| Arc::strong_count(taken) - 1));
-            (*id, under_way.map(|count| self.most.saturating_sub(count)).fold(by_limit, usize::min))
+            (*id, under_way.map(|count| self.most_per_group.saturating_sub(count)).fold(by_limit, usize::min))
         };
         all.iter().map(left).collect()
     }
 
-    /// Counts an attempt until what is returned is dropped.
+    /// Counts an attempt until the returned value is dropped.
     pub fn take(&self, served: &Served) -> [Arc<()>; 3] {
         let mut state = self.state();
         groups(&served.bundle, &served.destination).map(|group| Arc::clone(state.taken.entry(group).or_default()))
     }
 
-    /// A claim was refused at a limit.
+    /// Notes that a claim was refused because the destination is at a limit.
     pub fn mark_full(&self, destination: Uuid) {
         self.state().full_until.insert(destination, Instant::now() + FULL_FOR);
     }
 
-    /// One of our sessions there has ended.
+    /// Notes that one of this worker's sessions at the destination has ended.
     pub fn mark_free(&self, destination: Uuid) {
         self.state().full_until.entry(destination).and_modify(|until| *until = Instant::now());
     }

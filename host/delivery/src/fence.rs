@@ -1,4 +1,4 @@
-//! The publish fence of an attempt, kept with the store.
+//! The publish fence of an attempt, implemented with the store.
 
 use std::sync::atomic::Ordering;
 
@@ -9,23 +9,26 @@ use waybill_rules::job::status::Status;
 use waybill_store::{self as store, Found, StoreError, Write};
 use waybill_telemetry::log::error_chain;
 
-use super::record::{HELD, JobRecord};
-use super::retry::until_answered;
+use super::record::{HELD_AFTER_RESTORE, JobRecord};
+use super::retry::retry_while_unavailable;
 
 impl Fence for JobRecord {
     fn intend(&self, form: PublishForm) -> BoxFuture<'_, Result<(), FenceRefused>> {
         Box::pin(async move {
-            // From here on, a fence that the row shows can only be this call's.
+            // An attempt may ask only once, so any fence in the row must be the one that this call wrote.
             if self.fence_asked.swap(true, Ordering::SeqCst) {
                 return Err(FenceRefused { why: "this attempt has asked before".to_owned() });
             }
-            let accepted = self.patiently(|| store::accepted_meanwhile(&self.pool, self.job));
-            if self.is_replacement && accepted.await.map_err(|error| FenceRefused { why: error_chain(&error) })? {
+            let accepted = self.with_retries(|| store::accepted_meanwhile(&self.pool, self.job));
+            if self.original.is_some() && accepted.await.map_err(|error| FenceRefused { why: error_chain(&error) })? {
                 self.original_delivered.store(true, Ordering::SeqCst);
                 return Err(FenceRefused { why: "the partner has accepted an earlier attempt by now".to_owned() });
             }
-            let was_cut = |write: &Write<()>| matches!(write, Write::Refused(found) if self.obstacle(found).is_none());
-            let why = match until_answered(self.lease_length, was_cut, || self.commit_fence(form)).await {
+            let was_interrupted =
+                |write: &Write<()>| matches!(write, Write::Refused(found) if self.obstacle(found).is_none());
+            let why = match retry_while_unavailable(self.lease_length, was_interrupted, || self.commit_fence(form))
+                .await
+            {
                 Ok(Write::Written(())) => {
                     tracing::info!(job = %self.job, attempt = %self.attempt, destination = %self.destination, key = self.key, ?form, "publish intended");
                     return Ok(());
@@ -35,7 +38,7 @@ impl Fence for JobRecord {
                     self.obstacle(&found).unwrap_or_else(|| "the database did not record it".to_owned())
                 }
                 Ok(Write::Absent) => "the job is not there".to_owned(),
-                // Whether it was written cannot be told: without a committed fence nothing is sent.
+                // The fence may or may not be committed, and nothing is published without that certainty.
                 Err(error) => error_chain(&error),
             };
             Err(FenceRefused { why })
@@ -46,7 +49,7 @@ impl Fence for JobRecord {
 impl JobRecord {
     async fn commit_fence(&self, form: PublishForm) -> Result<Write<()>, StoreError> {
         match store::intend_publish(&self.pool, self.job, self.attempt, form).await? {
-            // An earlier try was committed, and its answer lost.
+            // An earlier try was committed, but the database's reply was lost.
             Write::Refused(found) if found.publish_intended && self.obstacle(&found).is_none() => {
                 store::witness_fence(&self.pool, self.job, self.attempt).await.map(Write::Written)
             }
@@ -54,7 +57,7 @@ impl JobRecord {
                 if self.too_late().await?.is_some() {
                     self.is_late.store(true, Ordering::SeqCst);
                 }
-                if self.is_replacement && store::delivery_outlook(&self.pool, self.job).await?.is_overtaken {
+                if self.original.is_some() && store::delivery_outlook(&self.pool, self.job).await?.is_overtaken {
                     self.is_overtaken.store(true, Ordering::SeqCst);
                 }
                 Ok(Write::Refused(found))
@@ -63,7 +66,7 @@ impl JobRecord {
         }
     }
 
-    /// Why this attempt may not publish, by its row.
+    /// Returns why this attempt may not publish, or `None` if nothing explains the refusal.
     fn obstacle(&self, found: &Found) -> Option<String> {
         if !found.is(Status::Delivering, self.attempt) {
             Some(format!("the job is {} and this attempt may no longer publish", found.status))
@@ -72,7 +75,7 @@ impl JobRecord {
         } else if self.is_overtaken.load(Ordering::SeqCst) {
             Some("a newer delivery has used the same file name".to_owned())
         } else if !found.history_known {
-            Some(HELD.to_owned())
+            Some(HELD_AFTER_RESTORE.to_owned())
         } else if found.original == Some(Status::Completed) {
             Some("the original is recorded as Completed by now".to_owned())
         } else {

@@ -1,9 +1,8 @@
-//! The lease keeper: one actor a host, a handle an attempt.
+//! The lease keeper renews the lease of each attempt, from the claim until the last write. A host has one.
 //!
-//! It renews each attempt's lease from the confirmed claim until the attempt's last write. A renewal that fails stops
-//! nothing and is tried again soon; one that matches nothing means that a takeover was committed, and ends preparation
-//! at once (past cutoff 2 nobody listens). An attempt's renewals never run at once: one that is asked for waits for the
-//! scheduled one. It does not decide who owns a job; the statement does.
+//! A failed renewal stops nothing and is tried again soon. A renewal that finds the job taken over signals the attempt
+//! to stop. The renewals of one attempt never overlap: a requested one waits for a scheduled one. The database decides
+//! who owns a job, never the keeper.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -17,22 +16,22 @@ use tokio::time::Instant;
 use uuid::Uuid;
 use waybill_attempt::{StopReason, StopSignal};
 
-/// What became of one renewal.
+/// The result of one renewal.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Renewal {
     Renewed,
-    /// It matched nothing: the attempt lost the job, or has made its last write.
+    /// The attempt no longer owns the job: it was taken over, or it has made its last write.
     Lost,
-    /// The database gave no answer that counts.
+    /// The database failed, so nothing is known about the lease.
     Failed {
         why: String,
     },
 }
 
-/// Renews one attempt's lease in the database.
+/// Renews a lease in the database. The arguments are the job and the attempt.
 pub type RenewalQuery = Arc<dyn Fn(Uuid, Uuid) -> BoxFuture<'static, Renewal> + Send + Sync>;
 
-/// Tries of a renewal that is asked for, before the attempt gives up.
+/// How often a requested renewal is tried before the attempt gives up.
 const TRIES: u32 = 4;
 
 /// Keeps the leases of a host's attempts.
@@ -41,7 +40,7 @@ pub struct LeaseKeeper {
     commands: mpsc::UnboundedSender<Command>,
 }
 
-/// One attempt's hold on the keeper. Dropping it without [`LeaseHandle::finish`] ends the renewals too.
+/// One attempt's handle to the lease keeper. Dropping it also ends the renewals.
 pub struct LeaseHandle {
     attempt: Uuid,
     commands: mpsc::UnboundedSender<Command>,
@@ -54,14 +53,14 @@ enum Command {
 }
 
 impl LeaseKeeper {
-    /// Starts the actor. `every` should leave room for a few failures within the length of a lease.
+    /// Starts the keeper's task. `every` should leave time for a few failures within one lease.
     pub fn start(renew: RenewalQuery, every: Duration) -> Self {
         let (commands, inbox) = mpsc::unbounded_channel();
         tokio::spawn(Actor { renew, every, leases: HashMap::new(), renewals: FuturesUnordered::new() }.run(inbox));
         Self { commands }
     }
 
-    /// Keeps the attempt's lease from now on.
+    /// Renews the attempt's lease from now on, and signals `stop` after a takeover.
     pub fn keep(&self, job: Uuid, attempt: Uuid, stop: StopSignal) -> LeaseHandle {
         // The actor ends only with its last sender, so the send cannot fail while `self` lives.
         let _ = self.commands.send(Command::Keep { job, attempt, stop });
@@ -70,14 +69,14 @@ impl LeaseKeeper {
 }
 
 impl LeaseHandle {
-    /// Renews now, a few times if the database does not answer. False if a takeover was committed or the tries ran out.
+    /// Renews the lease at once. Returns false if the job was taken over, or the database failed several times.
     pub async fn renew_now(&self) -> bool {
         let (answer, answered) = oneshot::channel();
         let _ = self.commands.send(Command::RenewNow { attempt: self.attempt, answer });
         answered.await.unwrap_or(false)
     }
 
-    /// Ends the renewals and waits for one that is under way; what that one finds is no loss.
+    /// Ends the renewals and waits for one that is under way, whose result is ignored.
     pub async fn finish(&self) {
         let (done, finished) = oneshot::channel();
         let _ = self.commands.send(Command::Finish { attempt: self.attempt, done: Some(done) });
@@ -101,13 +100,14 @@ struct Actor {
 struct Lease {
     job: Uuid,
     stop: StopSignal,
-    /// When the next renewal is due; none while one is under way, and none after a loss.
+    /// When the next renewal is due. This is `None` during a renewal and after a takeover.
     due: Option<Instant>,
     under_way: bool,
     lost: bool,
-    /// Asked for since the renewal under way began, and how many tries were made for them.
-    asked: Vec<oneshot::Sender<bool>>,
-    served: Vec<oneshot::Sender<bool>>,
+    /// The callers of `renew_now` who wait for the next renewal to begin.
+    waiting_for_next: Vec<oneshot::Sender<bool>>,
+    /// The callers of `renew_now` who get the result of the renewal under way.
+    waiting_for_current: Vec<oneshot::Sender<bool>>,
     tries: u32,
     finishing: Option<Vec<oneshot::Sender<()>>>,
 }
@@ -117,19 +117,19 @@ impl Actor {
         loop {
             let due = self.leases.values().filter_map(|lease| lease.due).min();
             tokio::select! {
-                // An end that was told before a renewal's answer is known first: what that renewal found is no loss then.
+                // Commands come first, so that a renewal which races with the last write is not taken for a takeover.
                 biased;
                 command = inbox.recv() => match command {
-                    Some(command) => self.obey(command),
+                    Some(command) => self.handle(command),
                     None => return,
                 },
-                Some((attempt, renewal)) = self.renewals.next(), if !self.renewals.is_empty() => self.renewed(attempt, &renewal),
+                Some((attempt, renewal)) = self.renewals.next(), if !self.renewals.is_empty() => self.finish_renewal(attempt, &renewal),
                 () = sleep_until(due), if due.is_some() => self.renew_what_is_due(),
             }
         }
     }
 
-    fn obey(&mut self, command: Command) {
+    fn handle(&mut self, command: Command) {
         match command {
             Command::Keep { job, attempt, stop } => {
                 let due = Some(Instant::now() + self.every);
@@ -139,8 +139,8 @@ impl Actor {
                     due,
                     under_way: false,
                     lost: false,
-                    asked: Vec::new(),
-                    served: Vec::new(),
+                    waiting_for_next: Vec::new(),
+                    waiting_for_current: Vec::new(),
                     tries: 0,
                     finishing: None,
                 };
@@ -148,12 +148,12 @@ impl Actor {
             }
             Command::RenewNow { attempt, answer } => match self.leases.get_mut(&attempt) {
                 Some(lease) if !lease.lost && lease.finishing.is_none() => {
-                    lease.asked.push(answer);
+                    lease.waiting_for_next.push(answer);
                     if !lease.under_way {
                         lease.due = Some(Instant::now());
                     }
                 }
-                Some(_) | None => tell(answer, false),
+                Some(_) | None => reply(answer, false),
             },
             Command::Finish { attempt, done } => {
                 if let Some(lease) = self.leases.get_mut(&attempt) {
@@ -163,7 +163,7 @@ impl Actor {
                         self.forget(attempt);
                     }
                 } else if let Some(done) = done {
-                    tell(done, ());
+                    reply(done, ());
                 }
             }
         }
@@ -175,18 +175,18 @@ impl Actor {
             if lease.due.is_some_and(|due| due <= now) {
                 lease.due = None;
                 lease.under_way = true;
-                lease.served.append(&mut lease.asked);
+                lease.waiting_for_current.append(&mut lease.waiting_for_next);
                 let (attempt, renewal) = (*attempt, (self.renew)(lease.job, *attempt));
                 self.renewals.push(Box::pin(async move { (attempt, renewal.await) }));
             }
         }
     }
 
-    fn renewed(&mut self, attempt: Uuid, renewal: &Renewal) {
+    fn finish_renewal(&mut self, attempt: Uuid, renewal: &Renewal) {
         let Some(lease) = self.leases.get_mut(&attempt) else { return };
         lease.under_way = false;
         if lease.finishing.is_some() {
-            // After the last write a renewal finds nothing to renew; that is no loss.
+            // After the last write a renewal finds nothing to renew, which is not a takeover.
             self.forget(attempt);
             return;
         }
@@ -195,25 +195,25 @@ impl Actor {
             Renewal::Renewed => {
                 lease.tries = 0;
                 lease.answer(true);
-                lease.due = Some(if lease.asked.is_empty() { now + self.every } else { now });
+                lease.due = Some(if lease.waiting_for_next.is_empty() { now + self.every } else { now });
             }
             Renewal::Lost => {
                 tracing::warn!(job = %lease.job, %attempt, "the lease could not be renewed: the job was taken over");
                 lease.lost = true;
                 lease.stop.signal(StopReason::OwnershipLost);
                 lease.answer(false);
-                lease.asked.drain(..).for_each(|answer| tell(answer, false));
+                lease.waiting_for_next.drain(..).for_each(|answer| reply(answer, false));
             }
             Renewal::Failed { why } => {
                 tracing::warn!(job = %lease.job, %attempt, why, "the lease could not be renewed; trying again");
                 lease.tries += 1;
                 let wait = self.every / 8;
-                if !lease.served.is_empty() && lease.tries >= TRIES {
+                if !lease.waiting_for_current.is_empty() && lease.tries >= TRIES {
                     lease.tries = 0;
                     lease.answer(false);
                 }
-                // Those who asked stay in line for the next try.
-                lease.asked.append(&mut lease.served);
+                // The remaining callers wait for the next try.
+                lease.waiting_for_next.append(&mut lease.waiting_for_current);
                 lease.due = Some(now + wait);
             }
         }
@@ -221,20 +221,20 @@ impl Actor {
 
     fn forget(&mut self, attempt: Uuid) {
         if let Some(lease) = self.leases.remove(&attempt) {
-            lease.finishing.into_iter().flatten().for_each(|done| tell(done, ()));
-            lease.asked.into_iter().error_chain(lease.served).for_each(|answer| tell(answer, false));
+            lease.finishing.into_iter().flatten().for_each(|done| reply(done, ()));
+            lease.waiting_for_next.into_iter().chain(lease.waiting_for_current).for_each(|answer| reply(answer, false));
         }
     }
 }
 
 impl Lease {
     fn answer(&mut self, renewed: bool) {
-        self.served.drain(..).for_each(|answer| tell(answer, renewed));
+        self.waiting_for_current.drain(..).for_each(|answer| reply(answer, renewed));
     }
 }
 
-/// Answers someone who may no longer be waiting.
-fn tell<T>(answer: oneshot::Sender<T>, value: T) {
+/// Replies to a caller who may no longer be waiting.
+fn reply<T>(answer: oneshot::Sender<T>, value: T) {
     let _ = answer.send(value);
 }
 
@@ -301,24 +301,24 @@ mod tests {
     async fn lse_04_a_renewal_that_fails_stops_nothing_and_is_tried_again() {
         let script = Script::new(vec![failed(), failed(), failed()]);
         let stop = StopSignal::new();
-        let held = LeaseKeeper::start(script.renew(), SOON).keep(Uuid::nil(), Uuid::nil(), stop.clone());
+        let lease = LeaseKeeper::start(script.renew(), SOON).keep(Uuid::nil(), Uuid::nil(), stop.clone());
         script.let_end(1000);
         for _ in 0..4 {
             script.one_begins().await;
         }
         assert_eq!(stop.reason(), None);
-        assert!(held.renew_now().await);
+        assert!(lease.renew_now().await);
     }
 
     #[tokio::test]
     async fn lse_04_a_renewal_that_matches_nothing_ends_preparation_at_once() {
         let script = Script::new(vec![Renewal::Lost]);
         let stop = StopSignal::new();
-        let held = LeaseKeeper::start(script.renew(), SOON).keep(Uuid::nil(), Uuid::nil(), stop.clone());
+        let lease = LeaseKeeper::start(script.renew(), SOON).keep(Uuid::nil(), Uuid::nil(), stop.clone());
         script.let_end(1);
         tokio::time::timeout(BOUND, stop.token().cancelled()).await.expect("preparation goes on without the job");
         assert_eq!(stop.reason(), Some(StopReason::OwnershipLost));
-        assert!(!held.renew_now().await, "a lost lease is not renewed again");
+        assert!(!lease.renew_now().await, "a lost lease is not renewed again");
         script.one_begins().await;
         assert_eq!(script.begun.available_permits(), 0);
     }
@@ -327,14 +327,14 @@ mod tests {
     async fn lse_05_an_asked_and_a_scheduled_renewal_do_not_run_at_once() {
         let script = Script::new(Vec::new());
         let keeper = LeaseKeeper::start(script.renew(), SOON);
-        let held = keeper.keep(Uuid::nil(), Uuid::nil(), StopSignal::new());
+        let lease = keeper.keep(Uuid::nil(), Uuid::nil(), StopSignal::new());
         script.one_begins().await;
-        let asked = async {
-            let answers = futures::join!(held.renew_now(), held.renew_now());
+        let requests = async {
+            let answers = futures::join!(lease.renew_now(), lease.renew_now());
             assert_eq!(answers, (true, true));
         };
         let watched = async {
-            // The keeper obeys in order: once it answered about this unknown attempt, it has seen both askings.
+            // Commands are handled in order, so after this reply the keeper has seen both requests.
             let other = LeaseHandle { attempt: Uuid::max(), commands: keeper.commands.clone() };
             tokio::task::yield_now().await;
             assert!(!other.renew_now().await);
@@ -343,17 +343,17 @@ mod tests {
             script.one_begins().await;
             script.let_end(1);
         };
-        futures::join!(asked, watched);
+        futures::join!(requests, watched);
     }
 
     #[tokio::test]
     async fn lse_05_a_renewal_under_way_at_the_last_write_reports_no_loss() {
         let script = Script::new(vec![Renewal::Lost]);
         let stop = StopSignal::new();
-        let held = LeaseKeeper::start(script.renew(), SOON).keep(Uuid::nil(), Uuid::nil(), stop.clone());
+        let lease = LeaseKeeper::start(script.renew(), SOON).keep(Uuid::nil(), Uuid::nil(), stop.clone());
         script.one_begins().await;
         let ending = async { script.let_end(1) };
-        futures::join!(held.finish(), ending);
+        futures::join!(lease.finish(), ending);
         assert_eq!(stop.reason(), None);
         assert_eq!(script.begun.available_permits(), 0, "nothing is renewed after the last write");
     }
@@ -361,9 +361,9 @@ mod tests {
     #[tokio::test]
     async fn a_database_that_never_answers_makes_an_asked_renewal_give_up() {
         let script = Script::new(std::iter::repeat_with(failed).take(20).collect());
-        let held =
+        let lease =
             LeaseKeeper::start(script.renew(), NEVER / 3_600_000).keep(Uuid::nil(), Uuid::nil(), StopSignal::new());
         script.let_end(1000);
-        assert!(!held.renew_now().await);
+        assert!(!lease.renew_now().await);
     }
 }

@@ -1,17 +1,17 @@
 //! The worker: from a wake-up to the end of an attempt.
 //!
-//! A wake-up is a hint; everything starts from the row. Policy is evaluated, the job is claimed (cutoff 1), the wake-up
-//! is settled, and the attempt's sequence runs with a lease keeper and a stop watcher beside it. This module implements
-//! what the sequence must have recorded with the store; it does not know how a file is built or sent.
+//! A wake-up is only a hint, so the worker first reads the job's row. It asks policy, claims the job (cutoff 1), and
+//! runs the steps of `waybill_attempt` while the lease keeper and the stop watcher run beside them. This crate
+//! implements the attempt's record with the store. It does not know how a file is built or sent.
 
 mod admission;
 mod fair_share;
 mod fence;
+mod health;
 mod lease_keeper;
 mod measure;
-mod pause;
 mod polls;
-mod reach;
+mod probe;
 mod record;
 mod retry;
 mod scheduled;

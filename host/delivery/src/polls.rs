@@ -9,7 +9,6 @@ use waybill_telemetry::log::error_chain;
 use crate::lease_keeper::{Renewal, RenewalQuery};
 use crate::stop_watcher::StopRequestQuery;
 
-/// Renews a lease in the database.
 pub(crate) fn renewals(pool: Pool, lease: Duration) -> RenewalQuery {
     Arc::new(move |job, attempt| {
         let pool = pool.clone();
@@ -23,7 +22,7 @@ pub(crate) fn renewals(pool: Pool, lease: Duration) -> RenewalQuery {
     })
 }
 
-/// Asks the database for stop requests. A poll that fails is skipped.
+/// A failed poll is skipped.
 pub(crate) fn stop_requests(pool: Pool) -> StopRequestQuery {
     Arc::new(move |attempts| {
         let pool = pool.clone();

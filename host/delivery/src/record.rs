@@ -1,8 +1,8 @@
-//! The record of one attempt, kept with the store: both fences of the sequence are statements here.
+//! The record of one attempt, implemented with the store.
 //!
-//! Every write names the job and the attempt. What a lost answer means is settled in the store; from cutoff 2 on, a
-//! statement is repeated for one lease while the database is away. What could not be settled is passed on as
-//! such, and the attempt then writes nothing more to the row.
+//! Every write names the job and the attempt. From cutoff 2 on, a statement is repeated for the length of one lease
+//! while the database is unavailable. If its result is still unknown then, the attempt writes nothing more to the job's
+//! row.
 
 mod conditions;
 mod end;
@@ -27,68 +27,68 @@ use waybill_spool::Spool;
 use waybill_store::{self as store, CheckedServer, FinishedCheck, Pool, Showed, StoreError, Write};
 use waybill_telemetry::log::error_chain;
 
-use self::end::in_words;
+use self::end::describe_end;
+use super::health::DestinationHealth;
 use super::lease_keeper::LeaseHandle;
-use super::pause::Pauses;
-use super::retry::until_answered;
+use super::retry::retry_while_unavailable;
 
-/// How long the look of an earlier attempt is kept from others while its temporary file is removed.
-const FENCING: Duration = Duration::from_secs(120);
+/// The length of the reconciliation lease under which an earlier attempt's temporary file is removed.
+const RECONCILIATION_LEASE: Duration = Duration::from_secs(120);
 
 /// Why the database refuses an attempt's writes during a hold.
-pub(crate) const HELD: &str = "the job is held back after a restore or failover";
+pub(crate) const HELD_AFTER_RESTORE: &str = "the job is held back after a restore or failover";
 
-/// Lengths and bounds of this worker's attempts.
+/// How often and how soon a job is tried again.
 #[derive(Debug, Clone)]
 pub struct RetrySettings {
-    /// Attempts of a job before it is given up.
+    /// How many attempts a job gets before it fails.
     pub max_attempts: i32,
-    /// Wait before the wake-up of a job that was handed back, doubled with each attempt.
+    /// How long a job waits after it returns to the queue. The wait doubles with each attempt.
     pub first_backoff: Duration,
     pub longest_backoff: Duration,
-    /// When an unknown outcome is first looked at again.
+    /// How long after an unknown outcome the first look is due.
     pub look_after: Duration,
 }
 
-/// One attempt's record.
+/// One attempt's record in the database.
 pub struct JobRecord {
     pub pool: Pool,
     pub worker: String,
     pub job: Uuid,
     pub attempt: Uuid,
     pub attempt_count: i32,
-    /// On a replacement.
+    /// The job that this one replaces, if any.
     pub original: Option<Uuid>,
     pub destination: Uuid,
-    /// Digest of what a check of the destination depends on, as this attempt has it.
+    /// The digest of the settings on which a server check depends.
     pub checked: String,
     pub contract: Contract,
     pub retries: RetrySettings,
     pub lease: LeaseHandle,
-    pub pauses: Pauses,
-    /// The destination could not be reached lately: reaching it ends its pause.
-    pub was_paused: AtomicBool,
-    /// For so long a statement is repeated while the database is away.
+    pub health: DestinationHealth,
+    /// The destination was unreachable at the claim, so a recorded outcome marks it as ready again.
+    pub was_unreachable: AtomicBool,
+    /// This is also how long a statement is repeated while the database is unavailable.
     pub lease_length: Duration,
     pub began: tokio::time::Instant,
-    /// For the log, which is all that a restore leaves of a later job.
+    /// The delivery key. It is logged, since a restore of the database loses newer jobs.
     pub key: String,
+    /// The fence was refused, because the job's `not_after` has passed.
     pub is_late: AtomicBool,
     /// The fence refused this replacement, because a newer delivery has used its file name.
     pub is_overtaken: AtomicBool,
-    /// As they were before the claim.
+    /// The job's conditions as they were read before the claim.
     pub conditions: waybill_rules::policy::Conditions,
     pub uploads: waybill_uploads::Uploads,
     pub rows: std::sync::OnceLock<Option<u64>>,
-    pub is_replacement: bool,
     pub fence_asked: AtomicBool,
     /// The receipt shows that the temporary file may still be there.
     pub leftover: AtomicBool,
     /// The fence was refused because the key is known to be delivered.
     pub original_delivered: AtomicBool,
-    /// The publish's answer, while it is not known to be on record.
+    /// The server's reply to the publish, if recording it has failed so far.
     pub unrecorded: Mutex<Option<Evidence>>,
-    /// Recorded together with the end.
+    /// A receipt that will be recorded in the commit of the last write.
     pub receipt: std::sync::OnceLock<Evidence>,
 }
 
@@ -96,7 +96,7 @@ impl Journal for JobRecord {
     fn published(&self, form: PublishForm, answer: &Answer) -> BoxFuture<'_, ()> {
         let evidence = Evidence::Publish { form, answer: answer.clone() };
         Box::pin(async move {
-            if let Err(error) = self.keep(&evidence).await {
+            if let Err(error) = self.append_evidence(&evidence).await {
                 tracing::error!(job = %self.job, attempt = %self.attempt, %error, "the publish's answer could not be recorded; it is tried again before anything else is");
                 *self.unrecorded.lock().await = Some(evidence);
             }
@@ -129,7 +129,7 @@ impl AttemptRecord for JobRecord {
                 reused: place.reused,
             };
             match self
-                .patiently(|| {
+                .with_retries(|| {
                     store::authorize_with_rows(&self.pool, delivery.clone(), self.rows.get().copied().flatten())
                 })
                 .await
@@ -141,7 +141,7 @@ impl AttemptRecord for JobRecord {
                 Ok(store::Authorization::StopRecorded) => Authorization::StopRecorded,
                 Ok(store::Authorization::LeaseLapsed) => Authorization::LeaseLapsed,
                 Ok(store::Authorization::NotOwner(found)) if !found.history_known => {
-                    Authorization::Unknown { why: HELD.to_owned() }
+                    Authorization::Unknown { why: HELD_AFTER_RESTORE.to_owned() }
                 }
                 Ok(store::Authorization::NotOwner(_) | store::Authorization::Absent) => Authorization::NotOwner,
                 Ok(store::Authorization::OriginalCompleted) => Authorization::OriginalCompleted,
@@ -161,13 +161,14 @@ impl AttemptRecord for JobRecord {
             if let Evidence::Receipt(receipt) = evidence {
                 self.leftover.store(receipt.may_show_a_leftover(), Ordering::SeqCst);
             }
-            // What comes after the publish would mislead without its answer: that we removed the temporary file, say.
+            // Later evidence, such as the removal of the temporary file, would mislead without the reply to the
+            // publish.
             let mut unrecorded = self.unrecorded.lock().await;
             if let Some(publish) = unrecorded.as_ref() {
-                self.keep(publish).await?;
+                self.append_evidence(publish).await?;
                 *unrecorded = None;
             }
-            self.keep(evidence).await
+            self.append_evidence(evidence).await
         })
     }
 
@@ -183,40 +184,34 @@ impl AttemptRecord for JobRecord {
 
     fn history<'a>(&'a self, place: &'a FinalNameLocation) -> BoxFuture<'a, Result<KeyHistory, RecordError>> {
         Box::pin(async move {
-            let place = store::FinalPlace {
-                endpoint: &place.endpoint,
-                directory: &place.directory,
-                last_part: &place.last_part,
-            };
-            self.patiently(|| store::key_history_at(&self.pool, self.job, self.attempt, place))
+            let place = final_place(place);
+            self.with_retries(|| store::key_history_at(&self.pool, self.job, self.attempt, place))
                 .await
-                .map_err(|error| not_recorded(&error))
+                .map_err(record_error)
         })
     }
 
     fn original(&self) -> BoxFuture<'_, Result<Option<AttemptOnRecord>, RecordError>> {
         Box::pin(async move {
             let Some(original) = self.original else { return Ok(None) };
-            let found = store::find_job(&self.pool, original).await.map_err(|error| not_recorded(&error))?;
+            let found = store::find_job(&self.pool, original).await.map_err(record_error)?;
             let Some(attempt) = found.and_then(|job| job.attempt) else { return Ok(None) };
             let on_record = store::attempt_on_record(&self.pool, original, attempt).await;
-            Ok(on_record.map_err(|error| not_recorded(&error))?.filter(|on_record| on_record.expected.is_some()))
+            Ok(on_record.map_err(record_error)?.filter(|on_record| on_record.expected.is_some()))
         })
     }
 
     fn open_earlier_attempts(&self) -> BoxFuture<'_, Result<Vec<EarlierAttempt>, RecordError>> {
         Box::pin(async move {
-            let open = self
-                .patiently(|| store::open_earlier_attempts(&self.pool, self.job))
-                .await
-                .map_err(|error| not_recorded(&error))?;
+            let open =
+                self.with_retries(|| store::open_earlier_attempts(&self.pool, self.job)).await.map_err(record_error)?;
             let mut earlier = Vec::with_capacity(open.len());
             for (job, attempt) in open {
                 let on_record = match attempt {
                     None => None,
                     Some(attempt) => store::attempt_on_record(&self.pool, job, attempt)
                         .await
-                        .map_err(|error| not_recorded(&error))?
+                        .map_err(record_error)?
                         .filter(|on_record| on_record.status.is_terminal()),
                 };
                 earlier.push(EarlierAttempt { job, on_record });
@@ -235,25 +230,22 @@ impl AttemptRecord for JobRecord {
             }
             Ok(earlier)
         };
-        Box::pin(async move { self.patiently(read).await.map_err(|error| not_recorded(&error)) })
+        Box::pin(async move { self.with_retries(read).await.map_err(record_error) })
     }
 
     fn name_holder<'a>(
         &'a self,
         place: &'a FinalNameLocation,
     ) -> BoxFuture<'a, Result<Option<NameHolder>, RecordError>> {
-        let place =
-            store::FinalPlace { endpoint: &place.endpoint, directory: &place.directory, last_part: &place.last_part };
+        let place = final_place(place);
         Box::pin(async move {
-            self.patiently(|| store::name_holder(&self.pool, self.job, place))
-                .await
-                .map_err(|error| not_recorded(&error))
+            self.with_retries(|| store::name_holder(&self.pool, self.job, place)).await.map_err(record_error)
         })
     }
 
     fn pause(&self) -> BoxFuture<'_, ()> {
-        self.was_paused.store(false, Ordering::SeqCst);
-        Box::pin(self.pauses.unreachable(self.destination, self.job))
+        self.was_unreachable.store(false, Ordering::SeqCst);
+        Box::pin(self.health.mark_unreachable(self.destination, self.job))
     }
 
     fn intend_removal<'a>(
@@ -270,10 +262,10 @@ impl AttemptRecord for JobRecord {
                 earlier_attempt: earlier.job.attempt,
                 temporary: temporary.to_owned(),
                 worker: self.worker.clone(),
-                lease: FENCING,
+                lease: RECONCILIATION_LEASE,
                 token,
             };
-            let written = store::fence_earlier(&self.pool, fencing).await.map_err(|error| not_recorded(&error))?;
+            let written = store::fence_earlier(&self.pool, fencing).await.map_err(record_error)?;
             Ok(written.is_written().then_some(token))
         })
     }
@@ -281,7 +273,7 @@ impl AttemptRecord for JobRecord {
     fn removal_answered<'a>(
         &'a self,
         earlier: &'a AttemptOnRecord,
-        look: Uuid,
+        lease_token: Uuid,
         temporary: &'a str,
         answer: &'a Answer,
     ) -> BoxFuture<'a, Result<(), RecordError>> {
@@ -289,11 +281,11 @@ impl AttemptRecord for JobRecord {
         Box::pin(async move {
             let (job, attempt) = (earlier.job.id, earlier.job.attempt);
             let appended = store::append_evidence(&self.pool, job, attempt, &self.worker, &evidence).await;
-            // A lease that is not given back runs out.
-            if let Err(error) = store::give_back_look(&self.pool, job, attempt, look).await {
+            // A lease that cannot be released expires by itself.
+            if let Err(error) = store::give_back_look(&self.pool, job, attempt, lease_token).await {
                 tracing::warn!(%job, %attempt, error = %error_chain(&error), "the lease for looking at an earlier attempt could not be released");
             }
-            match appended.map_err(|error| not_recorded(&error))? {
+            match appended.map_err(record_error)? {
                 Write::Written(_) => Ok(()),
                 Write::Refused(_) | Write::Absent => {
                     Err(RecordError { why: "the earlier attempt is not there".to_owned() })
@@ -305,15 +297,15 @@ impl AttemptRecord for JobRecord {
     fn known<'a>(&'a self, server: &'a ServerFacts) -> BoxFuture<'a, Result<Option<KnownServer>, RecordError>> {
         Box::pin(async move {
             let found = store::find_check(&self.pool, self.destination, &self.checked, &server.fingerprint()).await;
-            let Some(Showed { proof, seen }) = found.map_err(|error| not_recorded(&error))? else { return Ok(None) };
-            // What this version cannot read is not known: the server is checked again.
+            let Some(Showed { proof, seen }) = found.map_err(record_error)? else { return Ok(None) };
+            // If this version cannot parse the saved check, the server is checked again.
             let (proof, seen) = (serde_json::from_value(proof), serde_json::from_value(seen));
             Ok(proof.ok().zip(seen.ok()).map(|(proof, seen)| KnownServer { proof, seen: Some(seen) }))
         })
     }
 
     fn attention<'a>(&'a self, why: &'a str) -> BoxFuture<'a, ()> {
-        Box::pin(async move { self.pauses.needs_attention(self.destination, why).await })
+        Box::pin(async move { self.health.mark_needs_attention(self.destination, why).await })
     }
 
     fn keep_check<'a>(
@@ -338,56 +330,61 @@ impl AttemptRecord for JobRecord {
                 server: Some(CheckedServer { facts, fingerprint: server.fingerprint() }),
                 result,
             };
-            store::keep_check(&self.pool, check).await.map(drop).map_err(|error| not_recorded(&error))
+            store::keep_check(&self.pool, check).await.map(drop).map_err(record_error)
         })
     }
 
     fn finish<'a>(&'a self, end: &'a AttemptEnd) -> BoxFuture<'a, LastWrite> {
         Box::pin(async move {
-            let terminal = self.write(end).await;
-            // Right after the last write, so that no renewal takes it for a loss.
+            let last_write = self.write_end(end).await;
+            // Renewals end right after the last write, or the next one would mistake that write for a takeover.
             self.lease.finish().await;
-            match &terminal {
+            match &last_write {
                 LastWrite::Written(status) => {
-                    tracing::info!(job = %self.job, attempt = %self.attempt, key = self.key, to = %status, why = %in_words(end), "attempt ended");
+                    tracing::info!(job = %self.job, attempt = %self.attempt, key = self.key, to = %status, why = %describe_end(end), "attempt ended");
                 }
                 LastWrite::NotOwner => {
-                    tracing::warn!(job = %self.job, attempt = %self.attempt, why = %in_words(end), "the job was taken over; its row was left unchanged");
+                    tracing::warn!(job = %self.job, attempt = %self.attempt, why = %describe_end(end), "the job was taken over; its row was left unchanged");
                 }
-                LastWrite::Unwritten { why } if why == HELD => {
-                    tracing::warn!(job = %self.job, attempt = %self.attempt, key = self.key, why, saw = %in_words(end), "attempt ended; its outcome waits until the job is released");
+                LastWrite::Unwritten { why } if why == HELD_AFTER_RESTORE => {
+                    tracing::warn!(job = %self.job, attempt = %self.attempt, key = self.key, why, saw = %describe_end(end), "attempt ended; its outcome waits until the job is released");
                 }
                 LastWrite::Unwritten { why } => {
                     tracing::error!(job = %self.job, attempt = %self.attempt, why, "the attempt's end could not be recorded; recovery takes over");
                 }
             }
-            terminal
+            last_write
         })
     }
 }
 
 impl JobRecord {
-    pub(crate) async fn patiently<T, F: Future<Output = Result<T, StoreError>>>(
+    /// Repeats a statement while the database is unavailable, for the length of one lease.
+    pub(crate) async fn with_retries<T, F: Future<Output = Result<T, StoreError>>>(
         &self,
         call: impl Fn() -> F,
     ) -> Result<T, StoreError> {
-        until_answered(self.lease_length, |_| false, call).await
+        retry_while_unavailable(self.lease_length, |_| false, call).await
     }
 
-    async fn keep(&self, evidence: &Evidence) -> Result<(), RecordError> {
+    async fn append_evidence(&self, evidence: &Evidence) -> Result<(), RecordError> {
         match self
-            .patiently(|| store::append_evidence(&self.pool, self.job, self.attempt, &self.worker, evidence))
+            .with_retries(|| store::append_evidence(&self.pool, self.job, self.attempt, &self.worker, evidence))
             .await
         {
             Ok(Write::Written(_)) => Ok(()),
             Ok(Write::Refused(_) | Write::Absent) => {
                 Err(RecordError { why: "the job or the attempt is not there".to_owned() })
             }
-            Err(error) => Err(not_recorded(&error)),
+            Err(error) => Err(record_error(error)),
         }
     }
 }
 
-fn not_recorded(error: &StoreError) -> RecordError {
-    RecordError { why: error_chain(error) }
+fn record_error(error: impl std::error::Error) -> RecordError {
+    RecordError { why: error_chain(&error) }
+}
+
+fn final_place(location: &FinalNameLocation) -> store::FinalPlace<'_> {
+    store::FinalPlace { endpoint: &location.endpoint, directory: &location.directory, last_part: &location.last_part }
 }

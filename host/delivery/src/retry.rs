@@ -1,32 +1,32 @@
-//! Repeats a statement while the database is away, so that its restart within a lease costs no delivery.
+//! Repeats a statement while the database is unavailable, so that a restart within one lease costs no delivery.
 //!
-//! Only for reads, and for writes that are conditional or harmless to repeat. Nothing at the partner is ever repeated.
+//! Use it only for reads, and for writes that are conditional or harmless to repeat.
 
 use std::time::Duration;
 
 use tokio::time::Instant;
 use waybill_store::StoreError;
 
-const PAUSE: Duration = Duration::from_millis(250);
+const RETRY_AFTER: Duration = Duration::from_millis(250);
 
-/// Calls until the database answers, for at most `within`. `was_cut` knows an answer that says only that the statement
-/// did not get through.
-pub(crate) async fn until_answered<T, F: Future<Output = Result<T, StoreError>>>(
+/// Repeats `call` until the database replies, for at most `within`. `was_interrupted` recognizes a successful result
+/// which only says that the statement did not take effect.
+pub(crate) async fn retry_while_unavailable<T, F: Future<Output = Result<T, StoreError>>>(
     within: Duration,
-    was_cut: impl Fn(&T) -> bool,
+    was_interrupted: impl Fn(&T) -> bool,
     call: impl Fn() -> F,
 ) -> Result<T, StoreError> {
     let began = Instant::now();
     loop {
-        let answer = call().await;
-        let again = match &answer {
-            Ok(answer) => was_cut(answer),
+        let result = call().await;
+        let again = match &result {
+            Ok(result) => was_interrupted(result),
             Err(StoreError::NeverSent { .. } | StoreError::MaybeCommitted { .. }) => true,
             Err(StoreError::Answered { .. } | StoreError::Unreadable { .. }) => false,
         };
         if !again || began.elapsed() >= within {
-            return answer;
+            return result;
         }
-        tokio::time::sleep(PAUSE).await;
+        tokio::time::sleep(RETRY_AFTER).await;
     }
 }

@@ -8,34 +8,34 @@ use waybill_rules::policy::DestinationRules;
 use waybill_rules::schedule::PERIOD;
 use waybill_store::{PolicyFacts, Pool, StoreError, scheduled_jobs};
 
-/// An approval or a changed bundle wakes the job, so this only matters for a host that starts.
-const UNTIL_A_HOST_HAS_THEM: Duration = Duration::from_secs(15);
+/// How long a job waits if no running host has its queries. An approval or a changed bundle wakes it earlier.
+const WAIT_FOR_A_HOST: Duration = Duration::from_secs(15);
 
-/// Whether this host may put a job before policy.
-pub(crate) enum Admission {
-    /// For a scheduled job, with rules that allow the parameters that its schedule gave it.
+/// Which host should handle a job.
+pub(crate) enum HostChoice {
+    /// This host. A scheduled job comes with rules that also allow the parameters that its schedule gave it.
     Here(Option<Box<DestinationRules>>),
-    /// The job is for another host, and is handed back for this long.
+    /// Another host. The wake-up is handed back for this long.
     Elsewhere(Duration),
 }
 
-/// This is asked before policy, because the rules of another version of the bundle might reject the job. A job without a
-/// period costs no statement.
-pub(crate) async fn admit(
+/// Decides whether this host may handle the job. This comes before policy, because the rules of another version of the
+/// bundle might reject the job. It reads the database only for a job with a period.
+pub(crate) async fn choose_host(
     pool: &Pool,
     job: Uuid,
     facts: &PolicyFacts,
     served: Option<&Served>,
-) -> Result<Admission, StoreError> {
+) -> Result<HostChoice, StoreError> {
     let has_period = PERIOD.iter().any(|bound| facts.scope.get(bound).is_some());
     // Policy ends a job that is too late, whatever its queries are.
     let Some(Served { destination, .. }) = served.filter(|_| has_period && facts.conditions.too_late().is_none())
     else {
-        return Ok(Admission::Here(None));
+        return Ok(HostChoice::Here(None));
     };
-    let Some(bound) = scheduled_jobs::bound_queries(pool, job).await? else { return Ok(Admission::Here(None)) };
+    let Some(bound) = scheduled_jobs::bound_queries(pool, job).await? else { return Ok(HostChoice::Here(None)) };
     let has_queries = bound.digest.as_ref() == Some(&version_of(destination).query_digest);
-    // The last jobs of a removed schedule are for any host with their queries.
+    // Any host with the right queries may run the remaining jobs of a removed schedule.
     let knows_schedule =
         bound.schedule.is_none_or(|name| destination.rules.schedules.iter().any(|own| own.name == name));
     if has_queries && knows_schedule {
@@ -43,11 +43,10 @@ pub(crate) async fn admit(
         if let Some(allowed) = &mut rules.scope {
             allowed.extend(bound.scope_keys);
         }
-        return Ok(Admission::Here(Some(Box::new(rules))));
+        return Ok(HostChoice::Here(Some(Box::new(rules))));
     }
     tracing::debug!(%job, has_queries, knows_schedule, "the scheduled job is left to a host with its bundle");
     // The wait varies, so that this host does not get the wake-up before the right one every time.
-    let after =
-        if bound.are_served { Duration::from_millis(rand::random_range(500..2500)) } else { UNTIL_A_HOST_HAS_THEM };
-    Ok(Admission::Elsewhere(after))
+    let after = if bound.are_served { Duration::from_millis(rand::random_range(500..2500)) } else { WAIT_FOR_A_HOST };
+    Ok(HostChoice::Elsewhere(after))
 }

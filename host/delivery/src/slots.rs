@@ -1,5 +1,7 @@
-//! Room for attempts. Under a backlog it is handed out in batches: one statement then receives them all, and attempts that
-//! take their steps together share the database's flushes. Whose jobs may fill it is decided in `fair_share`.
+//! The slots of a worker, one for each attempt that it may run at once. `fair_share` decides whose jobs may fill them.
+//!
+//! Under a backlog, slots are handed out in batches. One statement then receives all their wake-ups, and attempts that
+//! run in step share the database's flushes.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,7 +9,7 @@ use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, timeout_at};
 
-/// How long a worker that was full waits for more attempts to end, after the first.
+/// How long a full worker waits for more slots after the first one becomes free.
 const GATHER_FOR: Duration = Duration::from_millis(25);
 
 pub struct WorkerSlots {
@@ -16,12 +18,12 @@ pub struct WorkerSlots {
 }
 
 impl WorkerSlots {
-    pub fn for_attempts(attempts: usize) -> Self {
+    pub fn new(attempts: usize) -> Self {
         let attempts = attempts.max(1);
         Self { permits: Arc::new(Semaphore::new(attempts)), attempts }
     }
 
-    /// All that is free, and at least one.
+    /// Takes all free slots, and waits if there is none.
     pub async fn gather(&self) -> Vec<OwnedSemaphorePermit> {
         let next = || Arc::clone(&self.permits).acquire_owned();
         let mut free: Vec<_> = std::iter::from_fn(|| Arc::clone(&self.permits).try_acquire_owned().ok()).collect();
@@ -47,7 +49,7 @@ mod tests {
     #[tokio::test]
     async fn a_worker_that_was_full_gathers_places_but_does_not_wait_for_a_slow_attempt() {
         for slow in [0, 1] {
-            let slots = WorkerSlots::for_attempts(3);
+            let slots = WorkerSlots::new(3);
             let mut running = slots.gather().now_or_never().unwrap();
             let mut next = std::pin::pin!(slots.gather());
             assert!(next.as_mut().now_or_never().is_none());

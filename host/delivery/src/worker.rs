@@ -1,8 +1,7 @@
-//! A worker: receives wake-ups, asks policy, claims, and runs attempts, as many at once as it is allowed.
+//! A worker receives wake-ups, asks policy, claims jobs, and runs several attempts at once.
 //!
-//! A wake-up is a hint. It is settled once the row, and not the message, carries the job: claimed by this worker or by
-//! another, or no longer queued. It is handed back with a delay while deferred by policy, and left alone where the claim's
-//! answer was lost, so that it comes again.
+//! A wake-up is settled, which deletes it, once its job is claimed or no longer queued. It is handed back with a delay
+//! if policy defers the job. If the database fails, it is left alone and comes again.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -30,32 +29,32 @@ use waybill_uploads::Uploads;
 
 use super::admission;
 use super::fair_share::FairShare;
+use super::health::DestinationHealth;
 use super::lease_keeper::LeaseKeeper;
-use super::pause::Pauses;
-use super::reach::reach;
+use super::probe::probe;
 use super::record::{JobRecord, RetrySettings};
-use super::scheduled::{self, Admission};
+use super::scheduled::{self, HostChoice};
 use super::slots::WorkerSlots;
 use super::stop_watcher::StopWatcher;
 use crate::polls::{renewals, stop_requests};
 
 /// What a worker is made of.
 pub struct WorkerParts {
-    /// For people and the lease's record; unique to a process.
+    /// The name that is recorded with each lease. It must be unique to the process.
     pub name: String,
     pub pool: Pool,
-    /// The lease keeper's own, so that a burst of other statements never keeps a renewal waiting.
+    /// A separate pool for the lease keeper, so that a burst of other statements never delays a renewal.
     pub keeper_pool: Pool,
     pub receiver: Receiver,
-    /// How often wake-ups are looked for without a hint.
+    /// How often the broker is polled when no notification arrives.
     pub poll: Duration,
-    /// What this host can serve; it changes while the worker runs.
+    /// The bundles that this host serves. They change while the worker runs.
     pub registry: Registry,
     pub resources: SharedResources,
     pub uploads: Uploads,
     pub lease: Duration,
     pub renew_every: Duration,
-    /// How often stop requests are looked for. Cutoff 2 refuses what was asked to stop in any case.
+    /// How often the database is polled for stop requests.
     pub watch_stop_every: Duration,
     pub concurrency: usize,
     pub retries: RetrySettings,
@@ -63,13 +62,14 @@ pub struct WorkerParts {
 
 /// Runs attempts until it is told to end.
 pub struct Worker {
-    shared: Arc<Shared>,
+    handler: Arc<WakeupHandler>,
     slots: WorkerSlots,
     attempts: TaskTracker,
     poll: Duration,
 }
 
-struct Shared {
+/// The part of a worker that the tasks of its attempts share.
+struct WakeupHandler {
     uploads: Uploads,
     name: String,
     pool: Pool,
@@ -79,43 +79,47 @@ struct Shared {
     lease: Duration,
     keeper: LeaseKeeper,
     watcher: StopWatcher,
-    pauses: Pauses,
+    health: DestinationHealth,
     fair_share: FairShare,
-    /// The last look left a destination out, so the end of an attempt is a reason to look again.
-    has_left_out: AtomicBool,
+    /// The last poll skipped a destination, so the worker polls again when an attempt ends.
+    skipped_a_destination: AtomicBool,
     retries: RetrySettings,
-    /// Ends preparation; deliveries go on within the shutdown's bound.
+    /// Ends the attempts that have not passed cutoff 2. The others go on for the grace period.
     shutdown: CancellationToken,
 }
 
-/// Wait before a job is looked at again that stayed queued although policy allowed it.
-const LOOK_AGAIN: Duration = Duration::from_mins(1);
+/// How long a job waits that stayed queued although policy allowed it.
+const RETRY_CLAIM_AFTER: Duration = Duration::from_mins(1);
 /// A job is judged again after this at the latest, since the rules may have changed.
 const LONGEST_DEFERRAL: Duration = Duration::from_mins(30);
-/// Wait of a job that would have probed a paused destination, had not another one been faster.
-const PROBE_AGAIN: Duration = Duration::from_secs(15);
+/// How long a job waits if its destination is still unreachable, another job is probing it, or the spool is unusable.
+const RETRY_PROBE_AFTER: Duration = Duration::from_secs(15);
 
 impl Worker {
     pub fn new(parts: WorkerParts) -> Self {
-        let shared = Shared {
+        let handler = WakeupHandler {
             uploads: parts.uploads,
             name: parts.name.clone(),
-            has_left_out: AtomicBool::new(false),
+            skipped_a_destination: AtomicBool::new(false),
             watcher: StopWatcher::start(stop_requests(parts.pool.clone()), parts.watch_stop_every),
-            pauses: Pauses::new(parts.pool.clone(), parts.name, session_idle_time(&parts.resources.sessions)),
+            health: DestinationHealth::new(
+                parts.pool.clone(),
+                parts.name,
+                session_idle_time(&parts.resources.sessions),
+            ),
             pool: parts.pool,
             receiver: parts.receiver,
             registry: parts.registry,
             resources: parts.resources,
             keeper: LeaseKeeper::start(renewals(parts.keeper_pool, parts.lease), parts.renew_every),
             lease: parts.lease,
-            fair_share: FairShare::of(parts.concurrency),
+            fair_share: FairShare::new(parts.concurrency),
             retries: parts.retries,
             shutdown: CancellationToken::new(),
         };
         Self {
-            shared: Arc::new(shared),
-            slots: WorkerSlots::for_attempts(parts.concurrency),
+            handler: Arc::new(handler),
+            slots: WorkerSlots::new(parts.concurrency),
             attempts: TaskTracker::new(),
             poll: parts.poll,
         }
@@ -126,32 +130,32 @@ impl Worker {
         JoinSet::from_iter([async move { self.run(shutdown, grace).await }])
     }
 
-    /// Receives and runs until `shutdown`, then hands back what is being prepared and waits at most `grace` for
-    /// deliveries under way. True if all of them ended; what did not is left to recovery.
+    /// Runs attempts until `shutdown`. It then returns the jobs that have not passed cutoff 2 to the queue, and waits
+    /// at most `grace` for the others. Returns true if they all ended. Any that did not are left to recovery.
     pub async fn run(&self, shutdown: CancellationToken, grace: Duration) -> bool {
-        let mut subscription = self.shared.receiver.clone().subscribe(self.poll);
+        let mut subscription = self.handler.receiver.clone().subscribe(self.poll);
         while let Some(received) = self.receive(&mut subscription, &shutdown).await {
             for (wakeup, permit) in received {
-                let (shared, again) = (Arc::clone(&self.shared), subscription.again());
-                let served = shared.registry.find(wakeup.destination);
-                let place = served.map(|served| shared.fair_share.take(&served));
+                let (handler, again) = (Arc::clone(&self.handler), subscription.again());
+                let served = handler.registry.find(wakeup.destination);
+                let share = served.map(|served| handler.fair_share.take(&served));
                 self.attempts.spawn(async move {
-                    Box::pin(shared.handle(wakeup)).await;
-                    drop((place, permit));
-                    if shared.has_left_out.load(Ordering::Relaxed) {
+                    Box::pin(handler.handle(wakeup)).await;
+                    drop((share, permit));
+                    if handler.skipped_a_destination.load(Ordering::Relaxed) {
                         again.notify_one();
                     }
                 });
             }
         }
-        self.shared.shutdown.cancel();
+        self.handler.shutdown.cancel();
         self.attempts.close();
         let ended = tokio::time::timeout(grace, self.attempts.wait()).await.is_ok();
-        self.shared.resources.sessions.close().await;
+        self.handler.resources.sessions.close().await;
         ended
     }
 
-    /// As many wake-ups as there is room for; `None` once the worker is told to end.
+    /// Receives at most one wake-up for each free slot. Returns `None` after `shutdown`.
     async fn receive(
         &self,
         subscription: &mut Subscription,
@@ -163,11 +167,11 @@ impl Worker {
                 () = shutdown.cancelled() => return None,
                 permits = self.slots.gather() => permits,
             };
-            let most = u32::try_from(permits.len().min(self.shared.most_at_once())).unwrap_or(u32::MAX);
+            let most = u32::try_from(permits.len().min(self.handler.largest_batch())).unwrap_or(u32::MAX);
             let received = tokio::select! {
                 biased;
                 () = shutdown.cancelled() => return None,
-                received = subscription.next(|| self.shared.receives_for(), most) => received,
+                received = subscription.next(|| self.handler.open_destinations(), most) => received,
             };
             match received {
                 Ok(wakeups) if wakeups.is_empty() => {}
@@ -184,23 +188,23 @@ impl Worker {
     }
 }
 
-impl Shared {
-    /// Where wake-ups are received for.
-    fn receives_for(&self) -> Vec<Uuid> {
-        let left = self.fair_share.left(&self.registry.bundles());
-        self.has_left_out.store(left.iter().any(|(_, left)| *left == 0), Ordering::Relaxed);
+impl WakeupHandler {
+    /// Returns the destinations that may begin another attempt.
+    fn open_destinations(&self) -> Vec<Uuid> {
+        let left = self.fair_share.remaining(&self.registry.bundles());
+        self.skipped_a_destination.store(left.iter().any(|(_, left)| *left == 0), Ordering::Relaxed);
         left.into_iter().filter(|(_, left)| *left > 0).map(|(destination, _)| destination).collect()
     }
 
-    /// So many wake-ups are too many for no destination, should all be for the same one.
-    fn most_at_once(&self) -> usize {
-        self.fair_share.left(&self.registry.bundles()).into_iter().map(|(_, left)| left.max(1)).min().unwrap_or(1)
+    /// Returns the largest batch that every destination could take, since all its wake-ups may be for the same one.
+    fn largest_batch(&self) -> usize {
+        self.fair_share.remaining(&self.registry.bundles()).into_iter().map(|(_, left)| left.max(1)).min().unwrap_or(1)
     }
 
     async fn handle(&self, wakeup: Wakeup) {
-        match self.consider(&wakeup).await {
-            Next::Settle => self.settle(&wakeup).await,
-            Next::HandBack(after) => {
+        match self.try_to_claim(&wakeup).await {
+            WakeupAction::Settle => self.settle(&wakeup).await,
+            WakeupAction::HandBack(after) => {
                 if !after.is_zero()
                     && let Err(error) = store::defer(&self.pool, wakeup.job, after).await
                 {
@@ -210,15 +214,15 @@ impl Shared {
                     tracing::warn!(job = %wakeup.job, error = error_chain(&error), "could not return a wake-up to the queue; it will come back by itself");
                 }
             }
-            Next::LeaveIt => {}
-            Next::Run { job, served, facts, slot } => {
+            WakeupAction::Leave => {}
+            WakeupAction::Run { job, served, facts, slot } => {
                 if waybill_broker::row_of(&wakeup).is_none() {
                     self.settle(&wakeup).await;
                 }
                 let span =
                     trace::continued(tracing::info_span!("attempt", job = %job.id), facts.trace_parent.as_deref());
-                self.attempt(*job, served, &facts).instrument(span).await;
-                self.give_back(facts.destination, slot).await;
+                self.run_attempt(*job, served, &facts).instrument(span).await;
+                self.release_session(facts.destination, slot).await;
                 if facts.conditions.order.is_some()
                     && let Err(error) = store::hint_outbox(&self.pool).await
                 {
@@ -228,8 +232,8 @@ impl Shared {
         }
     }
 
-    /// Where sessions are limited, none is kept open: the next one may be another host's.
-    async fn give_back(&self, destination: Uuid, slot: Option<SessionSlot>) {
+    /// If the destination limits its sessions, this closes ours and frees its slot, which another host may need next.
+    async fn release_session(&self, destination: Uuid, slot: Option<SessionSlot>) {
         if let Some(slot) = slot {
             close_kept_session(&self.resources.sessions, destination).await;
             slot.release().await;
@@ -239,29 +243,29 @@ impl Shared {
 
     async fn settle(&self, wakeup: &Wakeup) {
         if let Err(error) = self.receiver.settle(wakeup).await {
-            // It finds the job claimed or ended then, and does nothing.
+            // The repeated wake-up will find the job claimed or ended, and do nothing.
             tracing::warn!(job = %wakeup.job, error = error_chain(&error), "the wake-up was not settled; it will come again");
         }
     }
 
-    /// Up to cutoff 1: the row, policy, the claim.
-    async fn consider(&self, wakeup: &Wakeup) -> Next {
+    /// Reads the job, asks policy, and claims the job if it may run.
+    async fn try_to_claim(&self, wakeup: &Wakeup) -> WakeupAction {
         let rate = self.registry.find(wakeup.destination).and_then(|served| served.destination.rules.rate);
         let rate_period = rate.map(|rate| Duration::from_secs(rate.seconds.into()));
         let read = match store::policy_facts(&self.pool, wakeup.job, rate_period).await {
             Ok(Some(read)) if read.status == Status::Queued => read,
-            Ok(_) => return Next::Settle,
+            Ok(_) => return WakeupAction::Settle,
             Err(error) => return self.leave(wakeup, &error),
         };
-        // From here to its end this attempt works with what is served at this moment.
+        // The attempt keeps this version of the bundle until it ends.
         let served = self.registry.find(read.destination);
-        let own_rules = match scheduled::admit(&self.pool, wakeup.job, &read, served.as_ref()).await {
-            Ok(Admission::Here(rules)) => rules,
-            Ok(Admission::Elsewhere(after)) => return Next::HandBack(after),
+        let own_rules = match scheduled::choose_host(&self.pool, wakeup.job, &read, served.as_ref()).await {
+            Ok(HostChoice::Here(rules)) => rules,
+            Ok(HostChoice::Elsewhere(after)) => return WakeupAction::HandBack(after),
             Err(error) => return self.leave(wakeup, &error),
         };
-        let unruled = DestinationRules::default();
-        let mut facts = policy_input(&read, served.as_ref(), &unruled);
+        let no_rules = DestinationRules::default();
+        let mut facts = policy_input(&read, served.as_ref(), &no_rules);
         if let Some((destination, rules)) = facts.destination.as_mut().zip(own_rules.as_deref()) {
             destination.rules = rules;
         }
@@ -273,41 +277,43 @@ impl Shared {
             Decision::Reject(rejection) => {
                 let document = serde_json::to_value(&rejection).unwrap_or_default();
                 match store::reject(&self.pool, wakeup.job, read.version, document).await {
-                    Ok(Write::Refused(found)) if found.status == Status::Queued && !found.history_known => held(wakeup),
+                    Ok(Write::Refused(found)) if found.status == Status::Queued && !found.history_known => {
+                        defer_held_job(wakeup)
+                    }
                     Ok(written) => {
                         if written.is_written() {
                             tracing::info!(job = %wakeup.job, from = "Queued", to = "Rejected", code = rejection.code, why = rejection.sentence, "rejected by policy");
                         }
-                        Next::Settle
+                        WakeupAction::Settle
                     }
                     Err(error) => self.leave(wakeup, &error),
                 }
             }
             Decision::Later { after, code, sentence } => {
                 tracing::debug!(job = %wakeup.job, ?after, code, sentence, "deferred by policy");
-                Next::HandBack(after.min(LONGEST_DEFERRAL))
+                WakeupAction::HandBack(after.min(LONGEST_DEFERRAL))
             }
             Decision::Allow => {
                 let is_probe = policy::is_probe(&facts);
-                let Some(served) = served else { return Next::HandBack(LOOK_AGAIN) };
-                // Nothing is claimed that could not be built here: the job keeps its attempts, and another host may take it.
+                let Some(served) = served else { return WakeupAction::HandBack(RETRY_CLAIM_AFTER) };
+                // Without a spool the job is not claimed. It keeps its attempts, and another host may take it.
                 if let Err(error) = waybill_spool::check(&self.resources.spool) {
                     tracing::error!(error = error_chain(&error), "this host takes no jobs until its spool can be used");
-                    return Next::HandBack(PROBE_AGAIN);
+                    return WakeupAction::HandBack(RETRY_PROBE_AFTER);
                 }
-                if is_probe && !self.takes_the_probe(read.destination, wakeup.job).await {
-                    return Next::HandBack(PROBE_AGAIN);
+                if is_probe && !self.reserve_probe(read.destination, wakeup.job).await {
+                    return WakeupAction::HandBack(RETRY_PROBE_AFTER);
                 }
-                if read.pause.is_some() && !self.answers_again(&served, wakeup.job, read.sessions_limited).await {
-                    return Next::HandBack(PROBE_AGAIN);
+                if read.pause.is_some() && !self.is_reachable_again(&served, wakeup.job, read.sessions_limited).await {
+                    return WakeupAction::HandBack(RETRY_PROBE_AFTER);
                 }
                 self.claim(wakeup, read, served).await
             }
         }
     }
 
-    /// One job at a time tries whether a paused destination answers again.
-    async fn takes_the_probe(&self, destination: Uuid, job: Uuid) -> bool {
+    /// Reserves the probe of an unreachable destination, which only one job at a time may make.
+    async fn reserve_probe(&self, destination: Uuid, job: Uuid) -> bool {
         match store::take_probe(&self.pool, destination, job, self.lease).await {
             Ok(taken) => taken,
             Err(error) => {
@@ -317,8 +323,8 @@ impl Shared {
         }
     }
 
-    /// A paused destination is tried before a job is claimed, so that an outage of days uses up no job's attempts.
-    async fn answers_again(&self, served: &Served, job: Uuid, sessions_limited: bool) -> bool {
+    /// Probes an unreachable destination. This comes before the claim, so that a long outage uses up no job's attempts.
+    async fn is_reachable_again(&self, served: &Served, job: Uuid, sessions_limited: bool) -> bool {
         let destination = &served.destination;
         let slot = match SessionSlot::wait(&self.pool, destination.id, Duration::ZERO).await {
             Ok(Some(slot)) => sessions_limited.then_some(slot),
@@ -331,24 +337,24 @@ impl Shared {
         let tried = tokio::select! {
             biased;
             () = self.shutdown.cancelled() => return false,
-            tried = reach(&self.resources.sessions, &self.pauses, served, job) => tried,
+            tried = probe(&self.resources.sessions, &self.health, served, job) => tried,
         };
-        self.give_back(destination.id, slot).await;
+        self.release_session(destination.id, slot).await;
         match tried {
             Ok(()) => return true,
-            Err((Remedy::Person, why)) => self.pauses.needs_attention(destination.id, &why).await,
+            Err((Remedy::Person, why)) => self.health.mark_needs_attention(destination.id, &why).await,
             Err((Remedy::Reachable | Remedy::AnotherAttempt, why)) => {
                 tracing::info!(destination = %destination.id, why, "the destination still cannot be reached; its jobs wait");
-                self.pauses.unreachable(destination.id, job).await;
+                self.health.mark_unreachable(destination.id, job).await;
             }
         }
         false
     }
 
-    /// Cutoff 1.
-    async fn claim(&self, wakeup: &Wakeup, facts: PolicyFacts, served: Served) -> Next {
+    /// Claims the job, which is cutoff 1.
+    async fn claim(&self, wakeup: &Wakeup, facts: PolicyFacts, served: Served) -> WakeupAction {
         let (attempt, version) = (Uuid::now_v7(), facts.version);
-        // The claim takes it, possibly also when it is refused.
+        // The claim's statement takes the session slot, and may do so even if the claim is refused.
         let slot =
             facts.sessions_limited.then(|| SessionSlot::keep(&self.pool, facts.destination, attempt, self.lease));
         let claim = Claim {
@@ -362,33 +368,34 @@ impl Shared {
         match store::claim_and_settle(&self.pool, claim, waybill_broker::row_of(wakeup)).await {
             Ok(Write::Written(claimed)) => {
                 tracing::info!(job = %claimed.id, attempt = %attempt, count = claimed.attempt_count, from = "Queued", to = "Running", "claimed");
-                Next::Run { job: Box::new(claimed), served, facts: Box::new(facts), slot }
+                WakeupAction::Run { job: Box::new(claimed), served, facts: Box::new(facts), slot }
             }
-            // Still queued on the same terms, for a reason that policy did not see: the wake-up must not be lost.
+            // The job is unchanged and still queued, for a reason that policy did not see. Its wake-up must not be
+            // lost.
             Ok(Write::Refused(found)) if found.status == Status::Queued && found.version == version => {
                 if !found.history_known {
-                    return held(wakeup);
+                    return defer_held_job(wakeup);
                 }
                 if found.due && found.destination_enabled {
                     self.fair_share.mark_full(facts.destination);
-                    return Next::HandBack(Duration::ZERO);
+                    return WakeupAction::HandBack(Duration::ZERO);
                 }
                 tracing::warn!(job = %wakeup.job, due = found.due, enabled = found.destination_enabled,
                     "the claim was refused and the job is still queued; trying again later");
-                Next::HandBack(LOOK_AGAIN)
+                WakeupAction::HandBack(RETRY_CLAIM_AFTER)
             }
-            Ok(Write::Refused(_) | Write::Absent) => Next::Settle,
+            Ok(Write::Refused(_) | Write::Absent) => WakeupAction::Settle,
             Err(error) => self.leave(wakeup, &error),
         }
     }
 
-    fn leave(&self, wakeup: &Wakeup, error: &store::StoreError) -> Next {
+    fn leave(&self, wakeup: &Wakeup, error: &store::StoreError) -> WakeupAction {
         tracing::warn!(job = %wakeup.job, worker = self.name, error = error_chain(error), "the wake-up is left unsettled; it will come back");
-        Next::LeaveIt
+        WakeupAction::Leave
     }
 
-    /// From the confirmed claim to the attempt's last write.
-    async fn attempt(&self, job: ClaimedJob, served: Served, facts: &PolicyFacts) {
+    /// Runs the attempt, from the confirmed claim to its last write.
+    async fn run_attempt(&self, job: ClaimedJob, served: Served, facts: &PolicyFacts) {
         let Served { bundle, destination } = served;
         let (stop, began) = (StopSignal::new(), Instant::now());
         let lease = self.keeper.keep(job.id, job.attempt, stop.clone());
@@ -405,8 +412,8 @@ impl Shared {
             contract: bundle.manifest.contract.clone(),
             retries: self.retries.clone(),
             lease,
-            pauses: self.pauses.clone(),
-            was_paused: facts.pause.is_some().into(),
+            health: self.health.clone(),
+            was_unreachable: facts.pause.is_some().into(),
             conditions: facts.conditions.clone(),
             uploads: self.uploads.clone(),
             rows: std::sync::OnceLock::new(),
@@ -415,48 +422,49 @@ impl Shared {
             lease_length: self.lease,
             began,
             key: job.delivery_key.clone(),
-            is_replacement: job.replacement.is_some(),
             fence_asked: false.into(),
             leftover: false.into(),
             original_delivered: false.into(),
             receipt: std::sync::OnceLock::new(),
             unrecorded: tokio::sync::Mutex::default(),
         });
-        let work = AttemptContext { job, bundle, destination, resources: self.resources.clone(), stop: stop.clone() };
-        let run = attempt::run(&work, record);
+        let context =
+            AttemptContext { job, bundle, destination, resources: self.resources.clone(), stop: stop.clone() };
+        let run = attempt::run(&context, record);
         let shutting_down = async {
             self.shutdown.cancelled().await;
             stop.signal(StopReason::ShuttingDown);
             std::future::pending::<()>().await;
         };
-        let terminal: LastWrite = tokio::select! {
-            terminal = run => terminal,
+        let last_write: LastWrite = tokio::select! {
+            last_write = run => last_write,
             () = shutting_down => return,
         };
-        crate::measure::attempt_ended(&work.destination, &terminal, began.elapsed());
-        tracing::debug!(job = %work.job.id, attempt = %work.job.attempt, ?terminal, "attempt finished");
+        crate::measure::attempt_ended(&context.destination, &last_write, began.elapsed());
+        tracing::debug!(job = %context.job.id, attempt = %context.job.attempt, terminal = ?last_write, "attempt finished");
     }
 }
 
-/// The acceptance wakes a held job, so the wake-up that is handed back only backs that up.
-fn held(wakeup: &Wakeup) -> Next {
+/// Defers a held job. Accepting the loss wakes it, so this wake-up is only a fallback.
+fn defer_held_job(wakeup: &Wakeup) -> WakeupAction {
     tracing::info!(job = %wakeup.job, history_known = false, "the job is held back after a restore or failover (waybill database show)");
-    Next::HandBack(LONGEST_DEFERRAL)
+    WakeupAction::HandBack(LONGEST_DEFERRAL)
 }
 
-/// What becomes of a wake-up.
-enum Next {
-    /// The row carries the job, or there is nothing to do.
+/// What the worker does with a wake-up.
+enum WakeupAction {
+    /// Delete it, because the job is claimed, has ended or has changed.
     Settle,
-    /// Not now.
+    /// Return it to the broker for this long.
     HandBack(Duration),
-    /// Nothing is known: it comes again by itself.
-    LeaveIt,
-    /// Claimed, to be worked on with what was served then.
+    /// Do nothing, because the database failed. It comes again by itself.
+    Leave,
+    /// Run the job that was claimed.
     Run { job: Box<ClaimedJob>, served: Served, facts: Box<PolicyFacts>, slot: Option<SessionSlot> },
 }
 
-/// What was read, as policy sees it. `unserved`: the rules of a destination that is not served here.
+/// Converts what was read from the store into policy's input. `unserved` stands in for the rules of a destination that
+/// this host does not serve.
 pub fn policy_input<'a>(
     read: &'a PolicyFacts,
     served: Option<&'a Served>,

@@ -141,12 +141,12 @@ impl Looking<'_> {
         let AttemptContext { bundle, destination, job, .. } = self.work;
         let read_back = bundle.manifest.limits.read_back_bytes();
         let mut observation = Receipt::default();
-        let set_aside = observe_attempt(self.session, names, attempt, recorded, read_back, &mut observation).await;
+        let uncounted = observe_attempt(self.session, names, attempt, recorded, read_back, &mut observation).await;
         let reader = Reader::new(self.session.clone(), Arc::clone(names), CancellationToken::new());
         let observed = bundle.observe(destination, job, self.expected, recorded.baseline.as_ref(), reader).await;
         add_plugin_report(&mut observation, observed);
         if attempt.fenced {
-            set_aside.count_reported_refusal(names, &mut observation);
+            uncounted.count_reported_refusal(names, &mut observation);
         }
         observation
     }

@@ -7,7 +7,7 @@ use tokio::time::Instant;
 use uuid::Uuid;
 use waybill_attempt::{
     AttemptEnd, AttemptRecord, Authorization, DeliveryResult, EarlierAttempt, FinalNameLocation, KnownServer,
-    LastWrite, RecordError, ReleaseReason,
+    LastWrite, RecordError,
 };
 use waybill_remote::{Check, Fence, FenceRefused, Journal, Proof, ServerFacts};
 use waybill_rules::job::evidence::{Answer, Evidence, PublishForm, Receipt};
@@ -245,17 +245,7 @@ impl Concluded {
         match end {
             AttemptEnd::Stopped { .. } => Self::Stopped,
             AttemptEnd::Failed { reason, cause } => Self::Failed { reason: *reason, cause: cause.clone() },
-            AttemptEnd::Released(ReleaseReason::Partner(error)) => Self::Released { why: error.to_string() },
-            AttemptEnd::Released(
-                ReleaseReason::LookFailed { why }
-                | ReleaseReason::Host { why, .. }
-                | ReleaseReason::Attention { why }
-                | ReleaseReason::NameBusy { why }
-                | ReleaseReason::Withheld { why },
-            ) => Self::Released { why: why.clone() },
-            AttemptEnd::Released(ReleaseReason::ShuttingDown) => {
-                Self::Released { why: "the host is shutting down".to_owned() }
-            }
+            AttemptEnd::Released(reason) => Self::Released { why: reason.to_string() },
             AttemptEnd::Delivered(DeliveryResult::Concluded(conclusion)) => Self::By(*conclusion),
             AttemptEnd::Delivered(DeliveryResult::Occupied { cause }) => {
                 Self::Failed { reason: FailureReason::FinalNameOccupied, cause: cause.clone() }

@@ -1,8 +1,8 @@
-//! What a look says against an outcome that is already recorded.
+//! Decides whether a look contradicts an outcome that is already recorded.
 //!
-//! What a named person had before them when they recorded the outcome is not held against their decision. Nor is a refusal, if
-//! they recorded that the partner does not have the file. Where the host's own proof says that nothing was published, a refusal
-//! does contradict it: the partner got something.
+//! If a person recorded the outcome, the evidence that they had at the time does not count against it. Nor does a
+//! refusal, if they recorded that the partner does not have the file. But a refusal does contradict the host's own
+//! proof that nothing was published, because the partner must have received something.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use waybill_rules::job::on_record::{AttemptOnRecord, Recorded};
 use waybill_rules::job::status::Status;
 use waybill_rules::job::verdict::{Acceptance, GONE_EARLY, contradiction};
 
-/// The contradiction in words; none of an outcome that is not recorded yet.
+/// Describes the contradiction, if there is one. A job that is neither Completed nor Failed has none.
 pub(super) fn against_record(
     attempt: &AttemptOnRecord,
     recorded: &Recorded,
@@ -33,12 +33,12 @@ pub(super) fn against_record(
         | Status::OutcomeUnknown => return None,
     };
     let (weighed, since) = attempt.evidence.split_at_checked(attempt.weighed)?;
-    let known = answers(weighed);
+    let known = acknowledgments(weighed);
     let agrees = |said: &Acknowledged| !completed && attempt.weighed > 0 && said.says == "refused";
-    let mut said = [answers(since), observation.acknowledgments.clone()].concat();
+    let mut said = [acknowledgments(since), observation.acknowledgments.clone()].concat();
     said.retain(|said| !agrees(said) && !known.contains(said));
     let against = |evidence: &[Evidence], observation: Receipt| {
-        let attempt = AttemptOnRecord { evidence: without_answers(evidence), ..attempt.clone() };
+        let attempt = AttemptOnRecord { evidence: without_acknowledgments(evidence), ..attempt.clone() };
         let facts = facts_after_look(&attempt, recorded, &observation, others, looked_for)?;
         let gone = observation.look.is_some_and(|look| look.found == Found::Absent);
         let unexplained = attempt.weighed == 0 && facts.acceptance == Acceptance::None;
@@ -49,11 +49,11 @@ pub(super) fn against_record(
     (against(weighed, Receipt::default()) != Some(now)).then_some(now)
 }
 
-fn answers(evidence: &[Evidence]) -> Vec<Acknowledged> {
+fn acknowledgments(evidence: &[Evidence]) -> Vec<Acknowledged> {
     evidence.iter().filter_map(Evidence::look).flat_map(|look| look.acknowledgments.clone()).collect()
 }
 
-fn without_answers(evidence: &[Evidence]) -> Vec<Evidence> {
+fn without_acknowledgments(evidence: &[Evidence]) -> Vec<Evidence> {
     let mut evidence = evidence.to_vec();
     for one in &mut evidence {
         if let Evidence::Receipt(look) | Evidence::Observation(look) = one {

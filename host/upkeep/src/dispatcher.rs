@@ -1,4 +1,4 @@
-//! The dispatcher: the drain that hands wake-ups to the broker, at least once.
+//! The dispatcher hands the wake-ups in the outbox to the broker, each at least once.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,11 +9,11 @@ use waybill_broker::Publisher;
 use waybill_outbox::{DispatcherError, DispatcherSettings, Drain, DrainPolicy, Drained, PostgresStore};
 use waybill_store::{self as store, BROKER_CHANNEL, Pool, StoreError};
 
-/// A dispatcher.
 pub struct Dispatcher(Drain);
 
 impl Dispatcher {
-    /// Over the dispatcher's pool. Told to stop, a run ends after the page in hand.
+    /// Creates a dispatcher with the default policy. `pool` must use the dispatcher's login. After `stop`, a run ends
+    /// with its current page.
     pub fn new(
         pool: Pool,
         publisher: Publisher,
@@ -36,13 +36,14 @@ impl Dispatcher {
         Drain { channel, store, emitter: Arc::new(publisher), settings, policy, stop }.checked().map(Self)
     }
 
-    /// Drains the outbox of what is ready.
+    /// Hands over every wake-up that is due.
     pub async fn run_once(&self) -> Result<Drained, StoreError> {
         self.0.run_once().await
     }
 }
 
-/// Wakes the dispatcher at each hint from whoever creates jobs. It never ends; polling covers what it misses.
+/// Wakes the dispatcher whenever the database signals new jobs. It never returns. The dispatcher's polls cover any
+/// signal that is missed.
 pub async fn relay_outbox_hints(pool: Pool, dispatcher: Arc<Notify>) {
     loop {
         let Err(error) = listen(&pool, &dispatcher).await;

@@ -1,4 +1,4 @@
-//! The loop around a periodic duty.
+//! Runs a host's periodic duties, each in a task of its own.
 
 use std::error::Error;
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::Instrument;
 use waybill_telemetry::metric::{DUTY_FAILURES, DUTY_SECONDS};
 
-/// What a host does beside its worker. Nothing runs before [`Duties::run`].
+/// The tasks that a host runs beside its worker. Nothing runs before [`Duties::run`].
 pub struct Duties {
     tasks: Vec<BoxFuture<'static, ()>>,
     stop: CancellationToken,
@@ -23,7 +23,7 @@ impl Duties {
         Self { tasks: Vec::new(), stop: stop.clone() }
     }
 
-    /// Adds a periodic duty. What is returned wakes it before its time.
+    /// Adds a periodic duty. Notifying the returned value runs it early.
     pub fn every<D: Send + Sync + 'static, T: 'static, E: Error + 'static>(
         &mut self,
         name: &'static str,
@@ -48,14 +48,15 @@ impl Duties {
         self.add(async move { stop.run_until_cancelled(task).await.unwrap_or_default() });
     }
 
-    /// Runs them all, and after the stop no longer than `grace`. True if they ended by themselves. A duty's panic is
-    /// passed on: a host must not go on without one of them.
+    /// Runs all tasks, and waits at most `grace` for them after the stop. Returns true if they ended in time. A panic
+    /// in a task is passed on, because a host must not go on without one of its duties.
     pub async fn run(self, grace: Duration) -> bool {
         with_grace_period(&self.stop, grace, JoinSet::from_iter(self.tasks).join_all()).await
     }
 }
 
-/// The same over a plain closure, whose futures the compiler can show to be `Send`.
+/// Runs a duty at once, and again after each interval or when `woken` is notified, until `stop`. A run under way is
+/// finished first. A failed run is logged and does not end the loop.
 pub async fn run_periodically<T, E: Error, Run: Future<Output = Result<T, E>>>(
     duty: &'static str,
     every: Duration,
@@ -81,7 +82,7 @@ pub async fn run_periodically<T, E: Error, Run: Future<Output = Result<T, E>>>(
     }
 }
 
-/// Waits for duties, and after they were told to stop no longer than the grace. True if they ended by themselves.
+/// Waits for `duties`, but at most `grace` after `stop`. Returns true if they ended in time.
 pub async fn with_grace_period<T>(stop: &CancellationToken, grace: Duration, duties: impl Future<Output = T>) -> bool {
     let bound = async {
         stop.cancelled().await;

@@ -1,11 +1,12 @@
-//! What a Completed by somebody else than the worker rests on, in the words of the statement that records it.
+//! Classifies the evidence on which recovery or the reconciler records Completed, as the store's statement needs it.
 
 use waybill_rules::job::verdict::{Proof, Publish};
 use waybill_store::Ground;
 
 use super::inspection::Inspection;
 
-/// The ground of a proof. Where the partner's server answered this attempt's publish, no other attempt can undo it.
+/// Returns the kind of evidence behind a proof. If the server confirmed this attempt's own publish, no other attempt of
+/// the key can cast doubt on it.
 pub(super) fn ground(proof: Proof, inspection: &Inspection) -> Ground {
     let acknowledged = inspection.facts.as_ref().is_some_and(|facts| matches!(facts.publish, Publish::Acknowledged(_)));
     match proof {
@@ -17,7 +18,7 @@ pub(super) fn ground(proof: Proof, inspection: &Inspection) -> Ground {
     }
 }
 
-/// True if an acknowledgment on record, or the one just read, names the attempt itself.
+/// Returns true if a recorded or newly read acknowledgment names the attempt itself.
 fn names_the_attempt(inspection: &Inspection) -> bool {
     let id = inspection.attempt.job.attempt.to_string();
     let recorded = inspection.attempt.evidence.iter().filter_map(waybill_rules::job::evidence::Evidence::look);

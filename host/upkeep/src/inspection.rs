@@ -1,9 +1,9 @@
-//! A look at one attempt by somebody else than its worker: what is on record, what the partner's server shows now, and
-//! the facts that follow. Recovery and the reconciler conclude from it; it concludes nothing itself.
+//! Carries out one look: it reads an attempt's record, observes the partner's server, and derives the facts. Recovery
+//! and the reconciler draw the conclusions.
 //!
-//! It reads only. The host looks by itself, in a session of its own; what the destination plugin observes is kept beside
-//! that as its report. Where the partner cannot be reached, takes too long, or the plugin traps, the look says so: nothing is
-//! known then, and that is no evidence of anything.
+//! Nothing is written at the partner. The host observes in a session of its own, and keeps the destination plugin's
+//! report beside its observation. If the server is unreachable or too slow, the observation says that nothing is known,
+//! which is no evidence either way.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,10 +27,10 @@ use waybill_store::{self as store, Pool, StoreError};
 
 use super::against_record::against_record;
 
-/// How long a session for looking may take to open.
-const CONNECT_WITHIN: Duration = Duration::from_secs(20);
+/// How long the login may take.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// The destinations that this host can look at.
+/// Makes looks at the destinations that this host serves.
 #[derive(Clone)]
 pub struct Inspector {
     registry: Registry,
@@ -43,33 +43,33 @@ pub struct Inspector {
 pub(super) struct Inspection {
     pub attempt: AttemptOnRecord,
     pub expected: FileFacts,
-    /// The stricter of the contract that the attempt worked under and the one of now.
+    /// The stricter of the contract at the claim and the current one.
     pub contract: Contract,
-    /// How long the partner's answers are waited for.
+    /// How long to wait for the partner's acknowledgment.
     pub acknowledgment_period: Option<Duration>,
-    /// `None` without a publish fence.
+    /// This is `None` if the attempt did not pass the publish fence.
     pub facts: Option<Facts>,
-    /// What speaks against an outcome that is recorded.
+    /// How this look contradicts the recorded outcome, if it does.
     pub against_record: Option<&'static str>,
     pub removal: Removal,
     /// What this look found.
     pub observation: Receipt,
     /// The temporary name that the baseline recorded.
     pub temporary: Option<String>,
-    /// The session that it looked through, still open.
+    /// The session of this look, which is still open. It is `None` if no usable session could be opened.
     pub session: Option<Session>,
     _slot: store::SessionSlot,
 }
 
-/// Why nothing was looked at.
+/// Why a look could not be made.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Uninspected {
+pub(super) enum NoInspection {
     /// There is no such attempt, or it was never authorized.
     NeverAuthorized,
-    /// This host does not serve its destination, or not at this moment: a bundle that is replaced by hand is away for a while.
+    /// This host does not serve the destination. That may be temporary, while someone replaces the bundle.
     NotServed,
     /// All sessions that its server allows are in use.
-    NoTurn,
+    NoFreeSession,
 }
 
 impl Inspector {
@@ -84,7 +84,7 @@ impl Inspector {
         Self { session_idle, logins, ..self }
     }
 
-    /// The destinations that are served at this moment, each with its partner.
+    /// Returns the destinations that are served at this moment, each with its partner.
     pub(super) fn destinations(&self) -> Vec<(Uuid, String)> {
         let bundles = self.registry.bundles();
         let of = |bundle: &Bundle| {
@@ -94,48 +94,51 @@ impl Inspector {
         bundles.iter().flat_map(|bundle| of(bundle)).collect()
     }
 
-    /// Looks at an attempt, or says why there is nothing to look at. `within`: all of its looks together. The host looks first,
-    /// so that a plugin which takes too long costs its own report and nothing else.
+    /// Looks at an attempt, or says why that is not possible. `within` limits the whole look. The host observes before
+    /// the plugin does, so a slow plugin loses only its own report.
     pub(super) async fn inspect(
         &self,
         pool: &Pool,
         job: Uuid,
         attempt: Uuid,
         within: Duration,
-    ) -> Result<Result<Inspection, Uninspected>, StoreError> {
-        // Counted from before the record is read: a look never seems earlier in the contract's `keeps` than it is.
+    ) -> Result<Result<Inspection, NoInspection>, StoreError> {
+        // The clock starts before the record is read, so that the look never seems earlier within the contract's
+        // `keeps` than it is.
         let began = Instant::now();
         let Some(attempt) = store::attempt_on_record(pool, job, attempt).await? else {
-            return Ok(Err(Uninspected::NeverAuthorized));
+            return Ok(Err(NoInspection::NeverAuthorized));
         };
-        let Some(expected) = attempt.expected.clone() else { return Ok(Err(Uninspected::NeverAuthorized)) };
-        let Some(served) = self.registry.find(attempt.job.destination) else { return Ok(Err(Uninspected::NotServed)) };
+        let Some(expected) = attempt.expected.clone() else { return Ok(Err(NoInspection::NeverAuthorized)) };
+        let Some(served) = self.registry.find(attempt.job.destination) else { return Ok(Err(NoInspection::NotServed)) };
         let Some(slot) = store::SessionSlot::wait(pool, attempt.job.destination, within / 3).await? else {
-            return Ok(Err(Uninspected::NoTurn));
+            return Ok(Err(NoInspection::NoFreeSession));
         };
         let now = &served.bundle.manifest.contract;
         let recorded = Recorded::of(&attempt, now, &served.destination.digests.contract);
         let names = Arc::new(recorded_names(&attempt, &recorded, &expected));
         let too_long = format!("looking at the partner took longer than {} s", within.as_secs());
-        let (session, observation) = match self.open(pool, &served.destination, &attempt, &expected.name).await {
+        let (session, observation) = match self.open_session(pool, &served.destination, &attempt, &expected.name).await
+        {
             Ok(session) => {
-                let (mut observation, mut set_aside) =
+                let (mut observation, mut uncounted) =
                     (nothing_known(&names, &too_long), UncountedAcknowledgments::default());
                 let read_back = read_back_bytes(pool, &served, &session, &attempt, &recorded).await?;
                 let looking = async {
-                    set_aside =
+                    uncounted =
                         observe_attempt(&session, &names, &attempt, &recorded, read_back, &mut observation).await;
-                    ask(&served, &session, &names, &attempt, &expected, &recorded, &mut observation).await;
+                    add_plugin_observation(&served, &session, &names, &attempt, &expected, &recorded, &mut observation)
+                        .await;
                 };
                 if tokio::time::timeout_at(began + within, looking).await.is_err() {
                     observation.call = Some(too_long);
                 }
                 if attempt.fenced {
-                    set_aside.count_reported_refusal(&names, &mut observation);
+                    uncounted.count_reported_refusal(&names, &mut observation);
                 }
                 let destination = served.destination.id;
-                set_aside.show_untied(
-                    &store::known_keys(pool, destination, set_aside.other_keys()).await?,
+                uncounted.show_untied(
+                    &store::known_keys(pool, destination, uncounted.other_keys()).await?,
                     &mut observation,
                 );
                 if observation.look.as_ref().is_some_and(read_back::vanished_on_read) {
@@ -165,8 +168,8 @@ impl Inspector {
         }))
     }
 
-    /// A session where the attempt's file went, if the destination still lies there.
-    async fn open(
+    /// Opens a session, unless the destination now points to another server or folder than the attempt used.
+    async fn open_session(
         &self,
         pool: &Pool,
         destination: &Destination,
@@ -180,7 +183,7 @@ impl Inspector {
             idle: self.session_idle,
         };
         let session = match tokio::time::timeout(
-            CONNECT_WITHIN,
+            CONNECT_TIMEOUT,
             self.logins.connect(destination.id, &waybill_plugin::account(destination), &self.limits),
         )
         .await
@@ -199,7 +202,7 @@ impl Inspector {
                 }
                 return Err(why);
             }
-            Err(_) => return Err(format!("no session to look with within {} s", CONNECT_WITHIN.as_secs())),
+            Err(_) => return Err(format!("no session to look with within {} s", CONNECT_TIMEOUT.as_secs())),
         };
         let Some(Folder { endpoint, directory }) = &attempt.folder else { return Ok(session) };
         if destination.sees(endpoint) && session.server().folder(final_name) == *directory {
@@ -210,7 +213,8 @@ impl Inspector {
     }
 }
 
-/// The largest file that this look reads back; 0 where reading would tell nothing, or could cost the partner its file.
+/// Returns the size of the largest file that this look reads back. It is 0 if reading would show nothing new, or could
+/// make the server remove the file.
 async fn read_back_bytes(
     pool: &Pool,
     served: &Served,
@@ -220,7 +224,7 @@ async fn read_back_bytes(
 ) -> Result<u64, StoreError> {
     let publish = compare::publish_on_record(attempt.publish_intended, &attempt.evidence, &recorded.contract);
     let acknowledged = attempt.publish_intended.filter(|_| matches!(publish, Some(Publish::Acknowledged(_))));
-    // Of a delivery that is settled only the partner's answers are news; another size would still tell.
+    // A Completed delivery needs no checksum. The listing would still show a different size.
     if attempt.status == Status::Completed
         || read_back::is_left_unread(&recorded.contract, acknowledged, &attempt.evidence)
     {
@@ -237,8 +241,8 @@ async fn read_back_bytes(
     })
 }
 
-/// Adds the plugin's report to the observation.
-async fn ask(
+/// Has the plugin observe the attempt, and adds its report to the observation.
+async fn add_plugin_observation(
     served: &Served,
     session: &Session,
     names: &Arc<Names>,
@@ -267,20 +271,21 @@ fn nothing_known(names: &Names, why: &str) -> Receipt {
 }
 
 impl Inspection {
-    /// True if a hard link's temporary name is still there and may be removed. Unlike a rename's, that undoes nothing.
-    pub fn left_a_link(&self) -> bool {
+    /// Returns true if the publish was a hard link whose temporary name is still there and may be removed. Removing
+    /// that name cannot undo the publish.
+    pub fn has_leftover_link(&self) -> bool {
         let there = self.observation.temporary.as_ref().is_some_and(|look| matches!(look.found, Found::Present(_)));
         there && self.contract.may_remove_temporaries && self.attempt.publish_intended == Some(PublishForm::Link)
     }
 
-    /// False if the partner's server did not tell what stands under the final name.
-    pub fn was_answered(&self) -> bool {
+    /// Returns false if the server did not say what is under the final name.
+    pub fn server_replied(&self) -> bool {
         let found = self.observation.look.as_ref().map(|look| &look.found);
         !matches!(found, Some(Found::Unknown { .. }) | None)
     }
 
-    /// What of the observation makes it another one than the last: the host's looks, not the guest's words.
-    pub fn seen(&self) -> Option<serde_json::Value> {
+    /// Returns the observation without the plugin's report, for comparison with the previous look.
+    pub fn host_observation(&self) -> Option<serde_json::Value> {
         serde_json::to_value(Receipt { reported: None, call: None, ..self.observation.clone() }).ok()
     }
 

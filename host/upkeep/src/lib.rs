@@ -1,7 +1,7 @@
-//! What keeps the installation going beside its workers.
+//! The periodic duties that a host runs beside its worker.
 //!
-//! Each is a periodic duty: a noun, a file, and one `run_once` without input. Duties of one kind may run in any number of
-//! processes: what two of them must not both do is decided by the database. They meet each other and the workers only there.
+//! Each duty is a type in a file of its own, with one `run_once` that takes no input. Any number of hosts may run the
+//! same duty. Duties and workers coordinate only through the database.
 
 mod against_record;
 mod dispatcher;

@@ -1,12 +1,13 @@
-//! The reconciler: looks again at what is unknown, until evidence settles it, and for acknowledgments that come late.
+//! The reconciler looks at deliveries with an unknown outcome until evidence settles them, and watches for late
+//! acknowledgments.
 //!
-//! A look is a row of `looks` with a lease, so that one reconciler at a time works on an attempt. It concludes by the
-//! verdict's rules only, from `OutcomeUnknown` only, and once. An attempt that lost its job without a publish fence is
-//! settled by that alone; one whose publish was not answered may have its temporary file removed, where the contract gives
-//! leave and the rules say that it harms nothing. What a look finds is appended when it is something new.
+//! A due look is a row of `looks`. Its reconciliation lease lets only one reconciler at a time work on an attempt. The
+//! reconciler settles an outcome once, and only by the verdict's rules. An attempt that lost its job before the publish
+//! fence is settled by that fact alone. If a publish got no reply, the reconciler may remove the temporary file,
+//! provided that the contract and the rules allow it. An observation is recorded only if it differs from the last one.
 //!
-//! After Completed and Failed it looks for the contract's acknowledgment period. What contradicts the record is appended
-//! and alerts, and changes no state: a named person corrects.
+//! Looks at a Completed or Failed job go on for the contract's acknowledgment period. A contradiction is recorded and
+//! raises an alert, but only a person can correct the outcome.
 
 use std::error::Error as _;
 use std::time::Duration;
@@ -26,55 +27,54 @@ use waybill_rules::policy::growing_delay;
 use waybill_store::{self as store, DueLook, NextLook, Pool, Reconciliation, StoreError, Write};
 
 use super::ground::ground;
-use super::inspection::{Inspection, Inspector, Uninspected};
+use super::inspection::{Inspection, Inspector, NoInspection};
 
-/// Looks at a time, and those of them at one partner: one that does not answer keeps no other waiting.
+/// How many looks run at once.
 const AT_ONCE: usize = 4;
+/// How many of those looks may be at one partner, so that a slow partner does not delay the others.
 const AT_ONE_PARTNER: usize = 2;
 
-/// How long a free place waits for a look that comes due while others are under way.
-const BESIDE_LOOKS: Duration = Duration::from_secs(5);
+/// How often the database is polled for due looks while others are under way.
+const POLL_DURING_LOOKS: Duration = Duration::from_secs(5);
 
-/// The next look comes no sooner after a removal, also where the contract names no `settle` time.
+/// The shortest wait for the next look after a removal, even if the contract has no `settle` time.
 const AFTER_REMOVAL: Duration = Duration::from_secs(5);
 
-/// How the reconciler works.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ReconcilerSettings {
-    /// Who looks, for people.
+    /// The host's name, which is recorded with each look.
     pub owner: String,
-    /// How long a look is kept from other reconcilers.
+    /// The length of the reconciliation lease.
     pub lease: Duration,
-    /// The wait after the first look; doubled with each further one.
+    /// The wait after the first look. It doubles with each further one.
     pub first_wait: Duration,
     pub longest_wait: Duration,
 }
 
-/// A reconciler over its own login.
+/// The reconciler duty. Its pool must use the reconciler's login.
 pub struct Reconciler {
     pool: Pool,
     inspector: Inspector,
     settings: ReconcilerSettings,
-    /// No look begins after it.
     stop: CancellationToken,
 }
 
-/// What became of one look.
+/// The result of one look.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum LookResult {
     /// The outcome was settled by this look.
     Reconciled(Status),
-    /// Still unknown.
+    /// The outcome is still unknown.
     Open,
-    /// Our temporary file was asked away; the next look weighs it.
+    /// The reconciler tried to remove the temporary file. The next look draws the conclusion.
     Removed,
-    /// What was found speaks against the record.
+    /// The look contradicts the recorded outcome.
     Contradicted,
-    /// Nothing new about a recorded outcome.
+    /// The look found nothing against the recorded outcome.
     Quiet,
-    /// The look was another's, or there is nothing left to look for.
+    /// This host could not make the look, or there is nothing left to look for.
     NotOurs,
-    /// The database refused, or what is on record could not be read: told in the log, and tried again after the lease.
+    /// The database refused a statement, or the record was unreadable. The look is tried again when its lease expires.
     Failed,
 }
 
@@ -89,49 +89,53 @@ impl Reconciler {
         Self { stop, ..self }
     }
 
-    /// Does every look that is due, until none is under way and none is left.
+    /// Makes looks until none is due and none is under way.
     pub async fn run_once(&self) -> Result<Vec<LookResult>, StoreError> {
-        let (mut looked, mut failed) = (Vec::new(), None);
+        let (mut results, mut failed) = (Vec::new(), None);
         let (mut under_way, mut partners) = (FuturesUnordered::new(), Vec::new());
         loop {
-            // After a failure what was begun at a partner is finished, and nothing else begun.
+            // After a failure of the database, the looks under way are finished, but no new one begins.
             while failed.is_none() && !self.stop.is_cancelled() && under_way.len() < AT_ONCE {
                 match self.claim(&partners).await {
                     Ok(Some((look, partner))) => {
                         partners.extend(partner.clone());
                         under_way.push(async move {
-                            let what =
-                                if partner.is_some() { self.look(&look).await } else { self.by_the_row(&look).await };
-                            (look, partner, what)
+                            let result = if partner.is_some() {
+                                self.look(&look).await
+                            } else {
+                                self.settle_from_row(&look).await
+                            };
+                            (look, partner, result)
                         });
                     }
                     Ok(None) => break,
                     Err(error) => failed = Some(error),
                 }
             }
-            let (look, partner, what) = match tokio::time::timeout(BESIDE_LOOKS, under_way.next()).await {
+            let (look, partner, result) = match tokio::time::timeout(POLL_DURING_LOOKS, under_way.next()).await {
                 Ok(Some(done)) => done,
-                Ok(None) => return failed.map_or(Ok(looked), Err),
+                Ok(None) => return failed.map_or(Ok(results), Err),
                 Err(_) => continue,
             };
             if let Some(ended) = partners.iter().position(|one| Some(one) == partner.as_ref()) {
                 partners.swap_remove(ended);
             }
-            match what {
-                Ok(what) => looked.push(what),
+            match result {
+                Ok(result) => results.push(result),
                 Err(error @ (StoreError::NeverSent { .. } | StoreError::MaybeCommitted { .. })) => failed = Some(error),
-                // One that nobody can read keeps no other from being looked at.
+                // One unreadable record must not prevent the other looks.
                 Err(error @ (StoreError::Answered { .. } | StoreError::Unreadable { .. })) => {
                     tracing::error!(job = %look.job, attempt = %look.attempt, %error, source = error.source().map(tracing::field::display), "a look failed; trying again");
-                    looked.push(LookResult::Failed);
+                    results.push(LookResult::Failed);
                 }
             }
         }
     }
 
-    /// The next look, with its partner; without one where only the row can be asked. `under_way`: the partner of each look.
+    /// Claims the next due look. It comes with its partner's name, or with `None` if this host cannot visit that
+    /// partner now. `under_way` holds the partner of each running look.
     async fn claim(&self, under_way: &[String]) -> Result<Option<(DueLook, Option<String>)>, StoreError> {
-        // A run may go on for hours, and bundles come and go.
+        // The destinations are read anew each time, because bundles can change during a long run.
         let mut free = self.inspector.destinations();
         let halted = store::halted_destinations(&self.pool).await?;
         free.retain(|(destination, _)| !halted.contains(destination));
@@ -146,20 +150,20 @@ impl Reconciler {
     }
 
     async fn look(&self, look: &DueLook) -> Result<LookResult, StoreError> {
-        // Done before the look's lease is.
+        // The look must end before its reconciliation lease does.
         let within = self.settings.lease / 4 * 3;
         let inspection = match self.inspector.inspect(&self.pool, look.job, look.attempt, within).await? {
             Ok(inspection) => inspection,
-            // Its bundle went away after the look was claimed, or its server is busy with our deliveries.
-            Err(Uninspected::NotServed | Uninspected::NoTurn) => return self.by_the_row(look).await,
-            Err(Uninspected::NeverAuthorized) => {
+            // The bundle was removed after the look was claimed, or deliveries use all of the server's sessions.
+            Err(NoInspection::NotServed | NoInspection::NoFreeSession) => return self.settle_from_row(look).await,
+            Err(NoInspection::NeverAuthorized) => {
                 store::finish_look(&self.pool, look, None, NextLook::Never).await?;
                 return Ok(LookResult::NotOurs);
             }
         };
-        let looked = match inspection.attempt.status {
-            Status::OutcomeUnknown => self.outcome(look, &inspection).await,
-            Status::Completed | Status::Failed => self.late(look, &inspection).await,
+        let result = match inspection.attempt.status {
+            Status::OutcomeUnknown => self.try_to_settle(look, &inspection).await,
+            Status::Completed | Status::Failed => self.check_recorded_outcome(look, &inspection).await,
             Status::Queued
             | Status::Running
             | Status::Delivering
@@ -171,21 +175,23 @@ impl Reconciler {
             }
         };
         inspection.close().await;
-        looked
+        result
     }
 
-    /// Without a look at the partner: an attempt that never passed the publish fence is settled by its row alone. Any other look is
-    /// put off: a bundle may come back, and other hosts may have it.
-    async fn by_the_row(&self, look: &DueLook) -> Result<LookResult, StoreError> {
-        if let Some(status) = self.reconcile(look, None, &self.run(), store::Conclusion::NeverFenced).await? {
+    /// Handles a due look without visiting the partner. An attempt that never passed the publish fence is settled by
+    /// its row alone. Any other look is postponed, because the bundle may return or another host may have it.
+    async fn settle_from_row(&self, look: &DueLook) -> Result<LookResult, StoreError> {
+        if let Some(status) =
+            self.reconcile(look, None, &self.unique_run_name(), store::Conclusion::NeverFenced).await?
+        {
             return Ok(LookResult::Reconciled(status));
         }
-        store::finish_look(&self.pool, look, look.last_found.as_ref(), NextLook::After(self.wait(look))).await?;
+        store::finish_look(&self.pool, look, look.last_found.as_ref(), NextLook::After(self.next_wait(look))).await?;
         Ok(LookResult::NotOurs)
     }
 
-    async fn outcome(&self, look: &DueLook, inspection: &Inspection) -> Result<LookResult, StoreError> {
-        let run = self.run();
+    async fn try_to_settle(&self, look: &DueLook, inspection: &Inspection) -> Result<LookResult, StoreError> {
+        let run = self.unique_run_name();
         self.append_if_new(look, inspection, &run, None).await?;
         let conclusion = conclude(inspection);
         let settled = match conclusion {
@@ -207,21 +213,21 @@ impl Reconciler {
             Conclusion::Unknown(_) => None,
         };
         if let Some(status) = settled {
-            if matches!(conclusion, Conclusion::NotDelivered(_)) || inspection.left_a_link() {
-                self.clear_up(look, inspection, &run).await;
+            if matches!(conclusion, Conclusion::NotDelivered(_)) || inspection.has_leftover_link() {
+                self.remove_leftover(look, inspection, &run).await;
             }
             return Ok(LookResult::Reconciled(status));
         }
-        if matches!(conclusion, Conclusion::Unknown(_)) && self.remove(look, inspection, &run).await? {
+        if matches!(conclusion, Conclusion::Unknown(_)) && self.remove_to_settle(look, inspection, &run).await? {
             let settle = inspection.contract.settle.unwrap_or_default();
-            self.put_off(look, inspection, settle.max(AFTER_REMOVAL)).await?;
+            self.postpone(look, inspection, settle.max(AFTER_REMOVAL)).await?;
             return Ok(LookResult::Removed);
         }
-        self.put_off(look, inspection, self.wait(look)).await?;
+        self.postpone(look, inspection, self.next_wait(look)).await?;
         Ok(LookResult::Open)
     }
 
-    /// The state that was written, if it was.
+    /// Records the settled outcome. Returns the job's new state, or `None` if the store refused it.
     async fn reconcile(
         &self,
         look: &DueLook,
@@ -237,7 +243,7 @@ impl Reconciler {
             proof: serde_json::json!({
                 "conclusion": concluded.code(),
                 "sentence": concluded.sentence(),
-                "observation": inspection.and_then(Inspection::seen),
+                "observation": inspection.and_then(Inspection::host_observation),
             }),
             run: run.to_owned(),
             look_after: self.settings.first_wait,
@@ -257,17 +263,18 @@ impl Reconciler {
         }
     }
 
-    /// The temporary-name fence. True if the file was asked away, whatever the answer.
-    async fn remove(&self, look: &DueLook, inspection: &Inspection, run: &str) -> Result<bool, StoreError> {
+    /// Removes the temporary file, so that a delayed publish can no longer succeed. Returns true if it tried, whatever
+    /// the server replied.
+    async fn remove_to_settle(&self, look: &DueLook, inspection: &Inspection, run: &str) -> Result<bool, StoreError> {
         let (Some(facts), Some(temporary), Some(session)) =
             (&inspection.facts, &inspection.temporary, &inspection.session)
         else {
             return Ok(false);
         };
         let contract = &inspection.contract;
-        let leave =
+        let permission =
             Leave { may_remove_temporaries: contract.may_remove_temporaries, one_name_space: contract.one_name_space };
-        if !worth_removing(facts, leave) {
+        if !worth_removing(facts, permission) {
             return Ok(false);
         }
         let intended = store::intend_removal(&self.pool, look, run, temporary, self.settings.lease).await?;
@@ -285,9 +292,9 @@ impl Reconciler {
         Ok(true)
     }
 
-    /// Removes what is left of an attempt whose outcome is recorded. Should the
-    /// worker of one without a publish fence wake up, the fence stops it all the same.
-    async fn clear_up(&self, look: &DueLook, inspection: &Inspection, run: &str) {
+    /// Removes the temporary file of an attempt whose outcome is recorded. If its worker is still running, the publish
+    /// fence stops it.
+    async fn remove_leftover(&self, look: &DueLook, inspection: &Inspection, run: &str) {
         let found = inspection.observation.temporary.as_ref().map(|look| &look.found);
         let (Some(temporary), Some(session), Some(Found::Present(_)), true) =
             (&inspection.temporary, &inspection.session, found, inspection.contract.may_remove_temporaries)
@@ -303,29 +310,30 @@ impl Reconciler {
         }
     }
 
-    /// A look at a recorded outcome: what speaks against it is appended and alerts.
-    async fn late(&self, look: &DueLook, inspection: &Inspection) -> Result<LookResult, StoreError> {
+    /// Handles a look at a Completed or Failed job. A contradiction is recorded and raises an alert.
+    async fn check_recorded_outcome(&self, look: &DueLook, inspection: &Inspection) -> Result<LookResult, StoreError> {
         let against = inspection.against_record;
-        let new = self.append_if_new(look, inspection, &self.run(), against).await?;
+        let new = self.append_if_new(look, inspection, &self.unique_run_name(), against).await?;
         if let Some(against) = against.filter(|_| new) {
-            // Before the look is finished, so that a crash in between repeats it.
+            // The alert comes before the look is finished, so that a crash in between repeats it rather than losing it.
             store::events::announce_contradiction(&self.pool, look.job, against).await?;
             metrics::counter!(waybill_telemetry::metric::CONTRADICTIONS).increment(1);
             tracing::error!(job = %look.job, attempt = %look.attempt, against, "evidence contradicts the record; someone must review it (waybill job explain) and correct the record if it is wrong (waybill job correct)");
         }
-        if against.is_none() && (inspection.attempt.status == Status::Failed || inspection.left_a_link()) {
-            self.clear_up(look, inspection, &self.run()).await;
+        if against.is_none() && (inspection.attempt.status == Status::Failed || inspection.has_leftover_link()) {
+            self.remove_leftover(look, inspection, &self.unique_run_name()).await;
         }
-        // Only a look that could read the answers ends the wait for one.
+        // The wait for an acknowledgment ends only with a look that could read the acknowledgments.
         let unread = inspection.observation.unread.is_some();
         let awaited = inspection.acknowledgment_period.is_some()
             && inspection.facts.is_some_and(|facts| facts.acceptance == Acceptance::None);
-        let next = if look.last && !(unread && awaited) { NextLook::Never } else { NextLook::After(self.wait(look)) };
-        store::finish_look(&self.pool, look, inspection.seen().as_ref(), next).await?;
+        let next =
+            if look.last && !(unread && awaited) { NextLook::Never } else { NextLook::After(self.next_wait(look)) };
+        store::finish_look(&self.pool, look, inspection.host_observation().as_ref(), next).await?;
         Ok(if against.is_some() { LookResult::Contradicted } else { LookResult::Quiet })
     }
 
-    /// Appends what was seen where it is not what the last look saw.
+    /// Records the observation if it differs from that of the previous look. Returns true if it was recorded.
     async fn append_if_new(
         &self,
         look: &DueLook,
@@ -333,7 +341,7 @@ impl Reconciler {
         run: &str,
         against: Option<&str>,
     ) -> Result<bool, StoreError> {
-        if inspection.seen() == look.last_found {
+        if inspection.host_observation() == look.last_found {
             return Ok(false);
         }
         let mut observation = inspection.observation.clone();
@@ -351,23 +359,24 @@ impl Reconciler {
         Ok(store::append_evidence(&self.pool, look.job, look.attempt, run, &evidence).await?.is_written())
     }
 
-    async fn put_off(&self, look: &DueLook, inspection: &Inspection, wait: Duration) -> Result<(), StoreError> {
-        store::finish_look(&self.pool, look, inspection.seen().as_ref(), NextLook::After(wait)).await?;
+    async fn postpone(&self, look: &DueLook, inspection: &Inspection, wait: Duration) -> Result<(), StoreError> {
+        store::finish_look(&self.pool, look, inspection.host_observation().as_ref(), NextLook::After(wait)).await?;
         Ok(())
     }
 
-    fn wait(&self, look: &DueLook) -> Duration {
+    fn next_wait(&self, look: &DueLook) -> Duration {
         let ReconcilerSettings { first_wait, longest_wait, .. } = self.settings;
         growing_delay(look.looks.saturating_add(1), first_wait, longest_wait)
     }
 
-    /// Unique to a look, since it proves a write whose answer was lost.
-    fn run(&self) -> String {
+    /// Returns a name that is unique to one look. If the database's reply is lost, the name shows whether a write took
+    /// effect.
+    fn unique_run_name(&self) -> String {
         format!("reconciler {} {}", self.settings.owner, Uuid::new_v4().simple())
     }
 }
 
-/// By the verdict's rules: from the absence of the fence alone, or from all that is on record and was seen.
+/// Applies the verdict's rules to the facts, or to the absence of a publish fence if there are none.
 fn conclude(inspection: &Inspection) -> Conclusion {
     match &inspection.facts {
         Some(facts) => after_removal(facts, inspection.removal),

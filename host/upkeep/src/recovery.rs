@@ -1,14 +1,14 @@
-//! Recovery: takes over the jobs of attempts that went silent.
+//! Recovery takes over the jobs of attempts whose lease has expired.
 //!
-//! A scan nominates attempts with an expired lease, page by page; each is taken over by one conditional statement that
-//! asks for everything again, so a renewal that comes after the scan prevents it. Before cutoff 2 the job goes back to the
-//! queue, or ends as its stop request or the cap says. Past it, what the partner shows is gathered first, by reading only,
-//! and the takeover records Completed on evidence and `OutcomeUnknown` otherwise: never Failed, and nothing is sent. What
-//! needs no look does not wait for what needs one, so that a slow partner keeps no job of another from the queue.
+//! Each takeover is one statement that checks all its conditions again, so a late renewal prevents it. Before cutoff 2
+//! the job returns to the queue, or ends if it was asked to stop or has no attempts left. After the publish fence
+//! recovery first looks at the partner's server, without writing. After cutoff 2 it records Completed on evidence and
+//! `OutcomeUnknown` otherwise, never Failed. Takeovers that need no look do not wait for those that do, so a slow
+//! partner delays no other partner's jobs.
 //!
-//! After the database was away no worker could renew, so an expired lease says nothing then: recovery waits one lease
-//! from the database's first answer before it takes anything over. Not promised: that a silent attempt has ended. It
-//! only loses its job.
+//! No worker can renew while the database is unavailable, so after an outage recovery waits for one lease before it
+//! takes anything over. A takeover does not promise that the attempt has stopped running, only that it has lost its
+//! job.
 
 use std::collections::{BTreeMap, HashSet};
 use std::error::Error as _;
@@ -24,57 +24,56 @@ use waybill_store::take_over::{self, Resolution, Resolve, TakeOver};
 use waybill_store::{self as store, Case, Expired, ExpiredAfter, Pool, Standing, StoreError, Write};
 
 use super::ground::ground;
-use super::inspection::Inspector;
-use crate::inspection::Uninspected;
+use super::inspection::{Inspector, NoInspection};
 
-/// Attempts that one page of the scan holds.
+/// How many expired attempts one statement reads.
 const PAGE: u16 = 100;
 
-/// Takeovers at a time.
+/// How many takeovers run at once.
 const AT_ONCE: usize = 4;
 
-/// How long the looks at one attempt may take together; the reconciler takes more time for its own.
-const LOOKS_WITHIN: Duration = Duration::from_secs(60);
+/// How long one look may take. The reconciler allows more time for its own.
+const LOOK_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// How long the attempts that need no look wait for those that do.
-const BESIDE_LOOKS: Duration = Duration::from_secs(5);
+/// How often the takeovers that need no look are repeated while looks are under way.
+const POLL_DURING_LOOKS: Duration = Duration::from_secs(5);
 
-/// How recovery works.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RecoverySettings {
-    /// Who takes over, for people.
+    /// The host's name, which is recorded with each takeover.
     pub owner: String,
-    /// Attempts of a job before it is given up.
+    /// How many attempts a job gets before it fails.
     pub max_attempts: i32,
-    /// The workers' lease, waited for once after the database was away.
+    /// The length of the workers' lease, which is also the wait after an outage of the database.
     pub lease: Duration,
-    /// When the reconciler looks for the first time at what stays unknown.
+    /// How long after an unknown outcome the reconciler's first look is due.
     pub look_after: Duration,
 }
 
-/// Recovery over its own login.
+/// The recovery duty. Its pool must use recovery's login.
 pub struct Recovery {
     pool: Pool,
     inspector: Inspector,
     settings: RecoverySettings,
-    answering_since: Mutex<Option<Instant>>,
+    available_since: Mutex<Option<Instant>>,
 }
 
-/// Destinations whose server did not answer in this run. Their other attempts are left to the reconciler, so that they keep nobody
-/// else's waiting.
-type Silent = Mutex<HashSet<Uuid>>;
+/// The destinations whose server did not reply in this run. Looks at their other attempts are left to the reconciler,
+/// so that they delay no other takeover.
+type UnresponsiveDestinations = Mutex<HashSet<Uuid>>;
 
 /// What one run did.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct RecoverySummary {
-    /// Jobs that were taken over, by case.
+    /// How many jobs were taken over, by what became of them.
     pub taken_over: BTreeMap<&'static str, u32>,
-    /// Nominated and not taken over: renewed or ended meanwhile, another run was faster, or a person has to say first what a
-    /// database lost.
+    /// How many expired attempts were not taken over, because they renewed or ended meanwhile, another host was faster
+    /// or can look at them, or their job is held.
     pub left: u32,
-    /// The database refused, or a row could not be read: told in the log, and no reason to leave the others silent.
+    /// How many takeovers failed because the database refused them or a row was unreadable. Each is logged, and the run
+    /// goes on.
     pub failed: u32,
-    /// Nothing was tried, or no more, because the database has only just come back.
+    /// The run ended early, because the database has been available for less than one lease.
     pub waiting: bool,
 }
 
@@ -91,29 +90,29 @@ impl RecoverySummary {
 
 impl Recovery {
     pub fn new(pool: Pool, inspector: Inspector, settings: RecoverySettings) -> Self {
-        Self { pool, inspector, settings, answering_since: Mutex::new(None) }
+        Self { pool, inspector, settings, available_since: Mutex::new(None) }
     }
 
-    /// Takes over every attempt that is silent now.
+    /// Takes over every attempt whose lease has expired.
     pub async fn run_once(&self) -> Result<RecoverySummary, StoreError> {
-        let answer = self.scan().await;
-        if let Err(StoreError::NeverSent { .. } | StoreError::MaybeCommitted { .. }) = &answer {
-            *self.since() = None;
+        let result = self.take_over_expired().await;
+        if let Err(StoreError::NeverSent { .. } | StoreError::MaybeCommitted { .. }) = &result {
+            *self.available_since() = None;
         }
-        answer
+        result
     }
 
-    /// First what needs no look, and again every little while for as long as the looks take.
-    async fn scan(&self) -> Result<RecoverySummary, StoreError> {
-        let silent = Silent::default();
-        let mut recovered = self.take_over_all(false, &silent).await?;
+    /// Does the takeovers that need no look first, and repeats them for as long as the others take.
+    async fn take_over_expired(&self) -> Result<RecoverySummary, StoreError> {
+        let unresponsive = UnresponsiveDestinations::default();
+        let mut recovered = self.take_over_pages(false, &unresponsive).await?;
         if recovered.waiting {
             return Ok(recovered);
         }
-        let mut looks = std::pin::pin!(self.take_over_all(true, &silent));
+        let mut looks = std::pin::pin!(self.take_over_pages(true, &unresponsive));
         loop {
-            let Ok(looked) = tokio::time::timeout(BESIDE_LOOKS, &mut looks).await else {
-                recovered.add(self.take_over_all(false, &silent).await?);
+            let Ok(looked) = tokio::time::timeout(POLL_DURING_LOOKS, &mut looks).await else {
+                recovered.add(self.take_over_pages(false, &unresponsive).await?);
                 continue;
             };
             recovered.add(looked?);
@@ -121,11 +120,15 @@ impl Recovery {
         }
     }
 
-    /// Goes through all pages, for attempts that need a look at the partner or for those that need none.
-    async fn take_over_all(&self, looks: bool, silent: &Silent) -> Result<RecoverySummary, StoreError> {
+    /// Takes over either the expired attempts that need a look, or those that need none.
+    async fn take_over_pages(
+        &self,
+        with_look: bool,
+        unresponsive: &UnresponsiveDestinations,
+    ) -> Result<RecoverySummary, StoreError> {
         let (mut recovered, mut after) = (RecoverySummary::default(), None);
         loop {
-            let Some(page) = self.nominate(after).await? else {
+            let Some(page) = self.expired_page(after).await? else {
                 recovered.waiting = true;
                 return Ok(recovered);
             };
@@ -133,21 +136,21 @@ impl Recovery {
             after = Some(last.place());
             let takeovers: Vec<_> = page
                 .iter()
-                .filter(|expired| fenced(expired) == looks)
+                .filter(|expired| needs_look(expired) == with_look)
                 .map(|expired| async {
-                    (expired.case(self.settings.max_attempts), self.take_over(expired, silent).await)
+                    (expired.case(self.settings.max_attempts), self.take_over(expired, unresponsive).await)
                 })
                 .collect();
             let mut takeovers = futures::stream::iter(takeovers).buffer_unordered(AT_ONCE);
-            while let Some((case, answer)) = takeovers.next().await {
-                match answer {
-                    Ok(true) => *recovered.taken_over.entry(name(case)).or_default() += 1,
+            while let Some((case, result)) = takeovers.next().await {
+                match result {
+                    Ok(true) => *recovered.taken_over.entry(case_name(case)).or_default() += 1,
                     Ok(false) => recovered.left += 1,
                     Err(error @ (StoreError::NeverSent { .. } | StoreError::MaybeCommitted { .. })) => {
                         return Err(error);
                     }
                     Err(error @ (StoreError::Answered { .. } | StoreError::Unreadable { .. })) => {
-                        tracing::error!(case = name(case), %error, source = error.source().map(tracing::field::display), "an attempt that stopped responding could not be taken over");
+                        tracing::error!(case = case_name(case), %error, source = error.source().map(tracing::field::display), "an attempt that stopped responding could not be taken over");
                         recovered.failed += 1;
                     }
                 }
@@ -155,45 +158,45 @@ impl Recovery {
         }
     }
 
-    /// A page of silent attempts; none where an expired lease says nothing yet, because the database was away.
-    async fn nominate(&self, after: Option<ExpiredAfter>) -> Result<Option<Vec<Expired>>, StoreError> {
+    /// Reads a page of expired attempts. Returns `None` if the database has been available for less than one lease.
+    async fn expired_page(&self, after: Option<ExpiredAfter>) -> Result<Option<Vec<Expired>>, StoreError> {
         let asked = Instant::now();
         let page = store::find_expired(&self.pool, after, PAGE).await?;
-        let mut since = self.since();
+        let mut since = self.available_since();
         if asked.elapsed() >= self.settings.lease / 2 {
-            // One that stood still was away: no worker could renew.
+            // A database that stalled for this long counts as an outage, because no worker could renew either.
             *since = None;
         }
         let since = *since.get_or_insert_with(Instant::now);
         Ok((since.elapsed() >= self.settings.lease).then_some(page))
     }
 
-    fn since(&self) -> std::sync::MutexGuard<'_, Option<Instant>> {
-        self.answering_since.lock().unwrap_or_else(PoisonError::into_inner)
+    fn available_since(&self) -> std::sync::MutexGuard<'_, Option<Instant>> {
+        self.available_since.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// True if this run took the job over.
-    async fn take_over(&self, expired: &Expired, silent: &Silent) -> Result<bool, StoreError> {
+    /// Returns true if this run took the job over.
+    async fn take_over(&self, expired: &Expired, unresponsive: &UnresponsiveDestinations) -> Result<bool, StoreError> {
         if !expired.history_known {
             tracing::debug!(job = %expired.job, attempt = %expired.attempt, "an attempt that stopped responding is left as it is: the database may have lost commits, and someone must state what was lost (waybill database accept)");
             return Ok(false);
         }
-        if fenced(expired) && self.is_anothers(expired.destination).await? {
+        if needs_look(expired) && self.is_for_another_host(expired.destination).await? {
             return Ok(false);
         }
-        let by = TakeOver { job: expired.job, attempt: expired.attempt, run: self.run() };
+        let by = TakeOver { job: expired.job, attempt: expired.attempt, run: self.unique_run_name() };
         let max_attempts = self.settings.max_attempts;
         let case = expired.case(max_attempts);
         let write = match case {
             Case::Requeue => take_over::requeue(&self.pool, by, max_attempts).await?,
             Case::Stop => take_over::stop(&self.pool, by).await?,
             Case::Exhaust => take_over::exhaust(&self.pool, by, max_attempts).await?,
-            Case::Resolve => self.resolve(expired, by, silent).await?,
+            Case::Resolve => self.resolve(expired, by, unresponsive).await?,
         };
         match &write {
             Write::Written(()) => {
                 metrics::counter!(waybill_telemetry::metric::TAKEOVERS).increment(1);
-                tracing::info!(job = %expired.job, attempt = %expired.attempt, worker = expired.worker, case = name(case), "taken over");
+                tracing::info!(job = %expired.job, attempt = %expired.attempt, worker = expired.worker, case = case_name(case), "taken over");
             }
             Write::Refused(found) => {
                 tracing::debug!(job = %expired.job, attempt = %expired.attempt, status = %found.status, "not taken over: it has changed in the meantime");
@@ -203,8 +206,8 @@ impl Recovery {
         Ok(write.is_written())
     }
 
-    /// True if this host cannot look at the destination, and another one that runs recovery can.
-    async fn is_anothers(&self, destination: Uuid) -> Result<bool, StoreError> {
+    /// Returns true if this host does not serve the destination, and another host that runs recovery does.
+    async fn is_for_another_host(&self, destination: Uuid) -> Result<bool, StoreError> {
         if self.inspector.destinations().iter().any(|(served, _)| *served == destination) {
             return Ok(false);
         }
@@ -212,28 +215,33 @@ impl Recovery {
         Ok(hosts.iter().any(|host| host.runs(store::hosts::HostRole::Upkeep) && host.serves.contains(&destination)))
     }
 
-    async fn resolve(&self, expired: &Expired, by: TakeOver, silent: &Silent) -> Result<Write<()>, StoreError> {
-        let silent = || silent.lock().unwrap_or_else(PoisonError::into_inner);
-        let unlooked = if !fenced(expired) {
-            // Nothing at the partner is this attempt's, so there is nothing to look for.
+    async fn resolve(
+        &self,
+        expired: &Expired,
+        by: TakeOver,
+        unresponsive: &UnresponsiveDestinations,
+    ) -> Result<Write<()>, StoreError> {
+        let unresponsive = || unresponsive.lock().unwrap_or_else(PoisonError::into_inner);
+        let why_no_look = if !needs_look(expired) {
+            // The attempt cannot have published, so there is nothing to look for.
             Some("no publish fence")
         } else if store::halted_destinations(&self.pool).await?.contains(&expired.destination) {
             Some("its destination is disabled or needs attention")
-        } else if silent().contains(&expired.destination) {
+        } else if unresponsive().contains(&expired.destination) {
             Some("its partner's server did not answer a moment ago")
         } else {
             None
         };
         let inspection =
-            match unlooked {
+            match why_no_look {
                 Some(why) => Err(why),
-                None => self.inspector.inspect(&self.pool, expired.job, expired.attempt, LOOKS_WITHIN).await?.map_err(
+                None => self.inspector.inspect(&self.pool, expired.job, expired.attempt, LOOK_TIMEOUT).await?.map_err(
                     |why| match why {
-                        Uninspected::NotServed => {
+                        NoInspection::NotServed => {
                             "this host does not serve its destination, and no running host reports that it does"
                         }
-                        Uninspected::NoTurn => "all sessions that its server allows were in use",
-                        Uninspected::NeverAuthorized => "its authorization is not on record",
+                        NoInspection::NoFreeSession => "all sessions that its server allows were in use",
+                        NoInspection::NeverAuthorized => "its authorization is not on record",
                     },
                 ),
             };
@@ -243,20 +251,21 @@ impl Recovery {
                 return self.record(by, Resolution::OutcomeUnknown, serde_json::json!({ "why": why }), None).await;
             }
         };
-        if !inspection.was_answered() {
-            silent().insert(expired.destination);
+        if !inspection.server_replied() {
+            unresponsive().insert(expired.destination);
         }
         let conclusion = inspection.facts.as_ref().map(conclude);
         let proof = serde_json::json!({
             "conclusion": conclusion.map(Conclusion::code),
             "sentence": conclusion.map(Conclusion::sentence),
-            "observation": inspection.seen(),
+            "observation": inspection.host_observation(),
         });
-        // Evidence first: what the takeover does not conclude from, the reconciler will.
+        // The evidence is recorded first, so that the reconciler can use it if the takeover does not settle the
+        // outcome.
         let observed = Evidence::Observation(inspection.observation.clone());
         let appended = store::append_evidence(&self.pool, by.job, by.attempt, &by.run, &observed).await?;
         let resolution = match conclusion {
-            // A plugin that trapped leaves it to the reconciler, whose looks have time.
+            // If the plugin's call failed, the outcome is left to the reconciler, which has more time.
             Some(Conclusion::Completed(proof)) if appended.is_written() && inspection.observation.call.is_none() => {
                 Resolution::Completed(ground(proof, &inspection))
             }
@@ -264,13 +273,13 @@ impl Recovery {
                 Resolution::OutcomeUnknown
             }
         };
-        // Recovery only reads at the partner; one later look removes what is left.
-        let clean_up = matches!(resolution, Resolution::Completed(_)) && inspection.left_a_link();
+        // Recovery only reads at the partner. A period of zero schedules one look, which removes the leftover link.
+        let clean_up = matches!(resolution, Resolution::Completed(_)) && inspection.has_leftover_link();
         let within = inspection.acknowledgment_period.or(clean_up.then_some(Duration::ZERO));
         inspection.close().await;
         let write = self.record(by.clone(), resolution, proof.clone(), within).await?;
         match (&write, resolution) {
-            // Another attempt of the key took the evidence's meaning away; that it is unknown still holds.
+            // Another attempt of the key has made the evidence ambiguous, so the outcome is unknown after all.
             (Write::Refused(_), Resolution::Completed(_)) => {
                 self.record(by, Resolution::OutcomeUnknown, proof, within).await
             }
@@ -290,18 +299,19 @@ impl Recovery {
             .await
     }
 
-    /// Unique to a takeover, since it proves one whose answer was lost.
-    fn run(&self) -> String {
+    /// Returns a name that is unique to one takeover. If the database's reply is lost, the name shows whether the write
+    /// took effect.
+    fn unique_run_name(&self) -> String {
         format!("recovery {} {}", self.settings.owner, Uuid::new_v4().simple())
     }
 }
 
-/// Past the publish fence only the partner's server can tell what became of an attempt.
-const fn fenced(expired: &Expired) -> bool {
+/// Returns true if the attempt passed the publish fence, after which only the partner's server can show what happened.
+const fn needs_look(expired: &Expired) -> bool {
     matches!(expired.standing, Standing::Delivering { publish_intended: true })
 }
 
-const fn name(case: Case) -> &'static str {
+const fn case_name(case: Case) -> &'static str {
     match case {
         Case::Requeue => "requeued",
         Case::Stop => "stopped",

@@ -1,4 +1,4 @@
-//! The scheduler: creates the jobs that are due, and tells of missed deadlines. Time is the database's.
+//! The scheduler creates the scheduled jobs that are due, and reports missed deadlines. It uses the database's clock.
 
 use uuid::Uuid;
 use waybill_plugin::{Registry, Served, version_of};
@@ -7,7 +7,7 @@ use waybill_rules::schedule::{Occurrence, PERIOD};
 use waybill_store::schedules::{self, Run, ScheduleState};
 use waybill_store::{Pool, StoreError};
 
-/// In one run, so that a long outage keeps neither the deadlines nor a stop waiting.
+/// The most jobs that one run creates, so that catching up after an outage delays neither the deadlines nor a shutdown.
 const MOST_JOBS: usize = 200;
 
 pub struct Scheduler {
@@ -57,7 +57,7 @@ impl Scheduler {
         Ok(())
     }
 
-    /// The schedule's next run, if it is due and this host's own bundle has that very schedule.
+    /// Returns the schedule's next run, if it is due and this host's bundle has exactly that schedule.
     fn due(&self, state: ScheduleState) -> Option<(Occurrence, ScheduleState, Served)> {
         let served = self.registry.find(state.destination)?;
         if !served.destination.rules.schedules.contains(&state.schedule) {
@@ -67,7 +67,7 @@ impl Scheduler {
     }
 }
 
-/// Why no file could leave under this key. A bundle is checked with its first runs only.
+/// Says why no file could be sent under this key. Loading a bundle checks only the keys of its first runs.
 fn unusable_key(key: &str, served: &Served) -> Option<String> {
     let pattern = served.bundle.manifest.names.key.as_ref().filter(|pattern| !pattern.accepts(key));
     let why = check_delivery_key(key)

@@ -1,4 +1,4 @@
-//! Keeps the stream of NATS in being, and wakes every queued job when it was lost.
+//! Makes sure that the NATS stream exists, and wakes every queued job if the stream was lost.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -9,7 +9,8 @@ pub struct StreamKeeper {
     nats: Nats,
     replicas: usize,
     pool: Pool,
-    /// Outlasts a run in which the database failed. If this host dies meanwhile, the sweeper wakes the jobs.
+    /// This stays set if the database fails, so that the next run tries again. If the host dies, the sweeper wakes the
+    /// jobs.
     jobs_need_waking: AtomicBool,
 }
 
@@ -22,7 +23,7 @@ pub enum StreamError {
 }
 
 impl StreamKeeper {
-    /// Over recovery's pool.
+    /// `pool` must use recovery's login.
     pub fn new(nats: Nats, replicas: usize, pool: Pool) -> Self {
         Self { nats, replicas, pool, jobs_need_waking: AtomicBool::new(false) }
     }

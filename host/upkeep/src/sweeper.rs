@@ -1,19 +1,18 @@
-//! The sweeper: wakes jobs that are queued longer than any wake-up takes.
+//! The sweeper wakes jobs that have been queued for longer than any wake-up should take.
 //!
-//! It backs up outbox, dispatcher, broker and workers. A second wake-up does no harm, since only one
-//! claim can win. A job that it has to wake again and again is told, because something else is wrong then.
+//! It is the fallback for a wake-up that was lost. A second wake-up does no harm, since only one claim can win. A job
+//! that has to be woken repeatedly is logged, because something else is wrong then.
 
 use std::time::Duration;
 
 use waybill_store::{self as store, Pool, StoreError};
 
-/// Jobs that one statement wakes at most, so that a large backlog never becomes one long transaction.
+/// The most jobs that one statement wakes, so that a large backlog never becomes one long transaction.
 const BATCH: u16 = 500;
 
-/// Sweeps of one job from which on somebody should look at it.
+/// A job that was swept this often is logged as a warning.
 const TOO_OFTEN: i32 = 3;
 
-/// A sweeper.
 pub struct Sweeper {
     pool: Pool,
     older_than: Duration,
@@ -21,7 +20,7 @@ pub struct Sweeper {
 }
 
 impl Sweeper {
-    /// Over recovery's pool. `older_than` must exceed the longest wait that a job may have in the queue.
+    /// `pool` must use recovery's login. `older_than` must exceed the longest wait that a job may have in the queue.
     pub fn new(pool: Pool, older_than: Duration) -> Self {
         Self { pool, older_than, database_is_broker: false }
     }
@@ -32,7 +31,7 @@ impl Sweeper {
         Self { database_is_broker, ..self }
     }
 
-    /// Wakes every job that is due, and answers how many. Then it carries out standing orders.
+    /// Wakes every overdue job, and then carries out standing orders. Returns how many jobs it woke.
     pub async fn run_once(&self) -> Result<usize, StoreError> {
         let mut woken = 0;
         loop {

@@ -1,4 +1,5 @@
-//! A job's conditions during its attempt: its number and file before the build, its size and time after it.
+//! Applies a job's conditions during its attempt: serial number and uploaded file before the build, size and time after
+//! it.
 
 use tokio::time::Instant;
 use waybill_attempt::{AttemptEnd, ReleaseReason};
@@ -16,9 +17,9 @@ use super::JobRecord;
 impl JobRecord {
     pub(super) async fn read_inputs(&self, spool: &Spool) -> Result<JobInputs, AttemptEnd> {
         let mut inputs = JobInputs { serial: self.conditions.serial, file: None };
-        // The claim gives the number, and a person may have taken an earlier one away just before it.
+        // The claim assigns the serial number, so the one that was read before it may be out of date.
         if self.conditions.order.is_some() {
-            inputs.serial = store::job_conditions(&self.pool, self.job).await.map_err(again)?.serial;
+            inputs.serial = store::job_conditions(&self.pool, self.job).await.map_err(try_again)?.serial;
         }
         if let Some(upload) = &self.conditions.upload {
             inputs.file = Some(self.uploads.fetch(&self.pool, upload, spool).await.map_err(|error| match error {
@@ -34,10 +35,10 @@ impl JobRecord {
         Ok(inputs)
     }
 
-    /// What may not leave returns to the queue, where policy ends it or keeps it waiting.
+    /// Returns the job to the queue if its export is too small or too late. Policy then ends it or keeps it waiting.
     pub(super) async fn admit_export(&self, size: Size, overwrites: bool) -> Result<(), AttemptEnd> {
         self.rows.get_or_init(|| size.rows);
-        if let Some(why) = self.too_late().await.map_err(again)? {
+        if let Some(why) = self.too_late().await.map_err(try_again)? {
             return Err(AttemptEnd::Released(ReleaseReason::Withheld { why }));
         }
         if self
@@ -50,12 +51,12 @@ impl JobRecord {
         }
         let compares = self.contract.min_percent.is_some() || size.amount() == 0;
         let last = if compares {
-            store::export_sizes::last_delivered(&self.pool, self.destination).await.map_err(again)?
+            store::export_sizes::last_delivered(&self.pool, self.destination).await.map_err(try_again)?
         } else {
             None
         };
         let Some(small) = export_size::judge(&self.contract, size, last, overwrites) else { return Ok(()) };
-        store::export_sizes::hold(&self.pool, self.job, self.attempt, &small).await.map_err(again)?;
+        store::export_sizes::hold(&self.pool, self.job, self.attempt, &small).await.map_err(try_again)?;
         Err(AttemptEnd::Released(ReleaseReason::Withheld { why: small.why }))
     }
 
@@ -80,7 +81,6 @@ impl JobRecord {
     }
 }
 
-#[expect(clippy::needless_pass_by_value, reason = "for map_err")]
-fn again(error: StoreError) -> AttemptEnd {
+fn try_again(error: impl std::error::Error) -> AttemptEnd {
     AttemptEnd::Released(ReleaseReason::Host { why: error_chain(&error), remedy: Remedy::AnotherAttempt })
 }

@@ -12,73 +12,57 @@ use waybill_rules::policy::growing_delay;
 use waybill_store::{self as store, DeliveryOutcome, Released, StoreError, Write};
 use waybill_telemetry::log::error_chain;
 
-use super::{HELD, JobRecord};
-use crate::retry::until_answered;
+use super::{HELD_AFTER_RESTORE, JobRecord};
+use crate::retry::retry_while_unavailable;
 
 impl JobRecord {
-    pub(super) async fn write(&self, end: &AttemptEnd) -> LastWrite {
+    pub(super) async fn write_end(&self, end: &AttemptEnd) -> LastWrite {
         match end {
             AttemptEnd::Nothing { why } => LastWrite::Unwritten { why: why.clone() },
-            AttemptEnd::Stopped { during } => {
-                terminal(self.attempt, store::finish_stopped(&self.pool, self.job, self.attempt, during).await, |()| {
-                    Status::Stopped
-                })
-            }
-            AttemptEnd::Failed { reason, cause } => terminal(
+            AttemptEnd::Stopped { during } => last_write(
+                self.attempt,
+                store::finish_stopped(&self.pool, self.job, self.attempt, during).await,
+                |()| Status::Stopped,
+            ),
+            AttemptEnd::Failed { reason, cause } => last_write(
                 self.attempt,
                 store::finish_failed(&self.pool, self.job, self.attempt, *reason, cause).await,
                 |()| Status::Failed,
             ),
-            AttemptEnd::Released(release) => self.release(release).await,
-            AttemptEnd::Delivered(delivered) => self.delivered(delivered).await,
+            AttemptEnd::Released(reason) => self.release(reason).await,
+            AttemptEnd::Delivered(delivered) => self.finish_delivery(delivered).await,
         }
     }
 
-    async fn release(&self, release: &ReleaseReason) -> LastWrite {
+    async fn release(&self, reason: &ReleaseReason) -> LastWrite {
         let mut counts = !matches!(
-            release,
+            reason,
             ReleaseReason::ShuttingDown | ReleaseReason::NameBusy { .. } | ReleaseReason::Withheld { .. }
         );
-        let (why, backoff) = match release {
+        let (mut why, mut backoff) = (reason.to_string(), self.backoff());
+        match reason {
             ReleaseReason::Partner(error)
-                if self.pauses.was_crowded_out(self.destination, self.job, self.began, error).await =>
+                if self.health.was_crowded_out(self.destination, self.job, self.began, error).await =>
             {
-                counts = false;
-                self.pauses.unreachable(self.destination, self.job).await;
-                (
-                    "the server refused the login while we had another session with that account".to_owned(),
-                    Duration::ZERO,
-                )
+                self.health.mark_unreachable(self.destination, self.job).await;
+                "the server refused the login while we had another session with that account".clone_into(&mut why);
+                (counts, backoff) = (false, Duration::ZERO);
             }
-            ReleaseReason::Partner(error) => {
-                if error.needs_attention() {
-                    self.pauses.needs_attention(self.destination, &error.to_string()).await;
-                } else {
-                    self.pauses.unreachable(self.destination, self.job).await;
-                }
-                (error.to_string(), self.backoff())
+            ReleaseReason::Partner(error) if error.needs_attention() => {
+                self.health.mark_needs_attention(self.destination, &why).await;
             }
-            ReleaseReason::LookFailed { why } => {
-                self.pauses.unreachable(self.destination, self.job).await;
-                (why.clone(), self.backoff())
+            ReleaseReason::Attention { .. } | ReleaseReason::Host { remedy: Remedy::Person, .. } => {
+                self.health.mark_needs_attention(self.destination, &why).await;
             }
-            ReleaseReason::Host { why, remedy } => {
-                match remedy {
-                    Remedy::Person => self.pauses.needs_attention(self.destination, why).await,
-                    Remedy::Reachable => self.pauses.unreachable(self.destination, self.job).await,
-                    Remedy::AnotherAttempt => {}
-                }
-                (why.clone(), self.backoff())
+            ReleaseReason::Partner(_)
+            | ReleaseReason::LookFailed { .. }
+            | ReleaseReason::Host { remedy: Remedy::Reachable, .. } => {
+                self.health.mark_unreachable(self.destination, self.job).await;
             }
-            ReleaseReason::Attention { why } => {
-                self.pauses.needs_attention(self.destination, why).await;
-                (why.clone(), self.backoff())
-            }
-            ReleaseReason::NameBusy { why } => (why.clone(), self.backoff()),
-            ReleaseReason::Withheld { why } => (why.clone(), Duration::ZERO),
-            // Nothing is wrong with the partner: another host may go on at once.
-            ReleaseReason::ShuttingDown => ("the host is shutting down".to_owned(), Duration::ZERO),
-        };
+            ReleaseReason::NameBusy { .. } | ReleaseReason::Host { remedy: Remedy::AnotherAttempt, .. } => {}
+            // Nothing is wrong with the partner, so another host may go on at once.
+            ReleaseReason::Withheld { .. } | ReleaseReason::ShuttingDown => backoff = Duration::ZERO,
+        }
         let release = store::Release {
             job: self.job,
             attempt: self.attempt,
@@ -92,7 +76,7 @@ impl JobRecord {
         } else {
             store::release_uncounted(&self.pool, release).await
         };
-        terminal(self.attempt, written, |released| match released {
+        last_write(self.attempt, written, |released| match released {
             Released::Queued => Status::Queued,
             Released::Stopped => Status::Stopped,
             Released::AttemptsExhausted => Status::Failed,
@@ -104,7 +88,7 @@ impl JobRecord {
         growing_delay(attempts, self.retries.first_backoff, self.retries.longest_backoff)
     }
 
-    async fn delivered(&self, delivered: &DeliveryResult) -> LastWrite {
+    async fn finish_delivery(&self, delivered: &DeliveryResult) -> LastWrite {
         let (outcome, proof) = match delivered {
             DeliveryResult::Concluded(
                 Conclusion::NotDelivered(_) | Conclusion::Unknown(WhyUnknown::AcknowledgedThoughNeverSent),
@@ -129,7 +113,7 @@ impl JobRecord {
             }
         };
         let acknowledgment_within = self.contract.acknowledgment.as_ref().map(|acknowledgment| acknowledgment.period);
-        // One later look removes what this worker cannot.
+        // A period of zero schedules one look, which removes the temporary file if this worker cannot.
         let clean_up = self.contract.may_remove_temporaries
             && self.leftover.load(Ordering::SeqCst)
             && outcome != DeliveryOutcome::OutcomeUnknown;
@@ -142,31 +126,31 @@ impl JobRecord {
             look_after: self.contract.settle.unwrap_or_default().max(self.retries.look_after),
             acknowledgment_within,
         };
-        let was_cut = |write: &Write<()>| matches!(write, Write::Refused(found) if found.is(Status::Delivering, self.attempt) && found.history_known);
-        let written = until_answered(self.lease_length, was_cut, || {
+        let was_interrupted = |write: &Write<()>| matches!(write, Write::Refused(found) if found.is(Status::Delivering, self.attempt) && found.history_known);
+        let written = retry_while_unavailable(self.lease_length, was_interrupted, || {
             store::finish_with_receipt(&self.pool, finish.clone(), self.receipt.get())
         })
         .await;
-        // An attempt that has lost its job still tells what it saw.
+        // An attempt that has lost its job still records what it observed.
         if let (Some(receipt), Ok(Write::Refused(_))) = (self.receipt.get(), &written)
-            && let Err(error) = self.keep(receipt).await
+            && let Err(error) = self.append_evidence(receipt).await
         {
             tracing::error!(job = %self.job, attempt = %self.attempt, %error, "the receipt could not be recorded");
         }
-        if self.was_paused.load(Ordering::SeqCst) && matches!(written, Ok(Write::Written(()))) {
-            self.pauses.reached(self.destination).await;
+        if self.was_unreachable.load(Ordering::SeqCst) && matches!(written, Ok(Write::Written(()))) {
+            self.health.mark_reachable(self.destination).await;
         }
-        terminal(self.attempt, written, |()| outcome.status())
+        last_write(self.attempt, written, |()| outcome.status())
     }
 }
 
-fn terminal<T>(attempt: Uuid, written: Result<Write<T>, StoreError>, status: impl FnOnce(T) -> Status) -> LastWrite {
+fn last_write<T>(attempt: Uuid, written: Result<Write<T>, StoreError>, status: impl FnOnce(T) -> Status) -> LastWrite {
     match written {
         Ok(Write::Written(value)) => LastWrite::Written(status(value)),
         Ok(Write::Refused(found)) if found.attempt == Some(attempt) && !found.history_known => {
-            LastWrite::Unwritten { why: HELD.to_owned() }
+            LastWrite::Unwritten { why: HELD_AFTER_RESTORE.to_owned() }
         }
-        // Its line was cut before the commit. The attempt still owns the row, and recovery will find it.
+        // The connection broke before the commit. The attempt still owns the job, and recovery will find it.
         Ok(Write::Refused(found)) if found.attempt == Some(attempt) && !found.status.is_terminal() => {
             LastWrite::Unwritten {
                 why: format!("the last write did not take effect, and the job is still {}", found.status),
@@ -177,20 +161,12 @@ fn terminal<T>(attempt: Uuid, written: Result<Write<T>, StoreError>, status: imp
     }
 }
 
-pub(super) fn in_words(end: &AttemptEnd) -> String {
+pub(super) fn describe_end(end: &AttemptEnd) -> String {
     match end {
         AttemptEnd::Stopped { during } => format!("stopped while {during}"),
         AttemptEnd::Failed { reason, cause } => format!("{reason}: {cause}"),
-        AttemptEnd::Released(ReleaseReason::Partner(error)) => error.to_string(),
-        AttemptEnd::Released(
-            ReleaseReason::LookFailed { why }
-            | ReleaseReason::Host { why, .. }
-            | ReleaseReason::Attention { why }
-            | ReleaseReason::NameBusy { why }
-            | ReleaseReason::Withheld { why },
-        )
-        | AttemptEnd::Nothing { why } => why.clone(),
-        AttemptEnd::Released(ReleaseReason::ShuttingDown) => "the host is shutting down".to_owned(),
+        AttemptEnd::Released(reason) => reason.to_string(),
+        AttemptEnd::Nothing { why } => why.clone(),
         AttemptEnd::Delivered(DeliveryResult::Concluded(conclusion)) => conclusion.sentence().to_owned(),
         AttemptEnd::Delivered(DeliveryResult::Occupied { cause } | DeliveryResult::OriginalThere { cause }) => {
             cause.clone()

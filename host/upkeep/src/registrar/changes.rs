@@ -1,6 +1,6 @@
-//! What a run changed.
+//! The changes that the registrar reports.
 
-/// What one run changed, each with the name of the bundle's directory.
+/// What happened to one bundle, which is identified by the name of its directory.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum BundleChange {
     Added {
@@ -11,7 +11,7 @@ pub enum BundleChange {
         bundle: String,
         revision: u32,
     },
-    /// Added or replaced, and the database has a newer revision of it, which stays there.
+    /// The bundle is served, but the database has a newer revision and keeps it.
     Older {
         bundle: String,
         revision: u32,
@@ -20,7 +20,7 @@ pub enum BundleChange {
     Removed {
         bundle: String,
     },
-    /// One sentence says why. `serving`: an older version goes on.
+    /// The bundle was refused. If `serving` is true, its previous version stays in service.
     Refused {
         bundle: String,
         why: String,

@@ -1,8 +1,8 @@
-//! Compares what this host serves with the versions that are in force, at every look.
+//! Compares the versions that this host serves with those in force, after every scan.
 //!
-//! The two can differ although no file here has changed: another host has a different bundle, or the database has lost a
-//! change in a failover. Where the database allows it, this host's version is put in force. Otherwise the log says once
-//! how it differs.
+//! The two can differ although no file here has changed: another host has a different bundle, or the database has lost
+//! a change in a failover. If the database allows it, this host's version is put in force. Otherwise the difference is
+//! logged once.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::fs::MetadataExt as _;
@@ -20,17 +20,17 @@ use super::{Registrar, RegistrarError};
 
 /// A comparison that takes longer was held up by an outage of the database.
 const LONGEST_COMPARISON: Duration = Duration::from_secs(5);
-/// An edit that reaches all hosts takes two looks to be served, so a shorter difference is not logged.
-const LOOKS_BEFORE_A_WARNING: u32 = 3;
+/// An edit takes two scans to be served on every host, so a difference that ends sooner is not logged.
+const SCANS_BEFORE_A_WARNING: u32 = 3;
 
 /// What the comparisons so far have found.
 #[derive(Default)]
 pub(super) struct Comparison {
-    /// The destinations that were served at the last one.
+    /// The destinations that were served at the last comparison.
     served: BTreeSet<Uuid>,
-    /// Since when they have succeeded without a break.
+    /// Since when the comparisons have succeeded without a break.
     connected_since: Option<Instant>,
-    /// How each destination differs, and how many looks in a row have found that.
+    /// How each destination differs, and how many comparisons in a row have found that.
     differences: BTreeMap<Uuid, (String, u32)>,
 }
 
@@ -61,14 +61,14 @@ impl Registrar {
         let mut differences = BTreeMap::new();
         for mismatch in mismatches {
             let Some(served) = self.registry.find(mismatch.destination) else { continue };
-            let Some(difference) = self.mend(&host, &served, mismatch, occasion).await? else { continue };
+            let Some(difference) = self.resolve_mismatch(&host, &served, mismatch, occasion).await? else { continue };
             let id = served.destination.id;
-            let looks = match known.differences.get(&id) {
-                Some((same, looks)) if *same == difference => looks.saturating_add(1),
+            let count = match known.differences.get(&id) {
+                Some((same, count)) if *same == difference => count.saturating_add(1),
                 _ if served_before.contains(&id) => 1,
-                _ => LOOKS_BEFORE_A_WARNING,
+                _ => SCANS_BEFORE_A_WARNING,
             };
-            if looks == LOOKS_BEFORE_A_WARNING {
+            if count == SCANS_BEFORE_A_WARNING {
                 tracing::warn!(
                     bundle = served.bundle.directory,
                     destination = served.destination.name,
@@ -76,7 +76,7 @@ impl Registrar {
                     "this host's bundle differs from the one in force, whose schedules and rules stay; give all hosts the same bundle"
                 );
             }
-            differences.insert(id, (difference, looks));
+            differences.insert(id, (difference, count));
         }
         known.differences = differences;
         known.connected_since = connected_since.or(Some(began));
@@ -84,7 +84,7 @@ impl Registrar {
     }
 
     /// Writes what the database lacks and allows, and returns the difference that remains.
-    async fn mend(
+    async fn resolve_mismatch(
         &self,
         host: &ServingHost,
         served: &Served,
@@ -118,7 +118,7 @@ impl Registrar {
         Ok(difference)
     }
 
-    /// Why a destination of a bundle that was just read is presented.
+    /// Says why this host presents a newly loaded destination to the database.
     pub(super) fn occasion(&self, destination: &Destination) -> Occasion {
         match self.registry.find(destination.id) {
             None => Occasion::Start,
@@ -130,7 +130,8 @@ impl Registrar {
     pub(super) fn serving_host(&self) -> ServingHost {
         static BOOT: LazyLock<Option<String>> =
             LazyLock::new(|| std::fs::read_to_string("/proc/sys/kernel/random/boot_id").ok());
-        // Paths and host names can be equal on two machines. A directory that cannot be identified is nobody else's.
+        // Paths and host names can be equal on two machines. A directory that cannot be identified counts as this
+        // host's alone.
         let directory = match (BOOT.as_ref(), std::fs::metadata(&self.partners)) {
             (Some(boot), Ok(directory)) => format!("{}:{}:{}", boot.trim(), directory.dev(), directory.ino()),
             _ => self.host.clone(),

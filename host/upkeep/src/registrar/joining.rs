@@ -1,4 +1,4 @@
-//! A bundle against the destinations on record: what is joined of it, and what speaks against it there.
+//! Writes a bundle's destinations to the database, and explains why the database refuses one.
 
 use std::collections::BTreeMap;
 
@@ -7,8 +7,8 @@ use waybill_plugin::{Bundle, BundleFault, Destination, Manifest, revision_digest
 use waybill_rules::job::status::Role;
 use waybill_store::{JoinedDestination, Joining, Pool, Presented, StoreError};
 
-/// A destination as it is joined into its row.
-pub(super) fn joined(bundle: &Bundle, destination: &Destination) -> serde_json::Result<JoinedDestination> {
+/// Converts a destination into the values of its row.
+pub(super) fn destination_row(bundle: &Bundle, destination: &Destination) -> serde_json::Result<JoinedDestination> {
     let mut manifest = serde_json::to_value(&bundle.manifest)?;
     if let Some((members, digits)) = manifest.as_object_mut().zip(serial_digits(destination)) {
         members.insert("serial_digits".to_owned(), digits.into());
@@ -27,14 +27,14 @@ pub(super) fn joined(bundle: &Bundle, destination: &Destination) -> serde_json::
     })
 }
 
-/// The narrowest `{serial:N}` in the destination's settings. It is stored with the manifest, so that a host without the bundle
-/// can refuse a number that would fail every job.
+/// Returns the smallest N of any `{serial:N}` in the destination's settings. It is stored with the manifest, so that a
+/// host without the bundle can refuse a number that would fail every job.
 fn serial_digits(destination: &Destination) -> Option<u8> {
     let placeholders = destination.settings.iter().flat_map(|(_, value)| value.split("{serial:").skip(1));
     placeholders.filter_map(|rest| rest.split_once('}')?.0.parse().ok()).min()
 }
 
-/// Writes the destinations. A host without a worker cannot, and only learns what a worker would be told.
+/// Writes the destinations. A host without a worker may not write them, and only works out what the result would be.
 pub(super) async fn join(
     pool: &Pool,
     all: &[JoinedDestination],
@@ -74,7 +74,7 @@ pub(super) async fn join(
     Ok(all.iter().map(|new| (new.id, compare(new))).collect())
 }
 
-/// What came of joining a destination, if that speaks against its bundle.
+/// Returns the bundle's fault if the database refused this destination.
 pub(super) fn refusal(bundle: &Bundle, id: Uuid, joining: &Joining) -> Option<BundleFault> {
     let what = registration_problem(&bundle.manifest, bundle.destination(id)?, joining)?;
     Some(match joining {
@@ -83,7 +83,8 @@ pub(super) fn refusal(bundle: &Bundle, id: Uuid, joining: &Joining) -> Option<Bu
     })
 }
 
-/// The newest revision that the database has of the bundle's destinations, where that is newer than the bundle's own.
+/// Returns the newest revision that the database has of the bundle's destinations, if that is newer than the bundle's
+/// own.
 pub(super) fn newer_in_database(bundle: &Bundle, answers: &[(Uuid, Joining)]) -> Option<u32> {
     let own = answers.iter().filter(|(id, _)| bundle.destination(*id).is_some());
     let newer = own.filter_map(|(_, joining)| match joining {
@@ -93,7 +94,7 @@ pub(super) fn newer_in_database(bundle: &Bundle, answers: &[(Uuid, Joining)]) ->
     newer.max()
 }
 
-/// What speaks against a bundle on record, as one sentence.
+/// Explains in one sentence why the database refused the destination, if it did.
 pub fn registration_problem(manifest: &Manifest, destination: &Destination, joining: &Joining) -> Option<String> {
     let (id, name) = (destination.id, &destination.name);
     match joining {
@@ -120,7 +121,7 @@ pub fn registration_problem(manifest: &Manifest, destination: &Destination, join
     }
 }
 
-/// The file that a digest of this name is about.
+/// Returns the file that the digest named `part` covers.
 fn file_of<'a>(manifest: &'a Manifest, part: &'a str) -> &'a str {
     match part {
         "builder" => &manifest.builder.file,
@@ -133,8 +134,9 @@ fn file_of<'a>(manifest: &'a Manifest, part: &'a str) -> &'a str {
     }
 }
 
-/// True if one revision has two sets of plugins: the served manifest may have come before its own.
-pub(super) fn may_be_a_mixture(served: &Bundle, now: &Bundle) -> bool {
+/// Returns true if the same manifest appears with different plugins. The served bundle may then have been read half
+/// copied.
+pub(super) fn may_be_half_copied(served: &Bundle, now: &Bundle) -> bool {
     let plugins = |bundle: &Bundle| {
         bundle.destinations.first().map(|one| (one.digests.builder.clone(), one.digests.destination.clone()))
     };

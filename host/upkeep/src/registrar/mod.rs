@@ -1,20 +1,19 @@
-//! The registrar: keeps what is served, and the destinations in the database, in step with the partners directory.
+//! The registrar keeps the served bundles, and the destinations in the database, in step with the partners directory.
 //!
-//! It compares contents, not times, and takes a change in once two looks in a row found it the same, so that a bundle is
-//! not read while it is being copied. A new version is compiled beside the old one, which serves until then and, where
-//! the new one is refused, goes on. Attempts keep the bundle that they started with. A bundle that is gone is served no
-//! longer: its wake-ups are received by nobody here, and its jobs wait in the queue.
+//! - It compares contents, not times. It accepts a change once two scans in a row agree, so that it does not read a
+//!   bundle that is being copied.
+//! - The old version of a bundle serves until the new one is compiled, and stays if the new one is refused. The jobs of
+//!   a removed bundle wait in the queue.
+//! - Bundles that need compiling come last, one at a time, while the scans go on.
+//! - A bundle that is refused because another one has its partner name, or a destination's id or name, is tried again
+//!   at each scan.
+//! - A fault in one bundle affects only that bundle. Any other error fails the run, and the next run tries again. An
+//!   unreadable partners directory changes nothing.
 //!
-//! Bundles do not wait for each other: what must be compiled comes last, one at a time, and meanwhile the directory is
-//! looked at as ever. A host that starts only looks ([`Registrar::scan_once`]), and compiles in the runs that follow. A compile
-//! whose bundle is gone or another one by then is waited for no longer. What a bundle is refused for because another has it (a
-//! partner's name, a destination's id or name) is asked again at each look. Whatever is wrong with one bundle, in its files or in
-//! the database, is that bundle's; an error that is not is the run's, and the next run comes back to what it left. A partners
-//! directory that cannot be read leaves everything as it is. Not promised: that hosts which share a database change over
-//! together; each follows its own directory.
+//! Hosts that share a database do not switch versions together: each follows its own directory.
 //!
-//! `changes` says what a run changed, `joining` holds a bundle against the destinations on record, and `comparison` keeps
-//! comparing what is served with the versions in force.
+//! `joining` writes a bundle's destinations to the database, `comparison` compares the served versions with those in
+//! force, and `rivals` chooses between bundles with the same partner name.
 
 mod changes;
 mod comparison;
@@ -40,13 +39,13 @@ use waybill_store::{self as store, Joining, Pool, Presented, StoreError};
 
 pub use self::changes::BundleChange;
 pub use self::joining::registration_problem;
-use self::joining::{joined, may_be_a_mixture, newer_in_database, refusal, warn_of_weaknesses};
-use self::state::{Candidate, Compiling, Known, State, Waiting, conflict};
+use self::joining::{destination_row, may_be_half_copied, newer_in_database, refusal, warn_of_weaknesses};
+use self::state::{BlockedBundle, BundleState, Candidate, Compilation, State, conflict};
 
-/// Many new bundles are taken in in so many transactions, and few one by one.
+/// The most transactions in which one scan registers new bundles. With fewer bundles than this, each gets its own.
 const BATCHES: usize = 32;
 
-/// A registrar over the worker's login.
+/// The registrar duty. With the worker's login it writes the destinations, and with recovery's it only compares them.
 pub struct Registrar {
     /// The id of its host.
     host: String,
@@ -54,23 +53,23 @@ pub struct Registrar {
     plugins: Plugins,
     partners: PathBuf,
     registry: Registry,
-    look_every: Duration,
+    scan_every: Duration,
     stop: CancellationToken,
     state: Mutex<State>,
 }
 
-/// What came of joining bundles: of each destination, or the first bundle that is refused.
-type Joined = Result<Vec<(Uuid, Joining)>, (usize, BundleFault)>;
+/// The result for each destination, or the index and fault of the first bundle that the database refuses.
+type JoinResult = Result<Vec<(Uuid, Joining)>, (usize, BundleFault)>;
 
-/// What a run brought so far.
+/// The results of a run so far.
 #[derive(Default)]
-struct Run {
+struct RunReport {
     changes: Vec<BundleChange>,
-    /// The first error that was no bundle's.
+    /// The first error that was not the fault of a bundle.
     failed: Option<RegistrarError>,
 }
 
-/// Why the partners directory could not be followed; the next run tries again.
+/// Why a run of the registrar failed. The next run tries again.
 #[derive(Debug, thiserror::Error)]
 pub enum RegistrarError {
     #[error(transparent)]
@@ -89,7 +88,7 @@ impl Registrar {
             plugins,
             partners,
             registry,
-            look_every: Duration::from_secs(2),
+            scan_every: Duration::from_secs(2),
             stop: CancellationToken::new(),
             state: Mutex::default(),
         }
@@ -101,32 +100,32 @@ impl Registrar {
         Self { host: host.to_owned(), ..self }
     }
 
-    /// How often it looks while a run waits for a compiler; two seconds unless told.
+    /// Sets how often a run scans while it waits for a compilation. The default is two seconds.
     #[must_use]
-    pub fn scanning_every(self, look_every: Duration) -> Self {
-        Self { look_every, ..self }
+    pub fn scanning_every(self, scan_every: Duration) -> Self {
+        Self { scan_every, ..self }
     }
 
-    /// A run that waits for a compiler is left when this says so. The compile itself cannot be ended, and does nothing but fill
-    /// the cache.
+    /// Ends a run that waits for a compilation once `stop` is canceled. The compilation goes on, but only fills the
+    /// cache.
     #[must_use]
     pub fn until(self, stop: CancellationToken) -> Self {
         Self { stop, ..self }
     }
 
-    /// Takes in what has changed, is settled, and is compiled already; for a host that starts. The next run compiles the rest.
+    /// Scans once and applies the changes that need no compilation. The next run compiles the rest.
     pub async fn scan_once(&self) -> Result<Vec<BundleChange>, RegistrarError> {
         let mut state = self.state.lock().await;
-        let mut run = Run::default();
-        self.look(&mut state, &mut run).await;
-        run.ended()
+        let mut run = RunReport::default();
+        self.scan_and_compare(&mut state, &mut run).await;
+        run.into_result()
     }
 
-    /// The bundles that are not taken in before they are compiled.
+    /// Returns the names of the bundles that wait to be compiled.
     pub async fn uncompiled(&self) -> Vec<String> {
         let state = self.state.lock().await;
         let compiling = state.compiling.iter().map(|compiling| &compiling.directory);
-        compiling.chain(state.uncompiled.keys()).map(|directory| name(directory)).collect()
+        compiling.chain(state.uncompiled.keys()).map(|directory| directory_name(directory)).collect()
     }
 
     /// Returns the reason for each bundle that is refused at present, or `None` while a run is under way.
@@ -134,63 +133,64 @@ impl Registrar {
         Some(self.state.try_lock().ok()?.known.values().filter_map(|known| known.refusal.clone()).collect())
     }
 
-    /// Takes in what has changed and is settled. It ends when nothing is left to be compiled.
+    /// Scans and applies all changes. It returns when nothing is left to compile.
     pub async fn run_once(&self) -> Result<Vec<BundleChange>, RegistrarError> {
         let mut state = self.state.lock().await;
-        let mut run = Run::default();
-        if !std::mem::take(&mut state.has_just_looked) {
-            self.look(&mut state, &mut run).await;
+        let mut run = RunReport::default();
+        if !std::mem::take(&mut state.has_just_scanned) {
+            self.scan_and_compare(&mut state, &mut run).await;
         }
         while let Some(compiling) = self.compile_next(&mut state) {
             tokio::select! {
                 () = self.stop.cancelled() => break,
                 loaded = &mut compiling.task => {
                     let loaded = loaded.map_err(|error| RegistrarError::Interrupted { why: error.to_string() });
-                    if let Some(Compiling { directory, contents, .. }) = state.compiling.take() {
+                    if let Some(Compilation { directory, contents, .. }) = state.compiling.take() {
                         match loaded {
                             Ok(loaded) => {
                                 let candidate = self.candidate(&mut state, &mut run, directory, contents, loaded).await;
                                 self.admit(&mut state, &mut run, Vec::from_iter(candidate)).await;
                             }
-                            Err(error) => run.fails(error),
+                            Err(error) => run.fail(error),
                         }
-                        self.admit_waiting(&mut state, &mut run).await;
+                        self.admit_blocked(&mut state, &mut run).await;
                     }
                 }
-                () = tokio::time::sleep(self.look_every) => self.look(&mut state, &mut run).await,
+                () = tokio::time::sleep(self.scan_every) => self.scan_and_compare(&mut state, &mut run).await,
             }
         }
-        run.ended()
+        run.into_result()
     }
 
-    /// One look at the directory, and one at the database.
-    async fn look(&self, state: &mut State, run: &mut Run) {
-        self.look_at_directory(state, run).await;
+    /// Scans the directory, and then compares what is served with the database.
+    async fn scan_and_compare(&self, state: &mut State, run: &mut RunReport) {
+        self.scan(state, run).await;
         if let Err(error) = self.compare(&mut state.comparison).await {
-            run.fails(error);
+            run.fail(error);
         }
     }
 
-    /// What is gone, what is new and need not be compiled, and what waited for either.
-    async fn look_at_directory(&self, state: &mut State, run: &mut Run) {
+    /// Drops the bundles that are gone, serves the changed ones that need no compilation, and retries those that had a
+    /// conflict.
+    async fn scan(&self, state: &mut State, run: &mut RunReport) {
         let mut read_ahead = std::mem::take(&mut state.read_ahead);
-        let found = match self.scan(state).await {
+        let found = match self.read_directory(state).await {
             Ok(found) => found,
-            Err(error) => return run.fails(error),
+            Err(error) => return run.fail(error),
         };
-        let before = state.before.replace(found.clone()).unwrap_or_default();
+        let before = state.last_scan.replace(found.clone()).unwrap_or_default();
         state.uncompiled.retain(|directory, contents| found.get(directory) == Some(&*contents));
         if let Some(compiling) = state.compiling.take_if(|one| found.get(&one.directory) != Some(&one.contents)) {
             state.abandoned = Some(compiling.task);
         }
-        let settled = |directory: &Path| before.get(directory) == found.get(directory);
+        let is_stable = |directory: &Path| before.get(directory) == found.get(directory);
         let gone: Vec<PathBuf> =
-            state.known.keys().filter(|known| !found.contains_key(*known) && settled(known)).cloned().collect();
+            state.known.keys().filter(|known| !found.contains_key(*known) && is_stable(known)).cloned().collect();
         let new: Vec<(PathBuf, Sha256)> = found
             .iter()
             .filter(|(directory, contents)| {
                 let known = state.known.get(*directory);
-                settled(directory)
+                is_stable(directory)
                     && known.is_none_or(|known| known.contents != **contents)
                     && !state.is_to_be_compiled(directory, **contents)
             })
@@ -199,14 +199,14 @@ impl Registrar {
         if !(new.is_empty() && gone.is_empty()) {
             match self.outranked(found.keys().cloned().collect()).await {
                 Ok(outranked) => state.outranked = outranked,
-                Err(error) => return run.fails(error),
+                Err(error) => return run.fail(error),
             }
         }
-        // What is gone first: a bundle may have been given another directory name.
+        // Removals come first, because a bundle's directory may only have been renamed.
         for directory in gone {
             state.known.remove(&directory);
-            self.publish(state);
-            run.tell(BundleChange::Removed { bundle: name(&directory) });
+            self.update_registry(state);
+            run.report(BundleChange::Removed { bundle: directory_name(&directory) });
         }
         for batch in new.chunks(new.len() / BATCHES + 1) {
             let loading = batch.iter().map(|(directory, _)| {
@@ -227,7 +227,7 @@ impl Registrar {
             }
             self.admit(state, run, candidates).await;
         }
-        self.admit_waiting(state, run).await;
+        self.admit_blocked(state, run).await;
     }
 
     async fn outranked(&self, directories: Vec<PathBuf>) -> Result<BTreeMap<String, String>, RegistrarError> {
@@ -237,8 +237,8 @@ impl Registrar {
         Ok(rivals::outranked(&namesakes, &known))
     }
 
-    /// What is being compiled; the next one where nothing is.
-    fn compile_next<'s>(&self, state: &'s mut State) -> Option<&'s mut Compiling> {
+    /// Returns the compilation under way, and starts the next one if there is none.
+    fn compile_next<'s>(&self, state: &'s mut State) -> Option<&'s mut Compilation> {
         if state.abandoned.as_ref().is_some_and(|task| !task.is_finished()) {
             return None;
         }
@@ -247,22 +247,22 @@ impl Registrar {
         {
             let (plugins, path) = (self.plugins.clone(), directory.clone());
             let task = tokio::spawn(async move { plugins.load_one(&path).await });
-            state.compiling = Some(Compiling { directory, contents, task });
+            state.compiling = Some(Compilation { directory, contents, task });
         }
         state.compiling.as_mut()
     }
 
-    /// A bundle that was loaded, unless it is refused or has changed meanwhile.
+    /// Turns a loaded bundle into a candidate, unless it is refused or its files have changed meanwhile.
     async fn candidate(
         &self,
         state: &mut State,
-        run: &mut Run,
+        run: &mut RunReport,
         directory: PathBuf,
         contents: Sha256,
         loaded: Result<Bundle, BundleError>,
     ) -> Option<Candidate> {
         match (self.contents_of(state, &directory).await, loaded) {
-            (Err(error), _) => run.fails(error),
+            (Err(error), _) => run.fail(error),
             (Ok(now), _) if now != contents => {}
             (Ok(_), Ok(bundle)) => return Some(Candidate { directory, contents, bundle: Arc::new(bundle) }),
             (Ok(_), Err(refused)) => refuse(state, run, directory, contents, None, &refused),
@@ -270,17 +270,17 @@ impl Registrar {
         None
     }
 
-    /// Bundles that waited for what another held, for as long as one of them is served by it. They are looked at together,
-    /// so that two may change names.
-    async fn admit_waiting(&self, state: &mut State, run: &mut Run) {
+    /// Retries the bundles that had a conflict, until no more of them can be served. They are tried together, so that
+    /// two bundles can swap names.
+    async fn admit_blocked(&self, state: &mut State, run: &mut RunReport) {
         loop {
-            let is_there = |directory: &Path, known: &Known| {
-                state.before.as_ref().is_some_and(|found| found.get(directory) == Some(&known.contents))
+            let is_there = |directory: &Path, known: &BundleState| {
+                state.last_scan.as_ref().is_some_and(|found| found.get(directory) == Some(&known.contents))
             };
             let mut waiting = Vec::new();
             for (directory, known) in state.known.iter().filter(|(directory, known)| is_there(directory, known)) {
-                if let Some(waits) = &known.waits {
-                    let (contents, bundle) = (known.contents, Arc::clone(&waits.bundle));
+                if let Some(blocked) = &known.blocked {
+                    let (contents, bundle) = (known.contents, Arc::clone(&blocked.bundle));
                     waiting.push(Candidate { directory: directory.clone(), contents, bundle });
                 }
             }
@@ -290,8 +290,9 @@ impl Registrar {
         }
     }
 
-    /// Serves these bundles in the place of what their directories served, but for those that cannot be. True if any is.
-    async fn admit(&self, state: &mut State, run: &mut Run, mut candidates: Vec<Candidate>) -> bool {
+    /// Serves the candidates in place of their previous versions, and refuses those that conflict. Returns true if any
+    /// is served.
+    async fn admit(&self, state: &mut State, run: &mut RunReport, mut candidates: Vec<Candidate>) -> bool {
         let mut answers = Vec::new();
         while !candidates.is_empty() {
             let bundles: Vec<_> = candidates.iter().map(|candidate| Arc::clone(&candidate.bundle)).collect();
@@ -304,78 +305,77 @@ impl Registrar {
                     }
                     Ok(Err(refused)) => refused,
                     Err(error) => {
-                        run.fails(error);
+                        run.fail(error);
                         return false;
                     }
                 },
             };
-            // Without it the others are looked at again: what it would have given up, its old version holds.
+            // The other candidates are then checked again, because this one's old version keeps its names and ids.
             let Candidate { directory, contents, bundle } = candidates.remove(index);
             if state
                 .known
                 .get_mut(&directory)
-                .and_then(|known| known.served.take_if(|served| may_be_a_mixture(served, &bundle)))
+                .and_then(|known| known.served.take_if(|served| may_be_half_copied(served, &bundle)))
                 .is_some()
             {
                 tracing::error!(
                     bundle = bundle.directory,
                     "the served revision has turned up with other plugins, so it may have been read while it was copied; its jobs wait"
                 );
-                self.publish(state);
+                self.update_registry(state);
             }
-            let waits = matches!(
+            let blocked = matches!(
                 fault,
                 BundleFault::NameTaken { .. } | BundleFault::PartnerTaken { .. } | BundleFault::DestinationTaken { .. }
             );
             let refused = BundleError { bundle: bundle.directory.clone(), fault };
-            let waits = waits.then(|| Waiting { bundle, why: refused.to_string() });
-            refuse(state, run, directory, contents, waits, &refused);
+            let blocked = blocked.then(|| BlockedBundle { bundle, why: refused.to_string() });
+            refuse(state, run, directory, contents, blocked, &refused);
         }
         let any = !candidates.is_empty();
         let mut changed = Vec::new();
         for Candidate { directory, contents, bundle } in candidates {
-            let (name, revision) = (name(&directory), bundle.manifest.revision);
+            let (name, revision) = (directory_name(&directory), bundle.manifest.revision);
             warn_of_weaknesses(&bundle);
             let newer = newer_in_database(&bundle, &answers);
-            let known = Known { refusal: None, contents, served: Some(Arc::clone(&bundle)), waits: None };
+            let known = BundleState { refusal: None, contents, served: Some(Arc::clone(&bundle)), blocked: None };
             let old = state.known.insert(directory, known).and_then(|known| known.served);
             changed.extend(old.is_some().then_some(bundle));
-            run.tell(match (newer, old) {
+            run.report(match (newer, old) {
                 (Some(in_database), _) => BundleChange::Older { bundle: name, revision, in_database },
                 (None, Some(_)) => BundleChange::Replaced { bundle: name, revision },
                 (None, None) => BundleChange::Added { bundle: name, revision },
             });
         }
         if any {
-            self.publish(state);
+            self.update_registry(state);
         }
-        // What the old version's rules put off may start now.
+        // Jobs that the old version's rules deferred may be able to start now.
         for destination in changed.iter().flat_map(|bundle| &bundle.destinations) {
             if let Err(error) = store::wake_waiting(&self.pool, destination.tenant, destination.id).await {
-                run.fails(error.into());
+                run.fail(error.into());
             }
         }
         any
     }
 
-    fn publish(&self, state: &State) {
+    fn update_registry(&self, state: &State) {
         self.registry.replace(state.known.values().filter_map(|known| known.served.clone()).collect());
     }
 
-    /// Brings the destinations in the database in step with these bundles, all or none: what came of each destination, or a
-    /// bundle's position and what speaks against it there.
+    /// Writes the destinations of these bundles to the database, either all or none.
     async fn join(
         &self,
         bundles: &[Arc<Bundle>],
         occasion: impl Fn(&Destination) -> Occasion,
-    ) -> Result<Joined, RegistrarError> {
+    ) -> Result<JoinResult, RegistrarError> {
         let (mut all, mut presented, host) = (Vec::new(), BTreeMap::new(), self.serving_host());
         for (index, bundle) in bundles.iter().enumerate() {
             for destination in &bundle.destinations {
                 let version = comparison::served_version(bundle, destination, occasion(destination));
                 let tenant_name = destination.tenant_name.as_ref();
                 presented.insert(destination.id, Presented { host: &host, tenant_name, version });
-                match joined(bundle, destination) {
+                match destination_row(bundle, destination) {
                     Ok(joined) => all.push(joined),
                     Err(error) => {
                         let what = format!("the destination {} cannot be written as JSON: {error}", destination.id);
@@ -391,7 +391,7 @@ impl Registrar {
         Ok(refused.map_or(Ok(answers), Err))
     }
 
-    async fn scan(&self, state: &mut State) -> Result<Contents, RegistrarError> {
+    async fn read_directory(&self, state: &mut State) -> Result<Contents, RegistrarError> {
         let partners = self.partners.clone();
         Ok(with_scanner(state, move |scanner| scanner.scan(&partners)).await??)
     }
@@ -402,20 +402,20 @@ impl Registrar {
     }
 }
 
-impl Run {
-    fn tell(&mut self, change: BundleChange) {
+impl RunReport {
+    fn report(&mut self, change: BundleChange) {
         change.log();
-        // What was refused only until another gave it up was not refused.
+        // A refusal is not reported if the same run goes on to serve the bundle.
         let bundle = change.bundle();
-        self.changes.retain(|told| !(matches!(told, BundleChange::Refused { .. }) && told.bundle() == bundle));
+        self.changes.retain(|logged| !(matches!(logged, BundleChange::Refused { .. }) && logged.bundle() == bundle));
         self.changes.push(change);
     }
 
-    fn fails(&mut self, error: RegistrarError) {
+    fn fail(&mut self, error: RegistrarError) {
         self.failed.get_or_insert(error);
     }
 
-    fn ended(self) -> Result<Vec<BundleChange>, RegistrarError> {
+    fn into_result(self) -> Result<Vec<BundleChange>, RegistrarError> {
         match self.failed {
             None => Ok(self.changes),
             Some(error) => Err(error),
@@ -423,28 +423,28 @@ impl Run {
     }
 }
 
-/// Remembers a refusal, under which the version before goes on. One that waits is told of once for each reason.
+/// Records a refusal and keeps the previous version in service. A conflict is logged only once for each reason.
 fn refuse(
     state: &mut State,
-    run: &mut Run,
+    run: &mut RunReport,
     directory: PathBuf,
     contents: Sha256,
-    waits: Option<Waiting>,
+    blocked: Option<BlockedBundle>,
     refused: &BundleError,
 ) {
-    let bundle = name(&directory);
+    let bundle = directory_name(&directory);
     let old = state.known.remove(&directory);
-    let told_before = old.as_ref().filter(|old| old.contents == contents).and_then(|old| old.waits.as_ref());
-    let told = waits.as_ref().zip(told_before).is_some_and(|(now, before)| now.why == before.why);
+    let logged_before = old.as_ref().filter(|old| old.contents == contents).and_then(|old| old.blocked.as_ref());
+    let logged = blocked.as_ref().zip(logged_before).is_some_and(|(now, before)| now.why == before.why);
     let served = old.and_then(|old| old.served);
     let serving = served.is_some();
-    state.known.insert(directory, Known { refusal: Some(refused.to_string()), contents, served, waits });
-    if !told {
-        run.tell(BundleChange::Refused { bundle, why: refused.to_string(), serving });
+    state.known.insert(directory, BundleState { refusal: Some(refused.to_string()), contents, served, blocked });
+    if !logged {
+        run.report(BundleChange::Refused { bundle, why: refused.to_string(), serving });
     }
 }
 
-/// Lends the scanner to a thread that may block.
+/// Runs `read` with the scanner on a thread that may block.
 async fn with_scanner<T: Send + 'static>(
     state: &mut State,
     read: impl FnOnce(&mut Scanner) -> T + Send + 'static,
@@ -454,12 +454,12 @@ async fn with_scanner<T: Send + 'static>(
         let read = read(&mut scanner);
         (scanner, read)
     });
-    // A scanner that is lost with its thread is made anew, and reads everything again.
+    // If the thread panics, the state keeps an empty scanner, which reads everything again.
     let (scanner, read) = reading.await.map_err(|error| RegistrarError::Interrupted { why: error.to_string() })?;
     state.scanner = scanner;
     Ok(read)
 }
 
-fn name(directory: &Path) -> String {
+fn directory_name(directory: &Path) -> String {
     directory.file_name().unwrap_or(directory.as_os_str()).to_string_lossy().into_owned()
 }

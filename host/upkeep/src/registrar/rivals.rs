@@ -1,11 +1,12 @@
-//! Of two bundles with one partner's name, the one that the database knows is served, in whatever order they are read.
+//! If two bundles have the same partner name, the one that is closest to the database's is served, whichever is read
+//! first.
 
 use std::collections::BTreeMap;
 
 use waybill_plugin::{Examined, revision_digests};
 use waybill_store::{DestinationState, differing_digests};
 
-/// How far a bundle is from what the database has; the nearest first.
+/// How far a bundle is from the one in the database. The variants are ordered from nearest to farthest.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Distance {
     Same,
@@ -32,7 +33,8 @@ pub fn distance(bundle: &Examined, known: &[DestinationState]) -> Distance {
     distances.max().unwrap_or(Distance::Unknown)
 }
 
-/// For each bundle that has a nearer namesake, that one; both by their directory's name.
+/// Maps each bundle to a nearer one with the same partner name, if there is one. Both are given by their directory's
+/// name.
 pub(super) fn outranked(namesakes: &[Vec<Examined>], known: &[DestinationState]) -> BTreeMap<String, String> {
     let mut outranked = BTreeMap::new();
     for group in namesakes {

@@ -1,4 +1,4 @@
-//! What the registrar knows of the bundles between two looks.
+//! What the registrar remembers between scans.
 
 use std::collections::{BTreeMap, HashSet};
 use std::path::{Path, PathBuf};
@@ -12,19 +12,21 @@ use waybill_rules::job::facts::Sha256;
 pub(super) struct State {
     pub scanner: Scanner,
     pub comparison: super::comparison::Comparison,
-    /// What the look before found; `None` before the first.
-    pub before: Option<Contents>,
-    /// The start's last look stands for that of the first run, which follows at once: two so close prove nothing.
-    pub has_just_looked: bool,
-    pub known: BTreeMap<PathBuf, Known>,
-    /// What a starting host read between its two looks. It counts only if the second finds the same contents.
+    /// What the previous scan found, if there was one.
+    pub last_scan: Option<Contents>,
+    /// The host has just scanned at its start. The first run skips its own scan, since two so close together prove
+    /// nothing.
+    pub has_just_scanned: bool,
+    pub known: BTreeMap<PathBuf, BundleState>,
+    /// The bundles that a starting host loaded between its two scans. Each counts only if the second scan finds it
+    /// unchanged.
     pub read_ahead: BTreeMap<PathBuf, Bundle>,
-    /// What must be compiled before it can be taken in.
+    /// The bundles that must be compiled before they can be served.
     pub uncompiled: BTreeMap<PathBuf, Sha256>,
-    /// Bundles that give way to a namesake, and its name.
+    /// Maps each bundle that loses to another one with the same partner name to that other bundle.
     pub outranked: BTreeMap<String, String>,
-    pub compiling: Option<Compiling>,
-    /// A compile that nobody waits for any more. It cannot be ended, and the next begins after it.
+    pub compiling: Option<Compilation>,
+    /// A compilation whose result is no longer needed. It cannot be aborted, so the next one waits for it.
     pub abandoned: Option<JoinHandle<Result<Bundle, BundleError>>>,
 }
 
@@ -38,42 +40,43 @@ impl State {
     }
 }
 
-/// A bundle's directory, as it was taken in last.
-pub(super) struct Known {
+/// The state of a bundle's directory when it was last accepted or refused.
+pub(super) struct BundleState {
     pub refusal: Option<String>,
     pub contents: Sha256,
-    /// The version that is served: the newest that was not refused.
+    /// The version that is served, which is the newest one that was not refused.
     pub served: Option<Arc<Bundle>>,
-    /// Refused for what another one holds, and ready for when that is given up.
-    pub waits: Option<Waiting>,
+    /// A version that was refused because another bundle has its name or id. It is served once that conflict ends.
+    pub blocked: Option<BlockedBundle>,
 }
 
-pub(super) struct Waiting {
+pub(super) struct BlockedBundle {
     pub bundle: Arc<Bundle>,
-    /// What was told of it last.
+    /// The reason that was last logged.
     pub why: String,
 }
 
-pub(super) struct Compiling {
+pub(super) struct Compilation {
     pub directory: PathBuf,
     pub contents: Sha256,
     pub task: JoinHandle<Result<Bundle, BundleError>>,
 }
 
-/// A bundle that is whole, and is to be served.
+/// A bundle that was loaded, and is served unless it conflicts with another one or with the database.
 pub(super) struct Candidate {
     pub directory: PathBuf,
     pub contents: Sha256,
     pub bundle: Arc<Bundle>,
 }
 
-/// The first bundle that has what another one has: one that is served and not replaced by these, or an earlier one of them.
+/// Finds the first candidate whose partner name or destination is taken, either by an earlier candidate or by a served
+/// bundle that no candidate replaces.
 pub(super) fn conflict(state: &State, candidates: &[Candidate]) -> Option<(usize, BundleFault)> {
     let replaced = |directory: &Path| candidates.iter().any(|candidate| candidate.directory == directory);
     let served = state.known.iter().filter(|(directory, _)| !replaced(directory));
     let served: Vec<&Arc<Bundle>> = served.filter_map(|(_, known)| known.served.as_ref()).collect();
     let mut all = served.iter().copied().chain(candidates.iter().map(|candidate| &candidate.bundle));
-    // Most often there is none, which one pass shows.
+    // Usually there is no conflict, and a single pass shows that.
     let (mut partners, mut destinations) = (HashSet::new(), HashSet::new());
     let distinct = |bundle: &Arc<Bundle>| {
         partners.insert(bundle.partner.clone()) && bundle.destinations.iter().all(|one| destinations.insert(one.id))
@@ -82,7 +85,7 @@ pub(super) fn conflict(state: &State, candidates: &[Candidate]) -> Option<(usize
         return None;
     }
     candidates.iter().enumerate().find_map(|(index, candidate)| {
-        // One that is served keeps its place when it is updated, whatever copy lies beside it.
+        // A served bundle stays served when it is updated, even if a copy of it would rank higher.
         let is_new = state.known.get(&candidate.directory).is_none_or(|known| known.served.is_none());
         if let Some(holder) = state.outranked.get(&candidate.bundle.directory).filter(|_| is_new) {
             return Some((

@@ -1,21 +1,27 @@
-//! An answer that was there before says nothing of this attempt, unless the partner has rewritten it since.
+//! An acknowledgment that existed before the upload says nothing about the attempt, unless the partner has rewritten
+//! it.
 
 use waybill_remote::{self as remote, Names, Session};
 use waybill_rules::job::contract::Contract;
 use waybill_rules::job::facts::Listing;
 use waybill_rules::job::names::Parts;
 
-/// Beyond this an answer is compared by its size and time.
+/// A larger acknowledgment is compared by its size and time, not by its checksum.
 const HASHED_UP_TO: u64 = 16 << 20;
 
-/// Looks at the file that will carry this delivery's answer, if it is among those that are `there` already.
-pub(super) async fn look(session: &Session, contract: &Contract, names: &Names, there: &[String]) -> Option<Listing> {
-    let parts = Parts { key: &names.key, attempt: &names.attempt, final_name: &names.final_name };
+/// Observes the file that will hold this delivery's acknowledgment, if it is among those that are already `there`.
+pub(super) async fn observe(
+    session: &Session,
+    contract: &Contract,
+    names: &Names,
+    there: &[String],
+) -> Option<Listing> {
+    let parts = name_parts(names);
     let name = contract.acknowledgment.as_ref()?.name.as_ref()?.mint(parts).ok().filter(|name| there.contains(name))?;
     Some(remote::look(session, &name, HASHED_UP_TO).await)
 }
 
-/// Those of the baseline's answers that are still old.
+/// Returns the baseline's acknowledgments that the partner has not rewritten since, or `None` if that is not known.
 pub(super) async fn still_old(
     session: &Session,
     there: Option<&[String]>,
@@ -28,11 +34,16 @@ pub(super) async fn still_old(
             (Some(then), Some(now)) if then == now => {}
             (Some(_), Some(_)) => there.retain(|name| *name != old.at),
             _ if old.found == now.found => {}
-            // It cannot be told, so only a refusal in it counts.
+            // The file may or may not have been rewritten, so only a refusal in it counts.
             _ => return None,
         }
     }
     Some(there)
+}
+
+/// Returns the values that fill the placeholders of an acknowledgment's name.
+pub(super) fn name_parts(names: &Names) -> Parts<'_> {
+    Parts { key: &names.key, attempt: &names.attempt, final_name: &names.final_name }
 }
 
 #[cfg(test)]

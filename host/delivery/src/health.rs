@@ -1,9 +1,7 @@
-//! What a failed connection means for the destination, to its partner or to its tenant's database: it is paused, or waits for a
-//! person.
+//! Records that a destination is unreachable, needs attention, or is ready again. Policy reads that state.
 //!
-//! An unreachable endpoint pauses its destination with a growing delay, and one job at a time probes it; a key or a
-//! credential that is refused, or is not there, needs a person. Policy reads both. What cannot be recorded here is only logged: the job
-//! itself was handed back with a wake-up of its own.
+//! An unreachable destination is probed by one job at a time, after a growing delay. A refused or missing key or
+//! password needs a person. A failure to record any of this is only logged, because the job has its own wake-up.
 
 use std::time::Duration;
 
@@ -13,20 +11,20 @@ use waybill_remote::ConnectError;
 use waybill_store::{self as store, Pool};
 use waybill_telemetry::log::error_chain;
 
-/// Writes the pauses of destinations.
 #[derive(Clone)]
-pub struct Pauses {
+pub struct DestinationHealth {
     pool: Pool,
     worker: String,
     session_idle: Duration,
 }
 
-impl Pauses {
+impl DestinationHealth {
     pub fn new(pool: Pool, worker: String, session_idle: Duration) -> Self {
         Self { pool, worker, session_idle }
     }
 
-    /// True if a login, tried after `began`, was refused while another of our sessions had that account.
+    /// Returns true if a login that was tried after `began` was refused while another of our sessions used the account.
+    /// The credentials may then be correct.
     pub async fn was_crowded_out(&self, destination: Uuid, job: Uuid, began: Instant, error: &ConnectError) -> bool {
         if !matches!(error, ConnectError::Credential { .. }) {
             return false;
@@ -39,23 +37,20 @@ impl Pauses {
         })
     }
 
-    /// A person must mend it.
-    pub async fn needs_attention(&self, destination: Uuid, why: &str) {
+    pub async fn mark_needs_attention(&self, destination: Uuid, why: &str) {
         tracing::error!(%destination, why, "the destination needs attention; its jobs wait until someone fixes and resumes it");
         if let Err(error) = store::mark_attention(&self.pool, destination, why).await {
             tracing::warn!(%destination, error = error_chain(&error), "could not record that the destination needs attention");
         }
     }
 
-    /// It did not answer.
-    pub async fn unreachable(&self, destination: Uuid, job: Uuid) {
+    pub async fn mark_unreachable(&self, destination: Uuid, job: Uuid) {
         if let Err(error) = store::pause_destination(&self.pool, destination, job).await {
             tracing::warn!(%destination, error = error_chain(&error), "could not record the destination's pause");
         }
     }
 
-    /// It answered.
-    pub async fn reached(&self, destination: Uuid) {
+    pub async fn mark_reachable(&self, destination: Uuid) {
         if let Err(error) = store::clear_pause(&self.pool, destination).await {
             tracing::warn!(%destination, error = error_chain(&error), "could not record the end of the destination's pause");
         }

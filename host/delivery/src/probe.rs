@@ -1,4 +1,4 @@
-//! Whether what a destination's jobs need can be reached: the partner's server and the tenant's databases.
+//! Probes an unreachable destination: its partner's server and its tenant's databases.
 
 use std::time::Duration;
 
@@ -7,15 +7,16 @@ use waybill_remote::{RemoteError, Session, Sessions};
 use waybill_rules::job::names::Parts;
 use waybill_rules::job::remedy::Remedy;
 
-use crate::pause::Pauses;
+use crate::health::DestinationHealth;
 
-/// Longest time for a database to describe one query.
-const DESCRIBED_WITHIN: Duration = Duration::from_secs(10);
+/// How long a database may take to describe one query.
+const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Connects, writes a scratch file, and has the queries described; none is run. An error says what keeps every job of the destination from its file.
-pub async fn reach(
+/// Logs in, writes a scratch file, and has the database describe the queries without running them. An error is an
+/// obstacle for every job of the destination.
+pub async fn probe(
     sessions: &Sessions,
-    pauses: &Pauses,
+    health: &DestinationHealth,
     served: &Served,
     job: uuid::Uuid,
 ) -> Result<(), (Remedy, String)> {
@@ -31,12 +32,13 @@ pub async fn reach(
             })?;
         }
         Err(error) => {
-            let lasts = error.needs_attention() && !pauses.was_crowded_out(destination.id, job, began, &error).await;
-            let remedy = if lasts { Remedy::Person } else { Remedy::Reachable };
+            let needs_a_person =
+                error.needs_attention() && !health.was_crowded_out(destination.id, job, began, &error).await;
+            let remedy = if needs_a_person { Remedy::Person } else { Remedy::Reachable };
             return Err((remedy, error.to_string()));
         }
     }
-    for described in destination.describe_queries(DESCRIBED_WITHIN).await {
+    for described in destination.describe_queries(DESCRIBE_TIMEOUT).await {
         // A query that is wrong has no remedy: it fails the job's build with its own error.
         if let Some((remedy, error)) = described.columns.err().and_then(|error| Some((error.remedy()?, error))) {
             return Err((remedy, error.to_string()));
@@ -45,7 +47,7 @@ pub async fn reach(
     Ok(())
 }
 
-/// Shows that the server takes bytes: one whose disk is full still lets us log in.
+/// Tests that the server accepts data, since one whose disk is full still allows a login.
 async fn write_scratch(session: &Session, names: &NamePatterns) -> Result<(), RemoteError> {
     let id = uuid::Uuid::new_v4().to_string();
     let parts = Parts { key: &id, attempt: &id, final_name: "" };

@@ -1,0 +1,93 @@
+//! What the host observes at the end of an attempt: the final name, the temporary name and the acknowledgments.
+//!
+//! If the session broke during the delivery, a new one is opened. If that fails too, each observation says that nothing
+//! is known.
+
+use std::sync::Arc;
+
+use waybill_remote::{self as remote, Names, Sending, Session};
+use waybill_rules::job::evidence::Receipt;
+use waybill_rules::job::facts::Listing;
+
+use super::acknowledgments::{self, AcknowledgmentFindings, AcknowledgmentQuery, UncountedAcknowledgments};
+use super::connect::reconnect;
+use super::context::AttemptContext;
+use super::old_acknowledgment;
+
+pub(super) struct FinalObservation {
+    /// The observations were made in the session that sent the file.
+    pub same_session: bool,
+    final_name: Listing,
+    temporary: Option<Listing>,
+    findings: AcknowledgmentFindings,
+}
+
+/// Whether the file under the final name is read back.
+#[derive(Clone, Copy)]
+pub(super) struct ReadBack {
+    /// The size in bytes of the largest file that is read.
+    pub up_to: u64,
+    /// The plugin has read the file already.
+    pub by_plugin: bool,
+}
+
+/// Observes everything that the conclusion depends on.
+pub(super) async fn observe(
+    context: &AttemptContext,
+    session: &Session,
+    names: &Arc<Names>,
+    there_before: Option<&[String]>,
+    old_file: Option<&Listing>,
+    sending: &Sending,
+    read_back: ReadBack,
+) -> FinalObservation {
+    let fresh = if session.is_usable() { None } else { Some(reconnect(context).await) };
+    let same_session = fresh.is_none();
+    let session = match &fresh {
+        None => session,
+        Some(Ok(fresh)) => fresh,
+        Some(Err(why)) => return nothing_known(names, there_before, why),
+    };
+    let (mut final_name, was_read) = remote::look_and_read(session, &names.final_name, read_back.up_to).await;
+    if was_read || read_back.by_plugin {
+        let as_read = final_name;
+        final_name = remote::look_after_read(session, as_read.clone()).await;
+        // A read can end its session, as when the server never replies to the close.
+        if !session.is_usable()
+            && let Ok(another) = reconnect(context).await
+        {
+            final_name = remote::look_after_read(&another, as_read).await;
+        }
+    }
+    let temporary = match &names.temporary {
+        Some(name) => Some(remote::look(session, name, 0).await),
+        None => None,
+    };
+    let contract = &context.bundle.manifest.contract;
+    let there = old_acknowledgment::still_old(session, there_before, old_file).await;
+    let query =
+        AcknowledgmentQuery { then: contract, now: contract, there_before: there.as_deref(), ours: &sending.put };
+    let findings = acknowledgments::read(session, names, query).await;
+    if let Some(Ok(fresh)) = fresh {
+        fresh.close().await;
+    }
+    FinalObservation { same_session, final_name, temporary, findings }
+}
+
+fn nothing_known(names: &Arc<Names>, there_before: Option<&[String]>, why: &str) -> FinalObservation {
+    FinalObservation {
+        same_session: false,
+        final_name: Listing::unknown(&names.final_name, why),
+        temporary: names.temporary.as_deref().map(|name| Listing::unknown(name, why)),
+        findings: AcknowledgmentFindings::after(there_before),
+    }
+}
+
+impl FinalObservation {
+    /// Adds the observations to the receipt, with every difference from the plugin's report.
+    pub(super) fn add_to(self, receipt: &mut Receipt) -> UncountedAcknowledgments {
+        receipt.look = Some(self.final_name);
+        receipt.temporary = self.temporary;
+        self.findings.add_to(receipt)
+    }
+}
