@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use waybill_plugin::{Built, Handed};
+use waybill_plugin::{BuiltFile, RedactionSet};
 use waybill_remote::{Names, Proof, Reader, Session};
 use waybill_rules::job::evidence::{Evidence, Receipt};
 use waybill_rules::job::facts::FileFacts;
@@ -22,7 +22,7 @@ use super::{name_check, reused_name, server_check};
 pub(super) struct PreparedDelivery {
     pub file: SpoolFile,
     /// The values that the builder received, which must be redacted from what a plugin reports.
-    pub handed: Arc<Handed>,
+    pub handed: Arc<RedactionSet>,
     pub expected: FileFacts,
     /// All names that this attempt may touch.
     pub names: Arc<Names>,
@@ -36,11 +36,11 @@ pub(super) async fn run(
     context: &AttemptContext,
     record: &dyn AttemptRecord,
     session: &Session,
-    built: Built,
+    built: BuiltFile,
 ) -> Result<PreparedDelivery, AttemptEnd> {
     let name = context.bundle.final_name(&context.destination, &context.job, context.stop.token()).await;
     let name = name.map_err(|error| call_failed(context, "naming", error))?;
-    let Built { file, handed, .. } = built;
+    let BuiltFile { file, handed, .. } = built;
     let expected = FileFacts { name, bytes: file.bytes(), sha256: file.sha256() };
     let names = Arc::new(mint_names(context, &expected.name)?);
     let location = locate(context, session, &expected.name)?;

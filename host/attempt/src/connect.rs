@@ -13,7 +13,7 @@ const RECONNECT_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Takes a kept session or logs in. A stop signal ends the wait.
 pub(super) async fn connect(context: &AttemptContext) -> Result<Session, AttemptEnd> {
-    let account = waybill_plugin::account(&context.destination);
+    let account = context.destination.account();
     tokio::select! {
         biased;
         () = context.stop.token().cancelled() => Err(stopped(context, "connecting")),
@@ -25,7 +25,7 @@ pub(super) async fn connect(context: &AttemptContext) -> Result<Session, Attempt
 
 /// Opens another session in place of a broken one. A stop signal does not end the wait.
 pub(super) async fn reconnect(context: &AttemptContext) -> Result<Session, String> {
-    let account = waybill_plugin::account(&context.destination);
+    let account = context.destination.account();
     let connect = waybill_remote::checkout(&context.resources.sessions, context.destination.id, &account);
     match tokio::time::timeout(RECONNECT_TIMEOUT, connect).await {
         Ok(session) => session.map_err(|error| error.to_string()),

@@ -142,7 +142,7 @@ fn read_back(context: &AttemptContext, sending: &Sending, evidence: &[Evidence],
     let acknowledged = sending.publish.as_ref().filter(|(_, answer)| *answer == Answer::Acknowledged);
     // A rehearsal always reads back: its test cases expect the read, and no partner can lose a file to it.
     let is_unread = is_left_unread(&manifest.contract, acknowledged.map(|(form, _)| *form), evidence)
-        && !waybill_plugin::is_rehearsed(&context.destination);
+        && !context.destination.is_rehearsed();
     let up_to = if is_unread { 0 } else { manifest.limits.read_back_bytes() };
     ReadBack { up_to, by_plugin: remote::has_read_final_name(reader) }
 }

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use waybill_plugin::{CallError, Reported};
+use waybill_plugin::{CallError, PluginReport};
 use waybill_remote::{self as remote, Names, RemoteError, Session};
 use waybill_rules::job::evidence::{Answer, Evidence, Receipt};
 use waybill_rules::job::facts::{FileFacts, Found};
@@ -87,7 +87,7 @@ pub async fn observe_attempt(
 }
 
 /// Adds the plugin's report to the host's observation, with every difference between the two.
-pub fn add_plugin_report(observation: &mut Receipt, observed: Result<Reported, CallError>) {
+pub fn add_plugin_report(observation: &mut Receipt, observed: Result<PluginReport, CallError>) {
     match observed {
         Ok(reported) => {
             observation.reported = serde_json::to_value(&reported).ok();

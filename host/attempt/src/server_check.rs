@@ -84,7 +84,7 @@ async fn check(
     let manifest = &context.bundle.manifest;
     let scratch = ScratchNames::mint(&manifest.names.temporary, final_name)
         .map_err(|error| failed(FailureReason::BuildFailed, error.to_string()))?;
-    let plan = waybill_plugin::check_plan(manifest, &context.destination);
+    let plan = context.destination.check_plan(manifest);
     tracing::info!(destination = %context.destination.id, attempt = %context.job.attempt, banner = session.server().banner, "checking a server for the first time");
     let checked = match remote::check_as_planned(session, &scratch, &plan, context.stop.token()).await {
         Ok(checked) => Ok(checked),

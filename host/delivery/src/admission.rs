@@ -1,7 +1,7 @@
 //! The whole decision before a claim. Every job passes it, however it was created and whatever changed since.
 
 use uuid::Uuid;
-use waybill_plugin::Served;
+use waybill_plugin::ServedDestination;
 use waybill_rules::policy::{self, Decision, Facts, FileTerms, Rejection};
 use waybill_store::{self as store, PolicyFacts, Pool, StoreError};
 
@@ -11,7 +11,7 @@ pub(super) async fn decide(
     job: Uuid,
     read: &PolicyFacts,
     facts: &Facts<'_>,
-    served: Option<&Served>,
+    served: Option<&ServedDestination>,
 ) -> Result<Decision, StoreError> {
     let decision = policy::decide(facts, &read.conditions);
     // As in policy, a job is not judged before its start time, because it can still be edited.
@@ -25,7 +25,7 @@ pub(super) async fn decide(
     Ok(rejection.map_or(decision, Decision::Reject))
 }
 
-fn refused_file(read: &PolicyFacts, served: &Served) -> Option<Rejection> {
+fn refused_file(read: &PolicyFacts, served: &ServedDestination) -> Option<Rejection> {
     // The database may have a rule that this host's copy of the bundle lacks.
     let is_forbidden = served.destination.rules.files == Some(false) || read.rules.get("files") == Some(&false.into());
     let terms = FileTerms { takes_files: !is_forbidden, most_bytes: served.bundle.manifest.limits.output_bytes() };

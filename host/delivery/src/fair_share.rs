@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 use uuid::Uuid;
-use waybill_plugin::{Bundle, Destination, Served};
+use waybill_plugin::{Bundle, Destination, ServedDestination};
 
 /// How long a destination at its limit is skipped, unless one of this worker's sessions there ends.
 const FULL_FOR: Duration = Duration::from_millis(900);
@@ -73,7 +73,7 @@ impl FairShare {
     }
 
     /// Counts an attempt until the returned value is dropped.
-    pub fn take(&self, served: &Served) -> [Arc<()>; 3] {
+    pub fn take(&self, served: &ServedDestination) -> [Arc<()>; 3] {
         let mut state = self.state();
         groups(&served.bundle, &served.destination).map(|group| Arc::clone(state.taken.entry(group).or_default()))
     }

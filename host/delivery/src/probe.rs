@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use waybill_plugin::{NamePatterns, Served};
+use waybill_bundle::NamePatterns;
+use waybill_plugin::ServedDestination;
 use waybill_remote::{RemoteError, Session, Sessions};
 use waybill_rules::job::names::Parts;
 use waybill_rules::job::remedy::Remedy;
@@ -17,12 +18,12 @@ const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(10);
 pub async fn probe(
     sessions: &Sessions,
     health: &DestinationHealth,
-    served: &Served,
+    served: &ServedDestination,
     job: uuid::Uuid,
 ) -> Result<(), (Remedy, String)> {
     let began = tokio::time::Instant::now();
     let destination = &served.destination;
-    match waybill_remote::checkout(sessions, destination.id, &waybill_plugin::account(destination)).await {
+    match waybill_remote::checkout(sessions, destination.id, &destination.account()).await {
         Ok(session) => {
             let written = write_scratch(&session, &served.bundle.manifest.names).await;
             sessions.give_back(destination.id, &destination.endpoint, session).await;

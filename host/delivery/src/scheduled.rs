@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use uuid::Uuid;
-use waybill_plugin::{Served, version_of};
+use waybill_plugin::ServedDestination;
 use waybill_rules::policy::DestinationRules;
 use waybill_rules::schedule::PERIOD;
 use waybill_store::{PolicyFacts, Pool, StoreError, scheduled_jobs};
@@ -25,16 +25,17 @@ pub(crate) async fn choose_host(
     pool: &Pool,
     job: Uuid,
     facts: &PolicyFacts,
-    served: Option<&Served>,
+    served: Option<&ServedDestination>,
 ) -> Result<HostChoice, StoreError> {
     let has_period = PERIOD.iter().any(|bound| facts.scope.get(bound).is_some());
     // Policy ends a job that is too late, whatever its queries are.
-    let Some(Served { destination, .. }) = served.filter(|_| has_period && facts.conditions.too_late().is_none())
+    let Some(ServedDestination { destination, .. }) =
+        served.filter(|_| has_period && facts.conditions.too_late().is_none())
     else {
         return Ok(HostChoice::Here(None));
     };
     let Some(bound) = scheduled_jobs::bound_queries(pool, job).await? else { return Ok(HostChoice::Here(None)) };
-    let has_queries = bound.digest.as_ref() == Some(&version_of(destination).query_digest);
+    let has_queries = bound.digest.as_ref() == Some(&destination.version().query_digest);
     // Any host with the right queries may run the remaining jobs of a removed schedule.
     let knows_schedule =
         bound.schedule.is_none_or(|name| destination.rules.schedules.iter().any(|own| own.name == name));

@@ -16,7 +16,7 @@ use tracing::Instrument;
 use uuid::Uuid;
 use waybill_attempt::{self as attempt, AttemptContext, LastWrite, SharedResources, StopReason, StopSignal};
 use waybill_broker::{Receiver, Subscription, Wakeup};
-use waybill_plugin::{Registry, Served};
+use waybill_plugin::{Registry, ServedDestination};
 use waybill_remote::{close_kept_session, session_idle_time};
 use waybill_rules::job::model::ClaimedJob;
 use waybill_rules::job::remedy::Remedy;
@@ -297,7 +297,7 @@ impl WakeupHandler {
                 let is_probe = policy::is_probe(&facts);
                 let Some(served) = served else { return WakeupAction::HandBack(RETRY_CLAIM_AFTER) };
                 // Without a spool the job is not claimed. It keeps its attempts, and another host may take it.
-                if let Err(error) = waybill_spool::check(&self.resources.spool) {
+                if let Err(error) = self.resources.spool.check() {
                     tracing::error!(error = error_chain(&error), "this host takes no jobs until its spool can be used");
                     return WakeupAction::HandBack(RETRY_PROBE_AFTER);
                 }
@@ -324,7 +324,7 @@ impl WakeupHandler {
     }
 
     /// Probes an unreachable destination. This comes before the claim, so that a long outage uses up no job's attempts.
-    async fn is_reachable_again(&self, served: &Served, job: Uuid, sessions_limited: bool) -> bool {
+    async fn is_reachable_again(&self, served: &ServedDestination, job: Uuid, sessions_limited: bool) -> bool {
         let destination = &served.destination;
         let slot = match SessionSlot::wait(&self.pool, destination.id, Duration::ZERO).await {
             Ok(Some(slot)) => sessions_limited.then_some(slot),
@@ -352,7 +352,7 @@ impl WakeupHandler {
     }
 
     /// Claims the job, which is cutoff 1.
-    async fn claim(&self, wakeup: &Wakeup, facts: PolicyFacts, served: Served) -> WakeupAction {
+    async fn claim(&self, wakeup: &Wakeup, facts: PolicyFacts, served: ServedDestination) -> WakeupAction {
         let (attempt, version) = (Uuid::now_v7(), facts.version);
         // The claim's statement takes the session slot, and may do so even if the claim is refused.
         let slot =
@@ -395,8 +395,8 @@ impl WakeupHandler {
     }
 
     /// Runs the attempt, from the confirmed claim to its last write.
-    async fn run_attempt(&self, job: ClaimedJob, served: Served, facts: &PolicyFacts) {
-        let Served { bundle, destination } = served;
+    async fn run_attempt(&self, job: ClaimedJob, served: ServedDestination, facts: &PolicyFacts) {
+        let ServedDestination { bundle, destination } = served;
         let (stop, began) = (StopSignal::new(), Instant::now());
         let lease = self.keeper.keep(job.id, job.attempt, stop.clone());
         let _watched = self.watcher.watch(job.attempt, stop.clone());
@@ -460,14 +460,14 @@ enum WakeupAction {
     /// Do nothing, because the database failed. It comes again by itself.
     Leave,
     /// Run the job that was claimed.
-    Run { job: Box<ClaimedJob>, served: Served, facts: Box<PolicyFacts>, slot: Option<SessionSlot> },
+    Run { job: Box<ClaimedJob>, served: ServedDestination, facts: Box<PolicyFacts>, slot: Option<SessionSlot> },
 }
 
 /// Converts what was read from the store into policy's input. `unserved` stands in for the rules of a destination that
 /// this host does not serve.
 pub fn policy_input<'a>(
     read: &'a PolicyFacts,
-    served: Option<&'a Served>,
+    served: Option<&'a ServedDestination>,
     unserved: &'a DestinationRules,
 ) -> Facts<'a> {
     let mut facts = store::policy_input(read, served.map_or(unserved, |served| &served.destination.rules));

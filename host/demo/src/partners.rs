@@ -212,7 +212,7 @@ pub(super) fn reach(entry: &mut Table, server: &OpenSsh, port: u16, crm: &str) -
 
 #[cfg(test)]
 mod tests {
-    use waybill_plugin::Manifest;
+    use waybill_bundle::Manifest;
 
     use super::*;
 

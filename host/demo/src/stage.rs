@@ -100,7 +100,7 @@ impl Stage {
             anyhow::Ok(host)
         });
         let (contacts, host) = tokio::try_join!(fill, start)?;
-        self.sign_in = app::sign_in_link(&host).await?;
+        self.sign_in = host.sign_in_link().await?;
         self.watch.tell(&format!("the customer database has {contacts} contacts of two tenants"))?;
         self.watch.tell(&format!("two partners are set up, with {} destinations", places.len()))?;
 

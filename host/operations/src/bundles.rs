@@ -10,7 +10,8 @@ use std::path::Path;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
-use waybill_plugin::{Destination, Examined, Limits, Manifest, examine_preferring, revision_digests};
+use waybill_bundle::{Limits, Manifest};
+use waybill_plugin::{Destination, ExaminedBundle, examine_preferring};
 use waybill_store::{self as store, DestinationState, Joining, Pool};
 use waybill_upkeep as upkeep;
 
@@ -21,7 +22,7 @@ use crate::server_check::{CheckSummary, summarize};
 /// The bundles of a partners directory, and the destinations in the database.
 pub struct Bundles {
     pub directory: std::path::PathBuf,
-    pub all: Vec<Examined>,
+    pub all: Vec<ExaminedBundle>,
     /// In the database, and in no `destinations.toml` here that can be read.
     missing: Vec<DestinationState>,
 }
@@ -32,7 +33,7 @@ impl Bundles {
         let (directory, partners) = (partners.to_owned(), partners.to_owned());
         let mut missing = store::all_destinations(pool).await?;
         let known = missing.clone();
-        let rank = move |bundle: &Examined| upkeep::distance(bundle, &known);
+        let rank = move |bundle: &ExaminedBundle| upkeep::distance(bundle, &known);
         let mut all = tokio::task::spawn_blocking(move || examine_preferring(&partners, &most, rank)).await??;
         crate::unserved::add_faults(&mut all, &missing, &directory, compiled).await?;
         let here: HashSet<Uuid> =
@@ -43,7 +44,7 @@ impl Bundles {
 
     /// The destinations in the database that a bundle had whose `destinations.toml` cannot be read: those of its partner, or, where
     /// `partner.toml` cannot be read either, of a partner that is called as its directory is.
-    pub fn unread_of(&self, bundle: &Examined) -> impl Iterator<Item = &DestinationState> {
+    pub fn unread_of(&self, bundle: &ExaminedBundle) -> impl Iterator<Item = &DestinationState> {
         let partner = bundle.manifest.as_ref().map_or(bundle.bundle.as_str(), |manifest| manifest.partner.as_str());
         let is_unread = bundle.destinations.is_empty();
         self.missing.iter().filter(move |state| is_unread && state.partner == partner)
@@ -60,7 +61,7 @@ impl Bundles {
     pub async fn statuses<'a>(
         &self,
         pool: &Pool,
-        bundle: &'a Examined,
+        bundle: &'a ExaminedBundle,
     ) -> Result<Vec<(DestinationStatus, Option<&'a Destination>)>, OperationError> {
         let mut all = Vec::new();
         for destination in &bundle.destinations {
@@ -74,7 +75,7 @@ impl Bundles {
     pub async fn statuses_with_reasons<'a>(
         &self,
         pool: &Pool,
-        bundle: &'a Examined,
+        bundle: &'a ExaminedBundle,
     ) -> Result<Vec<(DestinationStatus, Option<&'a Destination>)>, OperationError> {
         let mut all = self.statuses(pool, bundle).await?;
         for (stands, _) in all.iter_mut().filter(|(stands, _)| stands.how == DISABLED) {
@@ -111,7 +112,11 @@ pub struct DestinationStatus {
 }
 
 impl DestinationStatus {
-    pub async fn read(pool: &Pool, examined: &Examined, destination: &Destination) -> Result<Self, OperationError> {
+    pub async fn read(
+        pool: &Pool,
+        examined: &ExaminedBundle,
+        destination: &Destination,
+    ) -> Result<Self, OperationError> {
         let state = store::destination_state(pool, destination.id).await?;
         let apart = match apart(examined, destination, state.as_ref())? {
             None if state.is_none() => match (&examined.manifest, holder_of_name(pool, destination).await?) {
@@ -160,7 +165,7 @@ impl DestinationStatus {
     }
 
     /// Of a bundle whose `destinations.toml` cannot be read.
-    fn unread(bundle: &Examined, state: &DestinationState) -> Self {
+    fn unread(bundle: &ExaminedBundle, state: &DestinationState) -> Self {
         let why = bundle.problems.first().map(|problem| format!("{problem}{}{}", goes_on(Some(state)), also(state)));
         Self { how: "refused".to_owned(), why, next: resumed_by(state), ..Self::of_database(state) }
     }
@@ -200,7 +205,7 @@ fn also(state: &DestinationState) -> String {
 
 /// How a bundle on disk differs from what the database has of its destination, if it does.
 fn apart(
-    examined: &Examined,
+    examined: &ExaminedBundle,
     destination: &Destination,
     state: Option<&DestinationState>,
 ) -> Result<Option<(&'static str, String)>, OperationError> {
@@ -212,7 +217,7 @@ fn apart(
         return Ok(refused(manifest, destination, None, &Joining::Foreign));
     }
     let (in_database, revision) = (i64::from(state.revision), i64::from(manifest.revision));
-    let own = serde_json::to_value(revision_digests(manifest, destination))?;
+    let own = serde_json::to_value(destination.revision_digests(manifest))?;
     let differ = store::differing_digests(&state.digests, &own);
     Ok(if in_database < revision {
         let why = format!(

@@ -4,7 +4,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use uuid::Uuid;
-use waybill_plugin::NamePatterns;
+use waybill_bundle::NamePatterns;
 use waybill_rules::job::contract::Contract;
 use waybill_rules::policy::DestinationRules;
 use waybill_rules::zone::Zone;

@@ -2,12 +2,13 @@
 
 use std::path::Path;
 
-use waybill_plugin::{BundleFault, Examined, PluginError, PluginSettings, Plugins, builtin_of, revision_digests};
+use waybill_bundle::BundleFault;
+use waybill_plugin::{ExaminedBundle, PluginError, PluginSettings, Plugins};
 use waybill_store::DestinationState;
 
 /// A host's cache is only read. Without it only built-in plugins are compiled, since others can take a minute.
 pub(crate) async fn add_faults(
-    all: &mut [Examined],
+    all: &mut [ExaminedBundle],
     known: &[DestinationState],
     partners: &Path,
     compiled: &Path,
@@ -23,10 +24,8 @@ pub(crate) async fn add_faults(
     let hosts = compiled.is_dir().then(|| Plugins::open(&PluginSettings::new(compiled.to_owned())).ok()).flatten();
     for bundle in unserved {
         let directory = partners.join(&bundle.bundle);
-        let is_builtin = bundle
-            .manifest
-            .as_ref()
-            .is_some_and(|one| builtin_of(&one.builder).and(builtin_of(&one.destination)).is_some());
+        let is_builtin =
+            bundle.manifest.as_ref().is_some_and(|one| one.builder.builtin().and(one.destination.builtin()).is_some());
         bundle.problems.extend(
             match hosts.as_ref().unwrap_or(&own).load_compiled(&directory).await.map_err(|error| error.fault) {
                 Err(BundleFault::NotCompiled { .. }) if is_builtin => {
@@ -40,12 +39,12 @@ pub(crate) async fn add_faults(
     Ok(())
 }
 
-fn is_on_record(bundle: &Examined, known: &[DestinationState]) -> bool {
+fn is_on_record(bundle: &ExaminedBundle, known: &[DestinationState]) -> bool {
     bundle.destinations.iter().all(|destination| {
         let own = bundle
             .manifest
             .as_ref()
-            .and_then(|manifest| serde_json::to_value(revision_digests(manifest, destination)).ok());
+            .and_then(|manifest| serde_json::to_value(destination.revision_digests(manifest)).ok());
         known.iter().any(|state| state.id == destination.id && Some(&state.digests) == own.as_ref())
     })
 }

@@ -15,20 +15,19 @@ use waybill_rules::job::model::ClaimedJob;
 use waybill_rules::job::names::{Parts, check_name};
 use waybill_spool::{Draft, SpoolError, SpoolFile};
 
-use super::bindings::types;
-use super::call;
-use super::call::{Bounds, run};
-use super::call_error::CallError;
-use super::destinations::Destination;
-use super::manifest::Manifest;
-use super::measure::Usage;
-use super::reported::{Reported, bounded_name};
-use super::versions::{BuilderWorld, Delivery, DestinationWorld};
-use super::worlds::{self, About, Handed, State};
-use crate::declarations::Declarations;
-use crate::destinations::sends_unchanged;
-use crate::job_inputs::FileAsQuery;
-use crate::sealing::{Origin, content_bytes, seal, uses_openpgp};
+use crate::destination::Destination;
+use crate::destination::job_inputs::FileAsQuery;
+use crate::destination::sealing::{Origin, content_bytes, seal, uses_openpgp};
+use crate::sandbox::bindings::types;
+use crate::sandbox::call;
+use crate::sandbox::call::{Bounds, run};
+use crate::sandbox::call_error::CallError;
+use crate::sandbox::declarations::Declarations;
+use crate::sandbox::measure::Usage;
+use crate::sandbox::reported::{PluginReport, bounded_name};
+use crate::sandbox::versions::{BuilderWorld, Delivery, DestinationWorld};
+use crate::sandbox::worlds::{self, About, RedactionSet, State};
+use waybill_bundle::Manifest;
 
 /// One partner's bundle, ready to be called.
 pub struct Bundle {
@@ -37,11 +36,11 @@ pub struct Bundle {
     pub partner: String,
     pub manifest: Manifest,
     pub destinations: Vec<Arc<Destination>>,
-    pub(super) prepared: Prepared,
+    pub(crate) prepared: Prepared,
 }
 
 /// Components that are compiled and linked. One is missing where the manifest says that the bundle is the other alone.
-pub(super) struct Prepared {
+pub(crate) struct Prepared {
     pub engine: Engine,
     pub declarations: Declarations,
     /// What people should know about the components, although they can be served.
@@ -52,12 +51,12 @@ pub(super) struct Prepared {
 
 /// A built file.
 #[derive(Debug, Clone)]
-pub struct Built {
+pub struct BuiltFile {
     pub file: SpoolFile,
     /// As the builder counted them.
     pub rows: u64,
     /// For `deliver`, whose words are kept free of it.
-    pub handed: Arc<Handed>,
+    pub handed: Arc<RedactionSet>,
 }
 
 impl std::fmt::Debug for Bundle {
@@ -83,16 +82,55 @@ impl Bundle {
         job: &ClaimedJob,
         output: Draft,
         stop: &CancellationToken,
-    ) -> Result<Built, CallError> {
-        Ok(build_measured(self, destination, job, output, stop).await?.0)
+    ) -> Result<BuiltFile, CallError> {
+        Ok(self.build_measured(destination, job, output, stop).await?.0)
+    }
+
+    /// Builds the file as it is before the host compresses, signs or encrypts it.
+    pub async fn build_content(
+        &self,
+        destination: &Destination,
+        job: &ClaimedJob,
+        output: Draft,
+    ) -> Result<BuiltFile, CallError> {
+        self.content(destination, job, output, &CancellationToken::new()).await
+    }
+
+    /// Builds the file as it is sent. Also returns the bytes of its content, without compression or encryption around it.
+    pub async fn build_measured(
+        &self,
+        destination: &Destination,
+        job: &ClaimedJob,
+        output: Draft,
+        stop: &CancellationToken,
+    ) -> Result<(BuiltFile, u64), CallError> {
+        if self.must_encrypt(destination) && destination.setting("recipients").is_none() {
+            return Err(CallError::Failed {
+                kind: crate::FailureKind::Invalid,
+                text: "the setting \"recipients\" is missing".to_owned(),
+            });
+        }
+        let built = self.content(destination, job, output, stop).await?;
+        let bytes = content_bytes(&built.file).await?;
+        let origin = if destination.sends_unchanged() {
+            Origin::Upload
+        } else {
+            Origin::Builder { may_encrypt: self.prepared.declarations.builder_may_read("recipients") }
+        };
+        let mut label = FileLabel { final_name: String::new(), date: job.created_at };
+        if uses_openpgp(destination) && self.prepared.destination.is_some() {
+            label.final_name = self.final_name(destination, job, stop).await?;
+        }
+        let file = seal(destination, built.file, label, origin, self.manifest.limits.output_bytes(), stop).await?;
+        Ok((BuiltFile { file, ..built }, bytes))
     }
 
     /// True if the bundle shows in some way that clear text would be a mistake.
     pub(crate) fn must_encrypt(&self, destination: &Destination) -> bool {
         let name = self.manifest.names.final_name.to_string().to_lowercase();
         let is_named_so = matches!(name.rsplit('.').next(), Some("pgp" | "gpg")) && !destination.queries.is_empty();
-        let is_builtin = crate::builtin_of(&self.manifest.builder).map(|builtin| builtin.name);
-        is_builtin == Some("openpgp") || (is_builtin.is_some() && is_named_so && destination.signing.is_none())
+        let is_builtin = self.manifest.builder.builtin().map(|builtin| builtin.name);
+        is_builtin == Some("openpgp") || (is_builtin.is_some() && is_named_so && destination.signing_key.is_none())
     }
 
     async fn content(
@@ -101,9 +139,9 @@ impl Bundle {
         job: &ClaimedJob,
         output: Draft,
         stop: &CancellationToken,
-    ) -> Result<Built, CallError> {
-        if let Some(file) = destination.inputs.file.clone().filter(|_| sends_unchanged(destination)) {
-            return Ok(Built { file, rows: 0, handed: Arc::default() });
+    ) -> Result<BuiltFile, CallError> {
+        if let Some(file) = destination.inputs.file.clone().filter(|_| destination.sends_unchanged()) {
+            return Ok(BuiltFile { file, rows: 0, handed: Arc::default() });
         }
         let Some(world) = self.prepared.builder.clone() else {
             return instead_of_a_builder(destination, output).await;
@@ -118,12 +156,12 @@ impl Bundle {
             });
         }
         let mut state = self.state("build", destination, job).with_building(source, output, self.manifest.reads_all);
-        state.tells_numerics = crate::builtin_of(&self.manifest.builder).is_some_and(|one| one.name == "template");
+        state.tells_numerics = self.manifest.builder.builtin().is_some_and(|one| one.name == "template");
         state.input.clone_from(&destination.inputs.file);
         let bounds = Bounds { timeout: self.manifest.limits.build(), limit: "build_seconds", stop: Some(stop) };
         let (state, rows) = run(self.store(state), bounds, |mut store| async move {
             let outcome = async {
-                let file = store.data_mut().lend(crate::resources::OutputFile)?;
+                let file = store.data_mut().lend(crate::sandbox::resources::OutputFile)?;
                 world.build(&mut store, &guest_job, file).await
             };
             let outcome = outcome.await;
@@ -137,7 +175,7 @@ impl Bundle {
             return Err(CallError::host("the built file no longer exists"));
         };
         let file = draft.finish().await.map_err(|error| CallError::host(error.to_string()))?;
-        Ok(Built { file, rows, handed })
+        Ok(BuiltFile { file, rows, handed })
     }
 
     /// The final name for a job, checked against the manifest's pattern.
@@ -167,7 +205,7 @@ impl Bundle {
         job: &ClaimedJob,
         final_name: &str,
         reader: Reader,
-        handed: &Arc<Handed>,
+        handed: &Arc<RedactionSet>,
         stop: &CancellationToken,
     ) -> Result<Listing, CallError> {
         let guest_job = guest_job(destination, job)?;
@@ -202,8 +240,8 @@ impl Bundle {
         before: &Listing,
         reader: Reader,
         writer: Writer,
-        handed: &Arc<Handed>,
-    ) -> Result<Reported, CallError> {
+        handed: &Arc<RedactionSet>,
+    ) -> Result<PluginReport, CallError> {
         let delivery = delivery(destination, job, expected, &reader)?;
         let before = worlds::guest_listing(before);
         let bounds = Bounds { timeout: self.manifest.limits.deliver(), limit: "deliver_seconds", stop: None };
@@ -230,7 +268,7 @@ impl Bundle {
         expected: &FileFacts,
         before: Option<&Listing>,
         reader: Reader,
-    ) -> Result<Reported, CallError> {
+    ) -> Result<PluginReport, CallError> {
         let delivery = delivery(destination, job, expected, &reader)?;
         let before = before.map(worlds::guest_listing);
         let bounds = Bounds { timeout: self.manifest.limits.call(), limit: "call_seconds", stop: None };
@@ -288,13 +326,13 @@ impl Bundle {
 }
 
 /// The file that a rehearsal gives to a destination alone.
-async fn instead_of_a_builder(destination: &Destination, mut output: Draft) -> Result<Built, CallError> {
+async fn instead_of_a_builder(destination: &Destination, mut output: Draft) -> Result<BuiltFile, CallError> {
     let failed = |error: SpoolError| CallError::host(error.to_string());
-    let Some(ready) = &destination.ready else {
+    let Some(ready) = &destination.ready_file else {
         return Err(CallError::host("the bundle has only a destination"));
     };
     output.write(ready).await.map_err(failed)?;
-    Ok(Built { file: output.finish().await.map_err(failed)?, rows: 0, handed: Arc::default() })
+    Ok(BuiltFile { file: output.finish().await.map_err(failed)?, rows: 0, handed: Arc::default() })
 }
 
 pub(crate) fn guest_job(destination: &Destination, job: &ClaimedJob) -> Result<types::Job, CallError> {
@@ -316,43 +354,4 @@ fn delivery(
 ) -> Result<Delivery, CallError> {
     let auxiliary = reader.names().auxiliary.iter().map(|declared| declared.name.clone()).collect();
     Ok(Delivery { job: guest_job(destination, job)?, expected: worlds::file_facts(expected), auxiliary })
-}
-
-/// The file before the host compresses, signs or encrypts it.
-pub async fn build_content(
-    bundle: &Bundle,
-    destination: &Destination,
-    job: &ClaimedJob,
-    output: Draft,
-) -> Result<Built, CallError> {
-    bundle.content(destination, job, output, &CancellationToken::new()).await
-}
-
-/// Builds the file as it is sent. Also returns the bytes of its content, without compression or encryption around it.
-pub async fn build_measured(
-    bundle: &Bundle,
-    destination: &Destination,
-    job: &ClaimedJob,
-    output: Draft,
-    stop: &CancellationToken,
-) -> Result<(Built, u64), CallError> {
-    if bundle.must_encrypt(destination) && destination.setting("recipients").is_none() {
-        return Err(CallError::Failed {
-            kind: crate::FailureKind::Invalid,
-            text: "the setting \"recipients\" is missing".to_owned(),
-        });
-    }
-    let built = bundle.content(destination, job, output, stop).await?;
-    let bytes = content_bytes(&built.file).await?;
-    let origin = if sends_unchanged(destination) {
-        Origin::Upload
-    } else {
-        Origin::Builder { may_encrypt: bundle.prepared.declarations.builder_may_read("recipients") }
-    };
-    let mut label = FileLabel { final_name: String::new(), date: job.created_at };
-    if uses_openpgp(destination) && bundle.prepared.destination.is_some() {
-        label.final_name = bundle.final_name(destination, job, stop).await?;
-    }
-    let file = seal(destination, built.file, label, origin, bundle.manifest.limits.output_bytes(), stop).await?;
-    Ok((Built { file, ..built }, bytes))
 }

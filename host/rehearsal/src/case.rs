@@ -51,7 +51,7 @@ use serde::Deserialize;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 use toml::Spanned;
-use waybill_plugin::{Manifest, Part, with_fix};
+use waybill_bundle::{Manifest, Part, with_fix};
 use waybill_rules::job::status::FailureReason;
 use waybill_rules::job::verdict::Conclusion;
 use waybill_rules::zone::Zone;

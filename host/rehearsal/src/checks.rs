@@ -2,7 +2,8 @@
 
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
-use waybill_plugin::{Built, CallError, Destination, Part};
+use waybill_bundle::Part;
+use waybill_plugin::{BuiltFile, CallError, Destination};
 use waybill_remote::Names;
 use waybill_rules::job::facts::FileFacts;
 use waybill_rules::job::model::{ClaimedJob, Replacement};
@@ -24,13 +25,11 @@ pub(super) async fn check(stage: &Stage, destination: &Destination, bless: bool)
     let Stage { bundle, case, .. } = stage;
     let mut checks = Vec::new();
     let file = match build(stage, destination, stage::FIRST_ATTEMPT).await? {
-        Ok(Built { file, .. })
-            if !bundle.manifest.has(Part::Builder) || waybill_plugin::sends_unchanged(destination) =>
-        {
+        Ok(BuiltFile { file, .. }) if !bundle.manifest.has(Part::Builder) || destination.sends_unchanged() => {
             checks.push(Check::good("file", format!("{} bytes, taken from the case", file.bytes())));
             Some(file)
         }
-        Ok(Built { file, rows, .. }) => {
+        Ok(BuiltFile { file, rows, .. }) => {
             checks.push(Check::good("build", format!("{rows} rows, {} bytes", file.bytes())));
             Some(file)
         }
@@ -135,12 +134,12 @@ async fn build(
     stage: &Stage,
     destination: &Destination,
     attempt: Uuid,
-) -> Result<Result<Built, CallError>, RehearsalError> {
+) -> Result<Result<BuiltFile, CallError>, RehearsalError> {
     let draft = stage.spool.create(stage.bundle.manifest.limits.output_bytes())?;
     let job = stage::job(&stage.case, attempt);
     // Encryption makes other bytes every time, so what is compared is the file inside.
-    if waybill_plugin::envelope(destination).is_ok_and(|envelope| envelope.is_openpgp()) {
-        return Ok(waybill_plugin::build_content(&stage.bundle, destination, &job, draft).await);
+    if destination.envelope().is_ok_and(|envelope| envelope.is_openpgp()) {
+        return Ok(stage.bundle.build_content(destination, &job, draft).await);
     }
     Ok(stage.bundle.build(destination, &job, draft, &CancellationToken::new()).await)
 }

@@ -62,16 +62,14 @@ impl Opened {
         }
         let bundle = Arc::new(bundle);
         for case in &mut cases {
-            if let Some(what) =
-                case.settings.iter().find_map(|(name, value)| waybill_plugin::setting_fault(&bundle, name, value))
-            {
+            if let Some(what) = case.settings.iter().find_map(|(name, value)| bundle.setting_fault(name, value)) {
                 return Err(RehearsalError::Case(case::CaseFault {
                     file: format!("{}.toml", case.name),
                     line: 0,
                     what,
                 }));
             }
-            if let Some(bytes) = case.file.as_ref().filter(|_| bundle.manifest.has(waybill_plugin::Part::Builder)) {
+            if let Some(bytes) = case.file.as_ref().filter(|_| bundle.manifest.has(waybill_bundle::Part::Builder)) {
                 let mut draft = Spool::open(&own.path("spool"))?.create(bundle.manifest.limits.output_bytes())?;
                 draft.write(bytes).await?;
                 case.inputs.file = Some(draft.finish().await?);

@@ -10,7 +10,7 @@ use tokio::sync::Mutex;
 use tokio::time::Instant;
 use uuid::Uuid;
 use waybill_attempt::{self as attempt, AttemptContext, AttemptRecord, SharedResources, StopSignal};
-use waybill_plugin::{Bundle, Destination, Measured, Meter};
+use waybill_plugin::{Bundle, CallMeasurement, Destination, Meter};
 use waybill_remote::{
     self as remote, Endpoint, Names, Proof, ScratchNames, SecretRef, SessionLimits, Sessions, SftpEndpoint,
 };
@@ -60,7 +60,7 @@ pub(super) struct Run {
     pub later: Option<Later>,
     pub truth: Truth,
     pub kept: Kept,
-    pub calls: Vec<Measured>,
+    pub calls: Vec<CallMeasurement>,
     pub took: Duration,
 }
 
@@ -102,7 +102,7 @@ impl Stage {
         let mut destination =
             self.bundle.rehearsed_at(endpoint, &self.case.settings, rows, meter).with_file(self.case.file.clone());
         destination.rules.time_zone.clone_from(&self.case.time_zone);
-        waybill_plugin::for_job(&destination, self.case.inputs.clone())
+        destination.for_job(self.case.inputs.clone())
     }
 
     /// Delivers under the fault.
@@ -166,7 +166,7 @@ impl Stage {
             kept.concluded.clone().unwrap_or(Concluded::Nothing { why: "the attempt did not finish".to_owned() });
         let later = match &kept.expected {
             Some(expected) if wants_a_later_look(fault, &concluded) => {
-                let session = waybill_remote::connect(&waybill_plugin::account(&work.destination), &limits).await?;
+                let session = waybill_remote::connect(&work.destination.account(), &limits).await?;
                 let later = later::look(&work, &record, expected, &session).await;
                 session.close().await;
                 Some(later)
@@ -209,8 +209,7 @@ impl Stage {
         self.make_directories(&server, names)?;
         placed::hide(&server, &self.case);
         let destination = self.destination(server.port(), server.host_key(), Meter::default());
-        let session =
-            waybill_remote::connect(&waybill_plugin::account(&destination), &SessionLimits::default()).await?;
+        let session = waybill_remote::connect(&destination.account(), &SessionLimits::default()).await?;
         let scratch = ScratchNames::mint(&self.bundle.manifest.names.temporary, &expected.name)
             .map_err(|error| RehearsalError::Names { why: error.to_string() })?;
         let proof = remote::prove(&session, &scratch).await?;

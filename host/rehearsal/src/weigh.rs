@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use waybill_plugin::{CallError, Limits, Measured};
+use waybill_bundle::Limits;
+use waybill_plugin::{CallError, CallMeasurement};
 use waybill_remote::RemoteError;
 use waybill_rules::job::evidence::Evidence;
 use waybill_rules::job::verdict::{Conclusion, differences};
@@ -117,7 +118,7 @@ fn unexpected(when: &str, expected: Option<&String>, concluded: Option<(String, 
 
 /// A call that must not end so, whatever the server does. A failure that the plugin itself returns is its right, where
 /// something went wrong.
-pub(super) fn broke(call: &Measured, plain: bool) -> Option<String> {
+pub(super) fn broke(call: &CallMeasurement, plain: bool) -> Option<String> {
     match call.failed.as_ref()? {
         CallError::Stopped => None,
         CallError::Failed { .. } if !plain => None,
@@ -130,7 +131,7 @@ pub(super) fn broke(call: &Measured, plain: bool) -> Option<String> {
     }
 }
 
-pub(super) fn forbidden(call: &Measured) -> Vec<String> {
+pub(super) fn forbidden(call: &CallMeasurement) -> Vec<String> {
     let asked = call.requests.iter().filter_map(|asked| match &asked.refused {
         Some(RemoteError::Forbidden { why }) => {
             Some(format!("{} made a request that is not allowed: {}: {why}", call.call, request(asked.call, &asked.on)))
@@ -160,7 +161,7 @@ pub(super) fn unread(kept: &Kept) -> Option<String> {
 }
 
 /// What a call asked of the server, with the answers.
-pub(super) fn did(call: &Measured) -> Vec<String> {
+pub(super) fn did(call: &CallMeasurement) -> Vec<String> {
     let asked = call.requests.iter().map(|asked| {
         let answer = match &asked.refused {
             None => "ok",
@@ -182,7 +183,7 @@ fn request(call: &str, on: &str) -> String {
 }
 
 /// The most that each kind of call took.
-pub(super) fn calls(measured: &[Measured], limits: &Limits) -> Vec<CallReport> {
+pub(super) fn calls(measured: &[CallMeasurement], limits: &Limits) -> Vec<CallReport> {
     let mut by_call: BTreeMap<&'static str, CallReport> = BTreeMap::new();
     for call in measured {
         let limit = match call.call {

@@ -106,6 +106,12 @@ impl Host {
         Ok(())
     }
 
+    /// A link that signs in at this host as an admin, if it serves the API.
+    pub async fn sign_in_link(&self) -> anyhow::Result<Option<String>> {
+        let Some(url) = &self.api_url else { return Ok(None) };
+        Ok(Some(waybill_web::sign_in_link(&self.pool, url).await?))
+    }
+
     /// Runs until the shutdown, and after it no longer than the grace. True if nothing was under way at its end.
     pub async fn run(self) -> bool {
         let worker = self.worker.map(|worker| worker.spawn(self.shutdown, self.grace)).unwrap_or_default();
@@ -122,17 +128,11 @@ impl Host {
     }
 }
 
-/// A link that signs in at this host as an admin, if it serves the API.
-pub async fn sign_in_link(host: &Host) -> anyhow::Result<Option<String>> {
-    let Some(url) = &host.api_url else { return Ok(None) };
-    Ok(Some(waybill_web::sign_in_link(&host.pool, url).await?))
-}
-
 /// The registrar, and what it serves at first. A host that only has the API needs no bundles.
 async fn registrar(parts: &mut Assembly<'_>) -> anyhow::Result<Option<(Arc<Registrar>, String)>> {
     let Some(pool) = parts.pool(&[Role::Worker, Role::Recovery]) else { return Ok(None) };
     let Config { directories, plugins: settings, .. } = parts.config;
-    let compiled = crate::config::partners_directory(parts.config).compiled;
+    let compiled = parts.config.partners_directory().compiled;
     let plugins = Plugins::open(&PluginSettings { most: Some(settings.limits), ..PluginSettings::new(compiled) })?;
     let every = Duration::from_secs(settings.every_seconds);
     let registrar = Registrar::new(pool, plugins, directories.partners.clone(), parts.registry.clone());

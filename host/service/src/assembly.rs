@@ -25,7 +25,7 @@ use waybill_upkeep::{
 };
 use waybill_web::{Server, webhooks};
 
-use crate::config::{self, Config};
+use crate::config::Config;
 use crate::expiries::Expiries;
 use crate::heartbeat::Heartbeat;
 use crate::{database, logins};
@@ -71,7 +71,7 @@ impl Assembly<'_> {
         let pool = self
             .open(Role::Worker, u32::try_from(settings.concurrency).unwrap_or(u32::MAX).saturating_add(4).min(64))
             .await?;
-        let responder = Responder::new(pool.clone(), self.registry.clone(), config::partners_directory(self.config));
+        let responder = Responder::new(pool.clone(), self.registry.clone(), self.config.partners_directory());
         self.duties.every("responder", POLL, responder, |duty| Box::pin(duty.run_once()));
         let data = &self.config.directories.data;
         std::fs::create_dir_all(data)
@@ -86,7 +86,7 @@ impl Assembly<'_> {
             pool,
             registry: self.registry.clone(),
             resources: SharedResources { spool: Spool::open(&data.join("spool"))?, sessions },
-            uploads: config::uploads(self.config)?,
+            uploads: self.config.uploads()?,
             lease: settings.lease(),
             renew_every: settings.renew(),
             watch_stop_every: Duration::from_millis(settings.stop_poll_milliseconds),
@@ -139,7 +139,7 @@ impl Assembly<'_> {
         self.duties.every(
             "uploads",
             seconds(config.recovery.every_seconds),
-            (config::uploads(config)?, pool.clone()),
+            (config.uploads()?, pool.clone()),
             |(uploads, pool)| Box::pin(uploads.sweep(pool)),
         );
         if let Some(nats) = self.nats.clone() {
@@ -202,8 +202,8 @@ impl Assembly<'_> {
             },
             pool: self.any_pool()?,
             worker: self.pool(&[Role::Worker]).map(|pool| LocalWorker { pool, registry: Some(self.registry.clone()) }),
-            partners: config::partners_directory(self.config),
-            uploads: config::uploads(self.config)?,
+            partners: self.config.partners_directory(),
+            uploads: self.config.uploads()?,
             read_only: settings.read_only,
             wrote: Some(wrote),
         };

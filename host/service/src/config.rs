@@ -119,7 +119,7 @@ impl Config {
         if let Some((name, least, most)) = self.plugins.limits.out_of_range() {
             return wrong(&format!("[plugins.limits] {name} must be from {least} to {most}"));
         }
-        uploads(self)?;
+        self.uploads()?;
         let mut names = std::collections::BTreeSet::new();
         if !self.webhook.iter().all(|webhook| (1..=100).contains(&webhook.name.len()) && names.insert(&webhook.name)) {
             return wrong("each [[webhook]] needs a name of its own, of at most 100 bytes");
@@ -140,17 +140,21 @@ impl Config {
         }
     }
 
+    pub fn partners_directory(&self) -> waybill_api::PartnersDirectory {
+        waybill_api::PartnersDirectory {
+            path: self.directories.partners.clone(),
+            limits: self.plugins.limits,
+            compiled: self.directories.compiled.clone().unwrap_or_else(|| self.directories.data.join("compiled")),
+        }
+    }
+
+    pub fn uploads(&self) -> Result<waybill_uploads::Uploads, ConfigError> {
+        waybill_uploads::Uploads::new(&self.uploads).map_err(ConfigError::Value)
+    }
+
     /// The database's address.
     pub fn database_url(&self) -> Result<&str, ConfigError> {
         self.database.url.as_deref().ok_or(ConfigError::NoDatabase)
-    }
-}
-
-pub fn partners_directory(config: &Config) -> waybill_api::PartnersDirectory {
-    waybill_api::PartnersDirectory {
-        path: config.directories.partners.clone(),
-        limits: config.plugins.limits,
-        compiled: config.directories.compiled.clone().unwrap_or_else(|| config.directories.data.join("compiled")),
     }
 }
 
@@ -169,13 +173,9 @@ pub fn variable(name: &str) -> Option<String> {
     std::env::var(name).ok().filter(|value| !value.is_empty())
 }
 
-pub fn uploads(config: &Config) -> Result<waybill_uploads::Uploads, ConfigError> {
-    waybill_uploads::Uploads::new(&config.uploads).map_err(ConfigError::Value)
-}
-
 #[cfg(test)]
 mod tests {
-    use waybill_plugin::Limits;
+    use waybill_bundle::Limits;
 
     use super::*;
 

@@ -66,7 +66,7 @@ fn key_ends(destination: &Destination) -> Vec<Expiry> {
         at: at.map(Timestamp),
         unusable,
     };
-    match waybill_plugin::envelope(destination) {
+    match destination.envelope() {
         Ok(envelope) => {
             let ends = envelope.recipients.iter().map(|one| one.expires).chain(envelope.signer.map(|one| one.expires));
             ends.flatten().map(|end| expiry(Some(end), None)).collect()

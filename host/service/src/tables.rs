@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use waybill_plugin::Limits;
+use waybill_bundle::Limits;
 use waybill_store::hosts::HostRole;
 
 /// `[database]`

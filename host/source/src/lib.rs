@@ -181,23 +181,6 @@ impl std::fmt::Debug for Queries {
     }
 }
 
-/// The queries of one build: those with the same address see the same data, for as long as the answer lives.
-pub fn in_one_snapshot(queries: &Queries) -> Queries {
-    Queries { snapshots: Some(Arc::default()), ..queries.clone() }
-}
-
-/// Queries that run in this time zone, or in their database's own.
-pub fn in_time_zone(mut queries: Queries, zone: Option<String>) -> Queries {
-    queries.sessions.time_zone = zone;
-    queries
-}
-
-/// Says whether the builder is known to open only one query.
-pub fn one_for_each_build(mut queries: Queries, known: bool) -> Queries {
-    queries.sessions.one_query = known;
-    queries
-}
-
 impl Queries {
     pub fn new(tenant: Uuid, queries: BTreeMap<String, Query>) -> Self {
         Self {
@@ -207,6 +190,26 @@ impl Queries {
             by_name: Arc::new(queries),
             without_tenant: BTreeSet::new(),
         }
+    }
+
+    /// A copy for one build. Its queries with the same address see the same data for as long as the copy lives.
+    #[must_use]
+    pub fn in_one_snapshot(&self) -> Self {
+        Self { snapshots: Some(Arc::default()), ..self.clone() }
+    }
+
+    /// Sets the time zone in which the queries run. Without one, they run in their database's own.
+    #[must_use]
+    pub fn in_time_zone(mut self, zone: Option<String>) -> Self {
+        self.sessions.time_zone = zone;
+        self
+    }
+
+    /// Says whether the builder is known to open only one query.
+    #[must_use]
+    pub fn one_for_each_build(mut self, known: bool) -> Self {
+        self.sessions.one_query = known;
+        self
     }
 
     /// A query goes on in its database for no longer than this, whatever becomes of whoever opened it.

@@ -4,21 +4,23 @@ use std::io::{self, BufReader, Read, Write};
 
 use crate::{Draft, SpoolError, SpoolFile};
 
-/// From the beginning, whoever else reads the file.
-pub fn reader(file: &SpoolFile) -> impl Read + Send + use<> {
-    BufReader::with_capacity(64 << 10, Reader { file: file.clone(), offset: 0 })
-}
+impl SpoolFile {
+    /// Reads the file from its beginning, independently of other readers.
+    pub fn reader(&self) -> impl Read + Send + use<> {
+        BufReader::with_capacity(64 << 10, Reader { file: self.clone(), offset: 0 })
+    }
 
-/// A new file in the same spool, of what `fill` writes.
-pub fn derive(
-    beside: &SpoolFile,
-    limit_bytes: u64,
-    fill: impl FnOnce(&mut dyn Write) -> io::Result<()>,
-) -> Result<SpoolFile, SpoolError> {
-    let mut writer = Writer { draft: beside.spool.create(limit_bytes)?, failure: None };
-    let filled = fill(&mut writer).map_err(|error| beside.spool.error("converting", error));
-    writer.failure.map_or(filled, Err)?;
-    tokio::runtime::Handle::current().block_on(writer.draft.finish())
+    /// Creates a new file in the same spool from what `fill` writes.
+    pub fn derive(
+        &self,
+        limit_bytes: u64,
+        fill: impl FnOnce(&mut dyn Write) -> io::Result<()>,
+    ) -> Result<SpoolFile, SpoolError> {
+        let mut writer = Writer { draft: self.spool.create(limit_bytes)?, failure: None };
+        let filled = fill(&mut writer).map_err(|error| self.spool.error("converting", error));
+        writer.failure.map_or(filled, Err)?;
+        tokio::runtime::Handle::current().block_on(writer.draft.finish())
+    }
 }
 
 struct Reader {

@@ -208,7 +208,7 @@ mod tests {
                 let (file, mut read) = (draft.finish().await.unwrap(), Vec::new());
                 assert_eq!(format!("{file:?}").contains("Memory"), length <= BLOCK_BYTES);
                 assert_eq!(file.sha256().0[..], sha2::Sha256::digest(&content)[..]);
-                crate::reader(&file).read_to_end(&mut read).unwrap();
+                file.reader().read_to_end(&mut read).unwrap();
                 assert_eq!(read, content);
                 let half = length / 2;
                 assert_eq!(file.read_at(half as u64, 5).await.unwrap(), content[half..length.min(half + 5)]);

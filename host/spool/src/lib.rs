@@ -11,7 +11,6 @@ mod file;
 
 use std::path::{Path, PathBuf};
 
-pub use blocking::{derive, reader};
 pub use draft::Draft;
 pub use file::SpoolFile;
 use rustix::fs::{Mode, OFlags};
@@ -68,6 +67,14 @@ impl Spool {
         }
     }
 
+    /// Checks that a file could be created now. It creates one only if the file system looks full or read-only.
+    pub fn check(&self) -> Result<(), SpoolError> {
+        let may_write =
+            rustix::fs::access(&self.directory, rustix::fs::Access::WRITE_OK | rustix::fs::Access::EXEC_OK).is_ok();
+        let has_room = rustix::fs::statvfs(&self.directory).is_ok_and(|disk| disk.f_favail > 0 && disk.f_bavail > 0);
+        if may_write && has_room { Ok(()) } else { self.unnamed().map(drop) }
+    }
+
     pub(crate) fn error(&self, doing: &'static str, source: std::io::Error) -> SpoolError {
         match source.kind() {
             std::io::ErrorKind::StorageFull | std::io::ErrorKind::QuotaExceeded => {
@@ -76,14 +83,6 @@ impl Spool {
             _ => SpoolError::Io { directory: self.directory.clone(), doing, source },
         }
     }
-}
-
-/// Whether a file could be made now. Where the file system plainly has room, none is tried.
-pub fn check(spool: &Spool) -> Result<(), SpoolError> {
-    let may_write =
-        rustix::fs::access(&spool.directory, rustix::fs::Access::WRITE_OK | rustix::fs::Access::EXEC_OK).is_ok();
-    let has_room = rustix::fs::statvfs(&spool.directory).is_ok_and(|disk| disk.f_favail > 0 && disk.f_bavail > 0);
-    if may_write && has_room { Ok(()) } else { spool.unnamed().map(drop) }
 }
 
 #[cfg(test)]

@@ -47,7 +47,7 @@ pub(super) async fn run(
         output.say("stopped before it was ready; no work in progress")?;
         return Ok(Ended::Done);
     };
-    let link = if embedded { app::sign_in_link(&host).await? } else { None };
+    let link = if embedded { host.sign_in_link().await? } else { None };
     let sign_in = link.as_ref().map(|link| format!("sign in, once and within an hour: {link}\n")).unwrap_or_default();
     output.say(&(host.summary() + &sign_in))?;
     if output.is_json() && link.is_some() {

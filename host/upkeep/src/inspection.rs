@@ -14,7 +14,7 @@ use uuid::Uuid;
 use waybill_attempt::{
     OtherAttempts, UncountedAcknowledgments, add_plugin_report, facts_after_look, observe_attempt, recorded_names,
 };
-use waybill_plugin::{Bundle, Destination, Registry, Served};
+use waybill_plugin::{Bundle, Destination, Registry, ServedDestination};
 use waybill_remote::{self as remote, Logins, Names, Reader, Session, SessionLimits};
 use waybill_rules::job::contract::Contract;
 use waybill_rules::job::evidence::{PublishForm, Receipt};
@@ -184,7 +184,7 @@ impl Inspector {
         };
         let session = match tokio::time::timeout(
             CONNECT_TIMEOUT,
-            self.logins.connect(destination.id, &waybill_plugin::account(destination), &self.limits),
+            self.logins.connect(destination.id, &destination.account(), &self.limits),
         )
         .await
         {
@@ -217,7 +217,7 @@ impl Inspector {
 /// make the server remove the file.
 async fn read_back_bytes(
     pool: &Pool,
-    served: &Served,
+    served: &ServedDestination,
     session: &Session,
     attempt: &AttemptOnRecord,
     recorded: &Recorded,
@@ -230,7 +230,7 @@ async fn read_back_bytes(
     {
         return Ok(0);
     }
-    let Served { bundle, destination } = served;
+    let ServedDestination { bundle, destination } = served;
     let fingerprint = session.server().fingerprint();
     let check = store::find_check(pool, destination.id, &destination.digests.checked, &fingerprint).await?;
     let seen = check.and_then(|check| serde_json::from_value(check.seen).ok());
@@ -243,7 +243,7 @@ async fn read_back_bytes(
 
 /// Has the plugin observe the attempt, and adds its report to the observation.
 async fn add_plugin_observation(
-    served: &Served,
+    served: &ServedDestination,
     session: &Session,
     names: &Arc<Names>,
     attempt: &AttemptOnRecord,
@@ -251,7 +251,7 @@ async fn add_plugin_observation(
     recorded: &Recorded,
     observation: &mut Receipt,
 ) {
-    let Served { bundle, destination } = served;
+    let ServedDestination { bundle, destination } = served;
     let reader = Reader::new(session.clone(), Arc::clone(names), CancellationToken::new());
     let observed =
         bundle.observe(destination, &attempt.job, expected, recorded.baseline.as_ref(), reader.clone()).await;

@@ -1,7 +1,7 @@
 //! The scheduler creates the scheduled jobs that are due, and reports missed deadlines. It uses the database's clock.
 
 use uuid::Uuid;
-use waybill_plugin::{Registry, Served, version_of};
+use waybill_plugin::{Registry, ServedDestination};
 use waybill_rules::job::delivery_key::check_delivery_key;
 use waybill_rules::schedule::{Occurrence, PERIOD};
 use waybill_store::schedules::{self, Run, ScheduleState};
@@ -26,7 +26,7 @@ impl Scheduler {
             let Some((occurrence, mut state, served)) = pending.pop() else { break };
             let (job, key) = (Uuid::now_v7(), &occurrence.key);
             let unusable = unusable_key(key, &served);
-            let queries = &version_of(&served.destination).query_digest;
+            let queries = &served.destination.version().query_digest;
             let (destination, schedule) = (&state.destination_name, &state.schedule.name);
             match schedules::create_occurrence(&self.pool, &state, queries, &occurrence, job, unusable.as_deref())
                 .await?
@@ -58,7 +58,7 @@ impl Scheduler {
     }
 
     /// Returns the schedule's next run, if it is due and this host's bundle has exactly that schedule.
-    fn due(&self, state: ScheduleState) -> Option<(Occurrence, ScheduleState, Served)> {
+    fn due(&self, state: ScheduleState) -> Option<(Occurrence, ScheduleState, ServedDestination)> {
         let served = self.registry.find(state.destination)?;
         if !served.destination.rules.schedules.contains(&state.schedule) {
             return None;
@@ -68,7 +68,7 @@ impl Scheduler {
 }
 
 /// Says why no file could be sent under this key. Loading a bundle checks only the keys of its first runs.
-fn unusable_key(key: &str, served: &Served) -> Option<String> {
+fn unusable_key(key: &str, served: &ServedDestination) -> Option<String> {
     let pattern = served.bundle.manifest.names.key.as_ref().filter(|pattern| !pattern.accepts(key));
     let why = check_delivery_key(key)
         .err()

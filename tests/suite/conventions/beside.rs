@@ -114,7 +114,7 @@ async fn del_10_a_file_beside_the_data_that_could_pass_for_an_answer_is_refused_
          [contract.acknowledgment]\nname = 'out/*.txt'\naccept = '^ok (?P<key>\\S+)'\nperiod_seconds = 3600"
     );
     let fault =
-        waybill_plugin::Manifest::parse(&format!("partner = 'acme'\nrevision = 1\n{}", agreed(&contract).manifest));
+        waybill_bundle::Manifest::parse(&format!("partner = 'acme'\nrevision = 1\n{}", agreed(&contract).manifest));
     let said = fault.map_or_else(|fault| fault.to_string(), |_| String::new());
     assert!(said.contains("out/{key}.txt matches the acknowledgment's name (out/*.txt)"), "{said}");
 

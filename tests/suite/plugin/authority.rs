@@ -8,7 +8,7 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use serde_json::json;
 use tokio_util::sync::CancellationToken;
-use waybill_plugin::{Built, Bundle, CallError, Destination, OpenQuery, Reported};
+use waybill_plugin::{BuiltFile, Bundle, CallError, Destination, OpenQuery, PluginReport};
 use waybill_remote::{
     Fence, FenceRefused, Journal, Licence, Names, Reader, Sending, Session, SessionLimits, Writer, WriterParts,
 };
@@ -99,7 +99,7 @@ impl Rehearsal {
     async fn report(
         &self,
         settings: &[(&str, &str)],
-    ) -> anyhow::Result<(Result<Reported, CallError>, Sending, Arc<Record>)> {
+    ) -> anyhow::Result<(Result<PluginReport, CallError>, Sending, Arc<Record>)> {
         let built = self.partners.build(&self.bundle, &self.destination(&[])).await?;
         self.report_on(&self.destination(settings), built).await
     }
@@ -107,8 +107,8 @@ impl Rehearsal {
     async fn report_on(
         &self,
         destination: &Destination,
-        built: Built,
-    ) -> anyhow::Result<(Result<Reported, CallError>, Sending, Arc<Record>)> {
+        built: BuiltFile,
+    ) -> anyhow::Result<(Result<PluginReport, CallError>, Sending, Arc<Record>)> {
         let job = job(destination);
         let session = self.session().await?;
         let reader = self.reader(&session, destination)?;

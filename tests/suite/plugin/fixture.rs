@@ -7,7 +7,7 @@ use anyhow::Context;
 use futures::future::BoxFuture;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
-use waybill_plugin::{Built, Bundle, CallError, Destination, OpenQuery, PluginSettings, Plugins};
+use waybill_plugin::{BuiltFile, Bundle, CallError, Destination, OpenQuery, PluginSettings, Plugins};
 use waybill_rules::job::model::ClaimedJob;
 use waybill_source::{Column, Rows, SourceError, Value};
 use waybill_spool::Spool;
@@ -89,7 +89,7 @@ impl Partners {
         self.load_only().await
     }
 
-    pub async fn build(&self, bundle: &Bundle, destination: &Destination) -> Result<Built, CallError> {
+    pub async fn build(&self, bundle: &Bundle, destination: &Destination) -> Result<BuiltFile, CallError> {
         self.build_until(bundle, destination, &CancellationToken::new()).await
     }
 
@@ -98,7 +98,7 @@ impl Partners {
         bundle: &Bundle,
         destination: &Destination,
         stop: &CancellationToken,
-    ) -> Result<Built, CallError> {
+    ) -> Result<BuiltFile, CallError> {
         let draft = self.spool.create(bundle.manifest.limits.output_bytes()).unwrap();
         bundle.build(destination, &job(destination), draft, stop).await
     }

@@ -3,7 +3,8 @@
 use std::path::Path;
 
 use anyhow::Context as _;
-use waybill_plugin::{Limits, PluginSettings, Plugins, Registry};
+use waybill_bundle::Limits;
+use waybill_plugin::{PluginSettings, Plugins, Registry};
 use waybill_rules::job::status::Role;
 use waybill_tests::Database;
 use waybill_tests::house::{compiled, compiling};

@@ -18,7 +18,7 @@ fn lse_09_no_code_reads_the_hosts_clock() -> anyhow::Result<()> {
     let mut wrong = Vec::new();
     for source in sources::product()? {
         // Signatures, the ends of keys and reports go by the host's time; no transition depends on it.
-        let exempt = ["host/telemetry", "host/plugin/src/sealing.rs", "host/service/src/expiries.rs"];
+        let exempt = ["host/telemetry", "host/plugin/src/destination/sealing.rs", "host/service/src/expiries.rs"];
         if !exempt.iter().any(|path| source.path.starts_with(path)) && reads_clock(&source.syntax()?) {
             wrong.push(source.path.display().to_string());
         }

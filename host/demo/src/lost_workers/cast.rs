@@ -97,7 +97,7 @@ pub(super) fn temporary(attempt: Uuid) -> String {
 
 #[cfg(test)]
 mod tests {
-    use waybill_plugin::Manifest;
+    use waybill_bundle::Manifest;
 
     use super::super::{DESTINATION, MANIFEST};
     use super::*;

@@ -1,6 +1,6 @@
 //! A job that is held back after a restore: looking for its file, and closing it as delivered.
 
-use waybill_plugin::Manifest;
+use waybill_bundle::Manifest;
 use waybill_remote::{RemoteError, Session, SessionLimits};
 use waybill_rules::job::contract::Acknowledgment;
 use waybill_rules::job::model::Job;
@@ -77,7 +77,7 @@ pub async fn look_for_held(bundles: &Bundles, job: &Job) -> Result<NamesFound, O
             Message::new(format!("The partner's server could not be checked: {why}")),
         )
     };
-    let session = waybill_remote::connect(&waybill_plugin::account(destination), &SessionLimits::default())
+    let session = waybill_remote::connect(&destination.account(), &SessionLimits::default())
         .await
         .map_err(|error| failed(error.to_string()))?;
     let found = list(&session, manifest, &job.delivery_key).await;

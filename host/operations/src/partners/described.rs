@@ -3,7 +3,8 @@
 use std::fmt::Write as _;
 
 use serde::Serialize;
-use waybill_plugin::{Examined, Limits, Manifest};
+use waybill_bundle::{Limits, Manifest};
+use waybill_plugin::ExaminedBundle;
 use waybill_rules::job::contract::{Contract, SmallExportRule};
 use waybill_rules::job::names::NamePattern;
 
@@ -31,7 +32,7 @@ pub struct Component {
     pub imports: Vec<String>,
 }
 
-pub fn describe(examined: &Examined) -> Described {
+pub fn describe(examined: &ExaminedBundle) -> Described {
     Described {
         bundle: examined.bundle.clone(),
         manifest: examined.manifest.clone(),
@@ -44,7 +45,7 @@ pub fn describe(examined: &Examined) -> Described {
                 file: component.file.clone(),
                 bytes: component.bytes,
                 sha256: component.sha256.to_string(),
-                version: component.version.map(waybill_plugin::ContractVersion::name),
+                version: component.version.map(waybill_plugin::InterfaceVersion::name),
                 imports: component.imports.clone(),
             })
             .collect(),

@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 
 use serde_json::json;
 use uuid::Uuid;
-use waybill_plugin::{Destination, Examined, Manifest};
+use waybill_bundle::Manifest;
+use waybill_plugin::{Destination, ExaminedBundle};
 use waybill_store::Pool;
 
 use crate::bundles::{Bundles, DestinationStatus};
@@ -58,7 +59,7 @@ fn not_found(bundles: &Bundles, asked: &str, ids: &BTreeSet<Uuid>, unread: Vec<S
 }
 
 /// A contract that no host takes in is not held against a server: what was found would pass for what is in force.
-fn refused(bundle: &Examined, status: &DestinationStatus) -> OperationError {
+fn refused(bundle: &ExaminedBundle, status: &DestinationStatus) -> OperationError {
     let (id, why) = (status.destination, status.why.as_deref().unwrap_or_default());
     let text = format!(
         "hosts refuse the bundle {}, so {} cannot be checked: {why}\nThe server was not contacted, and nothing was recorded. Fix the bundle (`waybill plugin inspect` shows all its problems), then run: ",
@@ -76,7 +77,7 @@ fn refused(bundle: &Examined, status: &DestinationStatus) -> OperationError {
 }
 
 /// Bundles whose `destinations.toml` could not be read: what is asked for may be there.
-fn unread(bundles: &[Examined]) -> Vec<String> {
+fn unread(bundles: &[ExaminedBundle]) -> Vec<String> {
     let unread = bundles.iter().filter(|bundle| bundle.destinations.is_empty());
     unread
         .flat_map(|bundle| bundle.problems.iter().map(move |problem| format!("{}: {problem}", bundle.bundle)))

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use waybill_plugin::{Destination, open_query};
+use waybill_plugin::Destination;
 use waybill_source::{SourceError, Value};
 
 use crate::error::OperationError;
@@ -32,7 +32,7 @@ pub async fn sample(
         (None, all) => return Err(OperationError::invalid(format!("name one of the destination's queries: {all:?}"))),
     };
     let read = async {
-        let mut open = open_query(destination, query, scope).await?;
+        let mut open = destination.open_query(query, scope).await?;
         let mut sample =
             Sample { columns: open.columns().iter().map(|column| column.name.clone()).collect(), rows: Vec::new() };
         while sample.rows.len() < most

@@ -5,7 +5,7 @@ use waybill_remote::{Finding, Standing};
 
 /// None without OpenPGP. It blocks.
 pub(super) fn finding(destination: &Destination) -> Option<Finding> {
-    let (stands, sentence) = match waybill_plugin::envelope(destination) {
+    let (stands, sentence) = match destination.envelope() {
         Err(error) => (Standing::Contradicts, error.why),
         Ok(envelope) if !envelope.is_openpgp() => return None,
         Ok(envelope) => {

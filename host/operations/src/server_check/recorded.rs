@@ -3,7 +3,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
-use waybill_plugin::{Limits, NamePatterns};
+use waybill_bundle::{Limits, NamePatterns};
 use waybill_remote::{
     About, Finding, Proof, ServerVisibility, Standing, choose_form, contradictions, contradicts_read_back, findings,
 };

@@ -5,7 +5,8 @@ use std::time::Duration;
 use serde::Serialize;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
-use waybill_plugin::{Destination, Manifest};
+use waybill_bundle::Manifest;
+use waybill_plugin::Destination;
 use waybill_remote::{
     self as remote, About, Finding, ScratchNames, ServerFacts, ServerVisibility, SessionLimits, Standing,
     contradictions, findings,
@@ -110,15 +111,14 @@ async fn reach(destination: &Destination, manifest: &Manifest) -> Reached {
         Ok(scratch) => scratch,
         Err(error) => return Reached::Nothing { problem: error.to_string(), again: false },
     };
-    let session = match waybill_remote::connect(&waybill_plugin::account(destination), &SessionLimits::default()).await
-    {
+    let session = match waybill_remote::connect(&destination.account(), &SessionLimits::default()).await {
         Ok(session) => session,
         Err(error) => {
             return Reached::Nothing { problem: error.to_string(), again: !error.needs_attention() };
         }
     };
     let facts = session.server().clone();
-    let plan = waybill_plugin::check_plan(manifest, destination);
+    let plan = destination.check_plan(manifest);
     let checked = remote::check_as_planned(&session, &scratch, &plan, &CancellationToken::new()).await;
     session.close().await;
     match checked {

@@ -1,6 +1,7 @@
 //! A check in words.
 
-use waybill_plugin::{Destination, Manifest};
+use waybill_bundle::Manifest;
+use waybill_plugin::Destination;
 use waybill_remote::{Endpoint, contradictions};
 
 use super::recorded::findings_text;

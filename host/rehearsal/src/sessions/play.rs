@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 use waybill_attempt::{self as attempt, AttemptContext, AttemptRecord, SharedResources, StopSignal};
-use waybill_plugin::{Measured, Meter};
+use waybill_plugin::{CallMeasurement, Meter};
 use waybill_remote::recorded::{self, Difference};
 use waybill_remote::{self as remote, ScratchNames, SessionLimits, Sessions};
 use waybill_rules::job::evidence::{Answer, Evidence};
@@ -27,7 +27,7 @@ pub(super) struct Played {
     pub concluded: Concluded,
     pub later: Option<Later>,
     pub kept: Kept,
-    pub calls: Vec<Measured>,
+    pub calls: Vec<CallMeasurement>,
     pub took: Duration,
 }
 
@@ -85,7 +85,7 @@ pub(crate) async fn replay(
     stage: &Stage,
     recorded: &Session,
     expected: &FileFacts,
-) -> Result<(SessionReport, Vec<Measured>), RehearsalError> {
+) -> Result<(SessionReport, Vec<CallMeasurement>), RehearsalError> {
     let Session { header, steps, .. } = recorded;
     let ids = Ids::again(header.attempt);
     let session = recorded::Session::replaying(header.server.clone(), steps.clone());

@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 use std::fmt;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 
 use serde::Serialize;
 use tokio::time::Instant;
-use waybill_plugin::{Address, Bundle, Meter, Part};
+use waybill_bundle::{DestinationEntry, Part};
+use waybill_plugin::{Bundle, Meter};
 use waybill_remote::recorded::{self, Answer, Request, Step};
 use waybill_remote::{self as remote, Names, SessionLimits};
 use waybill_rules::job::facts::{FileFacts, Found};
@@ -96,7 +96,8 @@ pub async fn record(
         return Err(RehearsalError::ReplacesAFile { case: case.name });
     }
     let bundle = &opened.bundle;
-    let (address, account) = address(bundle, &opened.directory, against)?;
+    let entry = find_entry(bundle, &opened.directory, against)?;
+    let account = entry.account.clone();
     let stage = opened.stage(case)?;
     let meter = Meter::default();
     let checked = checks::check(&stage, &stage.destination(0, "", meter.clone()), options.bless).await?;
@@ -104,7 +105,7 @@ pub async fn record(
     let (mut sessions, mut final_name) = (Vec::new(), None);
     if let Some(expected) = checked.expected.filter(|_| checked.checks.iter().all(|check| check.passed)) {
         let server = remote::connect(&account, &SessionLimits::default()).await.map_err(RehearsalError::NotReached)?;
-        let held = hold(&stage, &server, &address, &expected, options, against).await;
+        let held = hold(&stage, &server, &entry, &expected, options, against).await;
         server.close().await;
         match held? {
             Held::Unconfirmed(plan) => return Ok(Recording::Unconfirmed(plan)),
@@ -137,13 +138,13 @@ enum Held {
 async fn hold(
     stage: &Stage,
     server: &remote::Session,
-    address: &Address,
+    entry: &DestinationEntry,
     expected: &FileFacts,
     options: &Options,
     against: &Against,
 ) -> Result<Held, RehearsalError> {
     let ids = Ids::fresh();
-    let plan = plan(stage, server, address, &ids, expected)?;
+    let plan = plan(stage, server, entry, &ids, expected)?;
     must_be_free(server, stage, &expected.name).await?;
     if !against.confirmed {
         return Ok(Held::Unconfirmed(plan));
@@ -158,7 +159,7 @@ async fn hold(
             if report.wrong.is_empty() {
                 let steps =
                     Session { name: against.session.clone(), header: header(stage, &ids, &session, &played), steps };
-                keep(stage, &steps, &ids, address, expected, &mut report).await?;
+                keep(stage, &steps, &ids, entry, expected, &mut report).await?;
             }
         }
         Err(why) => report.wrong.push(format!("the session cannot be saved: {why}")),
@@ -171,12 +172,12 @@ async fn keep(
     stage: &Stage,
     session: &Session,
     ids: &Ids,
-    address: &Address,
+    entry: &DestinationEntry,
     expected: &FileFacts,
     report: &mut SessionReport,
 ) -> Result<(), RehearsalError> {
     let unwritable = |error: serde_json::Error| RehearsalError::Unwritable { why: error.to_string() };
-    let text = session.to_text(ids, &address.endpoint).map_err(unwritable)?;
+    let text = session.to_text(ids, &entry.account.endpoint).map_err(unwritable)?;
     let read = Session::read(&session.name, &text).map_err(RehearsalError::Case)?;
     let (again, _) = play::replay(stage, &read, expected).await?;
     if !again.wrong.is_empty() {
@@ -203,7 +204,7 @@ fn header(stage: &Stage, ids: &Ids, session: &recorded::Session, played: &Played
 fn plan(
     stage: &Stage,
     server: &remote::Session,
-    address: &Address,
+    entry: &DestinationEntry,
     ids: &Ids,
     expected: &FileFacts,
 ) -> Result<Plan, RehearsalError> {
@@ -213,8 +214,8 @@ fn plan(
         .map_err(|error| RehearsalError::Names { why: error.to_string() })?;
     Ok(Plan {
         case: stage.case.name.clone(),
-        destination: address.name.clone(),
-        place: address.endpoint.to_string(),
+        destination: entry.name.clone(),
+        place: entry.account.endpoint.to_string(),
         banner: server.server().banner.clone(),
         final_name: expected.name.clone(),
         temporary: manifest.names.temporary.to_string(),
@@ -233,23 +234,16 @@ async fn must_be_free(server: &remote::Session, stage: &Stage, name: &str) -> Re
     Err(RehearsalError::NameNotFree { name: name.to_owned(), why })
 }
 
-fn address(
-    bundle: &Arc<Bundle>,
-    directory: &Path,
-    against: &Against,
-) -> Result<(Address, remote::Account), RehearsalError> {
+/// Finds the destination against which the session is to be recorded.
+fn find_entry(bundle: &Bundle, directory: &Path, against: &Against) -> Result<DestinationEntry, RehearsalError> {
     let file = against.destinations.clone().unwrap_or_else(|| directory.join("destinations.toml"));
-    let addresses = waybill_plugin::accounts_in(bundle, &file).map_err(RehearsalError::Bundle)?;
+    let entries = bundle.entries_in(&file).map_err(RehearsalError::Bundle)?;
+    let known = entries.iter().map(|entry| entry.name.as_str()).collect::<Vec<_>>().join(", ");
     let wanted = &against.destination;
-    let is_it =
-        |(address, _): &&(Address, remote::Account)| address.name == *wanted || address.id.to_string() == *wanted;
-    let mut found = addresses.iter().filter(is_it);
+    let mut found = entries.into_iter().filter(|entry| entry.name == *wanted || entry.id.to_string() == *wanted);
     match (found.next(), found.next()) {
-        (Some(address), None) => Ok(address.clone()),
-        (None, _) => {
-            let known = addresses.iter().map(|(address, _)| address.name.as_str()).collect::<Vec<_>>().join(", ");
-            Err(RehearsalError::NoSuchDestination { name: wanted.clone(), file, known })
-        }
+        (Some(entry), None) => Ok(entry),
+        (None, _) => Err(RehearsalError::NoSuchDestination { name: wanted.clone(), file, known }),
         (Some(_), Some(_)) => Err(RehearsalError::SeveralDestinations { name: wanted.clone(), file }),
     }
 }

@@ -16,7 +16,8 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
 use sha2::Digest as _;
-use waybill_plugin::{Part, check_component, repinned};
+use waybill_bundle::{Part, repinned};
+use waybill_plugin::check_component;
 use waybill_rules::job::facts::Sha256;
 
 use self::made::Made;

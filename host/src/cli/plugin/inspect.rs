@@ -47,8 +47,7 @@ impl Inspect {
         let examined = tokio::task::spawn_blocking(move || examine(&path, operated)).await??;
         let mut described = describe(&examined);
         let now = waybill_telemetry::wall_clock();
-        let mut warnings: Vec<_> =
-            examined.destinations.iter().flat_map(|one| waybill_plugin::schedule_warnings(one, now)).collect();
+        let mut warnings: Vec<_> = examined.destinations.iter().flat_map(|one| one.schedule_warnings(now)).collect();
         if described.problems.is_empty() {
             // What only the linker sees.
             let own = tempfile::tempdir().context("no temporary directory for compiled components could be created")?;

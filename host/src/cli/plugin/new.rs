@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, bail};
 use clap::ValueEnum;
-use waybill_plugin::Part;
+use waybill_bundle::Part;
 
 use super::template::{self, Language};
 use crate::cli::output::{Ended, Output};

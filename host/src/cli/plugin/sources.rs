@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
-use waybill_plugin::{Manifest, Part, builtin_of};
+use waybill_bundle::{Manifest, Part};
 
 use super::template::Language;
 

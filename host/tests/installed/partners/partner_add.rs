@@ -3,7 +3,7 @@
 use std::os::unix::fs::PermissionsExt as _;
 
 use serde_json::json;
-use waybill_plugin::Manifest;
+use waybill_bundle::Manifest;
 use waybill_rules::job::contract::Contract;
 use waybill_tests::object_store::{BUCKET, PREFIX};
 use waybill_tests::{Database, Moto, Sshd};

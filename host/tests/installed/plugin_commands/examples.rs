@@ -1,7 +1,8 @@
 //! The examples of `destinations.toml` that lie beside the shipped bundles: an operator copies one, and what it says is what a
 //! host reads.
 
-use waybill_plugin::{Limits, examine_all};
+use waybill_bundle::Limits;
+use waybill_plugin::examine_all;
 
 use super::stage::{Bench, copy, repository};
 

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 use uuid::Uuid;
-use waybill_plugin::{Bundle, Destination, Served, version_of};
+use waybill_plugin::{Bundle, Destination, ServedDestination};
 use waybill_rules::job::status::Role;
 use waybill_store::hosts::HEARTBEAT;
 use waybill_store::versions::{self, Mismatch, Occasion, ServedVersion, ServingHost};
@@ -87,11 +87,11 @@ impl Registrar {
     async fn resolve_mismatch(
         &self,
         host: &ServingHost,
-        served: &Served,
+        served: &ServedDestination,
         mismatch: Mismatch,
         occasion: Occasion,
     ) -> Result<Option<String>, RegistrarError> {
-        let Served { bundle, destination } = served;
+        let ServedDestination { bundle, destination } = served;
         let mut difference = mismatch.difference;
         if self.pool.role() != Role::Recovery && mismatch.may_take_effect && !mismatch.is_in_force {
             match self.join(&[Arc::clone(bundle)], |_| occasion).await? {
@@ -122,7 +122,7 @@ impl Registrar {
     pub(super) fn occasion(&self, destination: &Destination) -> Occasion {
         match self.registry.find(destination.id) {
             None => Occasion::Start,
-            Some(old) if version_of(&old.destination).digest == version_of(destination).digest => Occasion::Reconnected,
+            Some(old) if old.destination.version().digest == destination.version().digest => Occasion::Reconnected,
             Some(_) => Occasion::Edit,
         }
     }
@@ -145,7 +145,7 @@ pub(super) fn served_version<'a>(
     destination: &'a Destination,
     occasion: Occasion,
 ) -> ServedVersion<'a> {
-    let version = version_of(destination);
+    let version = destination.version();
     ServedVersion {
         destination_id: destination.id,
         revision: i32::try_from(bundle.manifest.revision).unwrap_or(i32::MAX),

@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 
 use uuid::Uuid;
-use waybill_plugin::{Bundle, BundleFault, Destination, Manifest, revision_digests};
+use waybill_bundle::{BundleFault, Manifest};
+use waybill_plugin::{Bundle, Destination};
 use waybill_rules::job::status::Role;
 use waybill_store::{JoinedDestination, Joining, Pool, Presented, StoreError};
 
@@ -22,7 +23,7 @@ pub(super) fn destination_row(bundle: &Bundle, destination: &Destination) -> ser
         manifest,
         contract: serde_json::to_value(&bundle.manifest.contract)?,
         rules: serde_json::to_value(&destination.rules)?,
-        digests: serde_json::to_value(revision_digests(&bundle.manifest, destination))?,
+        digests: serde_json::to_value(destination.revision_digests(&bundle.manifest))?,
         endpoint: destination.name_space(),
     })
 }
@@ -145,12 +146,12 @@ pub(super) fn may_be_half_copied(served: &Bundle, now: &Bundle) -> bool {
 
 pub(super) fn warn_of_weaknesses(bundle: &Bundle) {
     let now = waybill_telemetry::wall_clock();
-    let of_schedules = bundle.destinations.iter().flat_map(|one| waybill_plugin::schedule_warnings(one, now));
-    for warning in waybill_plugin::bundle_warnings(bundle).into_iter().chain(of_schedules) {
+    let of_schedules = bundle.destinations.iter().flat_map(|one| one.schedule_warnings(now));
+    for warning in bundle.warnings().into_iter().chain(of_schedules) {
         tracing::warn!(bundle = bundle.directory, "{warning}");
     }
     for component in [&bundle.manifest.builder, &bundle.manifest.destination] {
-        if component.sha256.is_none() && waybill_plugin::builtin_of(component).is_none() {
+        if component.sha256.is_none() && component.builtin().is_none() {
             tracing::warn!(
                 bundle = bundle.directory,
                 file = component.file,

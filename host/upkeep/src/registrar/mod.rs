@@ -30,9 +30,8 @@ use std::time::Duration;
 use tokio::sync::Mutex;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
-use waybill_plugin::{
-    Bundle, BundleError, BundleFault, Contents, Destination, PluginError, Plugins, Registry, Scanner,
-};
+use waybill_bundle::{BundleError, BundleFault};
+use waybill_plugin::{Bundle, BundleDigests, Destination, PluginError, Plugins, Registry, Scanner};
 use waybill_rules::job::facts::Sha256;
 use waybill_store::versions::Occasion;
 use waybill_store::{self as store, Joining, Pool, Presented, StoreError};
@@ -391,7 +390,7 @@ impl Registrar {
         Ok(refused.map_or(Ok(answers), Err))
     }
 
-    async fn read_directory(&self, state: &mut State) -> Result<Contents, RegistrarError> {
+    async fn read_directory(&self, state: &mut State) -> Result<BundleDigests, RegistrarError> {
         let partners = self.partners.clone();
         Ok(with_scanner(state, move |scanner| scanner.scan(&partners)).await??)
     }

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use waybill_plugin::{Examined, revision_digests};
+use waybill_plugin::ExaminedBundle;
 use waybill_store::{DestinationState, differing_digests};
 
 /// How far a bundle is from the one in the database. The variants are ordered from nearest to farthest.
@@ -15,11 +15,11 @@ pub enum Distance {
     Unknown,
 }
 
-pub fn distance(bundle: &Examined, known: &[DestinationState]) -> Distance {
+pub fn distance(bundle: &ExaminedBundle, known: &[DestinationState]) -> Distance {
     let distances = bundle.destinations.iter().filter_map(|destination| {
         let manifest = bundle.manifest.as_ref().filter(|_| bundle.problems.is_empty())?;
         let state = known.iter().find(|state| state.id == destination.id)?;
-        let digests = serde_json::to_value(revision_digests(manifest, destination)).ok()?;
+        let digests = serde_json::to_value(destination.revision_digests(manifest)).ok()?;
         Some(if digests == state.digests {
             Distance::Same
         } else if differing_digests(&digests, &state.digests).is_empty() {
@@ -35,7 +35,7 @@ pub fn distance(bundle: &Examined, known: &[DestinationState]) -> Distance {
 
 /// Maps each bundle to a nearer one with the same partner name, if there is one. Both are given by their directory's
 /// name.
-pub(super) fn outranked(namesakes: &[Vec<Examined>], known: &[DestinationState]) -> BTreeMap<String, String> {
+pub(super) fn outranked(namesakes: &[Vec<ExaminedBundle>], known: &[DestinationState]) -> BTreeMap<String, String> {
     let mut outranked = BTreeMap::new();
     for group in namesakes {
         let Some(nearest) = group.iter().min_by_key(|bundle| distance(bundle, known)) else { continue };

@@ -5,7 +5,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use tokio::task::JoinHandle;
-use waybill_plugin::{Bundle, BundleError, BundleFault, Contents, Scanner, check_conflicts};
+use waybill_bundle::{BundleError, BundleFault, check_conflicts};
+use waybill_plugin::{Bundle, BundleDigests, Scanner};
 use waybill_rules::job::facts::Sha256;
 
 #[derive(Default)]
@@ -13,7 +14,7 @@ pub(super) struct State {
     pub scanner: Scanner,
     pub comparison: super::comparison::Comparison,
     /// What the previous scan found, if there was one.
-    pub last_scan: Option<Contents>,
+    pub last_scan: Option<BundleDigests>,
     /// The host has just scanned at its start. The first run skips its own scan, since two so close together prove
     /// nothing.
     pub has_just_scanned: bool,

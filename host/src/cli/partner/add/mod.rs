@@ -18,9 +18,10 @@ use std::path::Path;
 use anyhow::Context as _;
 use serde_json::json;
 use uuid::Uuid;
+use waybill_bundle::Manifest;
 use waybill_operations::server_check::{self, findings_text};
 use waybill_operations::{Message, OperationError, RefusalKind};
-use waybill_plugin::{Destination, Manifest, examine, examine_all};
+use waybill_plugin::{Destination, examine, examine_all};
 use waybill_remote::Finding;
 use waybill_service::config::Config;
 

@@ -7,8 +7,9 @@ use std::time::Duration;
 
 use anyhow::bail;
 use toml::Value;
+use waybill_bundle::carries_password;
 use waybill_operations::{Message, OperationError};
-use waybill_plugin::{Destination, carries_password};
+use waybill_plugin::Destination;
 use waybill_rules::job::remedy::Remedy;
 use waybill_service::app;
 use waybill_service::config::Config;

@@ -6,7 +6,7 @@ use std::path::Path;
 use anyhow::Context as _;
 use semver::Version;
 use tokio::process::Command;
-use waybill_plugin::Part;
+use waybill_bundle::Part;
 
 use super::steps::{Fault, Steps, answers, end_of, says};
 use super::{node, tools};

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
 use sha2::Digest as _;
-use waybill_plugin::Part;
+use waybill_bundle::Part;
 use waybill_rules::job::facts::Sha256;
 
 use crate::cli::plugin::sources::{files, modified};

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
 use tokio::process::Command;
-use waybill_plugin::Part;
+use waybill_bundle::Part;
 
 use super::steps::{Fault, Steps, answers};
 

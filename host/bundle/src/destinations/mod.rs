@@ -1,0 +1,294 @@
+//! `destinations.toml`: what the operator says of a partner's destinations. Secrets are references, never values.
+//!
+//! No message about this document repeats a value: someone may have put a secret where none belongs.
+
+mod access;
+mod check_digest;
+mod endpoint;
+mod ssh_account;
+pub(crate) mod version;
+pub(crate) mod written;
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::path::Path;
+
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+use waybill_remote::{Account, Endpoint};
+use waybill_rules::job::model::Digests;
+use waybill_rules::policy::DestinationRules;
+use waybill_source::{Database, Query, SourceError, check_query};
+
+use self::check_digest::canonical_digest;
+use self::version::{BundleFacts, DestinationVersion};
+use self::written::{At, SigningKey, WrittenDestination, WrittenQuery};
+use crate::document::{Document, DocumentError};
+use crate::read::read_text;
+
+pub const FILE: &str = "destinations.toml";
+
+/// One checked `[[destination]]`, joined with what the manifest says about all destinations.
+#[derive(Debug, Clone)]
+pub struct DestinationEntry {
+    pub id: Uuid,
+    pub name: String,
+    pub tenant: Uuid,
+    pub tenant_name: Option<String>,
+    pub account: Account,
+    /// Other accounts of its server see the same files under the same paths.
+    pub shared_names: bool,
+    /// The manifest's options, overridden by the operator's settings.
+    pub settings: Vec<(String, String)>,
+    pub rules: DestinationRules,
+    pub queries: BTreeMap<String, Query>,
+    /// The queries whose rows all belong to the tenant, so that they need no `:tenant`.
+    pub unfiltered_queries: BTreeSet<String>,
+    /// The time zone in which the queries run. Without one, they run in their database's own.
+    pub time_zone: Option<String>,
+    pub signing_key: Option<SigningKey>,
+    pub digests: Digests,
+    /// The digests that the manifest has with either kind of line ends.
+    pub manifest_spellings: Vec<String>,
+    pub version: DestinationVersion,
+}
+
+/// The id and name of the tenant of each destination in a bundle. A file that cannot be read has none.
+pub fn declared_tenants(bundle: &Path) -> Vec<(Uuid, Option<String>)> {
+    let read = || Document::parse(FILE, &read_text(bundle, FILE).ok()?, false).ok()?.read::<Written>().ok();
+    read().into_iter().flat_map(|file| file.destinations).map(|entry| (entry.tenant, entry.tenant_name)).collect()
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Written {
+    #[serde(rename = "destination")]
+    destinations: Vec<WrittenDestination>,
+}
+
+/// The same file without types, so that a destination's version covers every key.
+#[derive(Deserialize)]
+struct Entries {
+    destination: Vec<toml::Table>,
+}
+
+/// Reads and checks the destinations of a bundle.
+pub fn parse(text: &str, shared: &BundleFacts<'_>) -> Result<Vec<DestinationEntry>, DocumentError> {
+    let text = text.replace("\r\n", "\n");
+    let document = Document::parse(FILE, &text, false)?;
+    refuse_inline_secrets(&document)?;
+    refuse_lists(&document)?;
+    let written: Written = document.read()?;
+    let mut seen: HashMap<Uuid, usize> = HashMap::new();
+    let mut destinations = Vec::new();
+    let entries: Entries = document.read()?;
+    for (index, (one, entry)) in written.destinations.into_iter().zip(&entries.destination).enumerate() {
+        let at = At { document: &document, index: index.to_string(), table: None };
+        if let Some(first) = seen.insert(one.id, index + 1) {
+            let what = format!(
+                "the id {} is already used by destination number {first} in this file; give each its own",
+                one.id
+            );
+            return Err(at.fault(&["id"], what));
+        }
+        destinations.push(destination(one, entry, &at, shared)?);
+    }
+    if destinations.is_empty() {
+        return Err(document.fault(&["destination"], "there are no destinations; add a [[destination]]"));
+    }
+    Ok(destinations)
+}
+
+/// Keys under which people put a secret itself.
+const INLINE_SECRETS: [&str; 11] = [
+    "password",
+    "passphrase",
+    "passwd",
+    "private_key",
+    "key",
+    "secret",
+    "token",
+    "access_key",
+    "access_key_id",
+    "secret_key",
+    "secret_access_key",
+];
+
+fn refuse_inline_secrets(document: &Document<'_>) -> Result<(), DocumentError> {
+    let Some(list) = document.table().iter().find(|(key, _)| key.get_ref().as_ref() == "destination") else {
+        return Ok(());
+    };
+    for (index, entry) in list.1.get_ref().as_array().into_iter().flatten().enumerate() {
+        let at = At { document, index: index.to_string(), table: None };
+        for (key, _) in entry.get_ref().as_table().into_iter().flatten() {
+            let key: &str = key.get_ref().as_ref();
+            if INLINE_SECRETS.contains(&key) {
+                let what = format!(
+                    "`{key}` would put a secret into this file: put it into a separate file that only the service can read, and set key_file or password_file (for a key's passphrase, passphrase_file; for an object store, access_key_file and secret_key_file); or use an environment variable with key_env or password_env (access_key_env and secret_key_env)"
+                );
+                return Err(at.fault(&[key], what));
+            }
+        }
+    }
+    Ok(())
+}
+
+fn refuse_lists(document: &Document<'_>) -> Result<(), DocumentError> {
+    let destinations = document.table().iter().find(|(key, _)| key.get_ref().as_ref() == "destination");
+    let count = destinations.and_then(|(_, list)| list.get_ref().as_array()).map_or(0, |list| list.len());
+    for index in 0..count {
+        let index = index.to_string();
+        for table in ["settings", "queries", "rules"] {
+            document.is_one_table(&["destination", &index, table], "")?;
+        }
+    }
+    Ok(())
+}
+
+fn destination(
+    one: WrittenDestination,
+    entry: &toml::Table,
+    at: &At<'_>,
+    shared: &BundleFacts<'_>,
+) -> Result<DestinationEntry, DocumentError> {
+    if one.name.trim().is_empty() || one.name.chars().any(char::is_control) {
+        return Err(at.fault(&["name"], "`name` must be a single line without tabs, and not empty"));
+    }
+    let usable = |name: &str| {
+        (1..=64).contains(&name.chars().count()) && name.trim() == name && !name.contains(char::is_control)
+    };
+    if one.tenant_name.as_ref().is_some_and(|name| !usable(name) || name.parse::<Uuid>().is_ok()) {
+        return Err(at.fault(
+            &["tenant_name"],
+            "`tenant_name` must have 1 to 64 characters in one line, no blanks around them, and be no UUID",
+        ));
+    }
+    let (signing_key, rules) =
+        (one.signing(at, shared.directory)?, one.all_rules(at, shared.manifest.names.key.as_ref())?);
+    let time_zone = one.time_zone.clone().map(String::from);
+    let endpoint = endpoint::endpoint(&one, at, shared.directory)?;
+    let access = access::access(&one, at, shared.directory)?;
+    let password_methods = access::password_methods(&one);
+    let unfiltered_queries =
+        one.queries.iter().filter(|(_, query)| query.all_rows).map(|(name, _)| name.clone()).collect();
+    let mut queries = BTreeMap::new();
+    for (name, query) in one.queries {
+        let path = ["queries", name.as_str()];
+        if let Err(error) = check_query(&query.sql)
+            && !(query.all_rows && matches!(error, SourceError::NoTenant))
+        {
+            return Err(at.fault(&["queries", &name, "sql"], format!("query {name:?}: {error}")));
+        }
+        let database =
+            database(&query, shared.directory).map_err(|what| at.fault(&path, format!("query {name:?} {what}")))?;
+        queries.insert(name, Query { sql: query.sql, database });
+    }
+    let mut settings = shared.manifest.options.clone();
+    settings.extend(one.settings);
+    // Only then is it certain that every job runs this query with its scope.
+    if queries.len() == 1 && shared.manifest.builder.builtin().is_some() && !settings.contains_key("parameters") {
+        for (index, schedule) in rules.schedules.iter().enumerate() {
+            let mut needed = queries.values().flat_map(|query| waybill_source::parameters(&query.sql));
+            if let Some(name) = needed.find(|name| schedule.parameters().all(|given| given != *name)) {
+                return Err(at.fault(
+                    &["schedule", &index.to_string(), "name"],
+                    format!(
+                        "the query needs :{name}, but this schedule gives only period_start, period_end and its `scope`"
+                    ),
+                ));
+            }
+        }
+    }
+    let digests = digests(shared, &one.name, one.tenant, &endpoint, &settings, &queries, time_zone.as_deref())
+        .map_err(|error| at.fault(&[], format!("its digest could not be computed: {error}")))?;
+    let version = DestinationVersion::of(shared, entry, &settings, &queries)
+        .map_err(|error| at.fault(&[], format!("its digest could not be computed: {error}")))?;
+    Ok(DestinationEntry {
+        version,
+        id: one.id,
+        name: one.name,
+        tenant: one.tenant,
+        tenant_name: one.tenant_name,
+        shared_names: one.shared_names,
+        account: Account { endpoint, access, password_methods },
+        settings: settings.into_iter().collect(),
+        rules,
+        signing_key,
+        manifest_spellings: shared.spellings.clone(),
+        queries,
+        unfiltered_queries,
+        time_zone,
+        digests,
+    })
+}
+
+fn database(query: &WrittenQuery, directory: &Path) -> Result<Database, String> {
+    let given = [
+        query.url.clone().map(Database::Url),
+        query.url_file.as_ref().map(|path| Database::UrlFile(directory.join(path))),
+        query.url_env.clone().map(Database::UrlEnv),
+    ];
+    let mut given = given.into_iter().flatten();
+    match (given.next(), given.next()) {
+        (Some(Database::Url(url)), None) if carries_password(&url) => Err(
+            "has a password in its url: move the url into a file that only the service can read and set url_file, or use an environment variable with url_env".to_owned(),
+        ),
+        (Some(Database::Url(url)), None) if !["postgres://", "postgresql://"].iter().any(|scheme| url.trim().starts_with(scheme)) => Err("has a url that does not begin with postgres://; only PostgreSQL can be queried".to_owned()),
+        (Some(database), None) => Ok(database),
+        (None, _) => Err("has no database: set one of url_env, url_file, url".to_owned()),
+        (Some(_), Some(_)) => Err("has more than one database: keep one of url_env, url_file, url".to_owned()),
+    }
+}
+
+/// True if a database's address has a password in it.
+pub fn carries_password(url: &str) -> bool {
+    let after_scheme = url.split_once("://").map_or(url, |(_, rest)| rest);
+    let authority = after_scheme.split(['/', '?']).next().unwrap_or("");
+    let in_user = authority.rsplit_once('@').is_some_and(|(user, _)| user.contains(':'));
+    in_user || url.contains("password=")
+}
+
+/// What the settings digest covers. Secrets are references and stay out: a rotated key is not another destination.
+#[derive(Serialize)]
+struct Digested<'a> {
+    name: &'a str,
+    tenant: Uuid,
+    #[serde(flatten)]
+    endpoint: endpoint::Digested<'a>,
+    names: [String; 2],
+    settings: &'a BTreeMap<String, String>,
+    queries: BTreeMap<&'a str, &'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    time_zone: Option<&'a str>,
+}
+
+fn digests(
+    shared: &BundleFacts<'_>,
+    name: &str,
+    tenant: Uuid,
+    endpoint: &Endpoint,
+    settings: &BTreeMap<String, String>,
+    queries: &BTreeMap<String, Query>,
+    time_zone: Option<&str>,
+) -> Result<Digests, serde_json::Error> {
+    let manifest = shared.manifest;
+    let digested = Digested {
+        time_zone,
+        name,
+        tenant,
+        endpoint: endpoint::Digested::of(endpoint),
+        names: [manifest.names.final_name.to_string(), manifest.names.temporary.to_string()],
+        settings,
+        queries: queries.iter().map(|(name, query)| (name.as_str(), query.sql.as_str())).collect(),
+    };
+    Ok(Digests {
+        builder: shared.builder.to_string(),
+        destination: shared.destination.to_string(),
+        manifest: manifest.sha256.to_string(),
+        settings: canonical_digest(&digested)?,
+        contract: canonical_digest(&manifest.contract)?,
+        checked: check_digest::digest(manifest, endpoint)?,
+    })
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,126 @@
+//! What a bundle says about one destination, in a form that hosts can compare and the audit can show.
+//!
+//! The description never has a value that might be a secret. Free text (queries, settings, parameters) stands in it as a
+//! digest, and so does the name of a variable that does not look like one.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+
+use serde_json::Value;
+use waybill_rules::job::facts::Sha256;
+use waybill_source::Query;
+
+use crate::destinations::check_digest::canonical_digest;
+use crate::manifest::Manifest;
+
+/// A longer value is cut, and followed by its digest.
+const LONGEST_VALUE: usize = 120;
+
+/// The revision of `partner.toml` together with the destination's entry in `destinations.toml`.
+#[derive(Debug, Clone, Default)]
+pub struct DestinationVersion {
+    /// Comments, layout and the version of this program do not change it.
+    pub digest: String,
+    /// Of the queries, and of the settings that choose among them.
+    pub query_digest: String,
+    /// The names that the queries use besides the tenant.
+    pub parameters: Vec<String>,
+    /// Each key of both files, such as `schedule.daily.cron`, with its value.
+    pub description: BTreeMap<String, String>,
+}
+
+/// What all destinations of a bundle share.
+pub struct BundleFacts<'a> {
+    pub manifest: &'a Manifest,
+    /// The digests that the manifest has with either kind of line ends.
+    pub spellings: Vec<String>,
+    pub builder: Sha256,
+    pub destination: Sha256,
+    /// Relative paths of secrets and addresses start here.
+    pub directory: &'a Path,
+}
+
+impl DestinationVersion {
+    pub(crate) fn of(
+        shared: &BundleFacts<'_>,
+        entry: &toml::Table,
+        settings: &BTreeMap<String, String>,
+        queries: &BTreeMap<String, Query>,
+    ) -> serde_json::Result<Self> {
+        let manifest = shared.manifest;
+        let mut entry = serde_json::to_value(entry)?;
+        if let Some(schedules) = entry.get_mut("schedule") {
+            *schedules = by_name(schedules);
+        }
+        let mut partner = serde_json::to_value(manifest)?;
+        if let Some(partner) = partner.as_object_mut() {
+            partner.remove("sha256");
+        }
+        let mut values = BTreeMap::new();
+        flatten("", &entry, &mut values);
+        flatten("partner.toml", &partner, &mut values);
+        let mut description = BTreeMap::new();
+        for (key, value) in values {
+            let shown = shown(&key, value, entry.get("id"))?;
+            description.insert(key, shown);
+        }
+        for (key, file, digest) in [
+            ("builder component", &manifest.builder, shared.builder),
+            ("destination component", &manifest.destination, shared.destination),
+        ] {
+            description.extend(file.builtin().is_none().then(|| (key.to_owned(), digest.to_string())));
+        }
+        let texts: BTreeMap<_, _> = queries.iter().map(|(name, query)| (name, &query.sql)).collect();
+        let parameters: BTreeSet<_> = texts.values().flat_map(|sql| waybill_source::parameters(sql)).collect();
+        Ok(Self {
+            digest: canonical_digest(&(manifest.revision, &entry))?,
+            query_digest: canonical_digest(&(&texts, settings.get("query"), settings.get("parameters")))?,
+            parameters: parameters.into_iter().map(str::to_owned).collect(),
+            description,
+        })
+    }
+}
+
+/// Turns the list of schedules into a table, because their order means nothing.
+fn by_name(schedules: &Value) -> Value {
+    let named = schedules.as_array().into_iter().flatten().filter_map(|schedule| {
+        let mut schedule = schedule.as_object()?.clone();
+        Some((schedule.remove("name")?.as_str()?.to_owned(), Value::Object(schedule)))
+    });
+    Value::Object(named.collect())
+}
+
+fn flatten<'v>(path: &str, value: &'v Value, into: &mut BTreeMap<String, &'v Value>) {
+    match value {
+        Value::Null => {}
+        Value::Object(table) => {
+            for (key, value) in table {
+                let key = key.escape_debug();
+                flatten(&if path.is_empty() { key.to_string() } else { format!("{path}.{key}") }, value, into);
+            }
+        }
+        _ => drop(into.insert(path.to_owned(), value)),
+    }
+}
+
+/// The value as the audit may show it. With the destination's id in it, a digest cannot be looked up in a ready list.
+fn shown(key: &str, value: &Value, destination: Option<&Value>) -> serde_json::Result<String> {
+    let digest =
+        || -> serde_json::Result<String> { Ok(format!("(digest {:.12})", canonical_digest(&(destination, value))?)) };
+    let written = value.as_str().unwrap_or_default();
+    let is_variable = written.bytes().all(|byte| byte.is_ascii_uppercase() || byte.is_ascii_digit() || byte == b'_');
+    let may_be_secret = match key.split('.').collect::<Vec<_>>()[..] {
+        ["settings", ..]
+        | ["partner", "toml", "options", ..]
+        | ["schedule", _, "scope", ..]
+        | ["queries", .., "sql" | "url"] => true,
+        _ if key.ends_with("_env") => !is_variable,
+        _ if key.ends_with("_file") => written.contains(['\n', ':']),
+        _ => false,
+    };
+    if may_be_secret {
+        return digest();
+    }
+    let text = value.to_string().replace("\"$__toml_private_datetime\":", "");
+    Ok(if text.chars().count() > LONGEST_VALUE { format!("{text:.LONGEST_VALUE$}… {}", digest()?) } else { text })
+}

@@ -1,0 +1,226 @@
+//! One `[[destination]]` of `destinations.toml`, as it is written.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+use serde::Deserialize;
+use uuid::Uuid;
+use waybill_remote::{PasswordMethod, SecretRef};
+use waybill_rules::job::delivery_key::KeyPattern;
+use waybill_rules::policy::DestinationRules;
+use waybill_rules::schedule::Schedule;
+use waybill_rules::zone::Zone;
+
+use crate::document::{Document, DocumentError};
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct WrittenDestination {
+    pub id: Uuid,
+    pub name: String,
+    pub tenant: Uuid,
+    pub tenant_name: Option<String>,
+    pub time_zone: Option<Zone>,
+    #[serde(default)]
+    pub schedule: Vec<Schedule>,
+    pub signing_key_file: Option<PathBuf>,
+    pub signing_key_env: Option<String>,
+    pub signing_passphrase_file: Option<PathBuf>,
+    pub signing_passphrase_env: Option<String>,
+    // Where it lies; not a table of its own, so that unknown keys are still found out.
+    pub host: Option<String>,
+    pub port: Option<u16>,
+    pub user: Option<String>,
+    #[serde(default)]
+    pub shared_names: bool,
+    pub directory: Option<String>,
+    pub host_keys: Option<Vec<String>>,
+    pub key_file: Option<PathBuf>,
+    pub key_env: Option<String>,
+    pub password_file: Option<PathBuf>,
+    pub password_env: Option<String>,
+    pub passphrase_file: Option<PathBuf>,
+    pub passphrase_env: Option<String>,
+    pub certificate_file: Option<PathBuf>,
+    pub known_hosts_file: Option<PathBuf>,
+    pub old_algorithms: Option<Vec<String>>,
+    pub password_method: Option<PasswordMethod>,
+    pub fsync: Option<bool>,
+    pub jump: Option<WrittenAccount>,
+    pub proxy: Option<String>,
+    pub proxy_password_file: Option<PathBuf>,
+    pub proxy_password_env: Option<String>,
+    pub path: Option<PathBuf>,
+    pub marker: Option<String>,
+    pub bucket: Option<String>,
+    pub region: Option<String>,
+    pub store: Option<String>,
+    pub prefix: Option<String>,
+    pub access_key_file: Option<PathBuf>,
+    pub access_key_env: Option<String>,
+    pub secret_key_file: Option<PathBuf>,
+    pub secret_key_env: Option<String>,
+    pub role: Option<waybill_remote::RoleSource>,
+    pub session_token_file: Option<PathBuf>,
+    pub session_token_env: Option<String>,
+    pub checksum: Option<bool>,
+    pub acl: Option<String>,
+    pub encryption: Option<String>,
+    pub kms_key: Option<String>,
+    pub content_type: Option<String>,
+    pub ca_file: Option<PathBuf>,
+    #[serde(default)]
+    pub settings: BTreeMap<String, String>,
+    #[serde(default)]
+    pub queries: BTreeMap<String, WrittenQuery>,
+    #[serde(default)]
+    pub rules: DestinationRules,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct WrittenQuery {
+    pub sql: String,
+    /// All rows that the query reads are the tenant's, so it need not use `:tenant`.
+    #[serde(default)]
+    pub all_rows: bool,
+    pub url: Option<String>,
+    pub url_file: Option<PathBuf>,
+    pub url_env: Option<String>,
+}
+
+/// Where in the document a destination stands.
+pub(crate) struct At<'a> {
+    pub document: &'a Document<'a>,
+    pub index: String,
+    /// A table within the entry.
+    pub table: Option<&'static str>,
+}
+
+impl At<'_> {
+    /// The secret that `NAME_file` or `NAME_env` refers to.
+    pub fn secret(
+        &self,
+        name: &str,
+        file: Option<SecretRef>,
+        variable: Option<SecretRef>,
+    ) -> Result<Option<SecretRef>, DocumentError> {
+        if file.is_some() && variable.is_some() {
+            return Err(self.fault(&[&format!("{name}_env")], format!("keep either {name}_file or {name}_env")));
+        }
+        Ok(file.or(variable))
+    }
+
+    pub fn password(
+        &self,
+        name: &str,
+        file: Option<&Path>,
+        variable: Option<&str>,
+        bundle: &Path,
+    ) -> Result<Option<SecretRef>, DocumentError> {
+        self.secret(
+            name,
+            file.map(|file| SecretRef::PasswordFile(bundle.join(file))),
+            variable.map(|name| SecretRef::PasswordEnv(name.to_owned())),
+        )
+    }
+
+    pub(crate) fn fault(&self, path: &[&str], what: impl Into<String>) -> DocumentError {
+        let whole: Vec<&str> =
+            ["destination", self.index.as_str()].into_iter().chain(self.table).chain(path.iter().copied()).collect();
+        self.document.fault(&whole, what)
+    }
+}
+
+/// Where our OpenPGP key is.
+#[derive(Debug, Clone)]
+pub struct SigningKey {
+    pub key: SecretRef,
+    pub passphrase: Option<SecretRef>,
+}
+
+/// An account on an SSH server: the destination's own, or that of its jump host.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct WrittenAccount {
+    pub host: Option<String>,
+    pub port: Option<u16>,
+    pub user: Option<String>,
+    pub host_keys: Option<Vec<String>>,
+    pub key_file: Option<PathBuf>,
+    pub key_env: Option<String>,
+    pub password_file: Option<PathBuf>,
+    pub password_env: Option<String>,
+    pub passphrase_file: Option<PathBuf>,
+    pub passphrase_env: Option<String>,
+    pub certificate_file: Option<PathBuf>,
+    pub known_hosts_file: Option<PathBuf>,
+    pub old_algorithms: Option<Vec<String>>,
+    pub password_method: Option<PasswordMethod>,
+}
+
+impl WrittenDestination {
+    pub fn account(&self) -> WrittenAccount {
+        WrittenAccount {
+            host: self.host.clone(),
+            port: self.port,
+            user: self.user.clone(),
+            host_keys: self.host_keys.clone(),
+            key_file: self.key_file.clone(),
+            key_env: self.key_env.clone(),
+            password_file: self.password_file.clone(),
+            password_env: self.password_env.clone(),
+            passphrase_file: self.passphrase_file.clone(),
+            passphrase_env: self.passphrase_env.clone(),
+            certificate_file: self.certificate_file.clone(),
+            known_hosts_file: self.known_hosts_file.clone(),
+            old_algorithms: self.old_algorithms.clone(),
+            password_method: self.password_method,
+        }
+    }
+
+    pub fn signing(&self, at: &At<'_>, bundle: &Path) -> Result<Option<SigningKey>, DocumentError> {
+        let key = at.secret(
+            "signing_key",
+            self.signing_key_file.as_ref().map(|file| SecretRef::KeyFile(bundle.join(file))),
+            self.signing_key_env.clone().map(SecretRef::KeyEnv),
+        )?;
+        let passphrase = at.password(
+            "signing_passphrase",
+            self.signing_passphrase_file.as_deref(),
+            self.signing_passphrase_env.as_deref(),
+            bundle,
+        )?;
+        if key.is_none() && passphrase.is_some() {
+            return Err(at.fault(&[], "there is a passphrase for signing, but no signing_key_file or signing_key_env"));
+        }
+        Ok(key.map(|key| SigningKey { key, passphrase }))
+    }
+
+    /// The rules with the zone and the schedules in them, as the database keeps them for all hosts.
+    pub fn all_rules(&self, at: &At<'_>, keys: Option<&KeyPattern>) -> Result<DestinationRules, DocumentError> {
+        let mut rules = self.rules.clone();
+        if rules.time_zone.is_some() || !rules.schedules.is_empty() {
+            return Err(at.fault(
+                &["rules"],
+                "write `time_zone` directly below [[destination]], and each schedule as [[destination.schedule]]",
+            ));
+        }
+        rules.time_zone.clone_from(&self.time_zone);
+        rules.in_order |= rules.serial.is_some();
+        for (index, schedule) in self.schedule.iter().enumerate() {
+            let fault = |(key, what): (&str, String)| at.fault(&["schedule", &index.to_string(), key], what);
+            let schedule =
+                Schedule { time_zone: schedule.time_zone.clone().or(self.time_zone.clone()), ..schedule.clone() };
+            if rules.schedules.iter().any(|other| other.name == schedule.name) {
+                return Err(fault(("name", "another schedule of this destination has this name".to_owned())));
+            }
+            schedule.check(self.id, keys).map_err(fault)?;
+            if let Some(allowed) = &mut rules.scope {
+                allowed.extend(schedule.parameters().map(str::to_owned));
+            }
+            rules.schedules.push(schedule);
+        }
+        Ok(rules)
+    }
+}

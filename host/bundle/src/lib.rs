@@ -1,0 +1,29 @@
+//! Reads and checks the documents of a bundle: `partner.toml` (the manifest) and `destinations.toml`.
+//!
+//! Nothing here compiles or runs a plugin; `waybill-plugin` does that with what this crate has read. People write these
+//! files, so every fault names its file and line and says what to do, and an unknown key is a fault.
+
+mod conflicts;
+mod destinations;
+mod document;
+mod error;
+pub mod files;
+mod manifest;
+mod part;
+mod read;
+
+pub use conflicts::{BundleIdentity, check_conflicts};
+pub use destinations::version::{BundleFacts, DestinationVersion};
+pub use destinations::written::SigningKey;
+pub use destinations::{
+    DestinationEntry, FILE as DESTINATIONS_FILE, carries_password, declared_tenants, parse as parse_destinations,
+};
+pub use document::{DocumentError, nearest, with_fix};
+pub use error::{BundleError, BundleFault};
+pub use manifest::component_file::ComponentFile;
+pub use manifest::limits::Limits;
+pub use manifest::option_files::{option_file_names, parse_with_files};
+pub use manifest::pins::repinned;
+pub use manifest::{FILE as MANIFEST_FILE, Manifest, NamePatterns};
+pub use part::Part;
+pub use read::{ComponentBytes, DocumentTexts, read_component, read_text};

@@ -1,0 +1,77 @@
+//! Where a bundle's component comes from: a file beside the manifest, or the program itself.
+
+use serde::{Deserialize, Serialize};
+use waybill_builtins::Builtin;
+use waybill_rules::job::facts::Sha256;
+
+use crate::document::{Document, DocumentError};
+use crate::part::Part;
+
+/// What stands before a built-in plugin's name in the place of a file's.
+const BUILTIN: &str = "builtin:";
+
+/// Where a component lies.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct ComponentFile {
+    /// A `.wasm` file in the bundle, or `builtin:NAME`.
+    pub file: String,
+    /// Pins the file's bytes.
+    pub sha256: Option<Sha256>,
+}
+
+impl ComponentFile {
+    /// The built-in plugin that this component is, if it is one.
+    pub fn builtin(&self) -> Option<&'static Builtin> {
+        waybill_builtins::find(self.file.strip_prefix(BUILTIN)?)
+    }
+}
+
+/// A component's table in the manifest.
+#[derive(Default, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct WrittenComponent {
+    pub builtin: Option<String>,
+    pub file: Option<String>,
+    pub sha256: Option<Sha256>,
+}
+
+impl WrittenComponent {
+    pub fn check(self, part: Part, document: &Document<'_>) -> Result<ComponentFile, DocumentError> {
+        let fault = |key, what: &str| Err(document.fault(&[part.name(), key], what));
+        let file = match (self.builtin, self.file) {
+            (Some(_), Some(_)) => return fault("file", "there are two plugins: keep either `builtin` or `file`"),
+            (Some(_), None) if self.sha256.is_some() => {
+                return fault(
+                    "sha256",
+                    "a built-in plugin changes with the program and cannot be pinned; remove `sha256`",
+                );
+            }
+            (Some(name), None) => {
+                let of_part = waybill_builtins::ALL.iter().filter(|builtin| builtin.part == part.name());
+                let known: Vec<&str> = of_part.map(|builtin| builtin.name).collect();
+                if !known.contains(&name.as_str()) {
+                    return fault(
+                        "builtin",
+                        &format!("there is no built-in {part} {name:?}; this program has: {}", known.join(", ")),
+                    );
+                }
+                format!("{BUILTIN}{name}")
+            }
+            (None, None) => part.component().to_owned(),
+            (None, Some(file)) if file.contains(['/', '\\']) || file.starts_with('.') => {
+                return fault(
+                    "file",
+                    &format!("{file:?} must be in the bundle's own directory: use a plain file name"),
+                );
+            }
+            (None, Some(file))
+                if std::path::Path::new(&file).extension().is_none_or(|extension| extension != "wasm") =>
+            {
+                let why = "the host compiles components itself, because compiled code cannot be checked";
+                return fault("file", &format!("{file:?} is not a .wasm file; {why}"));
+            }
+            (None, Some(file)) => file,
+        };
+        Ok(ComponentFile { file, sha256: self.sha256 })
+    }
+}

@@ -1,0 +1,442 @@
+//! `partner.toml`: what the integration engineer says of a partner, checked as a whole before anything is compiled.
+//!
+//! A key that is not known is a fault, not a no-op: a promise that is misspelt would otherwise count as not made, and a
+//! limit as not set.
+
+pub(crate) mod component_file;
+pub(crate) mod limits;
+pub(crate) mod option_files;
+mod patterns;
+pub(crate) mod pins;
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+use sha2::Digest as _;
+use waybill_rules::job::answers::name_ties_the_key;
+use waybill_rules::job::contract::{Acknowledgment, Contract};
+use waybill_rules::job::delivery_key::KeyPattern;
+use waybill_rules::job::expression::{compile, why_unusable};
+use waybill_rules::job::facts::Sha256;
+use waybill_rules::job::names::{NamePattern, Parts};
+use waybill_rules::job::portable_name;
+
+use crate::document::{Document, DocumentError};
+use crate::manifest::component_file::{ComponentFile, WrittenComponent};
+use crate::manifest::limits::{Limits, RANGES};
+use crate::manifest::patterns::{Final, overlap};
+use crate::part::Part;
+
+pub const FILE: &str = "partner.toml";
+
+/// A checked manifest.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct Manifest {
+    /// The partner's name, for people and logs.
+    pub partner: String,
+    /// Raised with every change; a higher one replaces a lower one.
+    pub revision: u32,
+    /// One plugin alone: it is built and tested, and never served.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub part: Option<Part>,
+    pub builder: ComponentFile,
+    /// A builder that leaves rows of a query unread makes no file. False where it leaves them out on purpose.
+    pub reads_all: bool,
+    pub destination: ComponentFile,
+    pub contract: Contract,
+    pub names: NamePatterns,
+    pub limits: Limits,
+    /// Settings for both plugins; the operator's settings of a destination override them.
+    pub options: BTreeMap<String, String>,
+    /// SHA-256 of the file's bytes.
+    pub sha256: Sha256,
+}
+
+/// The `[names]` table.
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize, Serialize)]
+#[serde(deny_unknown_fields)]
+pub struct NamePatterns {
+    /// What every final name matches.
+    #[serde(rename = "final")]
+    pub final_name: NamePattern,
+    /// The name under which a file is sent before it is published.
+    #[serde(default = "default_temporary")]
+    pub temporary: NamePattern,
+    /// The delivery keys that the partner accepts. None: any.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub key: Option<KeyPattern>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Written {
+    partner: String,
+    revision: u32,
+    part: Option<Part>,
+    #[serde(default)]
+    builder: WrittenBuilder,
+    #[serde(default)]
+    destination: WrittenComponent,
+    #[serde(default)]
+    contract: Contract,
+    names: NamePatterns,
+    #[serde(default)]
+    limits: Limits,
+    #[serde(default)]
+    options: BTreeMap<String, String>,
+    /// Read by `option_files`.
+    #[serde(default, rename = "files")]
+    _files: BTreeMap<String, String>,
+}
+
+/// The builder's table has one key more than a destination's.
+#[derive(Default, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct WrittenBuilder {
+    builtin: Option<String>,
+    file: Option<String>,
+    sha256: Option<Sha256>,
+    reads_all: Option<bool>,
+}
+
+/// Tables that there is one of, and what more to say where there are several.
+const ONE_TABLE: [(&[&str], &str); 7] = [
+    (&["builder"], ""),
+    (&["destination"], "; servers and accounts are in destinations.toml"),
+    (&["names"], ""),
+    (&["limits"], ""),
+    (&["options"], ""),
+    (&["contract"], ""),
+    (
+        &["contract", "acknowledgment"],
+        "; if the partner uses one file name for accepted and another for refused, set `accept_name` and `refuse_name` in it",
+    ),
+];
+
+#[expect(clippy::expect_used, reason = "a constant; a test reads it")]
+fn default_temporary() -> NamePattern {
+    NamePattern::parse(".{attempt}.part").expect("the default pattern is one")
+}
+
+impl Manifest {
+    /// Reads and checks a manifest.
+    pub fn parse(text: &str) -> Result<Self, DocumentError> {
+        let document = Document::parse(FILE, text, true)?;
+        for (path, what) in ONE_TABLE {
+            document.is_one_table(path, what)?;
+        }
+        let written: Written = document.read()?;
+        let WrittenBuilder { builtin, file, sha256, reads_all } = written.builder;
+        let manifest = Self {
+            partner: written.partner,
+            revision: written.revision,
+            part: written.part,
+            builder: WrittenComponent { builtin, file, sha256 }.check(Part::Builder, &document)?,
+            reads_all: reads_all.unwrap_or(true),
+            destination: written.destination.check(Part::Destination, &document)?,
+            contract: written.contract,
+            names: written.names,
+            limits: written.limits,
+            options: written.options,
+            sha256: Sha256(sha2::Sha256::digest(text.as_bytes()).into()),
+        };
+        manifest.check_identity(&document)?;
+        manifest.check_limits(&document)?;
+        manifest.check_names(&document)?;
+        manifest.check_auxiliary(&document)?;
+        if let Some((key, what)) = waybill_rules::export_size::contradiction(&manifest.contract) {
+            return Err(document.fault(&["contract", key], what));
+        }
+        manifest.check_acknowledgment(&document)?;
+        Ok(manifest)
+    }
+
+    /// True if the bundle has this plugin.
+    pub fn has(&self, part: Part) -> bool {
+        self.part.is_none_or(|alone| alone == part)
+    }
+
+    /// What is allowed and yet most often a mistake, each one sentence: answers in a folder that nobody may have meant. `{final}`
+    /// stands for the whole final name, its folder too.
+    pub fn notes(&self) -> Vec<String> {
+        let final_name = self.names.final_name.to_string();
+        let answers = self.contract.acknowledgment.iter().flat_map(Acknowledgment::names);
+        let Some((folder, _)) = final_name.rsplit_once('/') else { return Vec::new() };
+        let elsewhere = answers.filter_map(|(key, name)| {
+            let name = name.to_string();
+            let (before, _) = name.split_once("{final}").filter(|(before, _)| !before.is_empty())?;
+            let meant = name.replacen("{final}", "{final.name}", 1);
+            Some(format!(
+                "the answers {name:?} (`{key}`) are in {before}{folder}, because final names are in {folder}; for files in {} write {meant:?}",
+                before.rsplit_once('/').map_or("the destination's directory", |(answers, _)| answers)
+            ))
+        });
+        elsewhere.collect()
+    }
+
+    fn check_identity(&self, document: &Document<'_>) -> Result<(), DocumentError> {
+        let plain = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
+        if self.partner.is_empty() || self.partner.len() > 64 || !self.partner.chars().all(plain) {
+            return Err(document.fault(
+                &["partner"],
+                "the partner's name must have 1 to 64 characters out of a-z, 0-9 and `-`, because it is used in logs and metrics",
+            ));
+        }
+        if self.revision == 0 || i32::try_from(self.revision).is_err() {
+            return Err(document.fault(&["revision"], "the revision must start at 1 and be raised with every change"));
+        }
+        Ok(())
+    }
+
+    fn check_limits(&self, document: &Document<'_>) -> Result<(), DocumentError> {
+        let Some((name, least, most)) = self.limits.out_of_range() else { return Ok(()) };
+        let what = format!("{name} is {}; it must be from {least} to {most}", self.limits.of(name));
+        Err(document.fault(&["limits", name], what))
+    }
+
+    /// Refuses a manifest, whose text this is, that asks for more than the operator of a host allows.
+    pub fn within(&self, most: &Limits, text: &str) -> Result<(), DocumentError> {
+        let over = RANGES.into_iter().map(|(name, ..)| (name, self.limits.of(name), most.of(name)));
+        let Some((name, asked, most)) = over.into_iter().find(|(_, asked, most)| asked > most) else { return Ok(()) };
+        let document = Document::parse(FILE, text, true)?;
+        let path = ["limits", name];
+        let default = if document.span(&path).is_some() { "" } else { ", the default," };
+        let what = format!(
+            "[limits] {name} is {asked}{default} but this host allows at most {most}: lower it, or have the operator raise {name} under [plugins.limits] in the host's configuration"
+        );
+        Err(document.fault(&path, what))
+    }
+
+    fn check_names(&self, document: &Document<'_>) -> Result<(), DocumentError> {
+        let NamePatterns { final_name, temporary, key: _ } = &self.names;
+        let text = final_name.to_string();
+        if final_name.names_the_attempt() || text.contains("{final") {
+            let what = format!(
+                "the final name {text:?} may contain only {{key}} and `*`, because it must be the same for every attempt of a job"
+            );
+            return Err(document.fault(&["names", "final"], what));
+        }
+        let sample = final_name.example(Parts { key: "key", ..Parts::default() });
+        let unportable = portable_name::problem(&sample)
+            .filter(|_| !self.contract.any_names && waybill_rules::job::names::check_name(&sample).is_ok());
+        if let Some(why) = unportable {
+            return Err(document
+                .fault(&["names", "final"], format!("the final name {text:?} {why}; {}", portable_name::REMEDY)));
+        }
+        // With a date or a number in it, cutoff 2 sees to it that no name is given twice.
+        if !final_name.names_the_key() && !text.contains('*') && !self.contract.names_reused {
+            let what = format!(
+                "the final name {text:?} is the same for every delivery: add {{key}} to it, or `*` for a date or number, or set contract.names_reused if the partner agreed to reuse names"
+            );
+            return Err(document.fault(&["names", "final"], what));
+        }
+        if !temporary.names_the_attempt() {
+            let what = format!(
+                "the temporary name {temporary:?} must contain {{attempt}}, so that two attempts never write the same file",
+                temporary = temporary.to_string()
+            );
+            return Err(document.fault(&["names", "temporary"], what));
+        }
+        let sample = Parts { key: "key", attempt: "attempt", final_name: "final.csv" };
+        if let Err(error) = temporary.mint(sample) {
+            return Err(document.fault(&["names", "temporary"], error.to_string()));
+        }
+        if overlap(temporary, final_name, final_name, Final::Any) {
+            let what = format!(
+                "the temporary name {temporary} could be a final name ({final_name}), so the partner could mistake an incomplete file for a delivery; make them differ"
+            );
+            return Err(document.fault(&["names", "temporary"], what));
+        }
+        if self.contract.overwrites_last.is_some() && !self.contract.names_reused {
+            return Err(document.fault(
+                &["contract", "overwrites_last"],
+                "overwrites_last applies only to reused names: set names_reused too, or remove it",
+            ));
+        }
+        Ok(())
+    }
+
+    fn check_auxiliary(&self, document: &Document<'_>) -> Result<(), DocumentError> {
+        let NamePatterns { final_name, temporary, key: _ } = &self.names;
+        let auxiliary = &self.contract.auxiliary;
+        if auxiliary.len() > 64 {
+            return Err(document.fault(&["contract", "auxiliary"], "a delivery can have at most 64 auxiliary files"));
+        }
+        for (index, file) in auxiliary.iter().enumerate() {
+            let at = index.to_string();
+            let fault = |what: String| Err(document.fault(&["contract", "auxiliary", &at, "name"], what));
+            let name = &file.name;
+            if overlap(name, final_name, final_name, Final::Any) {
+                return fault(format!(
+                    "the auxiliary name {name} could be a final name ({final_name}); make them differ"
+                ));
+            }
+            if overlap(name, temporary, final_name, Final::ThisOne) {
+                return fault(format!(
+                    "the auxiliary name {name} could be the temporary name ({temporary}); make them differ"
+                ));
+            }
+            if let Some(other) =
+                auxiliary.iter().take(index).find(|other| overlap(name, &other.name, final_name, Final::ThisOne))
+            {
+                return fault(format!(
+                    "the auxiliary names {name} and {} could be the same file; make them differ",
+                    other.name
+                ));
+            }
+            let mut answers = self.contract.acknowledgment.iter().flat_map(Acknowledgment::names);
+            if let Some((_, answer)) = answers.find(|(_, answer)| overlap(name, answer, final_name, Final::Any)) {
+                return fault(format!(
+                    "the auxiliary name {name} matches the acknowledgment's name ({answer}), so the host would take its own file for the partner's answer; make them differ"
+                ));
+            }
+            if file.trigger && file.before_publish {
+                return Err(document.fault(
+                    &["contract", "auxiliary", &at, "before_publish"],
+                    format!("the partner acts on the trigger {name}, so it cannot come before the data file: remove before_publish"),
+                ));
+            }
+        }
+        if let Some(one) = self
+            .contract
+            .concessions()
+            .iter()
+            .find(|one| ["", "no", "false", "yes", "true"].contains(&one.agreement.trim().to_lowercase().as_str()))
+        {
+            return Err(document.fault(
+                &["contract", one.term],
+                format!(
+                    "`{}` must say where this is agreed: a document, a mail, a ticket; if it is not, leave it out",
+                    one.term
+                ),
+            ));
+        }
+        if self.contract.wait_before_publish.is_some_and(|wait| wait.as_secs() > 300) {
+            return Err(document.fault(
+                &["contract", "wait_before_publish_seconds"],
+                "`wait_before_publish_seconds` can be at most 300",
+            ));
+        }
+        if self.contract.exclusive_create && !auxiliary.iter().any(|file| file.trigger) {
+            return Err(document.fault(
+                &["contract", "exclusive_create"],
+                "with exclusive_create the partner sees the file while it is being written: add a [[contract.auxiliary]] with trigger = true, which shows that it is complete; if they get it only at its close, use whole_at_close instead",
+            ));
+        }
+        Ok(())
+    }
+
+    fn check_acknowledgment(&self, document: &Document<'_>) -> Result<(), DocumentError> {
+        let Some(acknowledgment) = &self.contract.acknowledgment else { return Ok(()) };
+        let fault = |key, what: String| Err(document.fault(&["contract", "acknowledgment", key], what));
+        let names: Vec<_> = acknowledgment.names().collect();
+        let (final_name, temporary) = (&self.names.final_name, &self.names.temporary);
+        for (index, (key, name)) in names.iter().enumerate() {
+            if overlap(name, final_name, final_name, Final::Any) || overlap(name, temporary, final_name, Final::Any) {
+                return fault(
+                    key,
+                    format!("the acknowledgment's name {name} could be a file that the host sends; make them differ"),
+                );
+            }
+            let others = names.iter().take(index);
+            let same = |(_, other): &&(&str, &NamePattern)| overlap(name, other, final_name, Final::ThisOne);
+            if let Some((other, pattern)) = others.clone().find(same) {
+                return fault(
+                    key,
+                    format!(
+                        "a file could match both this name and `{other}` ({pattern}), which mean different things; make them differ"
+                    ),
+                );
+            }
+            if *key != "name" && !name.names_the_attempt() && !self.ties(name, self.contract.names_reused) {
+                return fault(key, format!("such a file cannot be matched to a delivery: {}", self.how_to_tie()));
+            }
+        }
+        let expressions = [
+            ("accept", acknowledgment.accept.as_ref()),
+            ("refuse", acknowledgment.refuse.as_ref()),
+            ("duplicate", acknowledgment.duplicate.as_ref()),
+        ];
+        let agreed = expressions.iter().any(|(_, expression)| expression.is_some());
+        match (&acknowledgment.name, agreed) {
+            (Some(_), false) => {
+                return fault(
+                    "name",
+                    "it is not defined what such a file means: add `accept`, a regular expression for its content; or, if the file's existence is the answer, use `accept_name` or `refuse_name` instead of `name`".to_owned(),
+                );
+            }
+            (None, true) => {
+                return fault(
+                    "",
+                    "`name` is missing: it is the file whose content the expressions are matched against; add it"
+                        .to_owned(),
+                );
+            }
+            (None, false) if names.is_empty() => {
+                return fault(
+                    "",
+                    "it is not defined how the partner answers: set `name` and `accept` for a file whose content is read, or `accept_name` and `refuse_name` for files whose existence is the answer".to_owned(),
+                );
+            }
+            (Some(_), true) | (None, false) => {}
+        }
+        let ties = |reused| acknowledgment.name.as_ref().is_some_and(|name| self.ties(name, reused));
+        let (tied, names_our_file) = (ties(self.contract.names_reused), ties(false));
+        let names_the_attempt = acknowledgment.name.as_ref().is_some_and(NamePattern::names_the_attempt);
+        for (key, expression) in expressions {
+            let Some(expression) = expression else { continue };
+            let compiled = match compile(expression) {
+                Ok(compiled) => compiled,
+                Err(error) => return fault(key, why_unusable(&error)),
+            };
+            if compiled.is_match(b"") {
+                return fault(
+                    key,
+                    "this expression matches an empty file, so it proves nothing; make it match what the partner writes, or, if the file's existence is the answer, use `accept_name` or `refuse_name`".to_owned(),
+                );
+            }
+            if let Some(unknown) =
+                compiled.capture_names().flatten().find(|name| !["key", "attempt", "sha256", "reason"].contains(name))
+            {
+                return fault(
+                    key,
+                    format!(
+                        "unknown group {unknown:?}; an expression can capture `key`, `attempt`, `sha256` and `reason`"
+                    ),
+                );
+            }
+            let captures = |group: &str| compiled.capture_names().flatten().any(|name| name == group);
+            // Among the deliveries that share a reused name, the attempt or the checksum tells which one is meant.
+            let tells_which = names_the_attempt || captures("attempt") || captures("sha256");
+            if !(tied || captures("key") || (names_our_file && tells_which)) {
+                let how = self.how_to_tie();
+                return fault(
+                    key,
+                    format!(
+                        "such an acknowledgment cannot be matched to a delivery: {how}; or capture `(?<key>…)` here"
+                    ),
+                );
+            }
+        }
+        Ok(())
+    }
+
+    /// True if a file of such a name can be about one delivery key only.
+    fn ties(&self, name: &NamePattern, names_reused: bool) -> bool {
+        let sample = Parts { key: "the-key", attempt: "the-attempt", ..Parts::default() };
+        let final_name = self.names.final_name.example(sample);
+        let parts = Parts { final_name: &final_name, ..sample };
+        name_ties_the_key(name, &name.example(parts), names_reused, parts)
+    }
+
+    const fn how_to_tie(&self) -> &'static str {
+        if self.contract.names_reused {
+            "under `names_reused` the final name is that of many deliveries, so the partner must put {key} into the answer's name, without a `*` right next to it"
+        } else {
+            "add {key} or {final} to its name, without a `*` right next to it, which could match part of a longer key"
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,75 @@
+//! A manifest together with the files under its `[files]`, each of which is the value of an option.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use sha2::Digest as _;
+use waybill_rules::job::facts::Sha256;
+
+use crate::document::{Document, DocumentError};
+use crate::files;
+use crate::manifest::{FILE, Manifest};
+
+/// Each destination has a copy of them, and each call of a plugin.
+const TOGETHER_BYTES: usize = 4 << 20;
+
+/// Reads a manifest and the files that it names. Also returns the digests that it has with either kind of line ends.
+pub fn parse_with_files(directory: &Path, text: &str) -> Result<(Manifest, Vec<String>), DocumentError> {
+    let plain = text.replace("\r\n", "\n");
+    let (mut manifest, mut contents) = (Manifest::parse(&plain)?, String::new());
+    for (option, file) in named(&plain) {
+        let content = if manifest.options.contains_key(&option) {
+            Err(format!("is for `{option}`, which is under [options] too; keep one"))
+        } else {
+            read(directory, &file)
+        };
+        let content = content.and_then(|content| {
+            let fits = contents.len() + content.len() <= TOGETHER_BYTES;
+            fits.then_some(content).ok_or_else(|| "is too much: together, [files] can have at most 4 MiB".to_owned())
+        });
+        match content {
+            Ok(content) => contents.extend(["\0", manifest.options.entry(option).or_insert(content)]),
+            Err(why) => {
+                return Err(Document::parse(FILE, text, true)?.fault(&["files", &option], format!("{file} {why}")));
+            }
+        }
+    }
+    let digest = |text: &str| Sha256(sha2::Sha256::digest([text, &contents].concat()).into());
+    manifest.sha256 = digest(text);
+    Ok((manifest, vec![digest(&plain).to_string(), digest(&plain.replace('\n', "\r\n")).to_string()]))
+}
+
+/// The files that a host may read for this manifest. A manifest that cannot be read has none.
+pub fn option_file_names(text: &str) -> Vec<String> {
+    named(text).into_values().filter(|name| is_allowed(name)).collect()
+}
+
+/// The name of each option with the name of its file.
+fn named(text: &str) -> BTreeMap<String, String> {
+    let table = text.parse::<toml::Table>().ok().and_then(|mut all| all.remove("files"));
+    table.and_then(|files| files.try_into().ok()).unwrap_or_default()
+}
+
+/// Plugins see these files, and operators keep secrets in the same directory. So only two endings are read.
+fn is_allowed(file: &str) -> bool {
+    !file.contains(['/', '\\'])
+        && !file.starts_with('.')
+        && Path::new(file).extension().is_some_and(|ending| ending == "j2" || ending == "asc")
+}
+
+fn read(directory: &Path, file: &str) -> Result<String, String> {
+    let path = directory.join(file);
+    // Orchestrators mount files as links to files of the same name.
+    if !is_allowed(file) || path.canonicalize().is_ok_and(|target| !target.ends_with(file)) {
+        return Err(
+            "must be a file in the bundle's own directory whose name ends in .j2 (a template) or .asc (public keys)"
+                .to_owned(),
+        );
+    }
+    let bytes = files::read(&path, files::DOCUMENT_BYTES).map_err(|error| format!("cannot be read: {error}"))?;
+    let text = waybill_rules::text::decode(bytes).map_err(|fault| fault.to_string())?;
+    if text.contains("PRIVATE KEY") {
+        return Err("is a private key, which no plugin may see; a signing key is named in destinations.toml".to_owned());
+    }
+    Ok(text.trim_start_matches('\u{feff}').replace("\r\n", "\n"))
+}

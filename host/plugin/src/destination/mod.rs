@@ -1,0 +1,228 @@
+//! A destination at run time: its entry from `destinations.toml`, its open queries, and what one job brings along.
+
+pub(crate) mod job_inputs;
+pub(crate) mod open_query;
+pub(crate) mod sealing;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use serde::Serialize;
+use time::OffsetDateTime;
+use uuid::Uuid;
+use waybill_bundle::{DestinationEntry, DestinationVersion, Manifest, SigningKey};
+use waybill_remote::{Account, Endpoint};
+use waybill_rules::job::model::Digests;
+use waybill_rules::policy::DestinationRules;
+use waybill_source::{Described, Queries, Rows, SourceError};
+
+use self::job_inputs::JobInputs;
+use self::open_query::OpenQuery;
+use crate::sandbox::measure::Meter;
+
+/// The built-in builders that never open more than one query.
+const SINGLE_QUERY_BUILDERS: [&str; 5] = ["csv", "xml", "json-lines", "fixed-width", "openpgp"];
+
+/// One destination of a bundle.
+#[derive(Clone)]
+pub struct Destination {
+    pub id: Uuid,
+    pub name: String,
+    pub tenant: Uuid,
+    /// What people type in place of the tenant's id.
+    pub tenant_name: Option<String>,
+    pub endpoint: Endpoint,
+    pub access: waybill_remote::Access,
+    password_methods: waybill_remote::PasswordMethods,
+    /// Other accounts of its server see the same files under the same paths.
+    shared_names: bool,
+    /// What both plugins see: the manifest's options, overridden by the operator's settings.
+    pub settings: Vec<(String, String)>,
+    /// What policy asks of its jobs: windows, rate, allowed scope.
+    pub rules: DestinationRules,
+    /// The names of its queries, sorted.
+    pub queries: Vec<String>,
+    /// The digests of what an attempt works with. The claim records them.
+    pub digests: Digests,
+    pub(crate) source: Arc<dyn OpenQuery>,
+    pub(crate) signing_key: Option<SigningKey>,
+    /// Set only in the copy that one attempt works with.
+    pub(crate) inputs: JobInputs,
+    /// Set only in a rehearsal, which measures the calls into plugins.
+    pub(crate) meter: Option<Meter>,
+    /// Set only in the rehearsal of a bundle without a builder: the file to deliver.
+    pub(crate) ready_file: Option<Arc<[u8]>>,
+    manifest_spellings: Vec<String>,
+    version: Arc<DestinationVersion>,
+}
+
+/// The digests that one revision of a bundle stands for.
+#[derive(Serialize)]
+pub struct RevisionDigests {
+    #[serde(flatten)]
+    digests: Digests,
+    /// A manifest with one of these digests differs only in its line ends.
+    manifest_spellings: Vec<String>,
+}
+
+impl Destination {
+    pub(crate) fn new(entry: DestinationEntry, manifest: &Manifest) -> Self {
+        let names = entry.queries.keys().cloned().collect();
+        let single_query = manifest.builder.builtin().is_some_and(|one| SINGLE_QUERY_BUILDERS.contains(&one.name));
+        let queries = Queries::new(entry.tenant, entry.queries)
+            .one_for_each_build(single_query)
+            .in_time_zone(entry.time_zone)
+            .without_tenant(entry.unfiltered_queries)
+            .within(manifest.limits.build());
+        Self {
+            id: entry.id,
+            name: entry.name,
+            tenant: entry.tenant,
+            tenant_name: entry.tenant_name,
+            endpoint: entry.account.endpoint,
+            access: entry.account.access,
+            password_methods: entry.account.password_methods,
+            shared_names: entry.shared_names,
+            settings: entry.settings,
+            rules: entry.rules,
+            queries: names,
+            digests: entry.digests,
+            source: Arc::new(queries),
+            signing_key: entry.signing_key,
+            inputs: JobInputs::default(),
+            meter: None,
+            ready_file: None,
+            manifest_spellings: entry.manifest_spellings,
+            version: Arc::new(entry.version),
+        }
+    }
+
+    /// A copy that carries one job's serial number and uploaded file to the plugins.
+    #[must_use]
+    pub fn for_job(&self, inputs: JobInputs) -> Self {
+        Self { inputs, ..self.clone() }
+    }
+
+    /// Replaces the queries by rows from elsewhere, for rehearsals and tests.
+    #[must_use]
+    pub fn with_source(self, source: Arc<dyn OpenQuery>) -> Self {
+        Self { source, ..self }
+    }
+
+    /// Sets the file that a rehearsal delivers if the bundle has no builder.
+    #[must_use]
+    pub fn with_file(self, ready_file: Option<Arc<[u8]>>) -> Self {
+        Self { ready_file, ..self }
+    }
+
+    /// What is needed to open a session with its server.
+    pub fn account(&self) -> Account {
+        Account {
+            endpoint: self.endpoint.clone(),
+            access: self.access.clone(),
+            password_methods: self.password_methods,
+        }
+    }
+
+    pub fn version(&self) -> &DestinationVersion {
+        &self.version
+    }
+
+    pub fn is_rehearsed(&self) -> bool {
+        self.meter.is_some()
+    }
+
+    /// True if the job has an uploaded file that is sent as it is, without a builder.
+    pub fn sends_unchanged(&self) -> bool {
+        self.inputs.file.is_some() && !self.setting_is("upload", "input")
+    }
+
+    pub(crate) fn setting(&self, name: &str) -> Option<&str> {
+        self.settings.iter().find(|(key, _)| key == name).map(|(_, value)| value.as_str())
+    }
+
+    pub(crate) fn setting_is(&self, name: &str, word: &str) -> bool {
+        self.setting(name).is_some_and(|value| value.trim().eq_ignore_ascii_case(word))
+    }
+
+    /// The account or server within which a final name must be unique.
+    pub fn name_space(&self) -> String {
+        match &self.endpoint {
+            Endpoint::Sftp(account) if !self.shared_names => format!("{}@{}", account.user, self.endpoint.server()),
+            Endpoint::Sftp(_) | Endpoint::Directory(_) | Endpoint::Objects(_) => self.endpoint.server(),
+        }
+    }
+
+    /// True if this destination can see the files that were delivered into `name_space`.
+    pub fn sees(&self, name_space: &str) -> bool {
+        let name_space = &match &self.endpoint {
+            // Earlier releases recorded the address as it was spelt.
+            Endpoint::Sftp(account) => {
+                name_space.replace(&format!("{}:{}", account.host, account.port), &self.endpoint.server())
+            }
+            Endpoint::Directory(_) | Endpoint::Objects(_) => name_space.to_owned(),
+        };
+        let server = name_space.rsplit('@').next().filter(|_| self.shared_names).unwrap_or(name_space);
+        self.name_space().eq_ignore_ascii_case(name_space) || self.endpoint.server().eq_ignore_ascii_case(server)
+    }
+
+    /// Asks each query's database for its columns, without running it. `within` limits the time for each query.
+    pub async fn describe_queries(&self, within: Duration) -> Vec<Described> {
+        self.source.describe(within).await
+    }
+
+    /// Runs one of its queries, as a builder would.
+    pub async fn open_query(&self, name: &str, parameters: &[(String, String)]) -> Result<Box<dyn Rows>, SourceError> {
+        self.source.open(name, parameters).await
+    }
+
+    /// A sentence for each thing in its schedules that is probably a mistake.
+    pub fn schedule_warnings(&self, now: OffsetDateTime) -> Vec<String> {
+        waybill_rules::schedule_warnings::warnings(&self.rules.schedules, &self.version.parameters, now)
+            .into_iter()
+            .map(|warning| format!("{}: {}", self.name, warning.text))
+            .collect()
+    }
+
+    /// The digests that must not change within one revision. A built-in plugin stands in them by its name, because its
+    /// bytes change with an upgrade of the program. A claim records the digest of the bytes.
+    pub fn revision_digests(&self, manifest: &Manifest) -> RevisionDigests {
+        let mut digests = self.digests.clone();
+        for (component, digest) in
+            [(&manifest.builder, &mut digests.builder), (&manifest.destination, &mut digests.destination)]
+        {
+            if component.builtin().is_some() {
+                digest.clone_from(&component.file);
+            }
+        }
+        RevisionDigests { digests, manifest_spellings: self.manifest_spellings.clone() }
+    }
+
+    /// What a check of its server has to try.
+    pub fn check_plan(&self, manifest: &Manifest) -> waybill_remote::CheckPlan {
+        let fixed_folder = |name: &str| {
+            Some(name.rsplit_once('/').unwrap_or_default().0.to_owned()).filter(|folder| !folder.contains(['{', '*']))
+        };
+        let (final_name, contract) = (manifest.names.final_name.to_string(), &manifest.contract);
+        let may_make = ["yes", "true"].into_iter().any(|word| self.setting_is("make_directories", word));
+        let folders = waybill_remote::Folders {
+            of_temporaries: fixed_folder(&manifest.names.temporary.to_string().replace("{final}", &final_name)),
+            of_finals: fixed_folder(&final_name)
+                .filter(|_| !contract.exclusive_create && contract.whole_at_close.is_none()),
+            may_make,
+            // A destination plugin that is not built in may create the folder without any setting.
+            must_exist: !may_make && !contract.is_hidden() && manifest.destination.builtin().is_some(),
+        };
+        waybill_remote::CheckPlan {
+            answers: manifest.answers_folders(),
+            folders,
+            wait_before_publish: contract.wait_before_publish.unwrap_or_default(),
+        }
+    }
+}
+
+impl std::fmt::Debug for Destination {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Destination").field("id", &self.id).field("name", &self.name).finish_non_exhaustive()
+    }
+}

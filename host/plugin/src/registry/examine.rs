@@ -1,0 +1,167 @@
+//! A bundle as it lies on disk, read without compiling it: what it is, and everything that is wrong with it.
+//!
+//! The host refuses a bundle at its first fault; whoever writes one wants them all. Types are compared by the linker when
+//! the bundle is loaded, so that a bundle without a fault here may still have one there.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+use wasmtime::Engine;
+use waybill_rules::job::facts::Sha256;
+
+use super::scan::bundle_directories;
+use crate::destination::Destination;
+use crate::error::PluginError;
+use crate::sandbox::component::{self, Admitted, InterfaceVersion};
+use crate::sandbox::engine;
+use waybill_bundle::{
+    BundleFacts, BundleFault, BundleIdentity, ComponentBytes, ComponentFile, DESTINATIONS_FILE, Limits, MANIFEST_FILE,
+    Manifest, Part, check_conflicts, parse_destinations, parse_with_files, read_component, read_text,
+};
+
+/// What was found of a bundle.
+#[derive(Debug)]
+pub struct ExaminedBundle {
+    /// The name of its directory.
+    pub bundle: String,
+    pub manifest: Option<Manifest>,
+    pub components: Vec<ExaminedComponent>,
+    /// Their digests cover only the components that could be read.
+    pub destinations: Vec<Destination>,
+    pub problems: Vec<BundleFault>,
+}
+
+/// One of the two components.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ExaminedComponent {
+    /// `builder` or `destination`.
+    pub world: &'static str,
+    pub file: String,
+    pub bytes: usize,
+    pub sha256: Sha256,
+    /// The contract that it was built for; `None` where it does not fit its world.
+    pub version: Option<InterfaceVersion>,
+    pub imports: Vec<String>,
+}
+
+/// Examines every bundle of a partners directory, in the order of their names. What two of them have is the earlier one's.
+/// `most` is what the operator allows.
+pub fn examine_all(partners_dir: &Path, most: &Limits) -> Result<Vec<ExaminedBundle>, PluginError> {
+    examine_preferring(partners_dir, most, |_| ())
+}
+
+/// The bundles among these that have the same partner as another, by partner.
+pub fn namesakes(directories: &[PathBuf]) -> Result<Vec<Vec<ExaminedBundle>>, PluginError> {
+    let mut by_partner: BTreeMap<String, Vec<&Path>> = BTreeMap::new();
+    for directory in directories {
+        if let Ok(Ok(manifest)) = read_text(directory, MANIFEST_FILE).map(|text| Manifest::parse(&text)) {
+            by_partner.entry(manifest.partner).or_default().push(directory);
+        }
+    }
+    let groups = by_partner.into_values().filter(|group| group.len() > 1);
+    groups.map(|group| group.into_iter().map(|directory| examine(directory, true)).collect()).collect()
+}
+
+/// As [`examine_all`], but what two bundles have goes to the one with the lower `rank`.
+pub fn examine_preferring<R: Ord>(
+    partners_dir: &Path,
+    most: &Limits,
+    rank: impl Fn(&ExaminedBundle) -> R,
+) -> Result<Vec<ExaminedBundle>, PluginError> {
+    let mut found = Vec::new();
+    for directory in bundle_directories(partners_dir)? {
+        found.push((examine(&directory, true)?, directory));
+    }
+    found.sort_by_cached_key(|(examined, _)| rank(examined));
+    let mut all: Vec<ExaminedBundle> = Vec::new();
+    for (mut examined, directory) in found {
+        if let Some(manifest) = &examined.manifest
+            && let Ok(text) = read_text(&directory, MANIFEST_FILE)
+        {
+            examined.problems.extend(manifest.within(most, &text).map_err(BundleFault::Document).err());
+        }
+        let sound = all.iter().filter(|other| other.problems.is_empty()).filter_map(ExaminedBundle::holder);
+        let taken = examined.holder().and_then(|own| check_conflicts(own.partner, own.destinations, sound).err());
+        examined.problems.extend(taken);
+        all.push(examined);
+    }
+    all.sort_by(|one, other| one.bundle.cmp(&other.bundle));
+    Ok(all)
+}
+
+/// Examines one bundle. `operated`: the operator's `destinations.toml` belongs to it. It reads files and blocks.
+pub fn examine(directory: &Path, operated: bool) -> Result<ExaminedBundle, PluginError> {
+    let engine = Engine::new(&engine::config()).map_err(PluginError::Engine)?;
+    let bundle = directory.file_name().unwrap_or(directory.as_os_str()).to_string_lossy().into_owned();
+    let mut examined = ExaminedBundle {
+        bundle,
+        manifest: None,
+        components: Vec::new(),
+        destinations: Vec::new(),
+        problems: Vec::new(),
+    };
+    let (manifest, spellings) = match read_text(directory, MANIFEST_FILE)
+        .and_then(|text| parse_with_files(directory, &text).map_err(BundleFault::Document))
+    {
+        Ok(manifest) => manifest,
+        Err(fault) => {
+            examined.problems.push(fault);
+            return Ok(examined);
+        }
+    };
+    examined.problems.extend(manifest.part.map(|part| BundleFault::OnePart { part }));
+    let mut component =
+        |part, file| if manifest.has(part) { examined.component(&engine, directory, file, part) } else { None };
+    let builder = component(Part::Builder, &manifest.builder);
+    let destination = component(Part::Destination, &manifest.destination);
+    if operated {
+        let none = Sha256([0; 32]);
+        let (builder, destination) = (builder.unwrap_or(none), destination.unwrap_or(none));
+        let described = BundleFacts { manifest: &manifest, spellings, builder, destination, directory };
+        match read_text(directory, DESTINATIONS_FILE)
+            .and_then(|text| parse_destinations(&text, &described).map_err(BundleFault::Document))
+        {
+            Ok(entries) => {
+                examined.destinations = entries.into_iter().map(|entry| Destination::new(entry, &manifest)).collect();
+            }
+            Err(fault) => examined.problems.push(fault),
+        }
+    }
+    examined.manifest = Some(manifest);
+    Ok(examined)
+}
+
+impl ExaminedBundle {
+    fn holder(&self) -> Option<BundleIdentity<'_>> {
+        let partner = &self.manifest.as_ref()?.partner;
+        let destinations = self.destinations.iter().map(|destination| destination.id).collect();
+        Some(BundleIdentity { bundle: &self.bundle, partner, destinations })
+    }
+
+    /// Reads one component; its digest, if it could be read.
+    fn component(
+        &mut self,
+        engine: &Engine,
+        directory: &Path,
+        component: &ComponentFile,
+        world: Part,
+    ) -> Option<Sha256> {
+        let ComponentBytes { file, bytes, sha256 } = match read_component(directory, component) {
+            Ok(read) => read,
+            Err(fault) => {
+                self.problems.push(fault);
+                return None;
+            }
+        };
+        let length = bytes.len();
+        let (version, imports) = match component::admit(engine, bytes, world) {
+            Ok(Admitted { version, imports, .. }) => (Some(version), imports),
+            Err(what) => {
+                self.problems.push(BundleFault::Component { file: file.clone(), what });
+                (None, Vec::new())
+            }
+        };
+        self.components.push(ExaminedComponent { world: world.name(), file, bytes: length, sha256, version, imports });
+        Some(sha256)
+    }
+}

@@ -1,0 +1,291 @@
+//! From a bundle's directory to a bundle that can be called, or to one sentence that says why it is refused.
+//!
+//! What is compiled runs on threads of its own, which give way to deliveries and their leases. A compile cannot be ended before
+//! its time; what bounds it is the size of the file.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use tokio::time::Instant;
+use wasmtime::Engine;
+use wasmtime::component::{Component, Linker};
+use waybill_bundle::{
+    BundleError, BundleFacts, BundleFault, BundleIdentity, ComponentBytes, ComponentFile, DESTINATIONS_FILE,
+    DocumentTexts, Limits, MANIFEST_FILE, Part, parse_destinations, parse_with_files, read_component, read_text,
+};
+use waybill_rules::job::facts::Sha256;
+
+use super::settings_check;
+use crate::bundle::{Bundle, Prepared};
+use crate::destination::Destination;
+use crate::error::PluginError;
+use crate::sandbox::cache::Cache;
+use crate::sandbox::component::{self, Admitted, InterfaceVersion};
+use crate::sandbox::declarations::Declarations;
+use crate::sandbox::linked::Linked;
+use crate::sandbox::worlds::{State, link, wasi};
+use crate::sandbox::{engine, frozen_javascript, versions};
+
+/// How far compiling stands back behind everything else that the host does.
+const NICENESS: i32 = 10;
+
+/// What the plugins of a process need.
+#[derive(Debug, Clone)]
+pub struct PluginSettings {
+    /// Where compiled components are kept: private to this process's user, safe to delete.
+    pub cache_dir: PathBuf,
+    /// The most that a manifest may ask for. None for authors, who have no operator.
+    pub most: Option<Limits>,
+}
+
+impl PluginSettings {
+    pub fn new(cache_dir: PathBuf) -> Self {
+        Self { cache_dir, most: None }
+    }
+}
+
+/// Loads bundles. One a process: it owns the engine.
+#[derive(Clone)]
+pub struct Plugins {
+    shared: Arc<SharedParts>,
+}
+
+struct SharedParts {
+    engine: Engine,
+    cache: Cache,
+    builders: Linked<dyn versions::BuilderWorld>,
+    destinations: Linked<dyn versions::DestinationWorld>,
+    compilers: rayon::ThreadPool,
+    most: Option<Limits>,
+}
+
+impl SharedParts {
+    /// What the component is linked with: its world in its version, and an empty WASI as far as it imports that.
+    fn linker(&self, component: &Component, world: Part, version: InterfaceVersion) -> wasmtime::Result<Linker<State>> {
+        let mut linker = Linker::new(&self.engine);
+        link::link(&mut linker, world, version)?;
+        wasi::define(&mut linker, component, world)?;
+        Ok(linker)
+    }
+}
+
+impl Plugins {
+    /// Sets up the engine and the cache.
+    pub fn open(settings: &PluginSettings) -> Result<Self, PluginError> {
+        let engine = engine::start()?;
+        let cache = Cache::open(&settings.cache_dir)?;
+        let compilers = compilers().map_err(PluginError::Compilers)?;
+        Ok(Self {
+            shared: Arc::new(SharedParts {
+                engine,
+                cache,
+                builders: Linked::new(),
+                destinations: Linked::new(),
+                compilers,
+                most: settings.most,
+            }),
+        })
+    }
+
+    /// Reads one bundle. For JavaScript and Python compiling takes some seconds to two minutes, by the machine.
+    pub async fn load_one(&self, directory: &Path) -> Result<Bundle, BundleError> {
+        self.load_from(directory, true, Compiling::Now).await
+    }
+
+    /// Reads one bundle, and refuses it with [`BundleFault::NotCompiled`] where a component is not in the cache.
+    pub async fn load_compiled(&self, directory: &Path) -> Result<Bundle, BundleError> {
+        self.load_from(directory, true, Compiling::Never).await
+    }
+
+    /// Reads a bundle as its author has it: without the operator's `destinations.toml`, and so without destinations.
+    pub async fn load_alone(&self, directory: &Path) -> Result<Bundle, BundleError> {
+        self.load_from(directory, false, Compiling::Now).await
+    }
+
+    async fn load_from(&self, directory: &Path, operated: bool, compiling: Compiling) -> Result<Bundle, BundleError> {
+        let shown = directory.file_name().unwrap_or(directory.as_os_str()).to_string_lossy().into_owned();
+        let shared = Arc::clone(&self.shared);
+        let path = directory.to_owned();
+        let loading = tokio::task::spawn_blocking(move || load_bundle(&shared, &path, operated, compiling)).await;
+        let fault = match loading {
+            Ok(Ok((bundle, sources))) => match futures::FutureExt::boxed(settings_check::check(bundle, &sources)).await
+            {
+                Ok(bundle) => return Ok(bundle),
+                Err(fault) => fault,
+            },
+            Ok(Err(fault)) => fault,
+            // Whatever still panics on hostile bytes costs this bundle only.
+            Err(join) => {
+                BundleFault::Component { file: "a component".to_owned(), what: format!("could not be read: {join}") }
+            }
+        };
+        Err(BundleError { bundle: shown, fault })
+    }
+}
+
+/// A thread for each core. Beside a busy delivery one gets a tenth of its core, and otherwise all of it: Linux keeps a
+/// niceness for each thread.
+fn compilers() -> Result<rayon::ThreadPool, rayon::ThreadPoolBuildError> {
+    let give_way = |_| {
+        if let Err(error) = rustix::process::nice(NICENESS) {
+            tracing::warn!(%error, "deliveries may be slow while plugins are compiled: the priority of compiling cannot be lowered");
+        }
+    };
+    let named = |number| format!("plugin-compile-{number}");
+    rayon::ThreadPoolBuilder::new().thread_name(named).start_handler(give_way).build()
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Compiling {
+    Now,
+    Never,
+}
+
+impl Bundle {
+    pub fn holder(&self) -> BundleIdentity<'_> {
+        BundleIdentity {
+            bundle: &self.directory,
+            partner: &self.partner,
+            destinations: self.destinations.iter().map(|destination| destination.id).collect(),
+        }
+    }
+}
+
+fn load_bundle(
+    shared: &SharedParts,
+    directory: &Path,
+    operated: bool,
+    compiling: Compiling,
+) -> Result<(Bundle, DocumentTexts), BundleFault> {
+    let name = directory.file_name().and_then(|name| name.to_str()).ok_or(BundleFault::DirectoryName)?;
+    let text = read_text(directory, MANIFEST_FILE)?;
+    let (manifest, spellings) = parse_with_files(directory, &text).map_err(BundleFault::Document)?;
+    if let Some(most) = &shared.most {
+        manifest.within(most, &text).map_err(BundleFault::Document)?;
+    }
+    if let Some(part) = manifest.part.filter(|_| operated) {
+        return Err(BundleFault::OnePart { part });
+    }
+    // Texts first: their faults are told without waiting for a compiler.
+    let destinations_text = if operated { Some(read_text(directory, DESTINATIONS_FILE)?) } else { None };
+    let read = |part, file| manifest.has(part).then(|| read_component(directory, file)).transpose();
+    let builder = read(Part::Builder, &manifest.builder)?;
+    let destination = read(Part::Destination, &manifest.destination)?;
+    let sha256 = |read: &Option<ComponentBytes>| read.as_ref().map_or(Sha256([0; 32]), |read| read.sha256);
+    let described = BundleFacts {
+        manifest: &manifest,
+        spellings,
+        builder: sha256(&builder),
+        destination: sha256(&destination),
+        directory,
+    };
+    let entries = match &destinations_text {
+        Some(text) => parse_destinations(text, &described).map_err(BundleFault::Document)?,
+        None => Vec::new(),
+    };
+    let destinations = entries.into_iter().map(|entry| Arc::new(Destination::new(entry, &manifest))).collect();
+
+    let warnings = [&builder, &destination].into_iter().flatten();
+    let warnings = warnings.filter_map(|read| frozen_javascript::warning(&read.file, &read.bytes)).collect();
+    let builder = builder
+        .map(|read| {
+            shared.builders.get_or_link(read.sha256, || {
+                let (compiled, version) = shared.compile(read, Part::Builder, name, compiling)?;
+                let prepared = shared
+                    .linker(&compiled, Part::Builder, version)
+                    .and_then(|linker| versions::builder(version, linker.instantiate_pre(&compiled)?));
+                prepared.map_err(|error| types_differ(&manifest.builder, Part::Builder, &error))
+            })
+        })
+        .transpose()?;
+    let destination = destination
+        .map(|read| {
+            shared.destinations.get_or_link(read.sha256, || {
+                let (compiled, version) = shared.compile(read, Part::Destination, name, compiling)?;
+                let prepared = shared
+                    .linker(&compiled, Part::Destination, version)
+                    .and_then(|linker| versions::destination(version, linker.instantiate_pre(&compiled)?));
+                prepared.map_err(|error| types_differ(&manifest.destination, Part::Destination, &error))
+            })
+        })
+        .transpose()?;
+    let bundle = Bundle {
+        directory: name.to_owned(),
+        partner: manifest.partner.clone(),
+        manifest,
+        destinations,
+        prepared: Prepared {
+            engine: shared.engine.clone(),
+            declarations: Declarations::default(),
+            warnings,
+            builder,
+            destination,
+        },
+    };
+    Ok((bundle, DocumentTexts { manifest: text, destinations: destinations_text.unwrap_or_default() }))
+}
+
+fn types_differ(file: &ComponentFile, world: Part, error: &wasmtime::Error) -> BundleFault {
+    let chain: Vec<String> = error.chain().map(|cause| component::one_line(&cause.to_string())).collect();
+    BundleFault::Component {
+        file: file.file.clone(),
+        what: format!(
+            "does not match the world `{}`, so it was built from a modified copy of the contract ({}); build it against the released wit folder",
+            world.name(),
+            component::one_line(&chain.join(": "))
+        ),
+    }
+}
+
+impl SharedParts {
+    /// Checks a component against its world, and compiles it unless the cache has it.
+    fn compile(
+        &self,
+        read: ComponentBytes,
+        world: Part,
+        bundle: &str,
+        compiling: Compiling,
+    ) -> Result<(Component, InterfaceVersion), BundleFault> {
+        let ComponentBytes { file, bytes, sha256 } = read;
+        let Admitted { component, version, .. } = match component::admit(&self.engine, bytes, world) {
+            Ok(admitted) => admitted,
+            Err(what) => return Err(BundleFault::Component { file, what }),
+        };
+        if let Some(compiled) = self.cache.find(&self.engine, sha256) {
+            return Ok((compiled, version));
+        }
+        if compiling == Compiling::Never {
+            return Err(BundleFault::NotCompiled { file });
+        }
+        let compile = || -> wasmtime::Result<Component> {
+            let begun = Instant::now();
+            tracing::info!(bundle, file, bytes = component.len(), "compiling a component that is not in the cache yet");
+            let compiled = self.compilers.install(|| Component::from_binary(&self.engine, &component))?;
+            let seconds = begun.elapsed().as_secs_f64();
+            tracing::info!(bundle, file, "compiled in {seconds:.1} s and cached");
+            Ok(compiled)
+        };
+        match self.cache.compile(&self.engine, sha256, compile) {
+            Ok(compiled) => Ok((compiled, version)),
+            Err(error) => {
+                let what = format!("cannot be compiled: {}", component::one_line(&error.root_cause().to_string()));
+                Err(BundleFault::Component { file, what })
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rustix::process::getpriority_process;
+
+    use super::*;
+
+    #[test]
+    fn plg_01_compiling_gives_way_to_deliveries() {
+        let own = getpriority_process(None).unwrap();
+        let compiling = compilers().unwrap().broadcast(|_| getpriority_process(None).unwrap());
+        assert!(compiling.iter().all(|niceness| *niceness == (own + NICENESS).min(19)), "{compiling:?} beside {own}");
+        assert_eq!(getpriority_process(None).unwrap(), own);
+    }
+}

@@ -1,0 +1,10 @@
+//! From the partners directory to the bundles that a host serves.
+//!
+//! `scan` notices which directories changed. `loader` reads and compiles one bundle, and `settings_check` lets its plugins
+//! check their settings. `served` holds the result. `examine` reports all faults of a bundle without compiling it.
+
+pub(crate) mod examine;
+pub(crate) mod loader;
+pub(crate) mod scan;
+pub(crate) mod served;
+pub(crate) mod settings_check;

@@ -1,0 +1,86 @@
+//! The settings that a bundle's plugins and the host read, and what is wrong with those that people wrote.
+
+use crate::sandbox::bindings::settings::{Declaration, Kind};
+use waybill_bundle::nearest;
+
+/// Words of other tools, and ours for the same thing.
+const SYNONYMS: [(&str, &str); 6] = [
+    ("separator", "delimiter"),
+    ("sep", "delimiter"),
+    ("charset", "encoding"),
+    ("compression", "compress"),
+    ("gzip", "compress"),
+    ("newline", "line_ending"),
+];
+
+/// Each is none for a plugin that does not declare.
+#[derive(Default)]
+pub(crate) struct Declarations {
+    pub builder: Option<Vec<Declaration>>,
+    pub destination: Option<Vec<Declaration>>,
+}
+
+impl Declarations {
+    pub fn builder_may_read(&self, name: &str) -> bool {
+        self.builder.as_ref().is_none_or(|all| all.iter().any(|one| one.name == name))
+    }
+
+    pub fn required(&self) -> impl Iterator<Item = &str> {
+        self.of_plugins().filter(|one| one.required).map(|one| one.name.as_str())
+    }
+
+    /// What is wrong with a setting. The value is not repeated.
+    pub fn fault(&self, name: &str, value: &str) -> Option<String> {
+        let mut hosts = of_host();
+        hosts.retain(|one| !self.builder_may_read(&one.name));
+        let known: Vec<&Declaration> = self.of_plugins().chain(&hosts).collect();
+        if let Some(wanted) =
+            known.iter().filter(|one| one.name == name).find_map(|one| mismatch(&one.kind, value.trim()))
+        {
+            return Some(format!("the setting {name:?} must be {wanted}"));
+        }
+        if name == "recipients" && !self.builder_may_read(name) {
+            return waybill_envelope::check_readable(value).err().map(|error| format!("the setting {name:?}: {error}"));
+        }
+        let mut names: Vec<&str> = known.iter().map(|one| one.name.as_str()).collect();
+        if names.contains(&name) || self.builder.is_none() || self.destination.is_none() {
+            return None;
+        }
+        names.sort_unstable();
+        names.dedup();
+        let synonym =
+            SYNONYMS.iter().find(|(theirs, ours)| *theirs == name && names.contains(ours)).map(|(_, ours)| *ours);
+        Some(match synonym.or(nearest(&name.to_lowercase(), &names)) {
+            Some(meant) => format!("nothing reads the setting {name:?}; did you mean `{meant}`?"),
+            None => format!("nothing reads the setting {name:?}; this bundle's settings are {}", names.join(", ")),
+        })
+    }
+
+    fn of_plugins(&self) -> impl Iterator<Item = &Declaration> {
+        self.builder.iter().chain(&self.destination).flatten()
+    }
+}
+
+fn of_host() -> Vec<Declaration> {
+    let choice = |words: &[&str]| Kind::Choice(words.iter().map(|word| (*word).to_owned()).collect());
+    [
+        ("compress", choice(&["none", "gzip"])),
+        ("recipients", Kind::Text),
+        ("armor", Kind::Flag),
+        ("openpgp_compression", choice(&["none", "zip", "zlib"])),
+        ("upload", choice(&["unchanged", "input"])),
+    ]
+    .map(|(name, kind)| Declaration { name: name.to_owned(), kind, required: false })
+    .into()
+}
+
+/// What the value should be, if it is not.
+fn mismatch(kind: &Kind, value: &str) -> Option<String> {
+    let is = |word: &str| word.eq_ignore_ascii_case(value);
+    match kind {
+        Kind::Text => None,
+        Kind::Flag => (!["yes", "no", "true", "false"].into_iter().any(is)).then(|| "\"yes\" or \"no\"".to_owned()),
+        Kind::Number => value.parse::<i64>().is_err().then(|| "a whole number".to_owned()),
+        Kind::Choice(words) => (!words.iter().any(|word| is(word))).then(|| format!("one of: {}", words.join(", "))),
+    }
+}

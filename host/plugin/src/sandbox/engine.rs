@@ -1,0 +1,244 @@
+//! The one WebAssembly engine of a process, and what a call may consume.
+//!
+//! Computing time is bounded by epochs: a thread advances the epoch every 10 ms, a guest yields at each step, and the
+//! call's timeout then drops it. Memory, tables and handles are bounded for the whole store, not for each memory.
+//! Instances take their memory from a pool, where the machine allows one. Nothing here knows what a plugin does.
+
+use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
+
+use rustix::process::{Resource, getrlimit};
+use wasmtime::{Config, Enabled, Engine, EngineWeak, PoolingAllocationConfig, ResourceLimiter};
+
+use crate::error::PluginError;
+use crate::sandbox::call_error::{HostTrap, LimitKind};
+use crate::sandbox::measure::Usage;
+
+/// How long a guest computes at most before it yields to the runtime.
+const TICK: Duration = Duration::from_millis(10);
+/// Elements of all tables of one call. JavaScript's engine, the largest seen, starts with 7,690.
+const TABLE_ELEMENTS: usize = 100_000;
+/// Core instances, memories and tables in one call. The adapters around a JavaScript or Python guest need about ten.
+const INSTANCES: u32 = 64;
+/// Calls at once in a process. The pool has room for so many ordinary ones.
+const CALLS: u32 = 1024;
+/// Of each memory or table, so much is restored by copying, which is cheaper than to unmap it and fault it in again.
+const KEPT_BYTES: usize = 512 << 10;
+
+/// What guests may be made of.
+pub(crate) fn config() -> Config {
+    let mut config = Config::new();
+    config.epoch_interruption(true);
+    config.concurrency_support(false);
+    // No guest seen needs any of these, and each one is surface.
+    config.wasm_memory64(false);
+    config.wasm_relaxed_simd(false);
+    config.wasm_tail_call(false);
+    config.wasm_multi_memory(false);
+    config
+}
+
+/// How many calls there is room for. Each memory reserves 4 GiB and its guards, so that its code needs no bounds checks.
+pub(crate) fn calls_at_once() -> usize {
+    const CALL_BYTES: u64 = (4 << 30) + (128 << 20);
+    const HOST_BYTES: u64 = 2 << 30;
+    let room = getrlimit(Resource::As).current.unwrap_or(u64::MAX).saturating_sub(HOST_BYTES) / CALL_BYTES;
+    usize::try_from(room.clamp(1, CALLS.into())).unwrap_or(1)
+}
+
+/// Address space that calls take turns in. Each finds it as new: wasmtime restores what the last one wrote.
+fn pool() -> PoolingAllocationConfig {
+    let mut pool = PoolingAllocationConfig::new();
+    pool.total_stacks(2 * CALLS).total_memories(2 * CALLS).total_tables(8 * CALLS);
+    pool.table_elements(TABLE_ELEMENTS).max_tables_per_module(INSTANCES);
+    // These reserve nothing, and `Consumption` has the limits.
+    pool.total_component_instances(u32::MAX).total_core_instances(u32::MAX);
+    pool.max_component_instance_size(1 << 30).max_core_instance_size(1 << 30);
+    pool.max_unused_warm_slots(8);
+    // From Linux 6.7 on, the kernel tells which pages were written.
+    if PoolingAllocationConfig::is_pagemap_scan_available() {
+        pool.pagemap_scan(Enabled::Auto).linear_memory_keep_resident(KEPT_BYTES).table_keep_resident(KEPT_BYTES);
+    }
+    pool
+}
+
+/// With a pool, unless the machine limits address space, or would count the pool as memory in use.
+fn engine() -> wasmtime::Result<Engine> {
+    let is_strict = std::fs::read_to_string("/proc/sys/vm/overcommit_memory").is_ok_and(|mode| mode.trim() == "2");
+    let is_limited = [Resource::As, Resource::Data].into_iter().any(|resource| getrlimit(resource).current.is_some());
+    if !is_strict && !is_limited {
+        match Engine::new(config().allocation_strategy(pool())) {
+            Ok(engine) => return Ok(engine),
+            Err(error) => tracing::debug!(%error, "there is no address space for a pool"),
+        }
+    }
+    tracing::info!(calls_at_once = calls_at_once(), "address space is limited, so plugins run without a pool");
+    Engine::new(&config())
+}
+
+/// The process's engine. The first caller sets it up and starts its ticker, which ends with the engine.
+pub(crate) fn start() -> Result<Engine, PluginError> {
+    static SHARED: Mutex<Option<EngineWeak>> = Mutex::new(None);
+    let mut shared = SHARED.lock().unwrap_or_else(PoisonError::into_inner);
+    if let Some(engine) = shared.as_ref().and_then(EngineWeak::upgrade) {
+        return Ok(engine);
+    }
+    let engine = engine().map_err(PluginError::Engine)?;
+    let weak = engine.weak();
+    std::thread::Builder::new()
+        .name("plugin-epoch".to_owned())
+        .spawn(move || {
+            loop {
+                std::thread::sleep(TICK);
+                match weak.upgrade() {
+                    Some(engine) => engine.increment_epoch(),
+                    None => break,
+                }
+            }
+        })
+        .map_err(PluginError::Ticker)?;
+    *shared = Some(engine.weak());
+    Ok(engine)
+}
+
+/// What one call's store has taken so far, and may take.
+#[derive(Debug)]
+pub(crate) struct Consumption {
+    memory_bytes: usize,
+    memory_limit_bytes: usize,
+    table_elements: usize,
+    usage: Usage,
+}
+
+impl Consumption {
+    pub(crate) fn new(memory_limit_bytes: usize, usage: Usage) -> Self {
+        Self { memory_bytes: 0, memory_limit_bytes, table_elements: 0, usage }
+    }
+}
+
+/// Growth past the limit is a trap, not a `-1`: an author otherwise sees only that the allocator gave up.
+impl ResourceLimiter for Consumption {
+    fn memory_growing(&mut self, current: usize, desired: usize, _maximum: Option<usize>) -> wasmtime::Result<bool> {
+        let total = self.memory_bytes.saturating_add(desired.saturating_sub(current));
+        if total > self.memory_limit_bytes {
+            return Err(HostTrap::Limit {
+                limit: LimitKind::Memory,
+                detail: format!(
+                    "it requested {} MiB, but memory_mib is {} under [limits] in partner.toml",
+                    total.div_ceil(1 << 20),
+                    self.memory_limit_bytes >> 20
+                ),
+            }
+            .into());
+        }
+        self.memory_bytes = total;
+        self.usage.memory(total);
+        Ok(true)
+    }
+
+    fn table_growing(&mut self, current: usize, desired: usize, _maximum: Option<usize>) -> wasmtime::Result<bool> {
+        let total = self.table_elements.saturating_add(desired.saturating_sub(current));
+        if total > TABLE_ELEMENTS {
+            return Err(HostTrap::Limit {
+                limit: LimitKind::Memory,
+                detail: format!("it requested tables of {total} elements, and the limit is {TABLE_ELEMENTS}"),
+            }
+            .into());
+        }
+        self.table_elements = total;
+        Ok(true)
+    }
+
+    fn instances(&self) -> usize {
+        INSTANCES as usize
+    }
+
+    fn tables(&self) -> usize {
+        INSTANCES as usize
+    }
+
+    fn memories(&self) -> usize {
+        INSTANCES as usize
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn memory_is_bounded_over_all_memories_of_a_store() {
+        let mut consumption = Consumption::new(100, Usage::default());
+        assert!(consumption.memory_growing(0, 60, None).unwrap());
+        let error = consumption.memory_growing(0, 60, None).unwrap_err();
+        assert!(error.to_string().contains("it requested 1 MiB, but memory_mib is 0"), "{error}");
+        assert!(consumption.memory_growing(60, 100, None).unwrap(), "a refused growth takes nothing");
+    }
+
+    #[test]
+    fn the_ticker_advances_the_epoch_and_ends_with_the_engine() {
+        let engine = start().unwrap();
+        assert!(Engine::same(&engine, &start().unwrap()));
+        let weak = engine.weak();
+        drop(engine);
+        // The ticker holds the engine only while it increments.
+        while weak.upgrade().is_some() {
+            std::thread::yield_now();
+        }
+    }
+
+    #[test]
+    fn table_elements_are_bounded_over_all_tables_of_a_store() {
+        let mut consumption = Consumption::new(0, Usage::default());
+        assert!(consumption.table_growing(0, TABLE_ELEMENTS, None).unwrap());
+        let error = consumption.table_growing(0, 1, None).unwrap_err();
+        assert!(error.to_string().contains("100001 elements, and the limit is 100000"), "{error}");
+    }
+
+    /// It exports a memory of one page, whose first byte is 7.
+    const WITH_MEMORY: &[u8] =
+        b"\0asm\x01\0\0\0\x05\x03\x01\0\x01\x07\x05\x01\x01m\x02\0\x0b\x07\x01\0\x41\0\x0b\x01\x07";
+
+    #[test]
+    fn a_call_finds_nothing_of_the_one_before_it_in_the_pool() {
+        let engine = Engine::new(config().allocation_strategy(pool())).unwrap();
+        let module = wasmtime::Module::from_binary(&engine, WITH_MEMORY).unwrap();
+        let mut places = std::collections::HashSet::new();
+        // Less and more than is restored by copying.
+        for pages in [1, 64, 1, 64] {
+            let mut store = wasmtime::Store::new(&engine, ());
+            store.set_epoch_deadline(1);
+            let instance = wasmtime::Instance::new(&mut store, &module, &[]).unwrap();
+            let memory = instance.get_memory(&mut store, "m").unwrap();
+            assert_eq!(memory.grow(&mut store, pages).unwrap(), 1);
+            let (first, rest) = memory.data(&store).split_first().unwrap();
+            assert!(*first == 7 && rest.iter().all(|byte| *byte == 0));
+            memory.data_mut(&mut store).fill(0xff);
+            places.insert(memory.data_ptr(&store));
+        }
+        assert_eq!(places.len(), 1, "they did not take turns in one place");
+    }
+
+    #[test]
+    fn a_store_has_at_most_64_instances_and_64_tables() {
+        let engine = engine().unwrap();
+        // A module with nothing but so many empty tables of functions.
+        let module = |tables: u8| {
+            let mut bytes = b"\0asm\x01\0\0\0".to_vec();
+            bytes.extend([4, 1 + 3 * tables, tables]);
+            bytes.extend([0x70_u8, 0, 0].repeat(usize::from(tables)));
+            wasmtime::Module::from_binary(&engine, &bytes).unwrap()
+        };
+        for (tables, times, words) in [(0, 64, "instance count too high at 65"), (16, 4, "table count too high at 65")]
+        {
+            let mut store = wasmtime::Store::new(&engine, Consumption::new(0, Usage::default()));
+            store.limiter(|consumption| consumption);
+            let within = module(tables);
+            for _ in 0..times {
+                wasmtime::Instance::new(&mut store, &within, &[]).unwrap();
+            }
+            let error = wasmtime::Instance::new(&mut store, &module(1), &[]).unwrap_err();
+            assert!(error.root_cause().to_string().contains(words), "{error}");
+        }
+    }
+}

@@ -1,0 +1,48 @@
+//! What a guest logged as it ended, in the order in which people read it: the exception first, the places of its stack below.
+
+/// What Python begins a stack with. The exception comes last there, and so does the place that is nearest to it.
+const TRACEBACK: &str = "Traceback (most recent call last):";
+/// Places that are kept, the nearest first.
+const PLACES: usize = 6;
+
+pub(crate) fn exception_first(said: &str) -> String {
+    let lines: Vec<&str> = said.lines().map(str::trim_end).filter(|line| !line.is_empty()).collect();
+    let Some(stack) = lines.iter().rposition(|line| *line == TRACEBACK) else {
+        return lines.into_iter().take(1 + PLACES).collect::<Vec<_>>().join("\n");
+    };
+    let stack = lines.get(stack + 1..).unwrap_or_default();
+    let exception = stack.iter().position(|line| !line.starts_with(' ')).unwrap_or(stack.len());
+    let (places, exception) = stack.split_at(exception);
+    let places = places.iter().rev().filter(|line| line.trim_start().starts_with("File "));
+    let told = exception.iter().chain(places.take(PLACES)).copied().collect::<Vec<_>>().join("\n");
+    // The sources are mounted under a name of the compiler's.
+    told.replace("File \"/0/", "File \"")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn plg_07_the_exception_stands_before_its_stack_in_every_language() {
+        let python = "Traceback (most recent call last):\n  File \"/0/builder.py\", line 9, in build\n    rows = pick(job)\n  File \"builder.py\", line 21, in pick\n    {}[\"a\"]\n    ~~^^^^^\nKeyError: 'a'";
+        let told = "KeyError: 'a'\n  File \"builder.py\", line 21, in pick\n  File \"builder.py\", line 9, in build";
+        assert_eq!(exception_first(python), told);
+        let caught =
+            format!("{python}\n\nDuring handling of the above exception, another exception occurred:\n\n{python}");
+        assert_eq!(exception_first(&caught.replace("'a'", "'b'")), told.replace("'a'", "'b'"));
+        let javascript = "TypeError: rows is undefined\npick@builder.js:21:5\nbuild@builder.js:9:12\n";
+        assert_eq!(exception_first(javascript), javascript.trim_end());
+        let rust = "the plugin panicked at src/lib.rs:7: no amount";
+        assert_eq!(exception_first(rust), rust);
+    }
+
+    #[test]
+    fn plg_07_of_a_long_stack_the_places_next_to_the_exception_are_kept() {
+        let place = |number: usize| format!("  File \"builder.py\", line {number}, in again");
+        let places = (0..100).map(place).collect::<Vec<_>>().join("\n");
+        let told = exception_first(&format!("{TRACEBACK}\n{places}\nRecursionError: too deep"));
+        assert!(told.starts_with(&format!("RecursionError: too deep\n{}", place(99))), "{told}");
+        assert_eq!(told.lines().count(), 1 + PLACES);
+    }
+}
