@@ -59,7 +59,7 @@ impl Backend {
         let origin = waybill_store::audit::own_origin(&pool).await?;
         let caller =
             Caller { name, grants: Grants::everything(), origin, request_id: uuid::Uuid::new_v4().to_string() };
-        let gateway = Gateway::direct(pool, self.config.partners_directory(), config::uploads(&self.config)?);
+        let gateway = Gateway::direct(pool, self.config.partners_directory(), self.config.uploads()?);
         Ok(Session { channel: Channel::Database(Box::new(gateway), caller), tenant: tenant.typed.clone() })
     }
 

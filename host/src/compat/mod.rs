@@ -7,8 +7,6 @@
 //! signature or a type's shape, the released form moves here and converts to the new one. `tests/released` compiles a caller
 //! of every item, and so reports what has to move.
 
-#![expect(deprecated, reason = "the released items are defined in terms of each other")]
-
 #[deprecated = "this module is internal; see docs/reference/stability.md for what to use instead"]
 pub mod app;
 #[deprecated = "this module is internal; see docs/reference/stability.md for what to use instead"]

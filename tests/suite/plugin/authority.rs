@@ -10,7 +10,7 @@ use serde_json::json;
 use tokio_util::sync::CancellationToken;
 use waybill_plugin::{BuiltFile, Bundle, CallError, Destination, OpenQuery, PluginReport};
 use waybill_remote::{
-    Fence, FenceRefused, Journal, Licence, Names, Reader, Sending, Session, SessionLimits, Writer, WriterParts,
+    Fence, FenceRefused, Journal, Names, PublishPermit, Reader, Sending, Session, SessionLimits, Writer, WriterParts,
 };
 use waybill_rules::job::evidence::{Answer, PublishForm};
 use waybill_rules::job::facts::{FileFacts, Found};
@@ -119,7 +119,7 @@ impl Rehearsal {
             session,
             names: self.names(destination)?,
             file: built.file.clone(),
-            licence: Licence { form: PublishForm::Link, overwrite_agreed: false, baseline_showed_file: false },
+            licence: PublishPermit { form: PublishForm::Link, overwrite_agreed: false, baseline_showed_file: false },
             listing_hidden: false,
             lost: tokio_util::sync::CancellationToken::new(),
             fence: Arc::<Record>::clone(&record),

@@ -17,8 +17,8 @@ use futures::future::BoxFuture;
 use tempfile::TempDir;
 use tokio_util::sync::CancellationToken;
 use waybill_remote::{
-    Endpoint, Fence, FenceRefused, Journal, Licence, Names, SecretRef, Session, SessionLimits, SftpEndpoint, Writer,
-    WriterParts,
+    Endpoint, Fence, FenceRefused, Journal, Names, PublishPermit, SecretRef, Session, SessionLimits, SftpEndpoint,
+    Writer, WriterParts,
 };
 use waybill_rules::job::contract::{Auxiliary, Contract};
 use waybill_rules::job::evidence::{Answer, PublishForm};
@@ -202,7 +202,7 @@ fn losing(
         session: session.clone(),
         names: Arc::clone(names),
         file: file.clone(),
-        licence: Licence { form, overwrite_agreed: form.overwrites(), baseline_showed_file: form.overwrites() },
+        licence: PublishPermit { form, overwrite_agreed: form.overwrites(), baseline_showed_file: form.overwrites() },
         listing_hidden: false,
         lost: lost.clone(),
         fence: Arc::clone(record) as Arc<dyn Fence>,

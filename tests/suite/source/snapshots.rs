@@ -1,6 +1,6 @@
 //! The queries of one build see the same data, and builds share connections.
 
-use waybill_source::{Database as Address, Queries, Query, Value, in_one_snapshot};
+use waybill_source::{Database as Address, Queries, Query, Value};
 use waybill_tests::{Database, wait};
 
 fn queries(database: &Database, all: &[(&str, &str)]) -> Queries {
@@ -23,7 +23,7 @@ async fn rows_that_are_inserted_during_a_build_are_seen_by_none_of_its_queries()
     let admin = database.admin().await?;
     sqlx::query("CREATE TABLE orders AS SELECT generate_series(1, 50000) AS id").execute(&admin).await?;
     let queries = queries(&database, &[("count", "count(*) FROM orders"), ("rows", "id FROM orders")]);
-    let build = in_one_snapshot(&queries);
+    let build = queries.in_one_snapshot();
     assert_eq!(all_rows(&build, "count").await?, [[Value::Integer(50_000)]]);
     sqlx::query("INSERT INTO orders VALUES (0)").execute(&admin).await?;
     assert_eq!(all_rows(&build, "rows").await?.len(), 50_000);
@@ -31,7 +31,7 @@ async fn rows_that_are_inserted_during_a_build_are_seen_by_none_of_its_queries()
     assert_eq!(all_rows(&build, "count").await?, [[Value::Integer(50_000)]], "beside an open query");
     drop(unread);
     assert_eq!(all_rows(&build, "count").await?, [[Value::Integer(50_000)]], "after an abandoned one");
-    assert_eq!(all_rows(&in_one_snapshot(&queries), "count").await?, [[Value::Integer(50_001)]]);
+    assert_eq!(all_rows(&queries.in_one_snapshot(), "count").await?, [[Value::Integer(50_001)]]);
     Ok(())
 }
 

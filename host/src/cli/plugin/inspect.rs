@@ -55,7 +55,7 @@ impl Inspect {
             let plugins = Plugins::open(&PluginSettings::new(cache_dir))?;
             let loaded =
                 if operated { plugins.load_one(&directory).await } else { plugins.load_alone(&directory).await };
-            warnings.extend(loaded.iter().flat_map(waybill_plugin::bundle_warnings));
+            warnings.extend(loaded.iter().flat_map(waybill_plugin::Bundle::warnings));
             described.problems.extend(loaded.err().map(|refused| refused.fault.to_string()));
         }
         let serves = described.problems.is_empty();

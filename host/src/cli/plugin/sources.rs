@@ -33,7 +33,7 @@ pub(super) fn outdated(bundle: &Path) -> Vec<String> {
             Part::Builder => &manifest.builder,
             Part::Destination => &manifest.destination,
         });
-        if named.and_then(builtin_of).is_some() {
+        if named.and_then(waybill_bundle::ComponentFile::builtin).is_some() {
             if bundle.join(component).exists() {
                 said.push(format!(
                     "{component} is not used; to use it, remove `builtin` under [{part}] in partner.toml"

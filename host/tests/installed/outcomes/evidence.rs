@@ -179,7 +179,7 @@ async fn a_buckets_yes_and_no_are_taken_at_their_word() -> anyhow::Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_server_that_sends_nul_bytes_can_be_checked_and_enabled() -> anyhow::Result<()> {
     let (acme, server) = (Acme::new(&[]).await?, PartnerServer::start(Product::AsyncSsh).await?);
-    acme.add("python", &super::acme::login(&server.reach()), &[]);
+    acme.add("python", &crate::acme::login(&server.reach()), &[]);
     let _host = acme.serve(&["python"]).await?;
     acme.ok("waybill partner disable python --reason new; waybill partner check python; waybill partner enable python --reason checked");
     acme.becomes(&acme.create_at("python", "a"), "Completed").await?;

@@ -127,7 +127,7 @@ async fn looks_stop_at_a_refused_login_and_at_a_disabled_destination() -> anyhow
     // While a worker may have a session open, a refusal is taken for a limit of sessions.
     acme.edit("waybill.toml", "worker = {", "worker = { session_idle_seconds = 1,");
     acme.ok("mkdir other");
-    acme.add("other", &super::acme::login(&Reach::in_process(&other, &acme.path("other"))?), &[ANSWERS]);
+    acme.add("other", &crate::acme::login(&Reach::in_process(&other, &acme.path("other"))?), &[ANSWERS]);
     let _host = acme.serve(&["acme", "other"]).await?;
     let job = acme.delivered("a").await?;
     acme.ok("cp password right; echo changed >password");

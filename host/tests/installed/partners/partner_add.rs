@@ -120,7 +120,7 @@ async fn each_format_gets_a_golden_file_and_a_password_stays_in_a_private_file()
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_partner_who_takes_scratch_files_needs_a_staging_folder_and_no_term() -> anyhow::Result<()> {
-    let acme = super::acme::Acme::new(&[]).await?;
+    let acme = crate::acme::Acme::new(&[]).await?;
     acme.collects(".part");
     let said = acme.run("waybill partner check acme").says(4, &["files vanish as they appear"]).said;
     assert!(!said.contains("sole_writer"), "{said}");
