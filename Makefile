@@ -2,7 +2,7 @@
 SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := help
-.PHONY: help demo test check mutants-sql services plugins prepare lint clean-services package package-check crash-matrix chaos fuzz scale-check bench bench-quick bench-api bench-console screenshots
+.PHONY: help demo test check mutants-sql services plugins prepare lint deny clean-services package package-check crash-matrix chaos fuzz scale-check bench bench-quick bench-api bench-console screenshots
 
 help: ## This list.
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## (.*)/  make \1|\2/' | column -t -s '|'
@@ -71,10 +71,11 @@ plugins: ## Builds the plugins into target/plugins.
 prepare: ## Checks every SQL statement against the schema of migrations/ and writes .sqlx anew.
 	@tests/prepare.sh
 
-lint: ## Formatting and lints; nothing is changed.
+lint: ## Formatting, lints and rustdoc; nothing is changed.
 	@cargo fmt --all --check
 	@cargo clippy --release --all-targets -- -D warnings
 	@cargo clippy --release -p waybill -p waybill-tests -p bench-probe --example bench-probe -- -D warnings
+	@RUSTDOCFLAGS="-D warnings" cargo doc --quiet --release --no-deps --document-private-items
 	@plugins/lint.sh
 	@shellcheck .ci/run tests/*.sh tests/bench/*.sh tests/released/*.sh plugins/*.sh host/console/vendor/*.sh deploy/*.sh deploy/debian/{postinst,prerm,waybill-admin}
 	@promtool check rules deploy/alerts.yml
@@ -85,6 +86,10 @@ lint: ## Formatting and lints; nothing is changed.
 	@target/tools/node/node_modules/.bin/biome lint --error-on-warnings tests/bench tests/tools plugins/javascript/*.js
 	@target/tools/node/node_modules/.bin/biome check --error-on-warnings host/console/assets tests/tools/{browser,flows}.js
 	@target/tools/node/node_modules/.bin/tsc --noEmit --allowJs --checkJs --strict --target es2022 --module es2022 host/console/assets/*.{js,ts}
+
+deny: ## Checks the licenses and sources of all dependencies, and that no banned crate is among them.
+	@cargo fetch --quiet --locked
+	@programs=$$(tests/setup.sh cargo-deny) && "$$programs/cargo-deny" --offline check bans licenses sources
 
 clean-services: ## Stops the tests' PostgreSQL and removes its data.
 	@tests/setup.sh clean

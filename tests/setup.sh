@@ -7,6 +7,8 @@
 #   tests/setup.sh servers    only the servers that are Python packages, into target/servers
 #   tests/setup.sh tools      only the linters, the fuzzer and the provider of sign-ins, into target/tools
 #   tests/setup.sh bench      only the benchmarks' peers, into target/bench
+#   tests/setup.sh downloads  all that CI downloads, and the plugins in JavaScript and Python; it needs micromamba
+#   tests/setup.sh cargo-deny prints where cargo-deny is; it needs micromamba, unless cargo-deny is on the PATH
 #   tests/setup.sh newest     prints where the newest PostgreSQL is, for TEST_POSTGRES; it needs micromamba
 #   tests/setup.sh services   starts the tests' PostgreSQL, if it does not run
 #   tests/setup.sh stop       stops it
@@ -143,7 +145,8 @@ tools() {
     python_packages "$1"
     local directory=target/$1/node
     mkdir -p "$directory"
-    cp "tests/$1"/{*.js,package*.json} "$directory"
+    # Only what has changed, because running tests may be reading these files.
+    cp --update "tests/$1"/{*.js,package*.json} "$directory"
     ln -sf "$(PATH=$PWD/target/node:$PATH node --print process.execPath)" "$directory/node"
     if cmp -s "tests/$1/package-lock.json" "$directory/complete"; then return; fi
     step "installing tests/$1/package.json into $directory"
@@ -156,12 +159,30 @@ conda_package() {
     local prefix=${XDG_CACHE_HOME:-$HOME/.cache}/waybill-$1-$2
     if [ "$(id -u)" -eq 0 ]; then prefix=/var/cache/waybill-$1-$2; fi
     if [ ! -e "$prefix/complete" ]; then
+        command -v micromamba >/dev/null || fail "$1 comes from conda-forge; install micromamba, and run this again"
         step "installing $1 $2 into $prefix"
         rm -rf "$prefix"
         micromamba create --quiet --yes --prefix "$prefix" --channel conda-forge "$1=$2" >&2
         touch "$prefix/complete"
     fi
     echo "$prefix/bin"
+}
+
+newest_postgres() { conda_package postgresql 18; }
+
+cargo_deny() {
+    if command -v cargo-deny >/dev/null; then dirname "$(command -v cargo-deny)"; else conda_package cargo-deny 0.19; fi
+}
+
+# Nothing here calls Cargo, so it can run beside a build.
+downloads() {
+    python_packages servers
+    plugins/build-interpreted.sh target/plugins
+    tools tools
+    tools bench
+    seaweedfs
+    newest_postgres >/dev/null
+    cargo_deny >/dev/null
 }
 
 # PostgreSQL refuses to run as root.
@@ -311,10 +332,12 @@ case "${1:-all}" in
     servers) python_packages servers ;;
     seaweedfs) seaweedfs ;;
     tools | bench) tools "$1" ;;
-    newest) conda_package postgresql 18 ;;
+    downloads) downloads ;;
+    cargo-deny) cargo_deny ;;
+    newest) newest_postgres ;;
     services) start_services ;;
     stop) stop_services ;;
     clean) clean_services ;;
     schema) schema ;;
-    *) fail "unknown: $1 (packages, plugins, servers, tools, bench, newest, seaweedfs, services, stop, clean, schema, or nothing for all set-up)" ;;
+    *) fail "unknown: $1 (packages, plugins, servers, tools, bench, downloads, cargo-deny, newest, seaweedfs, services, stop, clean, schema, or nothing for all set-up)" ;;
 esac
