@@ -138,7 +138,7 @@ export async function cancellations(page) {
 
 export async function decisions(page) {
   await open(page, 'unsent');
-  await act(page, 'Deliver again', { Reason: 'The line is back' }, /Open the replacement/);
+  await act(page, 'Send a replacement', { Reason: 'The line is back' }, /Open the replacement/);
   await follow(page, /^Replacement$/);
   await becomes(page, 'Completed');
   await open(page, 'sent');
@@ -195,9 +195,9 @@ export async function partners(page) {
   await sees(page, 'Final names stay visible for at least');
   await act(page, 'Try the query', {}, /Jürg/);
   await act(page, 'Check the server', {}, /agree with the contract/);
-  await act(page, 'Pause', { Reason: 'Maintenance' });
-  await becomes(page, 'paused by a person');
-  await act(page, 'Resume', { Reason: 'It is over' });
+  await act(page, 'Disable', { Reason: 'Maintenance' });
+  await becomes(page, 'disabled');
+  await act(page, 'Enable', { Reason: 'It is over' });
   for (const [key, button] of [
     ['built', 'Build and send'],
     ['uploaded', 'Upload and send'],

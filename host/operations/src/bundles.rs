@@ -15,7 +15,7 @@ use waybill_plugin::{Destination, ExaminedBundle, examine_preferring};
 use waybill_store::{self as store, DestinationState, Joining, Pool};
 use waybill_upkeep as upkeep;
 
-use crate::destinations::{DISABLED, disabled_by, resumed_by, status};
+use crate::destinations::{DISABLED, disabled_by, resumed_by, status, status_word};
 use crate::error::OperationError;
 use crate::server_check::{CheckSummary, summarize};
 
@@ -93,8 +93,8 @@ pub struct DestinationStatus {
     pub tenant: Uuid,
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub server: String,
-    /// `ready`, `disabled`, `needs attention`, `paused`; `not joined`, `refused`, `older version serves`, `older than the database's`
-    /// if the directory and the database differ, and `no bundle here` if the directory has none.
+    /// `ready`, `disabled`, `needs attention`, or `paused`, which means unreachable. If the partners directory and the
+    /// database differ: `not joined`, `refused`, `older version serves`, `older than the database's` or `no bundle here`.
     #[serde(rename = "stands")]
     pub how: String,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -199,7 +199,7 @@ fn also(state: &DestinationState) -> String {
         ("ready", _) => String::new(),
         (how, None) => format!("; it is also {how}"),
         ("needs attention", Some(why)) => format!("; it has also needed attention {why}"),
-        (how, Some(why)) => format!("; it is also {how}: {why}"),
+        (how, Some(why)) => format!("; it is also {}: {why}", status_word(how)),
     }
 }
 

@@ -13,6 +13,13 @@ use crate::{command_line, server_check, words};
 
 /// The status of a destination that a person switched off.
 pub const DISABLED: &str = "disabled";
+/// The status of an unreachable destination in JSON. People read [`status_word`] of it.
+const UNREACHABLE: &str = "paused";
+
+/// The word that people read for a destination's status.
+pub fn status_word(status: &str) -> &str {
+    if status == UNREACHABLE { "unreachable" } else { status }
+}
 
 /// A destination as a person or a script reads it.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
@@ -20,7 +27,7 @@ pub struct DestinationSummary {
     pub destination: Uuid,
     pub partner: String,
     pub name: String,
-    /// `ready`, `disabled`, `needs attention`, `paused`.
+    /// `ready`, `disabled`, `needs attention`, or `paused`, which means unreachable.
     #[serde(rename = "stands")]
     pub status: String,
     pub why: Option<String>,
@@ -60,7 +67,7 @@ pub struct Resumption {
     pub woken: Option<i64>,
 }
 
-/// Ends the pause of a destination, given by name or id, and its need for attention.
+/// Marks a destination, given by name or id, as no longer unreachable or in need of attention.
 pub async fn resume(pool: &Pool, tenant: Uuid, typed: &str, by: &str) -> Result<Resumption, OperationError> {
     let destination = resolve(pool, tenant, typed).await?.ok_or_else(|| not_found(tenant, typed))?;
     let before =
@@ -166,7 +173,7 @@ pub(crate) fn status(state: &DestinationState) -> (&'static str, Option<String>)
         (true, Some(attention), _) => {
             ("needs attention", Some(format!("since {}: {}", words::at(attention.since), attention.why)))
         }
-        (true, None, Some(pause)) => ("paused", Some(words::paused(pause))),
+        (true, None, Some(pause)) => (UNREACHABLE, Some(words::why_unreachable(pause))),
         (true, None, None) => ("ready", None),
     }
 }

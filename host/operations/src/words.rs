@@ -63,8 +63,8 @@ pub(super) fn joined(things: &[String]) -> String {
     stopped(&said)
 }
 
-/// Why the jobs of a paused destination wait. Which of the two could not be reached is not recorded with it.
-pub fn paused(pause: &DestinationPause) -> String {
+/// Why the jobs of an unreachable destination wait. The text names every possible cause, because none is recorded.
+pub fn why_unreachable(pause: &DestinationPause) -> String {
     let left = pause.left.as_secs() + u64::from(pause.left.subsec_nanos() > 0);
     let times = if pause.failures > 1 { format!(" {} times in a row", pause.failures) } else { String::new() };
     let again = if left == 0 { "trying again now".to_owned() } else { format!("trying again in {left} s") };
@@ -152,8 +152,8 @@ mod tests {
     #[test]
     fn cli_01_a_pause_says_no_more_than_is_recorded_of_it() {
         let pause = |failures, left| DestinationPause { failures, since: Duration::ZERO, left, probing: None };
-        let said = paused(&pause(1, Duration::from_millis(14_200)));
+        let said = why_unreachable(&pause(1, Duration::from_millis(14_200)));
         assert_eq!(said, "uploads fail, or the partner or a database could not be reached; trying again in 15 s");
-        assert!(paused(&pause(3, Duration::ZERO)).ends_with("3 times in a row; trying again now"));
+        assert!(why_unreachable(&pause(3, Duration::ZERO)).ends_with("3 times in a row; trying again now"));
     }
 }

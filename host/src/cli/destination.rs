@@ -4,7 +4,7 @@ use comfy_table::Table;
 use comfy_table::presets::UTF8_HORIZONTAL_ONLY;
 use waybill_api::requests::fields::Words;
 use waybill_api::requests::{destinations, partners};
-use waybill_operations::destinations::DestinationSummary;
+use waybill_operations::destinations::{DestinationSummary, status_word};
 use waybill_operations::words::bounded;
 
 use crate::cli::arguments::{By, Tenant, pair, words};
@@ -22,17 +22,19 @@ pub(super) enum DestinationCommand {
     /// List a tenant's destinations, their status, and what needs your action.
     #[command(after_help = "Example:\n  waybill destination list --tenant 6f1…")]
     List(List),
-    /// Hold a destination's jobs back until it is enabled. The same as `waybill partner disable`.
+    /// Disable a destination: its jobs wait until it is enabled. `waybill partner disable` does the same.
     #[command(
         after_help = "Example:\n  waybill destination pause acme --reason 'they move servers' --as ada@example.com"
     )]
     Pause(Switch),
-    /// End a pause that a person made. The same as `waybill partner enable`.
+    /// Enable a disabled destination. `waybill partner enable` does the same.
     #[command(
         after_help = "Example:\n  waybill destination enable acme --reason 'they have moved' --as ada@example.com"
     )]
     Enable(Switch),
-    /// Resume a destination after you fixed it (key, password, host key). Its jobs are tried again.
+    /// Make a destination ready that needs attention or is unreachable, after you fixed the cause.
+    ///
+    /// Its jobs are tried at once. A disabled destination stays disabled until `waybill destination enable`.
     #[command(after_help = "Example:\n  waybill destination resume 0b2… --tenant 6f1… --as ada@example.com\n\n\
 Exit code 0: its jobs are tried again; 3: no such destination; 4: something else still blocks it.")]
     Resume(Resume),
@@ -104,7 +106,7 @@ impl List {
                     row.destination.to_string(),
                     row.partner.clone(),
                     row.name.clone(),
-                    row.status.clone(),
+                    status_word(&row.status).to_owned(),
                     why,
                 ]);
             }
@@ -168,7 +170,7 @@ impl Sample {
 /// The line below the table with what did not fit into it.
 fn whole_reason(row: &DestinationSummary) -> Option<String> {
     let why = row.why.as_deref().filter(|why| why.chars().nth(WHY).is_some())?;
-    Some(format!("{} {}, {}", row.name, row.status, bounded(why, BELOW)))
+    Some(format!("{} {}, {}", row.name, status_word(&row.status), bounded(why, BELOW)))
 }
 
 /// The line below the table that says how a person resumes it.

@@ -3,7 +3,7 @@
 //! A partner has two plugins: a [`Builder`] that makes the file from rows, and a [`Destination`] that speaks the partner's
 //! conventions. Each is a crate of type `cdylib` that depends on this one with the feature `builder` or `destination` (and
 //! `default-features = false`), implements one trait and names the implementation in one macro. It is built for
-//! `wasm32-unknown-unknown` and imports nothing but the contract, `wit/0.3.0/partner.wit`, whose comments say what each call
+//! `wasm32-unknown-unknown` and imports nothing but the plugin interface, `wit/0.3.0/partner.wit`, whose comments say what each call
 //! means, its units and its bounds.
 //!
 //! A plugin reports, the host decides: nothing that these functions return makes a delivery completed or failed by itself.

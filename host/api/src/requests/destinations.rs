@@ -25,7 +25,7 @@ impl Operation for ListDestinations {
     }
 }
 
-/// Pause a destination: it is disabled, and its jobs wait. Deliveries in progress finish.
+/// Disable a destination: its jobs wait until it is enabled. Deliveries in progress finish.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct PauseDestination {
@@ -80,14 +80,14 @@ impl Operation for EnableDestination {
     }
 }
 
-/// Resume a destination, whether a person paused it or it waits after a fault.
+/// Make a destination ready that is unreachable, needs attention or is disabled.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ResumeDestination {
     /// The destination's name or id.
     pub destination: String,
     pub reason: Option<Words>,
-    /// End only the wait after a fault, and leave a person's pause in force.
+    /// Leave a disabled destination disabled.
     #[serde(default)]
     pub keep_disabled: bool,
 }
@@ -117,9 +117,10 @@ impl Operation for ResumeDestination {
         let (tried, was_paused) = (jobs_tried(woken), before.was_paused || enables);
         let (outcome, sentence) = match (&before.attention_why, was_paused) {
             (Some(why), _) => ("Resumed", format!("Resumed. It had needed attention: {why}\n{tried}")),
-            (None, true) => ("Resumed", format!("Resumed. It had been paused. {tried}")),
+            (None, true) if enables => ("Resumed", format!("Resumed. It had been disabled. {tried}")),
+            (None, true) => ("Resumed", format!("Resumed. It had been unreachable. {tried}")),
             (None, false) if woken.is_none() => ("WasReady", tried),
-            (None, false) => ("WasReady", format!("It was neither paused nor blocked. {tried}")),
+            (None, false) => ("WasReady", format!("It was already ready. {tried}")),
         };
         Ok(Done::new(
             outcome,

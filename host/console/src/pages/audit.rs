@@ -48,7 +48,8 @@ pub(super) fn action(name: &str) -> Cell {
     let words = match name.split_once('.').unwrap_or(("", name)) {
         ("job", "reconcile") => "settle the outcome".to_owned(),
         ("job", "look") => "look at the partner".to_owned(),
-        ("job", "replace") => "deliver again".to_owned(),
+        ("job", "replace") => "send a replacement".to_owned(),
+        ("destination", "pause") => "disable destination".to_owned(),
         (_, verb) if verb.contains('_') => verb.replace('_', " "),
         (subject, verb) => format!("{verb} {subject}"),
     };

@@ -65,7 +65,7 @@ fn form(shown: &JobSummary, action: &Action, is_held: bool) -> Option<Form> {
             let tag = job_tag(shown.version, if to == Outcome::Completed { "Failed" } else { "Completed" });
             decision(Form::new::<decisions::CorrectJob>(&format!("Correct to {}", said(to)), json!({ "job": job.id, "attempt": attempt, "to": to, "if_match": tag })))
         }
-        Action::Replace { job, file_removed } => Form::new::<replacements::ReplaceJob>("Deliver again", json!({ "job": job.id })).reason().with(html! {
+        Action::Replace { job, file_removed } => Form::new::<replacements::ReplaceJob>("Send a replacement", json!({ "job": job.id })).reason().with(html! {
             label.check { input type="checkbox" name="file_removed" required[file_removed]; (label(Input::FileRemoved)) }
             (optional("cannot_upload", "text", label(Input::CannotUpload), "Needed only if one might. If you are wrong, the partner may get the file twice."))
             (optional("overwrite_agreement", "text", label(Input::OverwriteAgreement), "Where it is written down. Without it, nothing is overwritten."))

@@ -116,11 +116,12 @@ fn actions(visit: &Visit<'_>, profile: &DestinationProfile) -> Markup {
     let (summary, known) = (&profile.summary, || json!({ "destination": profile.summary.destination }));
     let forms = [
         (summary.status != "ready").then(|| {
-            Form::new::<ResumeDestination>("Resume", known()).means("Its waiting jobs are tried at once.").reason()
+            let label = if summary.status == DISABLED { "Enable" } else { "Resume" };
+            Form::new::<ResumeDestination>(label, known()).means("Its waiting jobs are tried at once.").reason()
         }),
         (summary.status != DISABLED).then(|| {
-            Form::new::<PauseDestination>("Pause", known())
-                .means("Its jobs wait in the queue until somebody resumes it. Jobs that have started go on.")
+            Form::new::<PauseDestination>("Disable", known())
+                .means("Its jobs wait in the queue until somebody enables it. Jobs that have started go on.")
                 .reason()
         }),
         Some(

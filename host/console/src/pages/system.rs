@@ -129,8 +129,8 @@ const fn may(role: AccessRole) -> &'static str {
     match role {
         AccessRole::Reader => "sees jobs and partners",
         AccessRole::Creator => "creates jobs",
-        AccessRole::Operator => "cancels, pauses, approves",
-        AccessRole::Replacer => "delivers again",
+        AccessRole::Operator => "cancels, disables, approves",
+        AccessRole::Replacer => "sends replacements",
         AccessRole::Reconciler => "settles and corrects outcomes",
         AccessRole::Admin => "does all of these",
     }

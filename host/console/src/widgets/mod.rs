@@ -6,6 +6,7 @@ pub mod table;
 pub mod text;
 
 use maud::{Markup, html};
+use waybill_operations::destinations::status_word;
 use waybill_remote::{Finding, Standing};
 
 use crate::visit::Visit;
@@ -20,8 +21,7 @@ pub fn badge(state: &str) -> Markup {
     let (tone, word) = match word {
         "Completed" | "ready" | "running" | "agrees" => ("good", word),
         "OutcomeUnknown" => ("warn", "Outcome unknown"),
-        "disabled" => ("warn", "paused by a person"),
-        "paused" => ("warn", "not reachable"),
+        "disabled" | "paused" => ("warn", status_word(word)),
         "Failed" | "needs attention" | "silent" | "contradicts" | "refused" => ("bad", word),
         "Running" | "Delivering" => ("busy", word),
         _ => ("idle", word),

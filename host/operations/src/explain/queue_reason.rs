@@ -12,7 +12,7 @@ use waybill_rules::policy::{self, Decision, DestinationRules};
 use waybill_store::{self as store, AttemptEvent, DestinationState, Pool, StoreError};
 
 use crate::command_line::resume;
-use crate::words::{at, bounded, paused, stopped};
+use crate::words::{at, bounded, stopped, why_unreachable};
 
 /// Most characters of others' words.
 const WORDS: usize = 400;
@@ -116,7 +116,7 @@ impl QueueReason<'_> {
         let own = self.returned.as_ref().map_or_else(String::new, |own| {
             format!(" This job's last attempt returned it to the queue at {}: {}", at(own.at), stopped(&own.why))
         });
-        Some(format!("Its destination {name} is paused: {}.{own}", paused(pause)))
+        Some(format!("Its destination {name} is unreachable: {}.{own}", why_unreachable(pause)))
     }
 
     /// Which host can claim it.
@@ -172,7 +172,7 @@ mod tests {
         for (says, after) in [
             (said(true, Some(&state(true, false))), format!("{first}Then it waits for {ready}")),
             (said(true, Some(&state(false, false))), format!("{first}Its destination acme is disabled.")),
-            (said(true, Some(&state(true, true))), format!("{first}Its destination acme is paused: ")),
+            (said(true, Some(&state(true, true))), format!("{first}Its destination acme is unreachable: ")),
             (said(false, Some(&state(true, false))), format!("It is waiting for {ready}")),
             (said(false, Some(&state(false, true))), "Its destination acme is disabled.".to_owned()),
             (said(false, None), "It is waiting for a free host that serves its destination.".to_owned()),

@@ -41,7 +41,7 @@ pub struct CheckReport {
     pub findings: Vec<Finding>,
     /// How its queries stand: each was prepared by its database, and none was run.
     pub queries: Vec<Finding>,
-    /// The command that releases it, where it needs attention or is paused.
+    /// The command that releases it, where it needs attention or is unreachable.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub next: Option<String>,
     /// None if everything agrees.
@@ -248,7 +248,7 @@ pub fn waits(state: &DestinationState) -> Option<String> {
             Some("The destination still needs attention, and its jobs wait. After fixing it, run".to_owned())
         }
         (true, None, Some(pause)) => Some(format!(
-            "The destination is still paused and tried again automatically in {} s. To try all its jobs now, run",
+            "The destination still counts as unreachable, and is tried again automatically in {} s. To try all its jobs now, run",
             pause.left.as_secs()
         )),
         (true, None, None) | (false, ..) => None,

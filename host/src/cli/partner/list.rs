@@ -33,7 +33,8 @@ fn told(bundles: &[PartnerSummary], directory: &str) -> String {
         let bundle = listed.bundle.as_deref().unwrap_or("none");
         let revision = listed.revision.map_or_else(String::new, |revision| revision.to_string());
         for one in &listed.destinations {
-            let whole = one.why.as_ref().map_or_else(|| one.how.clone(), |why| format!("{}: {why}", one.how));
+            let status = waybill_operations::destinations::status_word(&one.how);
+            let whole = one.why.as_ref().map_or_else(|| status.to_owned(), |why| format!("{status}: {why}"));
             let stands = shortened(&whole);
             is_shortened |= stands != whole;
             let id = one.destination.to_string();

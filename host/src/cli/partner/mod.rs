@@ -33,13 +33,13 @@ Exit code 0: shown; 3: no such bundle; 4: shown, but hosts refuse it.")]
 Exit code 0: nothing contradicts the contract; 3: no such destination; 4: something does, the server or a query cannot be used, \
 or hosts refuse the bundle; 5: the server or a query's database could not be reached, try again.")]
     Check(check::Check),
-    /// Enable a destination that was disabled; its server must have passed the check.
+    /// Enable a disabled destination. Its server must have passed the server check.
     #[command(
         after_help = "Example:\n  waybill partner enable 0b2… --tenant 6f1… --reason 'checked, and their desk confirmed' --as ada@example.com\n\n\
 Exit code 0: enabled; 3: no such destination; 4: refused, with what contradicts the contract; 5: it changed in the meantime, try again."
     )]
     Enable(switch::Switch),
-    /// Stop starting jobs for a destination. Deliveries in progress finish.
+    /// Disable a destination: its jobs wait until it is enabled. Deliveries in progress finish.
     #[command(
         after_help = "Example:\n  waybill partner disable 0b2… --tenant 6f1… --reason 'they move their server' --as ada@example.com\n\n\
 Exit code 0: disabled; 3: no such destination."

@@ -1,5 +1,5 @@
 //! The files of a new bundle. The plugins in it are this repository's examples themselves, so that what an author starts
-//! from is what our tests deliver with; the contract and the Rust library are embedded, because no registry has them.
+//! from is what our tests deliver with; the plugin interface and the Rust library are embedded, because no registry has them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -26,7 +26,7 @@ macro_rules! files {
 
 type Files = &'static [(&'static str, &'static str)];
 
-const CONTRACT: Files = files!("wit/0.3.0/": "partner.wit");
+const INTERFACE: Files = files!("wit/0.3.0/": "partner.wit");
 const GUEST: Files = files!("plugins/sdk/src/":
     "bindings.rs", "builder.rs", "declaration.rs", "destination.rs", "failure.rs", "lib.rs", "log.rs", "output.rs", "panics.rs", "rows.rs",
     "settings.rs", "template.rs", "testing.rs", "time.rs");
@@ -76,7 +76,7 @@ pub(super) fn files(partner: &str, language: Language, parts: &[Part]) -> anyhow
     }
     add("tests/contacts.toml", &case);
     add("tests/golden/contacts.csv", include_str!("template/contacts.csv"));
-    for (name, text) in CONTRACT {
+    for (name, text) in INTERFACE {
         add(&format!("wit/{name}"), text);
     }
     for part in parts {
@@ -103,7 +103,7 @@ pub(super) fn files(partner: &str, language: Language, parts: &[Part]) -> anyhow
         let manifest = include_str!("template/rust/guest.toml").replace("@VERSION@", env!("CARGO_PKG_VERSION"));
         add("waybill-guest/Cargo.toml", &manifest);
         for (name, text) in GUEST {
-            // In the repository the contract lies two directories up, in one of its versions.
+            // In the repository the plugin interface lies two directories up, in one of its versions.
             add(&format!("waybill-guest/src/{name}"), &text.replace("../../wit/0.3.0", "../wit"));
         }
         for (name, text) in GUEST_TABLE {
@@ -182,7 +182,7 @@ mod tests {
     #[test]
     fn every_source_of_the_examples_is_embedded() {
         for (folder, embedded) in [
-            ("wit/0.3.0", CONTRACT),
+            ("wit/0.3.0", INTERFACE),
             ("plugins/sdk/src", GUEST),
             ("plugins/sdk/src/table", GUEST_TABLE),
             ("plugins/csv-builder/src", RUST_BUILDER),

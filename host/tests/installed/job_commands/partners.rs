@@ -254,7 +254,7 @@ async fn plg_01_a_destination_is_named_by_its_id_or_by_its_name() -> anyhow::Res
         let nobodys = waybill(&house, &["partner", command, "nobody's", "--reason", "why", "--json"]).await?;
         nobodys.says(3, &["NotFound", "nobody's", "waybill destination list"]);
     }
-    waybill(&house, &["destination", "resume", name]).await?.says(0, &["It was neither paused nor blocked"]);
+    waybill(&house, &["destination", "resume", name]).await?.says(0, &["It was already ready"]);
     waybill(&house, &["destination", "resume", "nobody's"]).await?.says(3, &["NotFound", "nobody's"]);
     let created = waybill(&house, &["job", "create", "--destination", name, "--json"]).await?;
     created.says(0, &["delivery_key"]);

@@ -32,7 +32,7 @@ async fn a_full_disk_fails_what_was_in_flight_and_pauses_the_rest() -> anyhow::R
     acme.server.always(When::Before, Action::Write, Fault::refuse(4, "no space left"));
     acme.becomes(&acme.create("a"), "Failed/NotDelivered").await?;
     let rest = [acme.create("b"), acme.create("c")];
-    acme.explain(&rest[0]).says(0, &["is paused"]);
+    acme.explain(&rest[0]).says(0, &["is unreachable"]);
     host.logs("does not take a scratch file").await?;
     acme.server.clear_hooks();
     acme.ok("waybill destination resume acme");

@@ -2,7 +2,7 @@
 //! same, and a host compiles whatever it has not seen. Of Rust cargo knows it by itself.
 //!
 //! Beside the tools stands, by the digest of the sources, that of the component. The sources are all that lies in directories of
-//! the bundle, lock files and contract included, but for the other part's and the tests.
+//! the bundle, lock files and plugin interface included, but for the other part's and the tests.
 
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
