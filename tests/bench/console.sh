@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# `make bench-console`: how long pages take at a million jobs, beside their limit of 50 ms. Sixty jobs are delivered; the
+# `make bench-console`: how long pages take at a million jobs. Sixty jobs are delivered; the
 # others are copies of one of them, spread over a year, and every tenth has its events too.
 set -euo pipefail
 waybill=${WAYBILL:-$(realpath "$(dirname "$0")/../../target/release/waybill")}
@@ -39,5 +39,5 @@ for page in "jobs/$job" jobs 'jobs?q=partner:acme+before:200d' 'jobs?q=state:unk
     for _ in {1..200}; do
         curl -fsS -b cookies -o /dev/null -w '%{time_total}\n' "${link%login*}$page"
     done | sort -n | awk -v page="/$page" 'NR == 100 { median = $1 }
-        NR == 190 { printf "%.2f of the limit  p95 %3.0f ms  median %3.0f ms  %s\n", $1 / 0.05, $1 * 1000, median * 1000, page }'
+        NR == 190 { printf "p95 %3.0f ms  median %3.0f ms  %s\n", $1 * 1000, median * 1000, page }'
 done

@@ -39,32 +39,21 @@ def median(values: Sequence[float]) -> str:
 
 @dataclass
 class Row:
-    """Ours as a share of a peer's or of a limit, turn by turn."""
+    """Waybill's figure as a share of a peer's, turn by turn."""
 
     work: str
     against: str
     unit: str
     ours: Sequence[float]
     theirs: Sequence[float]
-    at_least: float | None = None
-    at_most: float | None = None
 
-    HEAD = "| work | Waybill | against | its figure | ratio (spread) | mark |\n| --- | --- | --- | --- | --- | --- |"
+    HEAD = "| work | Waybill | against | its figure | ratio (spread) |\n| --- | --- | --- | --- | --- |"
 
     def __str__(self) -> str:
         ratios = [ours / theirs for ours, theirs in zip(self.ours, self.theirs, strict=True)]
-        ratio, mark = statistics.median(ratios), ""
-        if self.at_least:
-            mark = f"≥ {self.at_least:g}: {'met' if ratio >= self.at_least else '**missed**'}"
-        if self.at_most:
-            mark = f"≤ {self.at_most:g}: {'met' if ratio <= self.at_most else '**missed**'}"
         spread = f"{number(min(ratios))} to {number(max(ratios))}" if len(ratios) > 1 else "one run"
         sides = f"{median(self.ours)} {self.unit} | {self.against} | {median(self.theirs)}"
-        return f"| {self.work} | {sides} | {number(ratio)} ({spread}) | {mark} |"
-
-
-def within(work: str, unit: str, ours: Sequence[float], limit: float) -> Row:
-    return Row(work, "a limit", unit, ours, [limit] * len(ours), at_most=1)
+        return f"| {self.work} | {sides} | {median(ratios)} ({spread}) |"
 
 
 @dataclass

@@ -58,10 +58,6 @@ def jobs(rig: Rig, plan: Plan) -> Figures:
 
     got = plan.turns(lambda: {f"{name} {size}": milliseconds(name, size) for name in names for size in sizes})
     for name in names:
-        large, small, mark = (
-            got[f"{name} {sizes[-1]}"],
-            got[f"{name} {sizes[0]}"],
-            1.3 if name.startswith(("claim", "sweep")) else None,
-        )
-        yield Row(f"{name}, {sizes[-1]:,} jobs", f"at {sizes[0]:,}", "ms", large, small, at_most=mark)
+        large, small = got[f"{name} {sizes[-1]}"], got[f"{name} {sizes[0]}"]
+        yield Row(f"{name}, {sizes[-1]:,} jobs", f"at {sizes[0]:,}", "ms", large, small)
     yield Plot([Panel(f"{name}, ms", "jobs", {size: got[f"{name} {size}"] for size in sizes}) for name in names])

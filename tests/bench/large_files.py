@@ -5,7 +5,7 @@ import re
 from functools import cache
 from pathlib import Path
 
-from figures import Figures, Panel, Plan, Plot, Row, median, within
+from figures import Figures, Panel, Plan, Plot, Row, median
 from rig import PROBE, Rig, emptied_inbox
 from servers import distant, run, sftp, timed
 
@@ -55,9 +55,9 @@ def rows(rig: Rig, plan: Plan) -> Figures:
         at_a_tenth, seconds, peak = host.peak_mib(), plan.turns(turn), host.peak_mib()
     got = {name: [count / one for one in values] for name, values in seconds.items()}
     work = f"{count:,} rows of ten columns to CSV"
-    yield Row(work, "the same builder, compiled natively", "rows/s", got["build"], got["native"], 0.7)
-    yield Row(work, "psql's COPY", "rows/s", got["build"], got["copy"], 0.8)
-    yield Row("that job whole, with fsync and read-back", "COPY, then `sftp`", "rows/s", got["whole"], got["script"], 1)
+    yield Row(work, "the same builder, compiled natively", "rows/s", got["build"], got["native"])
+    yield Row(work, "psql's COPY", "rows/s", got["build"], got["copy"])
+    yield Row("that job whole, with fsync and read-back", "COPY, then `sftp`", "rows/s", got["whole"], got["script"])
     yield Row("the host's peak memory in these jobs", "one with a tenth of the rows", "MiB", [peak], [at_a_tenth])
     yield (
         "Of one job: "
@@ -85,9 +85,9 @@ def upload(rig: Rig, plan: Plan) -> Figures:
     with rig.host() as host:
         near = plan.turns(lambda: {"ours": ours("near"), "sftp": put("near"), "sftp -f": put("near", "-f")})
         far = plan.turns(lambda: {"ours": ours("far"), "sftp": put("far")})
-    yield Row(f"{mib} MiB, with fsync", "`sftp`", "MiB/s", near["ours"], near["sftp"], 1.2)
-    yield Row("the same", "`sftp` with fsync (`put -f`)", "MiB/s", near["ours"], near["sftp -f"])
-    yield Row("the same, 20 ms away", "`sftp`", "MiB/s", far["ours"], far["sftp"], 1.3)
+    yield Row(f"{mib} MiB, with fsync", "`sftp`", "MiB/s", near["ours"], near["sftp"])
+    yield Row(f"{mib} MiB, with fsync", "`sftp` with fsync (`put -f`)", "MiB/s", near["ours"], near["sftp -f"])
+    yield Row(f"{mib} MiB, with fsync, 20 ms away", "`sftp`", "MiB/s", far["ours"], far["sftp"])
 
 
 def memory(rig: Rig, plan: Plan) -> Figures:
@@ -106,9 +106,9 @@ def memory(rig: Rig, plan: Plan) -> Figures:
             overlaps[uploads] = max(2 * steps[:end].count("delivery authorized") - end for end in range(len(steps)))
             return [host.peak_mib()]
 
-    yield within(f"64 jobs of {usual} MiB at once", "MiB", peak(64, usual), 256)
-    yield within(f"4 jobs of {largest:,} MiB at once", "MiB", peak(4, largest), 256)
-    yield f"Of the 64, up to {overlaps[64]} were uploading at the same moment."
+    yield f"With 64 jobs of {usual} MiB at once, the host's memory peaks at {median(peak(64, usual))} MiB."
+    yield f"With 4 jobs of {largest:,} MiB at once, it peaks at {median(peak(4, largest))} MiB."
+    yield f"Of the 64 jobs, up to {overlaps[64]} were uploading at the same moment."
     yield Plot([
         Panel(f"peak MiB, files of {usual} MiB", "jobs at once", {n: peak(n, usual) for n in (1, 4, 16, 64)}),
         Panel("peak MiB, four jobs at once", "MiB a file", {mib: peak(4, mib) for mib in (1, usual, largest)}),

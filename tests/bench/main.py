@@ -1,4 +1,4 @@
-"""Measures Waybill beside its peers and limits. docs/reference/benchmarks.md has the method."""
+"""Measures Waybill beside its peers. docs/reference/benchmarks.md has the method."""
 
 import argparse
 import re
@@ -33,8 +33,9 @@ def measure(group: str, plan: Plan, write: bool) -> None:
     print(f"\n{group}", flush=True)
     with new_rig() as rig:
         figures = list(GROUPS[group][0](rig, plan))
-    table = "\n".join([Row.HEAD, *(str(row) for row in figures if isinstance(row, Row))])
-    parts = [table, *(figure for figure in figures if not isinstance(figure, Row))]
+    parts = [figure for figure in figures if not isinstance(figure, Row)]
+    if rows := [str(row) for row in figures if isinstance(row, Row)]:
+        parts.insert(0, "\n".join([Row.HEAD, *rows]))
     print(*parts, f"({time.monotonic() - began:.0f} s)", sep="\n", flush=True)
     if write:
         text = ""
@@ -62,7 +63,7 @@ def main() -> None:
     for stop in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
         signal.signal(stop, lambda number, _: sys.exit(128 + number))
     if asked.quick:
-        print("These sizes are smaller than those for which the marks were set.")
+        print("These sizes are smaller than those of docs/reference/benchmarks.md.")
     for group in asked.groups:
         measure(group, Plan(asked.quick), asked.write)
 

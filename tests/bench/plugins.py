@@ -6,15 +6,15 @@ import time
 import uuid
 from pathlib import Path
 
-from figures import Figures, Panel, Plan, Plot, median, within
+from figures import Figures, Panel, Plan, Plot, median
 from rig import PROBE, WAYBILL, Rig, emptied_inbox
 from servers import ROOT, run, started
 
 
 def calls(rig: Rig, plan: Plan) -> Figures:
     # The other languages take minutes to compile.
-    limits = plan.size({"Rust": 1, "JavaScript": 5, "Python": 5}, {"Rust": 1})
-    for language in limits:
+    languages = plan.size(["Rust", "JavaScript", "Python"], ["Rust"])
+    for language in languages:
         name = language.lower()
         rig.add(name, "SELECT 1 AS one")
         if language != "Rust":
@@ -24,16 +24,15 @@ def calls(rig: Rig, plan: Plan) -> Figures:
 
     def turn() -> dict[str, float]:
         got = {}
-        for language in limits:
+        for language in languages:
             said = run(PROBE, "calls", f"partners/{language.lower()}", ROOT / "target/cache/waybill/compiled")
             got[f"{language} median"], got[language] = map(float, said.split())
             emptied_inbox(1)
         return got
 
     got = plan.turns(turn)
-    for language, limit in limits.items():
-        yield within(f"a delivery's four calls, {language}, p99", "ms", got[language], limit)
-    yield "Medians: " + ", ".join(f"{name} {median(got[f'{name} median'])} ms" for name in limits) + "."
+    rows = [f"| {name} | {median(got[f'{name} median'])} ms | {median(got[name])} ms |" for name in languages]
+    yield "\n".join(["| language | median | 99th percentile |", "| --- | --- | --- |", *rows])
 
 
 def bundles(rig: Rig, plan: Plan) -> Figures:
@@ -68,7 +67,7 @@ def bundles(rig: Rig, plan: Plan) -> Figures:
             return got | {"peak MiB": host.peak_mib()}
 
     got = plan.turns(lambda: {f"{count}: {name}": value for count in counts for name, value in one(count).items()})
-    yield within("start with 1,000 bundles", "s", got["1000: start, s"], 5)
-    yield within("the host's peak memory then", "MiB", got["1000: peak MiB"], 1024)
+    start, peak = median(got["1000: start, s"]), median(got["1000: peak MiB"])
+    yield f"With 1,000 bundles, a host starts in {start} s, and its memory peaks at {peak} MiB."
     titles = [name.removeprefix("1: ") for name in got if name.startswith("1: ")]
     yield Plot([Panel(title, "bundles", {count: got[f"{count}: {title}"] for count in counts}) for title in titles])

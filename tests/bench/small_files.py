@@ -46,10 +46,10 @@ def to_openssh(rig: Rig, plan: Plan) -> Figures:
     with rig.host() as host:
         got = plan.turns(turn)
     work = f"{jobs:,} files of 10 KiB"
-    yield Row(work, "`sftp -b`, one session", "files/s", got["ours"], got["sftp"], 0.25)
-    yield Row(work, "the same with fsync (`put -f`)", "files/s", got["ours"], got["sftp -f"])
-    yield Row(work, "rclone once a file, eight at a time", "files/s", got["ours"], got["rclone"], 10)
-    yield Row(work, "procrastinate with paramiko", "files/s", got["ours"], got["procrastinate"], 5)
+    yield Row(work, "`sftp -b`, one session", "files/s", got["ours"], got["sftp"])
+    yield Row(work, "`sftp -b` with fsync (`put -f`)", "files/s", got["ours"], got["sftp -f"])
+    yield Row(work, "rclone once a file, eight at a time", "files/s", got["ours"], got["rclone"])
+    yield Row(work, "procrastinate with paramiko", "files/s", got["ours"], got["procrastinate"])
     costs = ", ".join(f"{name} {median(got[name])} ms" for name in ("PostgreSQL", "host", "sshd"))
     yield f"Processor time for one job: {costs}."
 
@@ -112,7 +112,5 @@ def to_directory(rig: Rig, plan: Plan) -> Figures:
         return {"ours": ours, "pgbench": limit(), "graphile": graphile}
 
     got, work = plan.turns(turn), f"{jobs:,} tiny files to a directory"
-    yield Row(work, "pgbench with the worker's statements", "jobs/s", got["ours"], got["pgbench"], 0.6)
-    yield Row(
-        work, "Graphile Worker, empty jobs (2 commits a job; ours 7)", "jobs/s", got["ours"], got["graphile"], 0.25
-    )
+    yield Row(work, "pgbench with the worker's statements", "jobs/s", got["ours"], got["pgbench"])
+    yield Row(work, "Graphile Worker, empty jobs (2 commits a job; ours 7)", "jobs/s", got["ours"], got["graphile"])

@@ -163,7 +163,7 @@ pub fn password(role: Role) -> Option<String> {
     variable(&password_variable(role))
 }
 
-/// The environment variable that has it.
+/// The environment variable that holds the password of a role's login.
 pub fn password_variable(role: Role) -> String {
     format!("WAYBILL_PASSWORD_{}", role.login().trim_start_matches("waybill_").to_uppercase())
 }

@@ -5,6 +5,10 @@ use serde_json::Value;
 
 use crate::config::Config;
 
+/// The order of the tables in the reference: first what every operator sets, last what few need to tune.
+const TABLE_ORDER: &str =
+    "database directories host http webhook uploads retention broker plugins worker recovery reconciler sweeper dispatcher";
+
 /// A Markdown table with a row for each key.
 pub fn table() -> String {
     let schema = SchemaSettings::default()
@@ -18,16 +22,17 @@ fn rows(path: &str, schema: &Value, defaults: &Value) -> String {
     let (table, heading) =
         schema.get("items").map_or((schema, format!("[{path}]")), |item| (item, format!("[[{path}]]")));
     let (mut own, mut below) = (String::new(), String::new());
-    for (key, field) in table["properties"].as_object().into_iter().flatten() {
+    let is_required = |key: &str| table["required"].as_array().is_some_and(|all| all.iter().any(|one| one == key));
+    let mut fields: Vec<_> = table["properties"].as_object().into_iter().flatten().collect();
+    fields.sort_by_key(|(key, _)| (!is_required(key), TABLE_ORDER.split(' ').take_while(|name| name != key).count()));
+    for (key, field) in fields {
         let default = defaults.get(key).unwrap_or(&field["default"]);
         if field.get("properties").or(field.pointer("/items/properties")).is_some() {
             below += &rows(format!("{path}.{key}").trim_start_matches('.'), field, default);
             continue;
         }
         let default = match default {
-            Value::Null if table["required"].as_array().is_some_and(|all| all.iter().any(|one| one == key)) => {
-                "required".to_owned()
-            }
+            Value::Null if is_required(key) => "required".to_owned(),
             Value::Null => "none".to_owned(),
             value => format!("`{}`", value.to_string().replace(',', ", ")),
         };

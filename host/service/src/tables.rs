@@ -12,7 +12,8 @@ use waybill_store::hosts::HostRole;
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct Database {
-    /// PostgreSQL URL. Its user is replaced by each login. `WAYBILL_DATABASE_URL` overrides it.
+    /// The URL of Waybill's PostgreSQL database. The host replaces the user in it with each of its own logins.
+    /// `WAYBILL_DATABASE_URL` overrides this key.
     pub url: Option<String>,
 }
 
@@ -20,12 +21,13 @@ pub struct Database {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct Directories {
-    /// The bundles, one subdirectory per partner. `WAYBILL_PARTNERS` overrides it.
+    /// The directory that holds the bundles, one subdirectory for each partner. `WAYBILL_PARTNERS` overrides this key.
     pub partners: PathBuf,
-    /// Spool, compiled plugins, witness, private database. `WAYBILL_DATA` overrides it.
+    /// The host's own directory. It holds the spool, compiled plugins, the file by which the host notices a restore, and the
+    /// database of `--embedded`. `WAYBILL_DATA` overrides this key.
     pub data: PathBuf,
-    /// Compiled plugins, if not below `data`. `WAYBILL_PLUGIN_CACHE` overrides it. With `--embedded`, the default is
-    /// the cache of `waybill plugin test`, so that nothing is compiled twice.
+    /// The directory for compiled plugins. By default it lies below `data`; with `--embedded` it is the cache of `waybill plugin
+    /// test`, so that nothing is compiled twice. `WAYBILL_PLUGIN_CACHE` overrides this key.
     pub compiled: Option<PathBuf>,
 }
 
@@ -33,8 +35,8 @@ pub struct Directories {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct Plugins {
-    /// How often the partners directory is checked. A change takes effect after two checks with the same result, also
-    /// at the start.
+    /// How often the host scans the partners directory. A bundle takes effect once two scans have found the same content, also
+    /// when the host starts.
     pub every_seconds: u64,
     /// `[plugins.limits]`: the most that a manifest may ask for in its `[limits]`.
     #[serde(with = "MostLimits")]
@@ -47,21 +49,21 @@ impl Default for Plugins {
     }
 }
 
-/// How `[plugins.limits]` is read: by the keys of a manifest's table, and with other defaults.
+/// `[plugins.limits]` has the keys of a bundle's `[limits]`, with other defaults.
 #[derive(Serialize, Deserialize, JsonSchema)]
 #[serde(remote = "Limits", deny_unknown_fields, default = "Limits::most")]
 struct MostLimits {
-    /// The most that a bundle can ask for in `[limits]` of its `partner.toml`: time for one build, in seconds.
+    /// The longest time limit that a bundle may set for building one file.
     build_seconds: u32,
-    /// One call of `final-name`, `baseline` or `observe`, in seconds.
+    /// The longest time limit that a bundle may set for one call of `final-name`, `baseline` or `observe`.
     call_seconds: u32,
-    /// One `deliver`, in seconds.
+    /// The longest time limit that a bundle may set for one call of `deliver`, which includes the upload.
     deliver_seconds: u32,
-    /// Memory of one call, in MiB.
+    /// The highest memory limit that a bundle may set for one call of a plugin.
     memory_mib: u32,
-    /// One built file, in MiB.
+    /// The highest size limit that a bundle may set for a built file.
     output_mib: u32,
-    /// The largest file that is read back, in MiB.
+    /// The highest size limit that a bundle may set for a file that is read back.
     read_back_mib: u32,
 }
 
@@ -69,24 +71,25 @@ struct MostLimits {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct Worker {
-    /// Attempts in parallel on this host. Where it serves several, one tenant, partner or destination gets at most
-    /// three quarters of them.
+    /// How many attempts this host runs at once. If it serves several tenants, partners or destinations, each gets at most three
+    /// quarters of them.
     pub concurrency: usize,
-    /// How long a lease lasts after a renewal. Its expiry only makes a takeover possible.
+    /// How long a worker's lease on a job lasts after each renewal. Once it has expired, another host may take the job over.
     pub lease_seconds: u64,
-    /// How often the lease is renewed; at most half of `lease_seconds`.
+    /// How often a worker renews its lease on a job. It must be at most half of `lease_seconds`.
     pub renew_seconds: u64,
-    /// How often stop requests are checked. A stop recorded before delivery is authorized always wins.
+    /// How often a worker polls for requests to stop its jobs. A request that is recorded before the delivery is authorized
+    /// always wins.
     pub stop_poll_milliseconds: u64,
-    /// Attempts before a job fails.
+    /// How many attempts a job gets before it fails.
     pub max_attempts: i32,
-    /// Delay before a returned job is tried again; doubles with each attempt.
+    /// How long a job waits after its first attempt has returned it to the queue. The wait doubles with each further attempt.
     pub first_backoff_seconds: u64,
-    /// The longest such delay.
+    /// The longest wait between two attempts of a job.
     pub longest_backoff_seconds: u64,
-    /// How long a shutdown waits for work in progress.
+    /// How long a host that shuts down waits for the attempts in progress.
     pub shutdown_seconds: u64,
-    /// How long an idle connection to a partner stays open. A busy one gets no further job after ten times as long.
+    /// How long an idle connection to a partner stays open. A connection that is ten times as old gets no further job.
     pub session_idle_seconds: u64,
 }
 
@@ -94,23 +97,27 @@ pub struct Worker {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct Dispatcher {
-    /// Outbox rows claimed together.
+    /// How many outbox entries the dispatcher claims at once. The outbox holds the wake-ups that have not yet reached the broker.
     pub page: u32,
-    /// How often the outbox is checked without a hint.
+    /// How often the dispatcher polls the outbox when nothing has notified it.
     pub poll_milliseconds: u64,
-    /// How long such a claim lasts.
+    /// How long a dispatcher's claim on an outbox entry lasts.
     pub lease_seconds: u64,
-    /// Claim entries before they are emitted. Without this, only one host may have the role `upkeep`.
+    /// Whether the dispatcher claims outbox entries before it sends them to the broker. If not, only one host may have the role
+    /// `upkeep`.
     pub claim_leases: bool,
-    /// The name on its claims; by default the machine, the process and a random number.
+    /// The name that is recorded on this dispatcher's claims. By default it is made of the machine, the process and a random
+    /// number.
     pub owner: Option<String>,
-    /// Claims of an entry that may end without any answer, as when a dispatcher dies.
+    /// How many claims on one outbox entry may expire without a result, as they do when a dispatcher dies.
     pub max_claims: u16,
-    /// After those, it becomes a dead letter, `max_claims_exceeded`. Otherwise it is claimed for ever.
+    /// Whether an outbox entry that has reached `max_claims` becomes a dead letter, with the reason `max_claims_exceeded`. If
+    /// not, it is claimed again without end.
     pub dead_letter_on_max_claims: bool,
-    /// Failed publishes of a wake-up. A broker that is away does not count.
+    /// How often sending one outbox entry to the broker may fail. A broker that cannot be reached does not count.
     pub max_failures: u16,
-    /// After those, it becomes a dead letter, `max_failures_exceeded`. Otherwise it is tried for ever.
+    /// Whether an outbox entry that has reached `max_failures` becomes a dead letter, with the reason `max_failures_exceeded`. If
+    /// not, it is tried again without end.
     pub dead_letter_on_max_failures: bool,
 }
 
@@ -118,8 +125,8 @@ pub struct Dispatcher {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct Recovery {
-    /// How often expired leases are looked for. After the database was away, nothing is taken over for one `[worker]
-    /// lease_seconds`.
+    /// How often the host polls for jobs whose lease has expired, to take them over. After an outage of the database, it first
+    /// waits for one `[worker] lease_seconds`.
     pub every_seconds: u64,
 }
 
@@ -133,13 +140,14 @@ impl Default for Recovery {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct Reconciler {
-    /// How often it looks for outcomes that are due for a check.
+    /// How often the host polls for jobs that are due for a look at the partner's server.
     pub every_seconds: u64,
-    /// Delay before the first check of an unknown outcome, and after it; doubles with each further check.
+    /// The wait before the first look at a job with an unknown outcome, and before the second. It doubles with each further look.
     pub first_wait_seconds: u64,
-    /// The longest such delay.
+    /// The longest wait between two looks at a job with an unknown outcome.
     pub longest_wait_seconds: u64,
-    /// How long one reconciler has a check to itself; must be longer than it takes to read a whole file back.
+    /// How long one host has a look to itself (the reconciliation lease). It must be longer than it takes to read a whole file
+    /// back.
     pub lease_seconds: u64,
 }
 
@@ -153,10 +161,10 @@ impl Default for Reconciler {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct Sweeper {
-    /// A queued job is woken again if no worker has looked at it for this long. With NATS, keep it above the longest
-    /// backlog.
+    /// A queued job gets a new wake-up if no worker has considered it for this long. With NATS, keep it longer than the longest
+    /// backlog takes.
     pub threshold_seconds: u64,
-    /// How often the sweeper runs, which also carries out standing orders.
+    /// How often the sweeper runs. It wakes overlooked jobs and carries out standing orders.
     pub every_seconds: u64,
 }
 
@@ -220,7 +228,7 @@ impl Worker {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct Host {
-    /// What this process does; `serve --roles` overrides it. `api` needs `[http] listen`.
+    /// The roles of this host. The role `api` needs `[http] listen`. `serve --roles` overrides this key.
     pub roles: Vec<HostRole>,
 }
 
@@ -234,9 +242,10 @@ impl Default for Host {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct Broker {
-    /// Use NATS JetStream at these addresses, separated by commas, in place of the database. `WAYBILL_NATS_URL` overrides it.
+    /// The addresses of NATS JetStream servers, separated by commas. Without them, the database carries the wake-ups.
+    /// `WAYBILL_NATS_URL` overrides this key.
     pub nats_url: Option<String>,
-    /// Copies of the stream in a cluster, when it is created.
+    /// How many copies of the stream a NATS cluster keeps. It applies only when the stream is created.
     pub replicas: u8,
 }
 
@@ -250,12 +259,12 @@ impl Default for Broker {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct Retention {
-    /// How long `waybill purge` leaves the history of a settled delivery, such as `400 days`.
+    /// How long `waybill purge` keeps the history of a settled delivery, such as `400 days`.
     pub history: Option<String>,
-    /// How long it leaves the events of the stream and of webhooks.
+    /// How long `waybill purge` keeps the events of the event stream and of webhooks.
     pub events: Option<String>,
-    /// How long it leaves idempotency keys. A request that is repeated later counts as new.
+    /// How long `waybill purge` keeps idempotency keys. A request that is repeated later counts as new.
     pub idempotency_keys: Option<String>,
-    /// History is written here, as JSON Lines, before it is removed.
+    /// The directory to which `waybill purge` writes history, as JSON Lines, before it removes it.
     pub export_directory: Option<PathBuf>,
 }

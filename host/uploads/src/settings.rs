@@ -10,19 +10,20 @@ use waybill_remote::{Endpoint, ObjectsEndpoint, SecretRef, StoreAddress};
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct UploadSettings {
-    /// How long a delivered file is kept, so that its job can still be corrected and replaced.
+    /// How long an uploaded file is kept after its delivery, so that its job can still be corrected and replaced.
     pub keep: String,
-    /// An S3 bucket for them, the same on all hosts. Without it they are kept in the database.
+    /// The S3 bucket that stores uploaded files, which must be the same on all hosts. Without it, they are stored in the
+    /// database.
     pub bucket: Option<String>,
-    /// The bucket's region.
+    /// The region of the bucket for uploaded files.
     pub region: String,
-    /// The address of a store other than AWS.
+    /// The URL of the bucket's object store, if that is not Amazon S3.
     pub store: Option<String>,
-    /// A folder in the bucket.
+    /// The folder in the bucket under which uploaded files are stored.
     pub prefix: String,
-    /// A file with the access key.
+    /// The file that holds the bucket's access key.
     pub access_key_file: Option<PathBuf>,
-    /// A file with the secret key.
+    /// The file that holds the bucket's secret key.
     pub secret_key_file: Option<PathBuf>,
 }
 

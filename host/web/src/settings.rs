@@ -17,22 +17,23 @@ pub struct SettingError(pub String);
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct Http {
-    /// Address and port, such as `127.0.0.1:8470`; port 0 takes 8470 or any free one. Without it,
-    /// nothing listens, except with `--embedded`.
+    /// The address and port of the API and the console, such as `127.0.0.1:8470`. Port 0 takes 8470 or any free port. Without
+    /// this key the host does not listen, except with `--embedded`.
     pub listen: Option<SocketAddr>,
-    /// The address at which people reach this host, without a path. Needed for OpenID Connect.
+    /// The URL at which people reach this host, without a path. OpenID Connect needs it.
     pub public_url: Option<String>,
-    /// The certificate chain for TLS, as PEM. It is read again every minute.
+    /// The PEM file with the certificate chain for TLS. The host reads it again every minute.
     pub certificate_file: Option<PathBuf>,
-    /// Its private key, as PEM.
+    /// The PEM file with the private key for TLS.
     pub key_file: Option<PathBuf>,
-    /// Addresses or networks of the proxies that end TLS for this host. Only their `X-Forwarded-For` counts.
+    /// The addresses or networks of the proxies that end TLS for this host. `X-Forwarded-For` is believed only from them.
     pub trusted_proxies: Vec<String>,
-    /// Refuse every change.
+    /// Whether the API and the console refuse every change.
     pub read_only: bool,
-    /// Log in as `waybill_corrector` too, for reconciliations, corrections and restores. Always on with `--embedded`.
+    /// Whether this host accepts requests that settle or correct an outcome, or deal with a restore. It then also logs in as
+    /// `waybill_corrector`. This is always on with `--embedded`.
     pub corrections: bool,
-    /// For each token on this host; as many may come at once.
+    /// How many requests each token may send to this host in a second. They may all arrive at once.
     pub requests_per_second: NonZeroU32,
     pub oidc: Option<Oidc>,
 }
@@ -56,18 +57,18 @@ impl Default for Http {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Oidc {
-    /// The provider's address, exactly as its ID tokens name it.
+    /// The URL of the OpenID Connect provider, exactly as its ID tokens name it.
     pub issuer: String,
-    /// Waybill's id there. Its redirect address is `public_url` with `/login/callback`.
+    /// Waybill's client id at the provider. Register `public_url` followed by `/login/callback` as its redirect address.
     pub client_id: String,
-    /// A file with the client's secret.
+    /// The file that holds the client secret. Set either this key or `secret_env`.
     pub secret_file: Option<PathBuf>,
-    /// Or an environment variable with it.
+    /// The environment variable that holds the client secret. Set either this key or `secret_file`.
     pub secret_env: Option<String>,
-    /// What to ask the provider for.
+    /// The scopes that the host asks the provider for.
     #[serde(default = "default_scopes")]
     pub scopes: String,
-    /// The claim under which a person's actions are recorded. `email` counts only if the provider has verified it.
+    /// The claim that names a person in the records of their actions. `email` counts only if the provider has verified it.
     #[serde(default = "default_claim")]
     pub name_claim: String,
     pub access: Vec<AccessRule>,
@@ -84,36 +85,37 @@ fn default_claim() -> String {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct AccessRule {
-    /// Such as `groups` or `email`.
+    /// The claim that this rule tests, such as `groups` or `email`.
     pub claim: String,
-    /// The rule applies if the claim is this, or is a list that has it.
+    /// The rule applies to a person whose claim has this value, or is a list that contains it.
     pub value: String,
-    /// The roles that it gives.
+    /// The roles that this rule gives.
     pub roles: Vec<AccessRole>,
-    /// Names or ids; `*` stands for all tenants and the installation.
+    /// The names or ids of the tenants for which this rule gives its roles. `*` stands for all tenants and the installation.
     pub tenants: Vec<String>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Webhook {
-    /// The same on every host. Events are kept under this name.
+    /// The webhook's name, under which its events are kept. Use the same name on every host.
     pub name: String,
-    /// Where events are posted. Redirects are not followed.
+    /// The URL to which events are posted. Redirects are not followed.
     pub url: String,
-    /// A file with the signing secret: `whsec_` and at least 24 random bytes in Base64.
+    /// The file that holds the signing secret: `whsec_` and at least 24 random bytes in Base64. Set either this key or
+    /// `secret_env`.
     pub secret_file: Option<PathBuf>,
-    /// Or an environment variable with it.
+    /// The environment variable that holds the signing secret. Set either this key or `secret_file`.
     pub secret_env: Option<String>,
-    /// The types that it gets. An empty list ends the webhook.
+    /// The types of events that the webhook gets. An empty list ends the webhook.
     #[serde(default = "default_events")]
     pub events: Vec<String>,
-    /// Only the events of the tenant with this id.
+    /// The id of the one tenant whose events the webhook gets. Without it, the webhook gets those of all tenants.
     pub tenant: Option<uuid::Uuid>,
-    /// Failures after which an event becomes a dead letter.
+    /// How often posting an event may fail before the event becomes a dead letter.
     #[serde(default = "number::<12>")]
     pub max_failures: u16,
-    /// The wait after the first failure; it doubles up to six hours.
+    /// The wait after the first failure to post an event. It doubles with each failure, up to six hours.
     #[serde(default = "number::<30>")]
     pub first_retry_seconds: u16,
 }
