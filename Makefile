@@ -30,7 +30,7 @@ crash-matrix: ## Every point of a delivery with kill, freeze and cut. About 7 mi
 chaos: ## Three hosts under random clients and faults, with SEED=1 for MINUTES=20. Needs root.
 	@CHAOS_SEED=$(or $(SEED),1) CHAOS_MINUTES=$(or $(MINUTES),20) tests/long.sh proof::chaos::
 
-fuzz: ## Our five parsers on random input, each for MINUTES=1, from a new SEED.
+fuzz: ## Five of our parsers on random input, each for MINUTES=1, from a new SEED.
 	@FUZZ_SEED=$(or $(SEED),$$SRANDOM) FUZZ_SECONDS=$$((60 * $(or $(MINUTES),1))) tests/long.sh fuzz::
 
 scale-check: ## The pages that the frequent statements read at ten million jobs.

@@ -80,7 +80,10 @@ fn in_words(
             lines.extend([("login", login.secret.to_string()), ("host keys", login.host_keys.join(", "))]);
         }
         lines.extend(destination.map(|destination| ("queries", destination.queries.join(", "))));
-        lines.extend([("status", format!("{}{why}", crate::destinations::status_word(&stands.how))), ("checked", stands.checked.clone())]);
+        lines.extend([
+            ("status", format!("{}{why}", crate::destinations::status_word(&stands.how))),
+            ("checked", stands.checked.clone()),
+        ]);
         lines.extend(stands.in_database.map(|revision| ("in database", format!("revision {revision}"))));
         lines.extend(stands.next_after(&why).map(|next| ("after a fix", next.clone())));
         for (label, value) in lines.into_iter().filter(|(_, value)| !value.is_empty()) {

@@ -201,9 +201,10 @@ async fn del_05_a_missing_folder_is_named_and_answers_in_a_folder_of_the_final_n
     .execute(&house.admin)
     .await?;
     let command = format!("waybill destination resume {DESTINATION} --tenant {TENANT} --as YOU");
-    check(&house)
-        .await?
-        .says(0, &["Agrees", "The destination still counts as unreachable, and is tried again automatically in 3", &command]);
+    check(&house).await?.says(
+        0,
+        &["Agrees", "The destination still counts as unreachable, and is tried again automatically in 3", &command],
+    );
     let json = waybill(&house, &["partner", "check", "acme", "--json"]).await?.json()?;
     assert_eq!(json["next"], command.as_str());
     Ok(())

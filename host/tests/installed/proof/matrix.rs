@@ -9,7 +9,9 @@ use super::checker::check;
 use super::history::{COLLECTS, KEEPS};
 use super::lane::{Blow, Call, Doubt, Lane, Outcome, Point};
 use crate::service::is_current;
+use crate::site::repository;
 
+const PAGE: &str = "docs/reference/crash-matrix.md";
 const BLOWS: [Blow; 3] = [Blow::Kill, Blow::Freeze, Blow::Cut];
 /// Cells mostly wait for leases, so several run at once.
 const LANES: usize = 10;
@@ -17,10 +19,9 @@ const LANES: usize = 10;
 #[test]
 #[ignore = "make crash-matrix"]
 fn del_11_every_cell() -> anyhow::Result<()> {
-    let mut page =
-        "# Crash matrix\n\nWhat became of a delivery with no person acting, as `make crash-matrix` finds it. \
-        [The guarantees](guarantees.md#how-this-is-tested) have the method.\n"
-            .to_owned();
+    // The introduction is written by hand, and the tables are written here.
+    let mut page = std::fs::read_to_string(repository().join(PAGE))?;
+    page.truncate(page.find("\n## ").context("the page has no section")?);
     for (partner, contract) in [("keeps", KEEPS), ("collects", COLLECTS)] {
         let points = block_on(async { Lane::start(contract, None).await?.points().await })?;
         let cells: Vec<_> = points.iter().flat_map(|point| BLOWS.map(|blow| (point.clone(), blow))).collect();
@@ -29,7 +30,7 @@ fn del_11_every_cell() -> anyhow::Result<()> {
         assert!(contract != KEEPS || 50 * unknown(&outcomes) < outcomes.len(), "2 % or more stay unknown:\n{page}");
     }
     println!("{page}");
-    is_current("docs/reference/crash-matrix.md", &page);
+    is_current(PAGE, &page);
     Ok(())
 }
 
@@ -112,12 +113,12 @@ fn report(points: &[Point], outcomes: &[Outcome]) -> String {
 fn why_nobody_could_know(doubt: Doubt) -> &'static str {
     match doubt {
         Doubt::TemporaryThere => {
-            "No answer is on record, the final name is free, and the temporary file is there. A server that renames in two steps looks \
+            "No reply is on record, the final name is free, and the temporary file is there. A server that renames in two steps looks \
              the same after the first, if the partner took the file at once. Where the contract says `rename_one_step`, the host \
              removes the temporary file and so proves that nothing arrived."
         }
         Doubt::TemporaryGone => {
-            "No answer is on record, and both names are free. Either the rename happened and the partner took the file, or something \
+            "No reply is on record, and both names are free. Either the rename happened and the partner took the file, or something \
              removed the temporary file before it. An acknowledgment settles that."
         }
     }
