@@ -1,4 +1,4 @@
-//! Which tenant a request is about, and whether its caller may ask it. No answer shows whether another tenant exists.
+//! Decides which tenant a request is about, and whether its caller may make it. No response shows whether another tenant exists.
 
 use uuid::Uuid;
 use waybill_operations::tenants::{self, TenantError};

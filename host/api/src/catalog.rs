@@ -8,7 +8,7 @@ use crate::requests::{
     partners, periods, replacements, schedules, serial,
 };
 
-/// In the order of the API's page.
+/// All operations, in the order in which the API's documentation lists them.
 pub static ENDPOINTS: &[Endpoint] = &[
     Endpoint::of::<job_changes::CreateJob>(),
     Endpoint::of::<job_changes::SendFile>(),

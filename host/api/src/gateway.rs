@@ -1,4 +1,4 @@
-//! The one way to an operation: who may, under which login, on which host, and on record.
+//! Every request passes the gateway. It checks the caller's role, chooses the database login and the host, and writes the audit.
 
 use std::sync::Arc;
 
@@ -26,14 +26,14 @@ pub struct Gateway {
     pub partners: PartnersDirectory,
     pub uploads: Uploads,
     pub read_only: bool,
-    /// Told after each write, so that the dispatchers get one hint for many. Without it, each write sends its own.
+    /// Notified after each write, so that many writes wake the dispatchers only once. Without it, each write wakes them itself.
     pub wrote: Option<Arc<Notify>>,
 }
 
 /// The worker of this process.
 pub struct LocalWorker {
     pub pool: Pool,
-    /// What it serves; requests about other destinations are passed on. None: nothing is.
+    /// The destinations that the worker serves. Requests about others are relayed to another host. With `None`, nothing is relayed.
     pub registry: Option<Registry>,
 }
 
@@ -48,7 +48,7 @@ pub struct Call {
 }
 
 impl Gateway {
-    /// For a command that has a login of the database, and so may do whatever that login may.
+    /// A gateway for a command that logs in to the database itself, and so may do whatever that login may.
     pub fn direct(pool: Pool, partners: PartnersDirectory, uploads: Uploads) -> Self {
         let worker = LocalWorker { pool: pool.clone(), registry: None };
         Self {
@@ -85,7 +85,7 @@ impl Gateway {
                 }
                 Err(error) => Err(error),
             };
-            // Programs find in each refusal which job it is about.
+            // Each refusal names its job, so that programs can tell which one it is about.
             result.map_err(|error| match call.input.remove("job") {
                 Some(job) => error.with("job", job),
                 None => error,
@@ -93,7 +93,7 @@ impl Gateway {
         })
     }
 
-    /// Records a write that could not be read whole, with as much as is known of it.
+    /// Records in the audit a write request that could not be read completely, with as much as is known of it.
     pub async fn record_refusal(&self, route: &Route, mut call: Call, code: &str) -> Result<()> {
         call.input.retain(|_, value| value.as_str().is_some_and(|text| !text.contains('\0')));
         let mut entry = entry(route, &call);

@@ -22,7 +22,7 @@ pub(crate) async fn once(
 ) -> Result<Value> {
     let Some(key) = context.idempotency_key.as_ref().filter(|_| !route.atomic) else { return work.await };
     let name = &context.caller.name;
-    // Without a tenant, callers have nothing in common.
+    // Without a tenant, each caller has keys of its own.
     let key = Key {
         tenant: context.tenant,
         key: if context.tenant.is_nil() { format!("{name} {key}") } else { key.clone() },

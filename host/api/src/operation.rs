@@ -1,4 +1,4 @@
-//! What a request is, and what it is given to do its work.
+//! The trait that every request implements, and the context in which it runs.
 
 use std::path::PathBuf;
 
@@ -44,7 +44,7 @@ pub struct PartnersDirectory {
     pub compiled: PathBuf,
 }
 
-/// Of a request that is allowed.
+/// What a request gets to do its work, once the gateway has admitted it.
 pub struct Context {
     pub pool: Pool,
     pub caller: Caller,
@@ -52,7 +52,7 @@ pub struct Context {
     pub tenant: Uuid,
     pub idempotency_key: Option<String>,
     pub partners: PartnersDirectory,
-    /// The file that came with it, and where to keep that.
+    /// The file that came with the request, and the store for it.
     pub file: tokio::sync::Mutex<Option<(Content, Uploads)>>,
 }
 
@@ -70,7 +70,7 @@ impl Context {
     }
 }
 
-/// An operation without its types.
+/// An [`Operation`] with its types erased, so that all fit into one list.
 pub struct Endpoint {
     pub route: Route,
     pub input: fn(&mut SchemaGenerator) -> Schema,

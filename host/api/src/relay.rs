@@ -1,4 +1,5 @@
-//! Passes a request to a worker through the database, so that a host of the API needs no bundle and no partner's secret.
+//! Relays a request to a worker through the database, so that a host that only serves the API needs no bundle and no
+//! partner's secret.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -80,7 +81,7 @@ impl Request {
     }
 }
 
-/// A worker's duty: answers what was passed on.
+/// Runs on a worker, and answers the requests that other hosts have relayed.
 pub struct Responder {
     pool: Pool,
     registry: Registry,
@@ -118,7 +119,7 @@ pub(crate) fn subject(input: &Value) -> Option<String> {
     input.get("destination")?.as_str().map(str::to_owned)
 }
 
-/// The names and ids of what is served.
+/// The names and ids of the destinations that this host serves.
 pub(crate) fn subjects(registry: &Registry) -> Vec<String> {
     registry
         .bundles()

@@ -1,4 +1,4 @@
-//! Where an operation is, and who may ask for it.
+//! An operation's method and path, and who may call it.
 
 use waybill_rules::access::AccessRole;
 use waybill_rules::job::status::Role;
@@ -6,26 +6,26 @@ use waybill_rules::job::status::Role;
 #[derive(Debug, Clone, Copy)]
 #[expect(clippy::struct_excessive_bools, reason = "independent properties")]
 pub struct Route {
-    /// In the audit, and its `operationId`.
+    /// The operation's name in the audit, and its `operationId`.
     pub name: &'static str,
     pub method: &'static str,
-    /// Below `/v1`. `{field}` stands for that field of the request.
+    /// The path below `/v1`. `{field}` stands for that field of the request.
     pub path: &'static str,
     pub role: AccessRole,
     pub scope: Scope,
-    /// The least login that can do it.
+    /// The database login with the fewest rights that can run the operation.
     pub login: Role,
     /// The HTTP status of a success.
     pub status: u16,
-    /// With this `outcome`, the status is 202 instead.
+    /// If the response has one of these values as its `outcome`, the status is 202 instead.
     pub pending: &'static [&'static str],
-    /// It needs bundles or a partner's secrets, which only a worker has.
+    /// True if the operation needs bundles or a partner's secrets, which only a worker has.
     pub at_worker: bool,
-    /// Its answer has a secret or a tenant's data, and is never stored.
+    /// True if the response holds a secret or a tenant's data, and so must never be stored.
     pub confidential: bool,
-    /// Its own statement writes its idempotency key and its entry in the audit.
+    /// True if the operation's own statement writes its idempotency key and its entry in the audit.
     pub atomic: bool,
-    /// Its body is a file, and its fields are in the query.
+    /// True if the request's body is a file, and its fields are in the query string.
     pub takes_file: bool,
 }
 
@@ -33,7 +33,7 @@ pub struct Route {
 pub enum Scope {
     /// The role is needed for the one tenant that the request is about.
     Tenant,
-    /// It covers the tenants for which the caller has the role.
+    /// The operation covers those tenants for which the caller has the role.
     Granted,
     /// The role is needed for all tenants.
     Installation,

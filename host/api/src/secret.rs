@@ -22,7 +22,7 @@ pub async fn issue(pool: &Pool, new: &NewToken<'_>) -> Result<IssuedToken, Store
     Ok(IssuedToken { id, token, expires_at })
 }
 
-/// Letters and digits only.
+/// A random text of letters and digits.
 pub fn random() -> String {
     data_encoding::BASE32_NOPAD.encode(&rand::random::<[u8; 32]>()).to_lowercase()
 }
@@ -31,7 +31,7 @@ pub fn digest(secret: &str) -> [u8; 32] {
     Sha256::digest(secret).into()
 }
 
-/// For what must not be recorded although somebody has typed it in place of an id.
+/// Recognizes a token that somebody has typed in place of an id, so that it is not recorded.
 pub(crate) fn is_token(text: &str) -> bool {
     text.contains("waybill_") && text.len() >= 60
 }

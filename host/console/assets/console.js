@@ -76,7 +76,7 @@ function submit(form) {
     notice(form, `The file has more than ${picker.dataset.mostMib} MiB, which is this destination's limit.`);
     return;
   }
-  // The same for a second click, so that the host does the work once.
+  // A second click sends the same key, so that the host does the work once.
   form.dataset.key ??= crypto.getRandomValues(new Uint32Array(4)).join('-');
   const request = new XMLHttpRequest();
   request.open('POST', file ? `${form.action}&${fields}` : form.action);

@@ -14,7 +14,7 @@ use crate::widgets::table::{Cell, Table};
 use crate::widgets::text::{prose, refusal};
 use crate::widgets::{copyable, findings};
 
-/// What came of it, to be shown in the form. A refusal is an answer like any other.
+/// Performs the action, and returns the result to show in the form. A refusal is shown like any other result.
 pub async fn perform(visit: &Visit<'_>, name: &str, key: String, file: Option<Content>) -> String {
     let performed = async {
         let route = ENDPOINTS.iter().map(|endpoint| &endpoint.route).find(|route| route.name == name && route.writes());
@@ -100,7 +100,7 @@ fn answer(visit: &Visit<'_>, route: &Route, answer: &Value) -> Result<Markup> {
     })
 }
 
-/// The answer for each job, with those first that may still be sent.
+/// Lists the result for each job, beginning with the jobs that may still be sent.
 fn cancellations(visit: &Visit<'_>, sentence: &str, all: &bulk::Cancellations) -> Markup {
     let mut answers: Vec<_> = all.answers.iter().collect();
     answers.sort_by_key(|one| std::cmp::Reverse(one.effect));

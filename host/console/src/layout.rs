@@ -10,7 +10,7 @@ use crate::widgets::table::Table;
 pub(crate) struct Page {
     pub title: String,
     pub body: Markup,
-    /// How often its parts marked `data-live` are read again.
+    /// How often the page's parts that are marked `data-live` are reloaded.
     pub refresh_seconds: Option<u8>,
     /// What `format=csv` downloads.
     pub table: Option<Table>,
@@ -30,7 +30,7 @@ impl Page {
     }
 }
 
-/// Its media type and content.
+/// The media type and content of a static file.
 pub fn asset(name: &str) -> Option<(&'static str, &'static str)> {
     Some(match name {
         "style.css" => ("text/css", concat!(include_str!("../assets/base.css"), include_str!("../assets/widgets.css"))),

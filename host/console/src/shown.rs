@@ -3,7 +3,7 @@
 use maud::html;
 use waybill_rules::shown::{MOST_CHARACTERS, shown, visible};
 
-/// Treats the text between the tags. Attributes and text areas stay exact, because forms send them back, and a browser
+/// Filters the text between the tags. Attributes and text areas stay exact, because forms send them back, and a browser
 /// shows each of them in a box of its own.
 ///
 /// The templates escape every `<` and `>` that is not part of a tag, so these two characters find the tags reliably.
@@ -17,7 +17,7 @@ pub(crate) fn page(markup: &str) -> String {
         } else if text.len() <= MOST_CHARACTERS {
             page.push_str(&visible(text));
         } else {
-            // A cut must not fall into an escape.
+            // The text is unescaped first, so that shortening cannot cut through an HTML entity.
             let plain = text.replace("&lt;", "<").replace("&gt;", ">").replace("&quot;", "\"").replace("&amp;", "&");
             page.push_str(&html! { (shown(&plain)) }.into_string());
         }

@@ -48,7 +48,7 @@ impl<'a> Visit<'a> {
         Ok(visit)
     }
 
-    /// None if it is blank.
+    /// A parameter of the request. `None` if it is missing or blank.
     pub(crate) fn parameter(&self, name: &str) -> Option<String> {
         self.parameters
             .iter()
@@ -71,7 +71,7 @@ impl<'a> Visit<'a> {
         }
     }
 
-    /// Why the gateway would refuse it, whatever its fields.
+    /// The reason why the gateway would refuse this route to the visitor, whatever the request's fields.
     pub(crate) fn obstacle(&self, route: &Route) -> Option<OperationError> {
         self.gateway.permit(route, &self.caller, self.tenant).err()
     }

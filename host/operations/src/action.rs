@@ -1,4 +1,4 @@
-//! What a person can ask Waybill to do, with all that is already known about it.
+//! The actions that a person can ask Waybill for. Each carries the arguments that are already known.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -120,7 +120,7 @@ pub enum Input {
 }
 
 impl Action {
-    /// What the person must give before it can be done.
+    /// The inputs that the person must still supply.
     pub fn asks_for(&self) -> Vec<Input> {
         match self {
             Self::Show(_)

@@ -23,12 +23,12 @@ use crate::server_check::{CheckSummary, summarize};
 pub struct Bundles {
     pub directory: std::path::PathBuf,
     pub all: Vec<ExaminedBundle>,
-    /// In the database, and in no `destinations.toml` here that can be read.
+    /// Destinations that the database has, but no readable `destinations.toml` here.
     missing: Vec<DestinationState>,
 }
 
 impl Bundles {
-    /// Reads the partners directory where blocking is allowed.
+    /// Reads the partners directory, on a thread that may block.
     pub async fn read(pool: &Pool, partners: &Path, most: Limits, compiled: &Path) -> Result<Self, OperationError> {
         let (directory, partners) = (partners.to_owned(), partners.to_owned());
         let mut missing = store::all_destinations(pool).await?;
@@ -42,8 +42,8 @@ impl Bundles {
         Ok(Self { directory, all, missing })
     }
 
-    /// The destinations in the database that a bundle had whose `destinations.toml` cannot be read: those of its partner, or, where
-    /// `partner.toml` cannot be read either, of a partner that is called as its directory is.
+    /// The destinations in the database that belong to a bundle whose `destinations.toml` cannot be read. They are found by
+    /// the partner's name, or by the directory's name if `partner.toml` cannot be read either.
     pub fn unread_of(&self, bundle: &ExaminedBundle) -> impl Iterator<Item = &DestinationState> {
         let partner = bundle.manifest.as_ref().map_or(bundle.bundle.as_str(), |manifest| manifest.partner.as_str());
         let is_unread = bundle.destinations.is_empty();
@@ -57,7 +57,7 @@ impl Bundles {
         self.missing.iter().filter(move |state| !unread.contains(&state.id))
     }
 
-    /// How the destinations of a bundle stand; without a [`Destination`] those whose `destinations.toml` cannot be read.
+    /// The status of each destination of a bundle. The [`Destination`] is absent if `destinations.toml` cannot be read.
     pub async fn statuses<'a>(
         &self,
         pool: &Pool,
@@ -71,7 +71,7 @@ impl Bundles {
         Ok(all)
     }
 
-    /// The same with who disabled a destination and why, which not every login can read.
+    /// Like [`Self::statuses`], and adds who disabled a destination and why. Not every login may read that.
     pub async fn statuses_with_reasons<'a>(
         &self,
         pool: &Pool,
@@ -154,29 +154,29 @@ impl DestinationStatus {
         })
     }
 
-    /// True if hosts refuse the bundle for it, or as a whole.
+    /// True if hosts refuse this destination, or its whole bundle.
     pub fn is_refused(&self) -> bool {
         self.how == "refused"
     }
 
-    /// What is left to say of [`Self::next`] below a text that may name the command itself.
+    /// Returns [`Self::next`], unless the text `said` already contains that command.
     pub fn next_after(&self, said: &str) -> Option<&String> {
         self.next.as_ref().filter(|next| !said.contains(next.as_str()))
     }
 
-    /// Of a bundle whose `destinations.toml` cannot be read.
+    /// The status of a destination whose `destinations.toml` cannot be read.
     fn unread(bundle: &ExaminedBundle, state: &DestinationState) -> Self {
         let why = bundle.problems.first().map(|problem| format!("{problem}{}{}", goes_on(Some(state)), also(state)));
         Self { how: "refused".to_owned(), why, next: resumed_by(state), ..Self::of_database(state) }
     }
 
-    /// Of a destination that no bundle of the directory has.
+    /// The status of a destination that no bundle in the directory has.
     pub fn without_bundle(state: &DestinationState) -> Self {
         let why = "its jobs wait until the bundle is back, unless a host still serves an older version";
         Self { how: "no bundle here".to_owned(), why: Some(why.to_owned()), ..Self::of_database(state) }
     }
 
-    /// What the database alone has.
+    /// Fills only the fields that the database knows.
     fn of_database(state: &DestinationState) -> Self {
         Self {
             destination: state.id,
@@ -193,7 +193,7 @@ impl DestinationStatus {
     }
 }
 
-/// What else blocks a destination whose bundle is not served as it is here.
+/// A clause that names what else blocks a destination, besides the problem with its bundle.
 fn also(state: &DestinationState) -> String {
     match status(state) {
         ("ready", _) => String::new(),
@@ -203,7 +203,7 @@ fn also(state: &DestinationState) -> String {
     }
 }
 
-/// How a bundle on disk differs from what the database has of its destination, if it does.
+/// The status and its reason, if the bundle on disk differs from the destination in the database.
 fn apart(
     examined: &ExaminedBundle,
     destination: &Destination,
@@ -248,7 +248,7 @@ fn refused(
     Some(("refused", format!("{why}{}", goes_on(state))))
 }
 
-/// What becomes of a destination whose bundle is refused.
+/// A clause that says what happens to a destination while its bundle is refused.
 fn goes_on(state: Option<&DestinationState>) -> String {
     match state {
         Some(state) => format!(

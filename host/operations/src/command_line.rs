@@ -1,4 +1,4 @@
-//! Actions and inputs as they are typed in a terminal. What is in capital letters is for the person to fill in.
+//! Renders actions and inputs as shell commands and options. Words in capitals are for the person to fill in.
 
 use serde_json::Value;
 use uuid::Uuid;
@@ -92,7 +92,7 @@ const fn option(input: Input) -> (&'static str, &'static str) {
     }
 }
 
-/// A document as commands print it: their times have a space in place of RFC 3339's `T`, and no fractions.
+/// Serializes a value as commands print it: times have a space in place of RFC 3339's `T`, and no fractions.
 pub fn document(value: &impl serde::Serialize) -> serde_json::Result<Value> {
     let mut document = serde_json::to_value(value)?;
     respell_times("", &mut document);
@@ -109,7 +109,7 @@ fn respell_times(key: &str, value: &mut Value) {
             }
         }
         Value::Array(items) => items.iter_mut().for_each(|item| respell_times(key, item)),
-        // These are other people's documents.
+        // These documents come from users and plugins, so their texts stay unchanged.
         Value::Object(members) if !["scope", "manifest", "detail"].contains(&key) => {
             members.iter_mut().for_each(|(key, member)| respell_times(key, member));
         }

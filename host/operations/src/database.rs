@@ -58,7 +58,7 @@ pub struct Effect {
     pub automation: Automation,
 }
 
-/// One entry of [`Automation`] for people.
+/// One entry of [`Automation`], in words.
 pub struct AutomationLine {
     pub tenant: Uuid,
     pub destination: Uuid,
@@ -76,7 +76,7 @@ pub async fn declare_restore(pool: &Pool, reason: &str, by: &str) -> Result<(), 
     Ok(store::declare_restore(pool, reason, by).await?)
 }
 
-/// What the hold `before` an acceptance and the hold `after` it say about that acceptance.
+/// The effect of an acceptance, computed from the holds `before` and `after` it.
 pub async fn effect(pool: &Pool, before: &Hold, after: &Hold) -> Result<Effect, OperationError> {
     let still_held: HashSet<Uuid> = after.jobs.iter().chain(&after.undelivered).map(|held| held.job).collect();
     let is_released = |held: &HeldJob| !still_held.contains(&held.job);
@@ -89,7 +89,7 @@ pub async fn effect(pool: &Pool, before: &Hold, after: &Hold) -> Result<Effect, 
     Ok(Effect { will_be_sent, keep_waiting, undelivered, automation: automation(pool, before, after).await? })
 }
 
-/// What the hold `before` affects, each as it stands in the hold `after`.
+/// The schedules, counters and standing orders that the hold `before` affects, each with its state in the hold `after`.
 pub async fn automation(pool: &Pool, before: &Hold, after: &Hold) -> Result<Automation, OperationError> {
     let tenants: Vec<_> = store::all_destinations(pool).await?.into_iter().map(|one| (one.id, one.tenant)).collect();
     let mut schedules = Vec::new();

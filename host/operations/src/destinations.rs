@@ -13,7 +13,7 @@ use crate::{command_line, server_check, words};
 
 /// The status of a destination that a person switched off.
 pub const DISABLED: &str = "disabled";
-/// The status of an unreachable destination in JSON. People read [`status_word`] of it.
+/// The released code for an unreachable destination. [`status_word`] translates it for people.
 const UNREACHABLE: &str = "paused";
 
 /// The word that people read for a destination's status.
@@ -57,13 +57,12 @@ pub(crate) async fn summarize(pool: &Pool, state: DestinationState) -> Result<De
     })
 }
 
-/// A destination that was resumed.
 #[derive(Debug)]
 pub struct Resumption {
     pub destination: Uuid,
-    /// What it had waited for.
+    /// The state that the destination had before.
     pub before: store::Resumed,
-    /// Jobs that are tried now; none while something else blocks it.
+    /// How many jobs were woken. `None` if something else still blocks the destination.
     pub woken: Option<i64>,
 }
 
@@ -83,12 +82,12 @@ pub struct SwitchRequest {
     pub reason: String,
 }
 
-/// A destination that was enabled or disabled.
+/// The result of enabling or disabling a destination.
 #[derive(Debug)]
 pub struct SwitchAnswer {
     pub destination: Uuid,
     pub was_enabled: bool,
-    /// Jobs that are tried now; none while something blocks it.
+    /// How many jobs were woken. `None` if something still blocks the destination.
     pub woken: Option<i64>,
 }
 
@@ -113,7 +112,7 @@ pub async fn enable(pool: &Pool, tenant: Uuid, request: &SwitchRequest) -> Resul
     }
 }
 
-/// Lets no further job of a destination start.
+/// Disables a destination, so that no further job starts.
 pub async fn disable(pool: &Pool, tenant: Uuid, request: &SwitchRequest) -> Result<SwitchAnswer, OperationError> {
     let switch = switch(pool, tenant, request).await?;
     match store::disable_destination(pool, &switch).await? {
@@ -141,7 +140,7 @@ pub(crate) fn missing(tenant: Uuid, typed: &str) -> Message {
         .text("` shows its destinations")
 }
 
-/// The destination that was typed: its id, which is not looked up, or its name, which is unique within the tenant.
+/// Resolves a destination's name or id. A complete id is returned without checking that it exists.
 pub(crate) async fn resolve(pool: &store::Pool, tenant: Uuid, typed: &str) -> Result<Option<Uuid>, OperationError> {
     if let Ok(id) = typed.parse() {
         return Ok(Some(id));
@@ -155,7 +154,7 @@ pub(crate) async fn resolve(pool: &store::Pool, tenant: Uuid, typed: &str) -> Re
     }
 }
 
-/// The delivery keys that a destination's partner accepts; `None`: any, or there is no such destination.
+/// The delivery keys that a destination's partner accepts. `None` if it accepts any, or if the destination does not exist.
 pub(crate) async fn accepted_keys(
     pool: &store::Pool,
     tenant: Uuid,
@@ -184,19 +183,19 @@ pub(crate) async fn disabled_by(pool: &store::Pool, destination: Uuid) -> Result
     Ok(disabled.map(|disabled| format!("by {} at {}: {}", disabled.by, words::at(disabled.at), disabled.reason)))
 }
 
-/// The command that resumes it, if a person has to.
+/// The command that resumes the destination, if it needs attention.
 pub(crate) fn resumed_by(state: &DestinationState) -> Option<String> {
     (state.enabled && state.attention.is_some()).then(|| command_line::resume(state.id, state.tenant))
 }
 
-/// The id of a destination that the tenant has.
+/// Resolves a destination's name or id, and refuses one that the tenant does not have.
 pub async fn existing(pool: &Pool, tenant: Uuid, typed: &str) -> Result<Uuid, OperationError> {
     let id = resolve(pool, tenant, typed).await?;
     let all = store::destinations_of(pool, tenant).await?;
     all.iter().find(|one| id == Some(one.id)).map(|one| one.id).ok_or_else(|| not_found(tenant, typed))
 }
 
-/// Gives a destination the `new` standing order, if any, and answers with the one in force and its number.
+/// Records the `new` standing order, if there is one. Returns the order in force and its number.
 pub async fn standing_order(
     pool: &Pool,
     tenant: Uuid,

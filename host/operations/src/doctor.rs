@@ -15,7 +15,7 @@ use self::schedules::SchedulesAndVersions;
 
 const QUEUED_TOO_LONG_SECONDS: u32 = 3600;
 const UNDRAINED_TOO_LONG_SECONDS: u32 = 300;
-/// More than two default pages in an hour.
+/// This many reclaimed outbox entries in an hour are more than two pages of the default size.
 const FREQUENT_RECLAIMS: u32 = 25;
 const CLOCK_TOLERANCE_SECONDS: f64 = 5.0;
 const LEAST_FREE_MIB: u32 = 1024;
@@ -36,7 +36,7 @@ pub struct Diagnosis {
 
 pub struct Examination {
     pub health: Health,
-    /// Those that run.
+    /// The hosts that are running.
     pub hosts: Vec<Host>,
     pub concerns: Vec<health::Concern>,
     pub now: OffsetDateTime,

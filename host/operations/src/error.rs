@@ -28,15 +28,15 @@ pub enum OperationError {
     Interrupted(#[from] tokio::task::JoinError),
 }
 
-/// What a person asked for and was not done.
+/// A request that was not carried out, and why.
 #[derive(Debug, Clone, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct Refusal {
     pub kind: RefusalKind,
-    /// Stable, for programs.
+    /// A stable code for programs.
     pub code: String,
-    /// Why, and what to do next.
+    /// The reason, and what to do next.
     pub message: Message,
-    /// What else programs read.
+    /// Further fields for programs.
     pub details: Map<String, Value>,
 }
 
@@ -55,7 +55,7 @@ pub enum RefusalKind {
 }
 
 impl From<OperationError> for Refusal {
-    /// For a client elsewhere, who is told what failed but not the causes behind it. Those are logged.
+    /// Converts an error for a remote client, who is told what failed but not the causes. The causes are logged.
     fn from(error: OperationError) -> Self {
         let cause = std::iter::successors(error.source(), |&cause| cause.source()).last().map(ToString::to_string);
         let message = match error {
@@ -100,7 +100,7 @@ impl OperationError {
         self
     }
 
-    /// The error of a write. `check` shows whether one whose answer was lost took effect.
+    /// The error for a failed write. If the write may have committed, the person is told to run `check` to find out.
     pub(crate) fn of_write(error: StoreError, check: Action) -> Self {
         match error {
             StoreError::MaybeCommitted { .. } => {

@@ -1,4 +1,4 @@
-//! Actions and inputs as a client of the API knows them.
+//! Renders actions and inputs as requests and fields of the HTTP API.
 
 use crate::action::{Action, Input, JobRef};
 use crate::message::{Message, Segment};

@@ -20,7 +20,7 @@ pub fn range(typed: &str) -> Result<RangeInclusive<Uuid>, OperationError> {
     }
 }
 
-/// The one of these ids that is meant, if any.
+/// Returns the one id that begins with the typed text, if there is one.
 pub fn choose(typed: &str, ids: impl IntoIterator<Item = Uuid>) -> Result<Option<Uuid>, OperationError> {
     let range = range(typed)?;
     let mut meant = ids.into_iter().filter(|id| range.contains(id));
@@ -32,7 +32,7 @@ pub fn choose(typed: &str, ids: impl IntoIterator<Item = Uuid>) -> Result<Option
     }
 }
 
-/// For what may also be a name: so many digits are no accident.
+/// True if `typed` is the beginning of the id, and is long enough not to be a name that matches by accident.
 pub(crate) fn begins(id: Uuid, typed: &str) -> bool {
     typed.len() >= 8 && range(typed).is_ok_and(|range| range.contains(&id))
 }

@@ -9,7 +9,7 @@ use waybill_store::schedules::ScheduleState;
 
 /// A run that is due gets its job within a second or two, so it does not count as open at once.
 const OPEN_AFTER: Duration = Duration::seconds(10);
-/// After this, a host is missing and not just slow.
+/// A run that is due for longer than this means that no host runs the schedule.
 const OVERDUE_AFTER: Duration = Duration::MINUTE;
 
 /// A stretch of time whose rows are in no job.
@@ -42,7 +42,7 @@ pub fn by_destination(all: &[ScheduleState]) -> impl Iterator<Item = &[ScheduleS
     all.chunk_by(|one, other| one.destination == other.destination)
 }
 
-/// What is probably not meant in the schedules that are in force at one destination.
+/// Warnings about likely mistakes in the schedules that are in force at one destination.
 pub fn warnings(of_destination: &[ScheduleState]) -> Vec<Warning> {
     let in_force: Vec<Schedule> =
         of_destination.iter().filter(|state| !state.removed).map(|state| state.schedule.0.clone()).collect();
@@ -99,7 +99,7 @@ pub fn is_overdue(state: &ScheduleState) -> bool {
     !state.held && due_for(state, OVERDUE_AFTER).is_some()
 }
 
-/// What a person must see to, with the command for it.
+/// Says what a person must do about the schedule, and with which command.
 pub fn problem(state: &ScheduleState, open: &[OpenPeriod]) -> Option<&'static str> {
     let has = |cause| open.iter().any(|period| period.cause == cause);
     Some(if state.held {

@@ -6,7 +6,8 @@ use waybill_bundle::BundleFault;
 use waybill_plugin::{ExaminedBundle, PluginError, PluginSettings, Plugins};
 use waybill_store::DestinationState;
 
-/// A host's cache is only read. Without it only built-in plugins are compiled, since others can take a minute.
+/// A host's cache of compiled plugins is read, but never written. Without the cache only built-in plugins are compiled,
+/// because others can take a minute.
 pub(crate) async fn add_faults(
     all: &mut [ExaminedBundle],
     known: &[DestinationState],

@@ -1,4 +1,4 @@
-//! Small words that every sentence needs.
+//! Formats times, states, counts and quoted text for use in sentences.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ pub fn at(time: OffsetDateTime) -> String {
     waybill_store::Timestamp(time).to_string()
 }
 
-/// A state as people type it.
+/// Parses a job's state as people type it.
 pub fn status(typed: &str) -> Result<Status, String> {
     let others =
         [("unknown", Status::OutcomeUnknown), ("cancelled", Status::Canceled), ("delivered", Status::Completed)];
@@ -28,7 +28,7 @@ pub fn same_word(name: &str, typed: &str) -> bool {
         .eq_ignore_ascii_case(name)
 }
 
-/// `Failed/NotDelivered`, `Running`.
+/// Formats a state such as `Running` or `Failed/NotDelivered`.
 pub fn state(status: Status, reason: Option<FailureReason>) -> String {
     reason.map_or_else(|| status.to_string(), |reason| format!("{status}/{reason}"))
 }
@@ -40,14 +40,14 @@ pub fn sentence(text: &str) -> String {
     stopped(&format!("{}{}", first.to_uppercase(), characters.as_str()))
 }
 
-/// Others' words with one punctuation mark at their end: their own, or a full stop.
+/// Ends quoted text with a full stop, unless it already ends with a punctuation mark.
 pub fn stopped(text: &str) -> String {
     let text = text.trim_end_matches(['.', ' ']);
     let stop = if text.is_empty() || text.ends_with(['?', '!', '…']) { "" } else { "." };
     format!("{text}{stop}")
 }
 
-/// Several things in one sentence. After a question or an exclamation a new sentence begins.
+/// Joins several clauses into one sentence. After a question or an exclamation a new sentence begins.
 pub(super) fn joined(things: &[String]) -> String {
     let mut said = String::new();
     for thing in things.iter().map(|thing| thing.trim_end_matches(['.', ' '])) {
@@ -86,8 +86,8 @@ pub fn short(digest: &str) -> String {
     digest.chars().take(12).collect::<String>() + "…"
 }
 
-/// Others' words in one line of bounded length: a partner's server or a plugin may have written them, and a terminal
-/// obeys what it is sent. Bidirectional controls become visible.
+/// Makes text from outside safe to print: one line of bounded length, with bidirectional controls made visible. A partner's
+/// server or a plugin may have written it, and a terminal obeys control characters.
 pub fn bounded(text: &str, most: usize) -> String {
     let printable = |character: char| if character.is_control() { ' ' } else { character };
     let mut short: String = text.chars().take(most).map(printable).collect();

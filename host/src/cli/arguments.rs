@@ -44,10 +44,10 @@ pub(super) fn words(text: &str) -> Result<String, String> {
     }
 }
 
-/// What suggested commands leave for the person to fill in.
+/// The placeholders that suggested commands leave for the person to fill in.
 const TO_FILL_IN: [&str; 5] = ["YOU", "WHY", "WHERE", "WORDS", "REF"];
 
-/// Refuses what was left of a suggested command.
+/// Refuses a placeholder that was copied unchanged from a suggested command.
 pub(super) fn own(text: &str) -> Result<String, String> {
     if TO_FILL_IN.contains(&text.trim()) {
         return Err("this is a placeholder; replace it with your own words, which are recorded".to_owned());
@@ -55,7 +55,6 @@ pub(super) fn own(text: &str) -> Result<String, String> {
     Ok(text.to_owned())
 }
 
-/// A job's id.
 pub(super) fn job_id(text: &str) -> Result<String, String> {
     waybill_operations::ids::range(text).map(|_| text.trim().to_owned()).map_err(|_| {
         "use the job's id (a UUID) or its beginning, not its key; `waybill job list` shows both".to_owned()

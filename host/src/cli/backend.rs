@@ -38,12 +38,12 @@ impl Backend {
         Self { config, embedded, profile, pool: OnceLock::new() }
     }
 
-    /// For a command of one request.
+    /// Opens a session and sends one request.
     pub async fn ask<O: Operation>(&self, tenant: &Tenant, by: Option<&By>, request: O) -> anyhow::Result<O::Answer> {
         self.open(O::ROUTE.login, tenant, by).await?.call(request).await
     }
 
-    /// `login` and `by` count only at the database. `by` is given by commands that write.
+    /// `login` and `by` apply only if the command works directly on the database. Commands that write give `by`.
     pub async fn open(&self, login: Role, tenant: &Tenant, by: Option<&By>) -> anyhow::Result<Session> {
         if let Some(profile) = self.remote()? {
             let channel = Channel::Api(Client::new(&profile.server, &profile.token)?);
@@ -74,7 +74,8 @@ impl Backend {
         self.embedded || self.config.database.url.is_some()
     }
 
-    /// What is named comes first; a configured database comes before the default profile.
+    /// The server to send requests to, if any. An explicit choice comes first, then a configured database, then the default
+    /// profile.
     fn remote(&self) -> anyhow::Result<Option<Profile>> {
         match (&self.profile, config::variable("WAYBILL_SERVER")) {
             (Some(_), _) | (_, Some(_)) if self.embedded => {

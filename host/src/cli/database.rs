@@ -141,7 +141,7 @@ fn automation(automation: &Automation) -> String {
     section("Schedules, counters and standing orders:", &lines)
 }
 
-/// Nothing if there are no lines.
+/// A heading with its lines, or nothing if there are no lines.
 fn section(heading: &str, lines: &str) -> String {
     if lines.is_empty() { String::new() } else { format!("\n{heading}{lines}") }
 }

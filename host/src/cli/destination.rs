@@ -167,13 +167,13 @@ impl Sample {
     }
 }
 
-/// The line below the table with what did not fit into it.
+/// The full reason, for a line below the table, if it did not fit into its cell.
 fn whole_reason(row: &DestinationSummary) -> Option<String> {
     let why = row.why.as_deref().filter(|why| why.chars().nth(WHY).is_some())?;
     Some(format!("{} {}, {}", row.name, status_word(&row.status), bounded(why, BELOW)))
 }
 
-/// The line below the table that says how a person resumes it.
+/// The command that resumes the destination, for a line below the table.
 fn resumed_by(row: &DestinationSummary) -> Option<String> {
     row.next.as_deref().map(|command| format!("After fixing {}: {command}", row.name))
 }

@@ -168,7 +168,7 @@ pub fn main() -> ExitCode {
         Err(error) => return failed(output, &anyhow::Error::new(error).context("the runtime could not be started")),
     };
     let ended = runtime.block_on(run(&common, output, command));
-    // A call to a share that hangs keeps its thread, and must not keep the process.
+    // A call to a share that hangs blocks its thread, and must not keep the process from ending.
     runtime.shutdown_timeout(LEAVE_WITHIN);
     waybill_telemetry::trace::flush();
     match ended.or_else(|error| refused(output, error)) {
@@ -207,7 +207,7 @@ async fn run(common: &Common, output: Output, command: Command) -> anyhow::Resul
     ended
 }
 
-/// An operation's refusal is an answer like any other; every other error stays one.
+/// Prints an operation's refusal as the command's result. Every other error is passed on.
 fn refused(output: Output, error: anyhow::Error) -> anyhow::Result<Ended> {
     let Some(OperationError::Refused(refusal)) = error.downcast_ref() else { return Err(error) };
     let text = command_line::message(&refusal.message);

@@ -95,7 +95,7 @@ pub(super) fn exact_line(text: &str) -> anyhow::Result<()> {
     }
 }
 
-/// Others have written parts of what is printed, and a terminal obeys control characters.
+/// Makes text safe for a terminal. Parts of it come from outside, and a terminal obeys control characters.
 fn for_people(text: &str) -> String {
     let text = text.replace(|character: char| character.is_ascii_control() && !"\n\t".contains(character), " ");
     text.split('\n').map(shown).collect::<Vec<_>>().join("\n")
@@ -144,7 +144,7 @@ impl From<RefusalKind> for Ended {
 /// A table of at most 100 columns. Its first column, which people copy, is never wrapped.
 pub(super) fn table<const N: usize>(header: [&str; N], rows: impl IntoIterator<Item = [String; N]>) -> Table {
     let mut table = Table::new();
-    // Before the layout, which needs the widths of what is shown.
+    // The cells are filtered before the layout, which needs their final widths.
     let rows = rows.into_iter().map(|row| row.map(|cell| for_people(&cell)));
     table.load_style(presets::NOTHING).set_header(header.map(str::to_uppercase)).add_rows(rows);
     table

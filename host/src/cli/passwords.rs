@@ -7,7 +7,7 @@ use std::path::Path;
 use waybill_rules::job::status::Role;
 use waybill_service::config::password_variable;
 
-/// Each login's password. Those that the file lacks are on disk before any is set, so none can be lost.
+/// Returns each login's password. Missing ones are generated and written to the file before any is set, so none can be lost.
 pub(super) fn complete(path: &Path) -> anyhow::Result<Vec<(Role, String)>> {
     let mut file = std::fs::File::options().read(true).append(true).create(true).mode(0o600).open(path)?;
     let (mut text, mut passwords) = (String::new(), Vec::new());
@@ -35,7 +35,7 @@ pub(super) fn complete(path: &Path) -> anyhow::Result<Vec<(Role, String)>> {
     Ok(passwords)
 }
 
-/// None if a shell might read it otherwise.
+/// The value without its quotes. `None` if a shell might read it differently.
 fn literal(value: &str) -> Option<&str> {
     let between = |quote| value.strip_prefix(quote)?.strip_suffix(quote);
     let (inner, special) = between('\'')

@@ -26,7 +26,7 @@ pub(super) fn read() -> anyhow::Result<BTreeMap<String, Profile>> {
         Err(error) if error.kind() == ErrorKind::NotFound => String::new(),
         read => read.with_context(|| format!("{} cannot be read", path.display()))?,
     };
-    // The whole error would quote a line, and perhaps a token.
+    // The whole error would quote a line of the file, which may hold a token.
     toml::from_str(&text).map_err(|error: toml::de::Error| {
         anyhow!("{} is damaged ({}); correct or remove it", path.display(), error.message())
     })

@@ -23,7 +23,7 @@ pub(super) async fn run(
         config.host.roles = roles;
     }
     let shutdown = CancellationToken::new();
-    // From the beginning: a signal may come before the start is done.
+    // The handlers are installed first, because a signal may come before the start is done.
     let signals = tokio::spawn(signals(Signals::install()?, shutdown.clone()));
     let private = if embedded { Some(app::start_embedded(&config).await?) } else { None };
     if let Some(private) = &private {
@@ -32,7 +32,7 @@ pub(super) async fn run(
         config.http.corrections = true;
         let partners = &config.directories.partners;
         std::fs::create_dir_all(partners).with_context(|| format!("{} cannot be created", partners.display()))?;
-        // A trial, on the machine of whoever tests the plugins: what the tests compiled is compiled.
+        // `--embedded` usually runs where the plugins were tested, so it reuses what `plugin test` compiled.
         config.directories.compiled = config.directories.compiled.or_else(compiled_directory);
     }
     let host = tokio::select! {

@@ -14,7 +14,7 @@ use crate::site::{Site, Visit};
 
 pub(crate) const SESSION_COOKIE: &str = "waybill_session";
 
-/// `action`: a refusal is recorded in the audit under this name.
+/// Identifies the caller. A refusal is recorded in the audit under the name `action`.
 pub(crate) async fn caller(
     site: &Site,
     visit: &Visit,
@@ -60,7 +60,7 @@ pub(crate) async fn bearer(site: &Site, headers: &HeaderMap) -> Result<Option<Be
     Ok(tokens::bearer(&site.gateway.pool, &secret::digest(token)).await?)
 }
 
-/// Bounds what somebody without a token can add to the audit.
+/// Limits the rate of requests without a valid token, and so what they can add to the audit.
 pub(crate) fn limit_stranger(site: &Site, visit: &Visit) -> Result<(), Problem> {
     site.by_address.check_key(&visit.address).map_err(|_| {
         Problem::new(429, "TooManyRequests", "too many requests without a valid token came from this address")

@@ -39,7 +39,7 @@ pub(crate) async fn handle(
     {
         return event_stream::open(site, parts.headers, call).await;
     }
-    // In a task of its own, so that a client who hangs up does not cut a write in half.
+    // The call runs in a task of its own, so that a client that disconnects cannot interrupt a write.
     let performed = site
         .tasks
         .clone()

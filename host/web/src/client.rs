@@ -42,7 +42,7 @@ impl Client {
         self.base.origin().ascii_serialization()
     }
 
-    /// If its address is a sign-in link, uses that up and answers with the session's token.
+    /// If the client's address is a sign-in link, redeems the link and returns the session's token.
     pub async fn redeem_link(&self) -> Result<Option<String>, OperationError> {
         if self.base.path() != "/login/link" {
             return Ok(None);
@@ -72,7 +72,7 @@ impl Client {
         mut file: Option<Content>,
     ) -> Result<Value, OperationError> {
         let key = key.unwrap_or_else(|| uuid::Uuid::new_v4().to_string());
-        // A file is read once.
+        // A file can be read only once, so a request with a file is not repeated.
         let (mut tries, mut may_have_arrived) = (if file.is_some() { TRIES - 1 } else { 0 }, false);
         loop {
             tries += 1;
@@ -163,7 +163,7 @@ pub fn choose_tls_provider() {
     tokio_rustls::rustls::crypto::ring::default_provider().install_default().unwrap_or_default();
 }
 
-/// It trusts the machine's authorities, and follows no redirect.
+/// An HTTP client that trusts the machine's certificate authorities, and follows no redirect.
 pub(crate) fn http_client(timeout_seconds: u64) -> Result<reqwest::Client, SettingError> {
     choose_tls_provider();
     let builder = reqwest::Client::builder()
@@ -175,7 +175,7 @@ pub(crate) fn http_client(timeout_seconds: u64) -> Result<reqwest::Client, Setti
     })
 }
 
-/// It begins after a moment, so that a refusal is read before the host closes the line on the rest.
+/// The body starts after a short delay, so that an early refusal is read before the host closes the connection.
 fn streamed(stream: futures::stream::BoxStream<'static, std::io::Result<bytes::Bytes>>) -> reqwest::Body {
     let mut stream = tokio::sync::Mutex::new(stream);
     let frames = futures::stream::poll_fn(move |context| stream.get_mut().poll_next_unpin(context))

@@ -48,7 +48,7 @@ pub(crate) async fn page(
     })
 }
 
-/// As every write, it needs the header `Idempotency-Key`, which another site cannot make a browser send.
+/// Like every write, an action needs the header `Idempotency-Key`, which another site cannot make a browser send.
 pub(crate) async fn action(
     State(site): State<Arc<Site>>,
     Extension(visit): Extension<Visit>,

@@ -1,4 +1,4 @@
-//! Server-sent events: the operation that reads the stream, asked again and again.
+//! Serves server-sent events by polling the operation that reads the event stream.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -38,7 +38,7 @@ pub(crate) async fn open(site: Arc<Site>, headers: HeaderMap, mut call: Call) ->
     call.input.extend(text(&headers, "last-event-id").map(|id| ("cursor".to_owned(), id.into())));
     let (stop, span) = (site.stop.clone(), Span::current());
     let mut follower = Follower { site, headers, call, caught_up: false, _place: place };
-    // Before the response begins, so that a refusal has its status.
+    // The first read comes before the response begins, so that a refusal gets its own HTTP status.
     let first = follower.read().await?;
     let later = stream::unfold(follower, move |follower| follower.next().instrument(span.clone()));
     let events = stream::iter([first])

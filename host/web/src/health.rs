@@ -17,7 +17,7 @@ use crate::authenticate;
 use crate::problem::Problem;
 use crate::site::{Site, Visit};
 
-/// A broker that is away does not make a host unready: jobs can still be created.
+/// A host stays ready while its broker is unreachable, because jobs can still be created.
 pub(crate) async fn ready(State(site): State<Arc<Site>>) -> Result<&'static str, Problem> {
     match tokio::time::timeout(Duration::from_secs(2), waybill_store::installation(&site.gateway.pool)).await {
         Ok(Ok(_)) => Ok("ok\n"),

@@ -30,7 +30,7 @@ impl Fields {
         Self { route: endpoint.route, schemas: schema.get("properties").cloned().unwrap_or_default() }
     }
 
-    /// Completes the call. What it is about comes first, so that the audit has it after a refusal too.
+    /// Reads the request's fields into the call. Its subject is read first, so that the audit has it even if the rest is refused.
     pub async fn read(&self, call: &mut Call, parts: &mut Parts, body: Body) -> Result<Option<Content>, Problem> {
         for (name, value) in
             &RawPathParams::from_request_parts(parts, &()).await.map_err(|error| invalid(error.body_text()))?
@@ -71,7 +71,7 @@ impl Fields {
         Ok(file)
     }
 
-    /// Adds a text as the type that its field has.
+    /// Adds a field that arrived as text, converted to the field's type.
     fn add(&self, input: &mut Map<String, Value>, name: &str, text: &str) -> Result<(), Problem> {
         let kind = self.schemas.get(name).and_then(|schema| schema.pointer("/type/0").or(schema.get("type"))?.as_str());
         let value = match (input.remove(name), kind) {
@@ -132,7 +132,7 @@ fn invalid(why: impl Into<String>) -> Problem {
     Problem::new(400, "Invalid", why)
 }
 
-/// The body as a file. What would be delivered with its wrapping is refused.
+/// Takes the body as a file. A body that wraps or encodes the file is refused, because the wrapping would be delivered too.
 pub(crate) fn content(headers: &HeaderMap, body: Body) -> Result<Content, Problem> {
     if text(headers, "content-type")
         .is_some_and(|kind| kind.starts_with("multipart/") || kind.contains("form-urlencoded"))

@@ -18,7 +18,7 @@ mod calls;
 
 mod problem;
 
-// Beside the operations.
+// What is served besides the API's operations.
 mod console;
 mod docs_page;
 mod event_stream;

@@ -23,13 +23,13 @@ use crate::router;
 use crate::settings::{Http, SettingError};
 use crate::site::Site;
 
-/// Further ones wait. It is half of the usual limit of open files, so that deliveries have the rest.
+/// Further connections wait. This is half of the usual limit of open files, so that deliveries have the rest.
 const MOST_CONNECTIONS: usize = 512;
-/// Tried first where any port will do.
+/// The port that is tried first if the configuration allows any.
 const USUAL_PORT: u16 = 8470;
 const MOST_HEADER_BYTES: usize = 32 << 10;
 const HANDSHAKE_WITHIN: Duration = Duration::from_secs(10);
-/// Also how long an unused connection stays open.
+/// How long a client may take to send its headers. An idle connection also stays open this long.
 const HEADERS_WITHIN: Duration = Duration::from_secs(30);
 
 pub struct Server {

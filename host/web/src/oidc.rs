@@ -41,7 +41,7 @@ struct Tokens {
 
 #[derive(Deserialize)]
 struct Keys {
-    /// Read one by one, so that a key of an unknown kind does no harm.
+    /// The keys are parsed one by one, so that a key of an unknown kind does no harm.
     keys: Vec<Value>,
 }
 

@@ -105,7 +105,7 @@ fn common_parameters(route: &Route) -> Vec<Value> {
 }
 
 fn parameter(name: &str, place: &str, required: bool, mut schema: Value) -> Value {
-    // An optional one is left out, and is never null.
+    // An optional parameter is left out, and is never null.
     if let Some(kind) = schema.get_mut("type")
         && let Some(first) = kind.get(0).cloned()
     {

@@ -81,10 +81,10 @@ async fn around(
         .filter(is_plain)
         .map_or_else(|| uuid::Uuid::new_v4().to_string(), str::to_owned);
     let visit = Visit { request_id: request_id.clone(), address: client_address(&site, peer.ip(), request.headers()) };
-    // The pattern and never the path, which may have a secret in it.
+    // The route's pattern is recorded and never the path, which may contain a secret.
     let route = request.extensions().get::<MatchedPath>().map_or("other", MatchedPath::as_str).to_owned();
     let method = ["GET", "POST", "PUT", "PATCH"].into_iter().find(|known| request.method() == known).unwrap_or("other");
-    // At this level, so that its id is in every line under any filter.
+    // The span has this level so that the request's id is in every log line, under any filter.
     let span = trace::continued(
         tracing::error_span!("request", %request_id, %method, %route),
         text(request.headers(), "traceparent"),
@@ -119,7 +119,7 @@ async fn around(
     response
 }
 
-/// The nearest address that is not one of our proxies. What a client says of earlier ones does not count.
+/// The nearest forwarding address that is not a trusted proxy. Earlier entries could be forged by the client.
 fn client_address(site: &Site, peer: IpAddr, headers: &HeaderMap) -> IpAddr {
     let forwarded =
         headers.get_all("x-forwarded-for").iter().flat_map(|value| value.to_str().unwrap_or_default().split(','));

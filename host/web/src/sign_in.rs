@@ -25,7 +25,7 @@ const SESSION: Duration = Duration::from_hours(12);
 const LINK: Duration = Duration::from_hours(1);
 const AT_THE_PROVIDER: Duration = Duration::from_mins(10);
 const VERIFIER_COOKIE: &str = "waybill_sign_in";
-/// Ends the verifier of a sign-in whose token goes to `waybill login`.
+/// This suffix on the verifier marks a sign-in whose token goes to `waybill login`.
 const FOR_TERMINAL: &str = ".terminal";
 const ACTION: &str = "access.sign_in";
 const FOREIGN_FORM: &str = "This form came from another site. Behind a proxy, set public_url under [http].";
@@ -42,7 +42,7 @@ pub async fn sign_in_link(pool: &Pool, url: &str) -> Result<String, StoreError> 
     Ok(format!("{url}/login/link?token={}", secret::issue(pool, &link).await?.token))
 }
 
-/// What every page of the console is for somebody who is not signed in.
+/// The sign-in form, which replaces every page of the console for somebody who is not signed in.
 pub(crate) fn form(site: &Site, message: &str) -> Html<String> {
     let body = html! {
         div #sign-in.card {
@@ -60,7 +60,7 @@ pub(crate) fn form(site: &Site, message: &str) -> Html<String> {
     page("Sign in", &body)
 }
 
-/// The cookie is the token itself, so the sign-in ends with it.
+/// The cookie is the token itself, so the sign-in ends when the token does.
 pub(crate) async fn by_token(
     State(site): State<Arc<Site>>,
     Extension(visit): Extension<Visit>,

@@ -16,10 +16,10 @@ use crate::oidc::Provider;
 use crate::problem::Problem;
 use crate::settings::{Http, SettingError};
 
-/// Sign-ins, and requests without a valid token, from one address.
+/// The limit for sign-ins, and for requests without a valid token, from one address.
 const STRANGERS_PER_MINUTE: NonZeroU32 = NonZeroU32::MIN.saturating_add(59);
 pub(crate) const MOST_STREAMS: usize = 128;
-/// Each holds a chunk of its file in memory.
+/// Each upload holds a chunk of its file in memory.
 const MOST_UPLOADS: usize = 32;
 
 pub(crate) struct Site {
@@ -31,7 +31,7 @@ pub(crate) struct Site {
     pub by_address: DefaultKeyedRateLimiter<IpAddr>,
     pub streams: Arc<Semaphore>,
     uploads: Arc<Semaphore>,
-    /// Connections, and writes whose clients may have gone.
+    /// The tasks of connections, and of writes whose clients may have disconnected.
     pub tasks: TaskTracker,
     pub stop: CancellationToken,
 }
@@ -76,7 +76,7 @@ impl Site {
         Arc::clone(&self.uploads).try_acquire_owned().map_err(busy)
     }
 
-    /// True if browsers reach it over TLS.
+    /// True if browsers reach this host over TLS.
     pub fn is_secure(&self) -> bool {
         self.settings.certificate_file.is_some()
             || self.settings.public_url.as_ref().is_some_and(|url| url.starts_with("https:"))

@@ -77,7 +77,7 @@ pub fn drain(
 struct Sender {
     pool: Pool,
     url: Url,
-    /// Several while a secret is being replaced.
+    /// The signing keys. There are several while a secret is being replaced.
     keys: Vec<hmac::Key>,
     client: reqwest::Client,
 }

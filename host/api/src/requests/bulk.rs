@@ -115,7 +115,7 @@ impl OneCancellation {
     }
 }
 
-/// The jobs with these ids, and the ids that are none of the tenant's.
+/// Returns the jobs with these ids, and the ids that name no job of the tenant.
 async fn named(context: &Context, mut ids: Vec<Uuid>) -> Result<(Cancellations, Vec<Uuid>)> {
     let mut seen = BTreeSet::new();
     ids.retain(|id| seen.insert(*id));
@@ -171,7 +171,7 @@ async fn cancel(context: &Context, job: &jobs::JobSummary, reason: &Words) -> On
     OneCancellation { job: job.job, delivery_key: Some(job.delivery_key.clone()), outcome, sentence, effect }
 }
 
-/// What a cancellation of this job would come to.
+/// Predicts the result of canceling this job.
 fn expected(job: &jobs::JobSummary) -> &'static str {
     match job.status.parse() {
         // A job that has sent nothing yet has no other alert.

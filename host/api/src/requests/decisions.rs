@@ -117,7 +117,7 @@ impl Operation for CorrectJob {
     }
 }
 
-/// The codes that can be true of an authorized attempt.
+/// Parses a failure code, and accepts only those that an authorized attempt can have.
 pub fn failure_code(text: &str) -> std::result::Result<FailureReason, &'static str> {
     match FailureReason::ALL.iter().copied().find(|code| words::same_word(code.as_str(), text)) {
         Some(

@@ -1,4 +1,4 @@
-//! What several requests and answers have.
+//! Fields and types that several requests and responses share.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -64,7 +64,7 @@ pub struct Page<T> {
 }
 
 impl<T> Page<T> {
-    /// From one item more than the limit, if there are so many.
+    /// Makes a page. The caller reads one item more than the limit, which shows whether another page follows.
     pub(crate) fn of(mut items: Vec<T>, limit: &Limit, cursor: impl Fn(&T) -> String) -> Self {
         let has_more = items.len() > limit.0.into();
         items.truncate(limit.0.into());
@@ -78,7 +78,7 @@ impl<T> Page<T> {
 pub struct Done<T> {
     /// A stable code.
     pub outcome: String,
-    /// The same for people.
+    /// The outcome as a sentence for people.
     pub sentence: String,
     #[serde(flatten)]
     pub about: T,
@@ -96,7 +96,7 @@ pub fn job_tag(version: i32, status: &str) -> String {
 }
 
 pub(crate) fn read_job_tag(tag: &str) -> Result<(i32, Status), OperationError> {
-    // A proxy that compresses makes it a weak one.
+    // A proxy that compresses the response turns the `ETag` into a weak one.
     let parts = tag.trim_start_matches("W/").trim_matches('"').rsplit_once('-');
     let read = parts.and_then(|(version, status)| version.parse().ok().zip(status.parse().ok()));
     read.ok_or_else(|| {

@@ -78,7 +78,7 @@ impl Operation for ReleaseTurn {
     }
 }
 
-/// The job, unless it is held back after a restore.
+/// Resolves the job, and refuses one that is held back after a restore.
 async fn released(context: &Context, typed: &str) -> Result<JobRef> {
     let job = jobs::find(&context.pool, context.job(typed).await?).await?;
     jobs::require_released(&context.pool, &job).await?;

@@ -1,4 +1,4 @@
-//! Creating, editing and canceling a job, and having its partner's server looked at.
+//! Creating, editing and canceling a job, and requesting a look for it.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! What needs a worker's bundles: partners, checks of their servers, and trials of their queries.
+//! Requests that need a worker's bundles: showing partners, checking their servers, and trying their queries.
 
 use std::collections::BTreeMap;
 

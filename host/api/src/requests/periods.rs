@@ -191,7 +191,7 @@ fn runs_without_job<'a>(
         .collect()
 }
 
-/// People see and type bounds to the second.
+/// Compares to the second, because people see and type a period's bounds without fractions.
 fn is_chosen(start: Timestamp, chosen: Option<Timestamp>) -> bool {
     chosen.is_none_or(|chosen| chosen.0.unix_timestamp() == start.0.unix_timestamp())
 }

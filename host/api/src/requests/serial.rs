@@ -157,7 +157,7 @@ fn called(one: &NumberedDelivery) -> String {
     format!("The delivery {} (job {}, number {})", one.delivery_key, one.job, one.serial)
 }
 
-/// A sentence for each, with a space before it.
+/// Makes a sentence for each delivery, with a space before it.
 fn each(deliveries: &[NumberedDelivery], sentence: impl Fn(&NumberedDelivery) -> String) -> String {
     deliveries.iter().fold(String::new(), |text, one| text + " " + &sentence(one))
 }

@@ -1,4 +1,4 @@
-//! One job: what happened, what may be said, and what can be done now.
+//! The page of one job: what happened, what the partner can be told, and what can be done now.
 
 use maud::{Markup, html};
 use waybill_api::requests::destinations::ShowDestination;

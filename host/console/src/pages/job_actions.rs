@@ -1,4 +1,4 @@
-//! The steps that a job's story offers, as buttons. Which are possible is decided where the story is made.
+//! Shows the steps of a job's explanation as buttons. `waybill_operations` decides which steps are possible.
 
 use maud::{Markup, html};
 use serde_json::json;
@@ -42,7 +42,7 @@ pub(super) fn scope_lines(job: &JobSummary) -> impl Iterator<Item = String> {
         .map(|(name, value)| format!("{name}={}", value.as_str().map_or(value.to_string(), str::to_owned)))
 }
 
-/// None for what is done on another page.
+/// The form for an action. `None` if the action is done on another page.
 fn form(shown: &JobSummary, action: &Action, is_held: bool) -> Option<Form> {
     let decision = |form: Form| {
         form.reason().required("evidence", "Evidence", "Where it can be found: a ticket, an email, the partner's log.")

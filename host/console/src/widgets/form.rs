@@ -19,7 +19,7 @@ pub struct Form {
 }
 
 impl Form {
-    /// `known`: the fields of the request that nobody is asked for.
+    /// `known` holds the request's fields that the page fills in, without asking the person.
     pub fn new<O: Operation>(title: &str, known: Value) -> Self {
         Self { route: O::ROUTE, title: title.to_owned(), known, consequence: String::new(), fields: Vec::new() }
     }
@@ -41,7 +41,8 @@ impl Form {
         self.required("reason", "Reason", "It is recorded with your name.")
     }
 
-    /// A button that opens the form. Its id changes with what it would do, so that an open form notices.
+    /// A button that opens the form. Its id changes with the action's content, so that the script can tell that an open
+    /// form is outdated.
     pub fn button(&self, visit: &Visit<'_>) -> Markup {
         let id = BuildHasherDefault::<DefaultHasher>::default().hash_one((
             self.route.name,

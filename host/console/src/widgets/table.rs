@@ -43,7 +43,7 @@ impl Cell {
         at.into().map_or(Self::text(""), |at| Self::new(visit.preferences.zone.rfc_3339(at.0), text::time(visit, at)))
     }
 
-    /// A spreadsheet would run `=…`, and make 7 of `007`. An apostrophe in front keeps both as text.
+    /// The cell as a CSV field. A spreadsheet would run `=…`, and turn `007` into 7, so an apostrophe in front keeps both as text.
     fn field(&self) -> String {
         let text = &self.text;
         let is_plain_number = text.parse::<i64>().is_ok_and(|number| number.to_string() == *text && text.len() < 12);
@@ -76,7 +76,7 @@ impl Table {
         }
     }
 
-    /// With a byte order mark, by which spreadsheets know UTF-8.
+    /// The table as CSV, with the byte order mark by which spreadsheets recognize UTF-8.
     pub fn csv(&self) -> String {
         let lines = self.rows.iter().map(|row| row.iter().map(Cell::field).collect::<Vec<_>>().join(","));
         lines.fold(format!("\u{feff}{}\r\n", self.headers.join(",")), |text, line| text + &line + "\r\n")
@@ -95,7 +95,7 @@ pub fn pager(visit: &Visit<'_>, next: Option<&str>) -> Markup {
     }
 }
 
-/// One page of a list; for a download, all of it.
+/// Reads one page of a list, or all pages for a download.
 pub async fn pages<T, F>(visit: &Visit<'_>, read: impl Fn(Limit, Option<String>) -> F) -> Result<Page<T>>
 where
     F: Future<Output = Result<Page<T>>>,

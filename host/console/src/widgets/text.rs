@@ -10,7 +10,7 @@ use waybill_store::Timestamp;
 
 use crate::visit::Visit;
 
-/// In a sentence: a time, a job's id, code, or the command that a button stands for.
+/// Finds what is formatted specially in a sentence: a time, a job's id, code, or a command that becomes a button.
 #[expect(clippy::unwrap_used, reason = "a constant, which every page uses")]
 static SPECIAL: LazyLock<Regex> = LazyLock::new(|| {
     Regex::new("([0-9-]{10} [0-9:]{8}Z)|([Jj]ob |it, |replacement, |replacement of )([0-9a-f-]{36})|`([^`]+)`|waybill destination resume [0-9a-f-]{36} --tenant [0-9a-f-]{36} --as YOU").unwrap()
@@ -38,7 +38,7 @@ pub fn time(visit: &Visit<'_>, at: Timestamp) -> Markup {
     html! { time datetime=(zone.rfc_3339(at.0)) { (zone.at(at.0).strftime("%-d %b %Y, %T %Z")) } }
 }
 
-/// With the partner's time beside it, where that is another.
+/// Shows a time, and beside it the partner's local time if that differs.
 pub fn times(visit: &Visit<'_>, at: Timestamp, partner: Option<&Zone>) -> Markup {
     let theirs =
         partner.map(|zone| zone.at(at.0)).filter(|theirs| theirs.offset() != visit.preferences.zone.at(at.0).offset());
@@ -55,12 +55,12 @@ pub fn duration(seconds: f64) -> String {
     }
 }
 
-/// `1,234,567`.
+/// Formats a number like `1,234,567`.
 pub fn number(number: u64) -> String {
     if number < 1000 { number.to_string() } else { format!("{},{:03}", self::number(number / 1000), number % 1000) }
 }
 
-/// `not delivered` of `NotDelivered`.
+/// Turns a code such as `NotDelivered` into `not delivered`.
 pub fn spaced(code: &str) -> String {
     code.chars()
         .flat_map(|letter| letter.is_uppercase().then_some(' ').into_iter().chain(letter.to_lowercase()))

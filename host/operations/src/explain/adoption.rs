@@ -1,4 +1,4 @@
-//! What is said of a job that failed on a file that we do not know under a reused name.
+//! Explains a job that failed because an unknown file has its reused name.
 
 use waybill_rules::job::model::Job;
 use waybill_store::adopted_files::BlockingFile;

@@ -1,4 +1,4 @@
-//! What the latest look found that a person should hear first. It leads the status and the advice.
+//! Findings of the latest look that a person should read first. They come before the status and the advice.
 
 use waybill_rules::job::model::Job;
 use waybill_rules::job::read_back::{REMEDY, unconfirmed_read, vanished_on_read};
@@ -10,9 +10,9 @@ use super::evidence::evidence;
 use super::step::Step;
 use crate::words::{bounded, stopped};
 
-/// Most characters of a server's words.
+/// The most characters that are quoted from a server.
 const WORDS: usize = 400;
-/// In place of [`GONE_EARLY`] for a file that we read: a server may remove it some time after that.
+/// Replaces [`GONE_EARLY`] if the host read the file back, because a server may remove a file some time after it was read.
 const GONE_AFTER_READ_BACK: &str = "The delivered file is gone, although the partner agreed to keep it for longer. Waybill had read it back: if their server removes a file some time after its download, that is the cause, and `read_back_mib = 0` prevents it.";
 
 #[derive(Debug, Clone)]
@@ -21,12 +21,13 @@ pub enum Alert {
     FileChanged(&'static str),
     /// The file was there until we read it back.
     VanishedOnRead,
-    /// The partner may have answered; why we do not know.
+    /// The partner may have sent an acknowledgment. The text says why the host cannot tell.
     AnswerUnknown(String),
 }
 
 impl Alert {
-    /// `overdue`: whether the last check for an answer is still due after its time; none where no answer is awaited.
+    /// `overdue` says whether the last look for an acknowledgment is still outstanding after its time. It is `None` if no
+    /// acknowledgment is awaited.
     pub(crate) fn of(job: &Job, events: &[AttemptEvent], overdue: Option<bool>) -> Option<Self> {
         let own = events.iter().filter(|event| Some(event.attempt) == job.attempt);
         let mut receipts: Vec<_> = own.filter_map(|event| evidence(event)?.look().cloned()).collect();

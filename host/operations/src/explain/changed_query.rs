@@ -1,4 +1,4 @@
-//! What is said of a scheduled job that waits because its destination's query has changed.
+//! Explains a scheduled job that waits because its destination's query has changed.
 
 use waybill_rules::job::model::Job;
 use waybill_rules::job::status::Status;

@@ -1,4 +1,4 @@
-//! What a job's deadline, size and place in the order add to its story.
+//! What a job's deadline, size and place in the order add to its explanation.
 
 use waybill_rules::job::model::Job;
 use waybill_rules::job::status::Status;
@@ -41,7 +41,7 @@ pub(super) fn steps(job: &Job, conditions: &Conditions, mut steps: Vec<Step>) ->
         .iter_mut()
         .filter(|step| conditions.upload.is_some() && matches!(step.action, Some(Action::Create { .. })))
     {
-        // Without the file, that action would export the query's rows.
+        // A new job that is created without the uploaded file would export the query's rows instead.
         *step = Step::elsewhere("If the file is still needed, create a new job with it, under a new key.");
     }
     if holds_up(conditions) {

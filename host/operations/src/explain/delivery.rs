@@ -61,7 +61,7 @@ impl DeliveryState {
 impl Delivery {
     pub(crate) fn of(job: &Job, family: &Family) -> Self {
         let order = family.pending_order();
-        // Of jobs that say the same, the one that was asked about speaks, and then the newest.
+        // If several jobs give the same state, the job that was asked about decides, and otherwise the newest.
         let deciding = family.jobs().iter().min_by_key(|other| (state_of(other, family), other.id != job.id));
         let deciding = deciding.unwrap_or(job);
         let state = state_of(deciding, family);
@@ -78,7 +78,7 @@ impl Delivery {
         Self { state, job: deciding.id, standing_order: order.map(|order| order.standing_order), sentence }
     }
 
-    /// The steps of a job's own state, without those that would send the delivery twice, and with those that it adds.
+    /// Adjusts a job's steps to its delivery: removes those that would send the file twice, and adds the delivery's own.
     pub(super) fn steps(&self, job: &Job, family: &Family, mut steps: Vec<Step>) -> Vec<Step> {
         if !matches!(job.status, Status::Failed | Status::Canceled | Status::Rejected | Status::Stopped) {
             return steps;
@@ -113,7 +113,7 @@ pub(crate) fn older_over_newer(newer: &NewerDelivery) -> String {
     format!("{} Replace this one only if the partner is to get the older file after it.", of_a_newer_delivery(newer))
 }
 
-/// What one job says about its delivery.
+/// The state of the delivery, judged by one of its jobs.
 fn state_of(job: &Job, family: &Family) -> DeliveryState {
     match job.status {
         Status::Completed => DeliveryState::Delivered,

@@ -1,7 +1,7 @@
-//! The documents of `DeliveryEvidence` as sentences: the baseline, the publish's answer, receipts, later checks.
+//! Renders `DeliveryEvidence` events as sentences: the baseline, the reply to the publish, receipts and looks.
 //!
-//! A new kind of evidence is one more arm in [`of_evidence`]. A document that this version cannot read is shown as it
-//! is, up to a limit.
+//! A new kind of evidence is one more arm in [`of_evidence`]. A document that this version cannot read is shown as it is,
+//! up to a limit.
 
 use waybill_rules::job::answers::{ReportedAnswer, read_by_plugin};
 use waybill_rules::job::contract::Contract;
@@ -14,12 +14,12 @@ use waybill_store::AttemptEvent;
 
 use crate::words::{bounded, joined, short};
 
-/// Most characters of one text that is not ours.
+/// The most characters that are quoted from a server or a plugin.
 const WORDS: usize = 200;
-/// Most characters of a document that cannot be read.
+/// The most characters that are shown of a document that cannot be read.
 const RAW: usize = 400;
 
-/// A document of whatever version.
+/// Describes a document of evidence, also one that another version wrote.
 pub(super) fn of_document(document: Option<&serde_json::Value>, observer: &str) -> String {
     let Some(document) = document else { return format!("{observer} recorded evidence without content.") };
     match serde_json::from_value::<Evidence>(document.clone()) {
@@ -138,7 +138,7 @@ fn seen(look: &Listing) -> String {
     }
 }
 
-/// What became of a request, after "was".
+/// Describes the server's reply to a request, in words that follow "was".
 pub(super) fn answered(answer: &Answer) -> String {
     match answer {
         Answer::Acknowledged => "acknowledged by the server".to_owned(),
@@ -169,7 +169,7 @@ pub(super) fn form_in_words(stored: &str) -> &'static str {
         .map_or("by a method that this version does not know", form_name)
 }
 
-/// The contract that the current attempt works under, where its baseline holds it.
+/// The contract of the job's current attempt, if its baseline recorded one.
 pub(super) fn contract(job: &Job, events: &[AttemptEvent]) -> Option<Contract> {
     events.iter().filter(|event| Some(event.attempt) == job.attempt).find_map(|event| match evidence(event)? {
         Evidence::Baseline { contract, .. } => contract.map(|contract| *contract),

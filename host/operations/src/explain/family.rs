@@ -1,4 +1,5 @@
-//! The jobs of one delivery key: an original and its replacements. What one of them knows, the partner may ask of all.
+//! The jobs of one delivery key: an original and its replacements. The partner knows only the delivery, so an explanation
+//! must consider all of them.
 
 use std::collections::HashMap;
 
@@ -19,41 +20,41 @@ use super::partner_side::{PartnerAnswer, SeenFile};
 pub struct Family {
     jobs: Vec<Job>,
     events: HashMap<Uuid, Vec<AttemptEvent>>,
-    /// Those whose file may have arrived.
+    /// The jobs whose file may have arrived.
     arrivals: Vec<Uuid>,
-    /// Read only if one of them has failed.
+    /// Read only if one of the jobs has failed.
     outlook: Option<DeliveryOutlook>,
-    /// The files under a reused name that they failed on, newest first.
+    /// The files under a reused name on which these jobs failed, newest first.
     blocking_files: Vec<BlockingFile>,
 }
 
-/// What the jobs of a key say together of one of them.
+/// What the other jobs of a delivery key add to the explanation of one job.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Key {
     pub beside: Beside,
-    /// How many of them were to publish.
+    /// How many jobs of the key may have delivered their file.
     pub publishes: usize,
     /// This job found the original's file, and a person said later that the partner does not have it.
     pub overtaken: bool,
 }
 
-/// What the other jobs of a key say, by the one that says most.
+/// The furthest that any other job of the key has come.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Beside {
-    /// None of them sent anything, or there is none.
+    /// There is no other job, or none sent anything.
     Nothing,
-    /// One is still to send it, or a standing order may add one.
+    /// Another job will send the file, or a standing order may create one.
     ToCome,
-    /// One may have delivered it.
+    /// Another job may have delivered the file.
     MayHave,
-    /// A replacement found it under its name, sent nothing, and nobody said anything else since.
+    /// A replacement found the file under its name and sent nothing, and no person has contradicted that since.
     Found,
-    /// One delivered it.
+    /// Another job delivered the file.
     Delivered,
 }
 
 impl Family {
-    /// Reads the jobs of this one's key. A page is enough: each replacement but the last has ended without a delivery.
+    /// Reads all jobs with this job's key. One page is enough: each replacement but the last has ended without a delivery.
     pub async fn read(pool: &Pool, job: &Job) -> Result<Self, StoreError> {
         let filter = JobFilter { delivery_key: Some(job.delivery_key.clone()), ..JobFilter::default() };
         // The two reads must agree on the latest job, or a replacement that came between them would be in neither. They
@@ -82,33 +83,33 @@ impl Family {
         Self { jobs, ..Self::default() }
     }
 
-    /// All of them, newest first.
+    /// All jobs of the key, newest first.
     pub fn jobs(&self) -> &[Job] {
         &self.jobs
     }
 
-    /// The id of the latest one, if one of them has failed.
+    /// The id of the latest job. `None` unless a job of the key has failed.
     pub fn latest(&self) -> Option<Uuid> {
         self.outlook.as_ref().map(|outlook| outlook.latest)
     }
 
-    /// The latest one, if a standing order created it.
+    /// The latest job, if a standing order created it.
     pub fn created_by_order(&self) -> Option<&Job> {
         let outlook = self.outlook.as_ref().filter(|outlook| outlook.is_by_order)?;
         self.jobs.iter().find(|job| job.id == outlook.latest)
     }
 
-    /// What the destination's standing order does about the failure of the latest one.
+    /// What the destination's standing order does about the failure of the latest job.
     pub fn order(&self) -> Option<OrderOutlook> {
         self.outlook.as_ref()?.order
     }
 
-    /// The same, if the order will replace it or may still do so.
+    /// Like [`Self::order`], but only if the order will replace the job or may still do so.
     pub fn pending_order(&self) -> Option<OrderOutlook> {
         self.order().filter(|order| order.verdict.is_pending())
     }
 
-    /// A newer delivery under the same file name, if one of them has failed.
+    /// A newer delivery under the same file name. `None` unless a job of the key has failed.
     pub fn newer(&self) -> Option<&NewerDelivery> {
         self.outlook.as_ref()?.newer.as_ref()
     }
@@ -133,7 +134,7 @@ impl Family {
         self.blocking_files.iter().find(|file| file.job == job.id)
     }
 
-    /// The last file that one of them failed on, if a person has adopted it.
+    /// The last file on which a job of the key failed, if a person has adopted it.
     pub fn adopted_file(&self) -> Option<&BlockingFile> {
         self.blocking_files.first().filter(|file| file.adopted_by.is_some())
     }
@@ -144,19 +145,18 @@ impl Family {
             || self.blocking_file(original).is_some_and(|file| file.adopted_by.is_some())
     }
 
-    /// What happened to one of them.
     pub fn events(&self, job: Uuid) -> &[AttemptEvent] {
         self.events.get(&job).map_or(&[], Vec::as_slice)
     }
 
-    /// What the partner answered about a job, or about the original whose file it found.
+    /// The partner's acknowledgment of a job, or of the original whose file that job found.
     pub fn answer(&self, job: &Job) -> Option<PartnerAnswer> {
         let found = job.failure_reason == Some(FailureReason::OriginalDelivered);
         let about = if found { self.original(job) } else { job };
         PartnerAnswer::of(about, self.events(about.id))
     }
 
-    /// What the newest look of any of them found under a job's final name.
+    /// The file that the newest look of any job of the key found under this job's final name.
     pub fn seen_file(&self, job: &Job) -> Option<SeenFile> {
         let mut events: Vec<&AttemptEvent> = self.events.values().flatten().collect();
         events.sort_by_key(|event| event.id);
@@ -169,12 +169,11 @@ impl Family {
         self.jobs.iter().find(|other| other.id == id).unwrap_or(job)
     }
 
-    /// The replacement that keeps others from being created.
+    /// The replacement whose existence prevents another one.
     pub fn holder(&self, original: Uuid) -> Option<&Job> {
         self.jobs.iter().find(|job| job.replaces == Some(original) && job.status.holds_slot(job.failure_reason))
     }
 
-    /// What they say together.
     pub(super) fn key(&self, job: &Job) -> Key {
         let others = || self.jobs.iter().filter(|other| other.id != job.id);
         let others_say = others().map(|other| if self.overtaken(other) { Beside::Nothing } else { beside(other) });
@@ -186,7 +185,7 @@ impl Family {
         }
     }
 
-    /// True of a replacement that found the original's file, where the original was recorded as failed after that.
+    /// True if this replacement found the original's file, and the original was recorded as failed after that.
     fn overtaken(&self, job: &Job) -> bool {
         let original = self.original(job);
         job.failure_reason == Some(FailureReason::OriginalDelivered)

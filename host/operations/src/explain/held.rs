@@ -1,4 +1,4 @@
-//! What is said of a job that is held back after a restore or failover. Its state says nothing about its file.
+//! Explains a job that is held back after a restore or failover. Its state says nothing about its file.
 
 use waybill_rules::job::model::Job;
 use waybill_rules::job::status::Status;
@@ -33,7 +33,7 @@ pub(super) fn steps(job: &Job) -> Vec<Step> {
     ]
 }
 
-/// For a key whose jobs have all ended without a delivery, as far as the database remembers.
+/// The steps for a key whose jobs have all ended without a delivery, as far as the restored database knows.
 pub(super) fn steps_of_failed(original: &Job) -> Vec<Step> {
     vec![
         Step::new(Action::Look(original.into()), "Look for its file at the partner."),

@@ -1,4 +1,4 @@
-//! When a host checks the partner's server again, and until when it waits for an answer there. Pure, but for `read`.
+//! When the next look is due, and until when a host waits for an acknowledgment. Only `read` uses the database.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -22,7 +22,7 @@ pub struct LooksInWords {
     pub text: String,
 }
 
-/// Reads them; none where the job sent nothing or has not ended, so that there is nothing to look for.
+/// Returns `None` if the job sent nothing or has not ended, because there is nothing to look for then.
 pub(super) async fn read(pool: &Pool, job: &Job) -> Result<Option<LaterLooks>, StoreError> {
     let ended = matches!(job.status, Status::OutcomeUnknown | Status::Completed | Status::Failed);
     match job.attempt.filter(|_| ended && job.delivery_authorized_at.is_some()) {
@@ -49,7 +49,6 @@ impl LooksInWords {
     }
 }
 
-/// A whole sentence.
 pub(super) fn sentence(looks: LaterLooks) -> String {
     let so_far = if looks.looks == 0 { String::new() } else { format!(" ({} so far)", counted(looks.looks, "check")) };
     match (looks.next, looks.until) {

@@ -85,18 +85,18 @@ pub struct Story {
 #[derive(Debug)]
 pub struct Record {
     pub job: Job,
-    /// It has not ended, and waits for a person after a restore or failover.
+    /// True if the job has not ended, and waits for a person after a restore or failover.
     pub held: bool,
     may_have_been_replaced: bool,
     purged_at: Option<store::Timestamp>,
     cancellations: Vec<RecordedCancellation>,
     edits: Vec<RecordedEdit>,
     destination: Option<DestinationState>,
-    /// Who disabled it and why, if it is.
+    /// Who disabled the destination and why, if it is disabled.
     disabled_by: Option<String>,
-    /// Its `not_before`, while that is to come and it waits.
+    /// The `not_before` of a queued job, while it lies in the future.
     scheduled: Option<OffsetDateTime>,
-    /// What the destination's rules make it wait for, in a sentence.
+    /// A sentence that says which rule of the destination makes the job wait.
     ruled: Option<String>,
     conditions: waybill_rules::policy::Conditions,
     changed_query: Option<changed_query::ChangedQuery>,
@@ -105,7 +105,7 @@ pub struct Record {
 }
 
 impl Record {
-    /// Reads it. The job comes first: an end and its event are one commit, so the events are never behind the state.
+    /// The job is read before its events. An outcome and its event are one commit, so the events are never behind the state.
     pub(crate) async fn read(pool: &Pool, job: Job) -> Result<Self, StoreError> {
         let family = Family::read(pool, &job).await?;
         let destination = store::destination_state(pool, job.destination).await?;
@@ -173,7 +173,7 @@ impl Record {
             .fold(status, |text, remark| text + " " + &remark)
     }
 
-    /// True if it needs an approval, or the partner answered against a delivery whose outcome is not known.
+    /// True if the job needs an approval, or if its outcome is unknown and the partner's acknowledgment speaks against it.
     pub fn waits_for_a_person(&self) -> bool {
         if conditions::awaits_approval(&self.job, &self.conditions)
             || self.changed_query.as_ref().is_some_and(changed_query::ChangedQuery::needs_a_person)
@@ -185,7 +185,7 @@ impl Record {
             && answer.is_some_and(|answer| answer.kind != partner_side::AnswerKind::Accepted)
     }
 
-    /// When a host checks the partner's server again; none where nothing can be there.
+    /// When the next look is due. `None` if nothing of the job can be at the partner.
     pub fn later_looks(&self) -> Option<LaterLooks> {
         self.partner.later_looks
     }
@@ -201,7 +201,7 @@ impl Record {
     }
 }
 
-/// A queued job's own time, while it is to come by the database's clock.
+/// The `not_before` of a queued job, if it lies in the future by the database's clock.
 async fn scheduled(pool: &Pool, job: &Job) -> Result<Option<OffsetDateTime>, StoreError> {
     let Some(time) = job.not_before.filter(|_| job.status == Status::Queued) else { return Ok(None) };
     Ok((store::clock(pool).await? < time).then_some(time))
@@ -230,7 +230,8 @@ pub(crate) async fn read_partner_side(pool: &Pool, job: &Job, family: &Family) -
     })
 }
 
-/// How long an answer to a job's current attempt is waited for: the longer of what was agreed at its claim and what is now.
+/// How long the host waits for an acknowledgment of the current attempt: the longer of the period that was agreed at its
+/// claim and the period that is agreed now.
 pub(crate) async fn acknowledgment_period(
     pool: &Pool,
     job: &Job,

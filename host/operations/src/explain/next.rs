@@ -21,7 +21,7 @@ use super::trigger::Unconfirmed;
 use crate::action::{Action, Outcome};
 use crate::words::at;
 
-/// The danger of any other way while the outcome is open.
+/// The warning against sending the file by other means while the outcome is unknown.
 const NOT_TWICE: &str = "Until you know, do not send it another way: they could get it twice.";
 
 /// The steps that the state allows, the likeliest first.
@@ -71,13 +71,13 @@ fn queued(job: &Job, queue: &QueueReason<'_>) -> Vec<Step> {
         .collect()
 }
 
-/// What the partner said against a delivery.
+/// The partner's acknowledgment, if it speaks against the delivery.
 fn against(partner: &PartnerSide) -> Option<&PartnerAnswer> {
     partner.answer.as_ref().filter(|answer| answer.kind != AnswerKind::Accepted)
 }
 
-/// What can be done with a refused file: a new job, which is possible immediately, and then the steps that deliver the same key again.
-/// `record` makes the record say that they do not have it.
+/// The steps for a refused file: first a new job, which is possible immediately, and then the steps that deliver the same
+/// key again. `record` is the step that records that the partner does not have the file.
 fn refused(job: &Job, family: &Family, partner: &PartnerSide, record: Step) -> Vec<Step> {
     let seen = partner.seen_file.map(|seen| format!(" {}", seen.sentence())).unwrap_or_default();
     let gone = partner.seen_file.is_some_and(|seen| seen.kind == SeenKind::Nothing);
@@ -120,7 +120,7 @@ fn unknown(job: &Job, family: &Family, partner: &PartnerSide) -> Vec<Step> {
                 reconcile(job, Outcome::NotDelivered, "Record it as not delivered, so that the host stops checking.")
                     .when(Condition::RefusedAndClosed);
             let mut steps = refused(job, family, partner, record);
-            // Of what cannot have arrived the store takes no completion: a file found then is somebody else's.
+            // The store refuses to complete a job whose file cannot have arrived. A file that is found then is somebody else's.
             if family.may_have_arrived(job) {
                 steps.push(
                     reconcile(job, Outcome::Completed, "Record it as delivered.").when(Condition::AcceptedAfterAll),
@@ -148,7 +148,7 @@ fn unknown(job: &Job, family: &Family, partner: &PartnerSide) -> Vec<Step> {
         look(job, partner.later_looks, "Have a host check the partner's server now.")
             .map(|step| step.then(Consequence::SettledIfProven)),
     );
-    // Of what cannot have arrived the store takes no completion: a file found then is somebody else's.
+    // The store refuses to complete a job whose file cannot have arrived. A file that is found then is somebody else's.
     let offered = |step: &Step| matches!(step.action, Some(Action::Reconcile { outcome: Outcome::Completed, .. }));
     if family.may_have_arrived(job) && !steps.iter().any(offered) {
         steps.push(reconcile(job, Outcome::Completed, "Record it as delivered.").when(Condition::PartnerHasFile));
@@ -158,8 +158,8 @@ fn unknown(job: &Job, family: &Family, partner: &PartnerSide) -> Vec<Step> {
     steps
 }
 
-/// What can be done first where only the trigger keeps the outcome open. The partner's answer counts for this job where no other one
-/// of its key can have been meant.
+/// The first steps if only an unconfirmed trigger keeps the outcome unknown. The partner's acknowledgment counts for this
+/// job if it cannot have meant another job of the key.
 fn without_trigger(job: &Job, family: &Family, answer: Option<&PartnerAnswer>, triggers: &Unconfirmed) -> Vec<Step> {
     let called = triggers.called();
     let by_hand = "ask them to process the file without it, or create it there yourself, as agreed with them. Waybill does not send it later. Then record what they have.";
@@ -285,7 +285,7 @@ fn failed(job: &Job, family: &Family, partner: &PartnerSide, corrected: bool) ->
         .replaces
         .and_then(|original| family.holder(original))
         .is_some_and(|holder| holder.id != job.id && holder.status != Status::Failed);
-    // The store refuses it of what cannot have arrived, and while another replacement counts as the key's delivery.
+    // The store refuses this if the file cannot have arrived, or while another replacement counts as the key's delivery.
     if family.may_have_arrived(job) && !another_counts {
         steps.push(if corrected {
             settled_outside()

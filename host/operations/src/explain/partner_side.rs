@@ -1,8 +1,8 @@
-//! The partner's side of a delivery, as far as it is recorded: what they answered, which file was seen under the final
-//! name, and an answer that is still expected.
+//! The partner's side of a delivery, as far as it is recorded: their acknowledgment, the file that was observed under the
+//! final name, and an acknowledgment that is still expected.
 //!
-//! Neighbours: `status_text` and `next` make sentences of it, `family` brings the jobs of the key. Pure. An answer counts here as
-//! it does for verdicts: the host read it itself, and what speaks against the delivery weighs more than what speaks for it.
+//! `status_text` and `next` turn this into sentences. Nothing here reads the database. Acknowledgments are weighed as they
+//! are for verdicts: the host must have read them itself, and one against the delivery outweighs one for it.
 
 use std::time::Duration;
 
@@ -24,18 +24,17 @@ use crate::words::{at, bounded, period};
 /// Most characters of the name of a partner's file.
 const NAME: usize = 200;
 
-/// What is recorded of the partner's side.
 #[derive(Debug, Clone, Default)]
 pub struct PartnerSide {
     pub alert: Option<Alert>,
     pub answer: Option<PartnerAnswer>,
     pub seen_file: Option<SeenFile>,
-    /// True if that was seen after the outcome was recorded.
+    /// True if the file was observed after the outcome was recorded.
     pub seen_since: bool,
     pub awaited: Option<Awaited>,
-    /// Why the outcome is not known, where that is a trigger file.
+    /// The unconfirmed triggers, if they are why the outcome is unknown.
     pub triggers: Option<Unconfirmed>,
-    /// When a host checks their server again; none where nothing can be there.
+    /// When the next look is due. `None` if nothing of the job can be at the partner.
     pub later_looks: Option<LaterLooks>,
 }
 
@@ -78,25 +77,25 @@ pub struct SeenFile {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SeenKind {
-    /// The very file, by its digest.
+    /// Our file, as its checksum shows.
     Ours,
-    /// One of the same size, whose digest was not had.
+    /// A file of the same size, whose checksum is not known.
     OfOurSize,
     Another,
     Nothing,
 }
 
-/// An answer that was agreed and is not on record.
+/// An acknowledgment that was agreed and has not been recorded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Awaited {
     pub until: OffsetDateTime,
     pub within: Duration,
-    /// Its time has passed.
+    /// True if the agreed period has passed.
     pub over: bool,
 }
 
 impl AnswerKind {
-    /// After "the partner" or "you".
+    /// A verb phrase that follows "the partner" or "you".
     pub const fn verb(self) -> &'static str {
         match self {
             Self::Accepted => "accepted it",
@@ -146,7 +145,7 @@ impl AnswerKind {
 }
 
 impl PartnerAnswer {
-    /// The weightiest answer about the job's current attempt, as it was first seen.
+    /// The acknowledgment of the job's current attempt that weighs most, as it was first recorded.
     pub fn of(job: &Job, events: &[AttemptEvent]) -> Option<Self> {
         let mut weightiest: Option<Self> = None;
         for event in events.iter().filter(|event| Some(event.attempt) == job.attempt) {
@@ -154,7 +153,7 @@ impl PartnerAnswer {
             for acknowledged in evidence.look().into_iter().flat_map(|receipt| &receipt.acknowledgments) {
                 let Some(kind) = AnswerKind::of(acknowledged, job) else { continue };
                 let remarks = read_by_plugin(acknowledged);
-                // Of two answers that say the same, the one that the host read itself weighs more.
+                // Of two acknowledgments that say the same, the one that the host read itself weighs more.
                 if weightiest
                     .as_ref()
                     .is_none_or(|answer| (kind, remarks.is_none()) > (answer.kind, !answer.read_by_plugin))
@@ -174,7 +173,7 @@ impl PartnerAnswer {
         weightiest
     }
 
-    /// Where it was said, in parentheses.
+    /// The acknowledgment's file, time and reason, in parentheses.
     pub fn source(&self) -> String {
         let reason = match (&self.reason, self.read_by_plugin) {
             (Some(reason), true) => format!("; as the plugin reads it: {reason}"),
@@ -185,7 +184,7 @@ impl PartnerAnswer {
         format!("({}, seen {}{reason})", self.file, self.seen_at)
     }
 
-    /// For a table: what they did, and whether the record says otherwise.
+    /// A short form for a table: what the partner said, and whether the record says otherwise.
     pub fn in_few_words(&self) -> String {
         let against = if self.contradicts_the_record { ", contrary to the record" } else { "" };
         format!("{} {}{against}", self.kind.verb(), self.source())
@@ -193,7 +192,7 @@ impl PartnerAnswer {
 }
 
 impl SeenFile {
-    /// What the newest of these looks found under the name of this file. A publish that was begun after it makes it old.
+    /// The file that the newest look in `events` found under the expected name. A later publish makes that finding obsolete.
     pub fn of<'a>(expected: &FileFacts, events: impl IntoIterator<Item = &'a AttemptEvent>) -> Option<Self> {
         let mut newest = None;
         for event in events {
@@ -215,7 +214,7 @@ impl SeenFile {
         }
     }
 
-    /// A whole sentence, for operators and partners.
+    /// A sentence that suits both operators and partners.
     pub fn sentence(self) -> String {
         let file = match self.kind {
             SeenKind::Ours => "our file was",
@@ -228,7 +227,7 @@ impl SeenFile {
 }
 
 impl Awaited {
-    /// Until when an answer was agreed, from the first record of how the delivery ended.
+    /// Computes until when an acknowledgment is awaited, counted from the first record of the delivery's outcome.
     pub fn of(job: &Job, events: &[AttemptEvent], within: Option<Duration>, now: OffsetDateTime) -> Option<Self> {
         let awaits = job.publish_intended_at.is_some()
             && matches!(job.status, Status::Completed | Status::OutcomeUnknown)
@@ -242,7 +241,6 @@ impl Awaited {
         Some(Self { until, within, over: until < now })
     }
 
-    /// A whole sentence.
     pub fn sentence(self) -> String {
         if self.over {
             format!("The partner did not answer within the agreed {}, by {}.", period(self.within), at(self.until))
@@ -283,7 +281,7 @@ pub(super) mod tests {
     use super::*;
     use crate::explain::status_text::tests::job;
 
-    /// Of the current attempt of [`job`].
+    /// An event of the current attempt of [`job`].
     pub fn event(id: i64, kind: EventKind, detail: Value) -> AttemptEvent {
         AttemptEvent {
             id,

@@ -1,4 +1,4 @@
-//! A story laid out for a terminal.
+//! Lays out a job's explanation for a terminal.
 
 use std::fmt;
 

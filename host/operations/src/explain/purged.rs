@@ -1,4 +1,4 @@
-//! What is said of a job whose history was purged. Only the rows of its key's jobs are left.
+//! Explains a job whose history was purged. Only the rows of its key's jobs are left.
 
 use waybill_rules::job::model::Job;
 use waybill_store::Timestamp;

@@ -1,7 +1,7 @@
-//! Why a queued job waits, as far as it is recorded.
+//! Why a queued job waits, as far as it is recorded. Only `ruled` reads the database.
 //!
-//! Pure, but for `ruled`. Its own start time comes first, as for policy, then what blocks its destination. The cause of a pause is not recorded: its
-//! text is neutral, followed by the error of this job's own last attempt.
+//! The job's own start time comes first, as it does in policy, and then whatever blocks its destination. Why a destination
+//! is unreachable is not recorded, so a general text is followed by the error of this job's last attempt.
 
 use std::time::Duration;
 
@@ -14,18 +14,18 @@ use waybill_store::{self as store, AttemptEvent, DestinationState, Pool, StoreEr
 use crate::command_line::resume;
 use crate::words::{at, bounded, stopped, why_unreachable};
 
-/// Most characters of others' words.
+/// The most characters that are quoted from a person or a server.
 const WORDS: usize = 400;
 
 /// What a queued job can be waiting for.
 #[derive(Debug, Clone, Default)]
 pub(super) struct QueueReason<'a> {
     pub destination: Option<&'a DestinationState>,
-    /// Who disabled it and why, if it is.
+    /// Who disabled the destination and why, if it is disabled.
     pub disabled_by: Option<&'a str>,
-    /// The job's `not_before`, while that is to come.
+    /// The job's `not_before`, while it lies in the future.
     pub scheduled: Option<OffsetDateTime>,
-    /// What the destination's rules make it wait for, in a sentence.
+    /// A sentence that says which rule of the destination makes the job wait.
     pub ruled: Option<&'a str>,
     pub returned: Option<Returned>,
 }
@@ -37,8 +37,7 @@ pub(super) struct Returned {
     why: String,
 }
 
-/// Asks policy whether it is a rule of the destination (its window, its rate) that holds a queued job back,
-/// and the hosts whether it is the broker.
+/// Says whether a queued job waits for a rule of its destination, such as a window or a rate, or for the broker.
 pub(super) async fn ruled(pool: &Pool, job: &Job) -> Result<Option<String>, StoreError> {
     if job.status != Status::Queued {
         return Ok(None);
@@ -74,7 +73,6 @@ impl Returned {
 }
 
 impl QueueReason<'_> {
-    /// Whole sentences.
     pub fn sentence(&self, job: &Job) -> String {
         match (self.scheduled, self.blocked(job)) {
             (Some(time), Some(blocked)) => format!("It does not start before {}. {blocked}", at(time)),
@@ -94,7 +92,7 @@ impl QueueReason<'_> {
         }
     }
 
-    /// What blocks its destination.
+    /// Says what blocks the job's destination.
     fn blocked(&self, job: &Job) -> Option<String> {
         let state = self.destination?;
         let name = &state.name;
@@ -119,7 +117,7 @@ impl QueueReason<'_> {
         Some(format!("Its destination {name} is unreachable: {}.{own}", why_unreachable(pause)))
     }
 
-    /// Which host can claim it.
+    /// Says which host can claim the job.
     fn host(&self) -> String {
         match self.destination {
             None => "a free host that serves its destination".to_owned(),

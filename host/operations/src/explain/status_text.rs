@@ -17,7 +17,7 @@ use super::queue_reason::QueueReason;
 use super::trigger::Unconfirmed;
 use crate::words::{at, bounded, period, sentence, stopped};
 
-/// Most characters of a person's words.
+/// The most characters that are quoted from a person.
 const WORDS: usize = 400;
 
 /// What is true to say of a cancellation's outcome.
@@ -52,8 +52,8 @@ pub fn cancellation(outcome: CancellationOutcome, found: Status) -> String {
     }
 }
 
-/// The job's status, with what the partner said of it; what they say against the record comes first. `because` is the reason that
-/// the last conclusion gave.
+/// The job's status together with the partner's acknowledgment, which comes first if it contradicts the record. `because`
+/// is the reason that the last conclusion gave.
 pub(super) fn status(job: &Job, because: Option<&str>, queue: &QueueReason<'_>, partner: &PartnerSide) -> String {
     let triggers = partner.triggers.as_ref().map(Unconfirmed::sentences).filter(|said| !said.is_empty());
     let recorded = recorded(job, because, queue) + &triggers.map(|said| format!(" {said}")).unwrap_or_default();
@@ -75,7 +75,7 @@ pub(super) fn status(job: &Job, because: Option<&str>, queue: &QueueReason<'_>, 
     }
 }
 
-/// The same by the record alone.
+/// The job's status without the partner's acknowledgment.
 fn recorded(job: &Job, because: Option<&str>, queue: &QueueReason<'_>) -> String {
     let fenced = job.publish_intended_at.is_some();
     match job.status {
@@ -149,14 +149,14 @@ pub fn because(events: &[AttemptEvent]) -> Option<String> {
             stopped(&evidence)
         )),
         _ if held_back(events, last).is_some() => held_back(events, last),
-        // What failed before authorization has its cause.
+        // A job that failed before its authorization records a cause in place of a conclusion.
         _ => grounds(detail)
             .map(|text| stopped(&bounded(text, WORDS)))
             .or_else(|| text("cause").map(|cause| sentence(&cause))),
     }
 }
 
-/// Why the host sent nothing in the attempt that ended so.
+/// Why the host sent nothing in the attempt that ended with the event `last`.
 fn held_back(events: &[AttemptEvent], last: &AttemptEvent) -> Option<String> {
     let same = events.iter().filter(|event| event.attempt == last.attempt && last.kind == EventKind::Finished);
     same.filter_map(evidence).find_map(|evidence| match evidence {
@@ -167,31 +167,28 @@ fn held_back(events: &[AttemptEvent], last: &AttemptEvent) -> Option<String> {
     })
 }
 
-/// The sentence of the conclusion that was recorded: a worker's, recovery's or the reconciler's. What recovery concluded and
-/// did not record is none.
+/// The sentence of the conclusion that a worker, recovery or the reconciler recorded. A conclusion that recovery reached
+/// but did not apply does not count.
 pub(super) fn grounds(detail: &serde_json::Value) -> Option<&str> {
     let text = |pointer: &str| detail.pointer(pointer).and_then(|value| value.as_str());
     let unknown = text("/outcome") == Some(Status::OutcomeUnknown.as_str());
     text("/proof/because").or_else(|| text("/proof/sentence").filter(|_| !unknown))
 }
 
-/// What this job alone could say to the partner.
+/// What one job, without the others of its key, says about the delivery.
 enum Own {
-    /// It is recorded as delivered.
     Delivered,
     /// The original's file was found at the partner.
     OriginalDelivered,
-    /// It is being sent.
     InProgress,
-    /// It may have arrived.
+    /// The file may have arrived.
     MayHave,
-    /// It has not been sent yet.
+    /// The file has not been sent yet.
     ToCome,
-    /// It was not sent, and will not be by this job.
+    /// The file was not sent, and this job will not send it.
     NotSent,
-    /// It is recorded as not delivered.
     NotDelivered,
-    /// Its name is taken, by something that was not shown to be this delivery.
+    /// The final name is taken by a file that was not shown to be this delivery.
     Occupied,
 }
 
@@ -267,7 +264,7 @@ fn trigger(partner: &PartnerSide, key: Key) -> String {
     format!(" We could not confirm its {}{asks}", triggers.called())
 }
 
-/// What can be said where they answered. None where their answer is about a delivery that another one has followed.
+/// What the partner can be told if they sent an acknowledgment. `None` if it concerns a job that another one has followed.
 fn answered(own: &Own, key: Key, answer: &PartnerAnswer, seen: Option<SeenFile>) -> Option<String> {
     let source = format!("(your answer {}, seen {})", answer.file, answer.seen_at);
     let said = match (own, answer.kind) {

@@ -8,7 +8,7 @@ use crate::command_line;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Step {
-    /// What the person must know to be true, and Waybill cannot.
+    /// What the person must know to be true, because Waybill cannot know it.
     pub condition: Option<Condition>,
     /// What to do, in whole sentences.
     pub instruction: String,
@@ -145,7 +145,6 @@ pub enum Consequence {
 }
 
 impl Consequence {
-    /// In whole sentences.
     pub const fn sentence(self) -> &'static str {
         match self {
             Self::EndsCompleted => "The job ends as Completed. This is final; a mistake can be corrected only once.",

@@ -74,7 +74,7 @@ pub(super) fn lines(
         };
         (edit.recorded_at, line)
     }));
-    // Times of one database: stable, so that what was recorded together keeps its order.
+    // All times come from one database. The sort is stable, so what was recorded together keeps its order.
     lines.sort_by_key(|(recorded, _)| *recorded);
     lines.into_iter().map(|(_, line)| line).collect()
 }
@@ -186,7 +186,7 @@ fn ended(said: String, because: &str) -> String {
     if because.is_empty() { said } else { format!("{said} {because}") }
 }
 
-/// A reconciliation or a correction: by evidence, or in a person's words.
+/// Describes how an outcome was settled or corrected: by evidence, or in a person's words.
 fn settled(observer: &str, act: &str, grounds: &str, text: &impl Fn(&str) -> String) -> String {
     let (from, to, outcome) = (text("/from"), text("/to"), text("/outcome"));
     let what = if to.is_empty() { outcome } else { format!("from {from} to {to}") };
@@ -248,12 +248,12 @@ mod tests {
 
     #[test]
     fn what_the_reconciler_and_recovery_record_is_told_with_its_grounds() {
-        // As `upkeep` writes it.
+        // This is the document that `upkeep` writes.
         let proof = json!({ "conclusion": "identical", "sentence": "The file is there.", "observation": null });
         let of = |kind, outcome: &str| of_event(&event(kind, Some(json!({ "outcome": outcome, "proof": proof }))));
         assert_eq!(of(EventKind::Reconciled, "Completed"), "rosa settled the outcome: Completed. The file is there.");
         assert!(of(EventKind::ResolvedByRecovery, "Completed").ends_with("recorded Completed. The file is there."));
-        // What it concluded and did not record is no ground of what it did record.
+        // A conclusion that recovery did not apply must not be shown as the reason for the recorded outcome.
         assert!(of(EventKind::ResolvedByRecovery, "OutcomeUnknown").ends_with("recorded OutcomeUnknown."));
     }
 }

@@ -1,7 +1,7 @@
-//! The agreed trigger files whose upload nothing confirms: what they are called, and how each upload was answered.
+//! The agreed triggers whose upload is not confirmed: their names, and the server's reply to each upload.
 //!
-//! Neighbours: `status_text` and `next` make sentences of it, `evidence` brings the documents. Pure. They are named only if they are
-//! why the outcome is not known. No host sends one later, so a person has to settle the outcome.
+//! `status_text` and `next` turn this into sentences. Triggers are named only if they are why the outcome is unknown. No
+//! host sends a trigger later, so a person has to settle the outcome.
 
 use waybill_rules::job::evidence::{Answer, AuxiliaryPut, Evidence};
 use waybill_rules::job::model::Job;
@@ -25,7 +25,7 @@ pub struct Unconfirmed {
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct File {
     name: String,
-    /// What its put was answered; none where none is on record.
+    /// The server's reply to the upload, if one is on record.
     answer: Option<Answer>,
 }
 
@@ -52,13 +52,13 @@ impl Unconfirmed {
         Self { files: vec![File { name: name.to_owned(), answer: Some(answer) }] }
     }
 
-    /// What became of them, as whole sentences.
+    /// Says what became of each trigger.
     pub fn sentences(&self) -> String {
         let sentences: Vec<String> = self.files.iter().map(File::sentence).collect();
         sentences.join(" ")
     }
 
-    /// `trigger file NAME`, `trigger files NAME and NAME`: after an article.
+    /// Returns `trigger file NAME` or `trigger files NAME and NAME`, to follow an article.
     pub fn called(&self) -> String {
         let names: Vec<&str> = self.files.iter().map(|file| file.name.as_str()).collect();
         match names.as_slice() {
@@ -78,7 +78,7 @@ impl File {
     }
 }
 
-/// The code of what an event concluded: of a worker's end, of recovery, or of a later look.
+/// The code of the conclusion in an event of a worker, of recovery, or of a look.
 fn concluded(event: &AttemptEvent) -> Option<&str> {
     let text = |pointer: &str| event.detail.as_ref()?.pointer(pointer)?.as_str();
     text("/proof/code").or_else(|| text("/proof/conclusion")).or_else(|| text("/conclusion"))
@@ -97,7 +97,7 @@ fn puts(event: &AttemptEvent) -> Vec<AuxiliaryPut> {
     }
 }
 
-/// The triggers that were put and not confirmed, with the latest answer of each.
+/// The triggers whose upload was sent and not confirmed, each with the server's latest reply.
 fn answers(puts: &[AuxiliaryPut]) -> Vec<File> {
     let confirmed = |name: &str| puts.iter().any(|put| put.name == name && put.answer == Answer::Acknowledged);
     let mut files: Vec<File> = Vec::new();
@@ -111,7 +111,7 @@ fn answers(puts: &[AuxiliaryPut]) -> Vec<File> {
     files
 }
 
-/// The triggers of the attempt's contract of which no put is on record.
+/// The triggers of the attempt's contract for which no upload is on record.
 fn never_put(job: &Job, events: &[AttemptEvent], puts: &[AuxiliaryPut]) -> Vec<File> {
     let (Some(contract), Some(expected)) = (contract(job, events), &job.expected) else { return Vec::new() };
     let attempt = job.attempt.map(|attempt| attempt.to_string()).unwrap_or_default();

@@ -81,7 +81,7 @@ pub async fn cancel(pool: &Pool, job: JobRef, request: &CancelRequest) -> Result
     }
 }
 
-/// The same for a job that is one of many in a request, and so needs an entry of its own in the audit.
+/// Like [`cancel`], for one of many jobs in a request. Each such job needs its own entry in the audit.
 pub async fn cancel_one_of_many(
     pool: &Pool,
     job: JobRef,
@@ -90,8 +90,8 @@ pub async fn cancel_one_of_many(
     audited(pool, job, request, cancel(pool, job, request), |answer| answer.outcome).await
 }
 
-/// Follows a recorded cancellation, after which no standing order adds a job to the key. A replacement that an order has
-/// already created is canceled too. One that a person created is that person's decision, and is only named.
+/// Stops the rest of the delivery after a cancellation was recorded. A replacement that a standing order has already
+/// created is canceled too. A replacement that a person created is that person's decision, and is only named.
 async fn cancel_delivery(
     pool: &Pool,
     job: JobRef,

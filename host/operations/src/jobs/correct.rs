@@ -27,7 +27,7 @@ pub async fn correct(pool: &Pool, pending: &PendingDecision, corrected: Correcte
     }
 }
 
-/// What the correction means; it continues "This step".
+/// The consequence of the correction, in words that follow "This step".
 pub fn correction_consequence(job: &Job, corrected: Corrected) -> String {
     let replaced = match (corrected, job.replaces) {
         (Corrected::ToCompleted, None) => {

@@ -86,7 +86,7 @@ pub(super) async fn earlier_creation(
     Ok(store::earlier_creation(pool, tenant, key, &request.destination).await?)
 }
 
-/// The answer to that earlier request if this one is the same, and otherwise a refusal.
+/// Returns the earlier request's result if this request is identical, and otherwise a refusal.
 pub(super) async fn first_answer(
     pool: &Pool,
     tenant: Uuid,
@@ -218,7 +218,7 @@ fn key_forbidden(destination: &str, given: Option<&str>, pattern: &str) -> Opera
     OperationError::conflict("KeyForbidden", Message::new(text).input(Input::DeliveryKey))
 }
 
-/// The refusal that names the job with this key.
+/// The refusal of a key that is taken. It names the job that has the key.
 async fn key_taken(pool: &Pool, tenant: Uuid, key: &str) -> Result<OperationError, store::StoreError> {
     let filter = JobFilter { delivery_key: Some(key.to_owned()), ..JobFilter::default() };
     let jobs = store::list_jobs(pool, tenant, &filter, None, store::LARGEST_PAGE).await?.jobs;

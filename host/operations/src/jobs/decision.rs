@@ -1,4 +1,4 @@
-//! What reconciliation and correction share: a named person decides about an outcome, and can see the record first.
+//! What settling and correcting share: a named person decides about an outcome, and can see the record first.
 
 use uuid::Uuid;
 use waybill_rules::job::status::EventKind;
@@ -38,7 +38,7 @@ pub async fn prepare_decision(
     let decision = Decision::new(&request.by, &request.reason, &request.evidence).map_err(|missing| {
         OperationError::conflict("WordsMissing", Message::new(words::sentence(&missing.to_string())))
     })?;
-    // The attempt that delivered a held job may be forgotten; the nil id stands for it.
+    // A restore may have erased the attempt that delivered a held job. The nil id stands for that attempt.
     let Some(attempt) = request.attempt.or(record.job.attempt).or(record.held.then(Uuid::nil)) else {
         let state = words::state(record.job.status, record.job.failure_reason);
         let text = format!("The job is {state} and has had no attempt, so there is no outcome to decide about.");

@@ -13,7 +13,7 @@ use crate::destinations;
 use crate::error::OperationError;
 use crate::message::Message;
 
-/// What is absent stays as it is.
+/// A field that is absent keeps its value.
 #[derive(Debug)]
 pub struct EditRequest {
     /// The version that the editor read.
@@ -31,7 +31,7 @@ pub enum StartTime {
     NotBefore(OffsetDateTime),
 }
 
-/// Answers with the terms that apply now, and their version.
+/// Returns the terms that apply now, and their version.
 pub async fn edit(pool: &Pool, target: JobRef, request: EditRequest) -> Result<(TermsEdit, i32), OperationError> {
     let (tenant, job) = (target.tenant, find(pool, target).await?);
     let no_such = |typed: &str| {
@@ -87,7 +87,8 @@ pub async fn edit(pool: &Pool, target: JobRef, request: EditRequest) -> Result<(
     }
 }
 
-/// Refuses a move that could only end the job, and use up its key. Policy checks the file again before the claim.
+/// Refuses to move a job to a destination that would reject its file, which would use up its key. Policy checks the file
+/// again before the claim.
 async fn require_fitting_file(pool: &Pool, job: &Job, destination: Uuid) -> Result<(), OperationError> {
     // The edit itself refuses a destination that does not exist.
     let Some(terms) = store::naming_terms(pool, job.tenant, &destination.to_string()).await? else { return Ok(()) };

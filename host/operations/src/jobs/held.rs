@@ -1,4 +1,4 @@
-//! A job that is held back after a restore: looking for its file, and closing it as delivered.
+//! Searches the partner's server for the file of a job that is held back after a restore, and closes such a job as delivered.
 
 use waybill_bundle::Manifest;
 use waybill_remote::{RemoteError, Session, SessionLimits};
@@ -20,15 +20,15 @@ const MOST: usize = 20;
 /// What a search at the partner found.
 #[derive(Default)]
 pub struct NamesFound {
-    /// Files and answers whose names show the job's key.
+    /// Files and acknowledgments whose names contain the job's key.
     pub of_the_key: Vec<String>,
-    /// Files whose names the job's file could have had, and so could that of another key.
+    /// Files whose names fit this job, but would also fit another key.
     pub of_any_key: Vec<String>,
     /// False if the partner's final names do not tell which delivery a file is.
     pub names_show_the_key: bool,
 }
 
-/// Refuses what the database would refuse of a held job, and says why.
+/// Refuses a change to a held job with an explanation, before the database would refuse it without one.
 pub async fn require_released(pool: &Pool, job: &Job) -> Result<(), OperationError> {
     if !explain::held::history_unknown(pool, job).await? {
         return Ok(());
@@ -51,17 +51,17 @@ pub(super) async fn close(pool: &Pool, pending: &PendingDecision, outcome: Outco
     Err(OperationError::try_again("Moved", message.see(Action::Explain(job.into()))))
 }
 
-/// False if no restore allows it.
+/// Closes the job as delivered. Returns false if no restore allows that.
 pub(super) async fn try_close(pool: &Pool, pending: &PendingDecision) -> Result<bool, OperationError> {
     let job = &pending.record.job;
-    // A failed attempt did not deliver the key. The nil id stands for the forgotten attempt that did.
+    // A failed attempt did not deliver the key. The nil id stands for the attempt that did, which the restore erased.
     let attempt = job.attempt.filter(|_| !pending.record.key_in_doubt()).unwrap_or_default();
     let closed = store::close_held(pool, job.tenant, job.id, attempt, &pending.decision).await;
     closed.map_err(|error| OperationError::of_write(error, Action::Explain(job.into())))
 }
 
-/// The files and answers at the partner whose names fit the job's key. The record has no name for a host to look at, so
-/// this logs in by itself. Nothing is written, here or there.
+/// Lists the files and acknowledgments at the partner whose names fit the job's key. An ordinary look needs a recorded
+/// final name, which a held job may lack, so this logs in by itself. It writes nothing, neither here nor at the partner.
 pub async fn look_for_held(bundles: &Bundles, job: &Job) -> Result<NamesFound, OperationError> {
     let served = bundles.all.iter().filter(|bundle| bundle.problems.is_empty()).find_map(|bundle| {
         bundle.manifest.as_ref().zip(bundle.destinations.iter().find(|one| one.id == job.destination))
@@ -96,7 +96,7 @@ async fn list(session: &Session, manifest: &Manifest, key: &str) -> Result<Names
         found.of_any_key = files;
     }
     for (_, answer) in manifest.contract.acknowledgment.iter().flat_map(Acknowledgment::names) {
-        // An answer that is named after the file says no more about the key than the file's name does.
+        // An acknowledgment that is named after the file shows the key only if the file's name does.
         let shows_the_key = answer.example(Parts { key, ..Parts::default() }) != answer.example(Parts::default());
         if shows_the_key || (found.names_show_the_key && answer.names_the_key()) {
             found.of_the_key.extend(matching(session, answer, key, &final_name).await?);

@@ -1,4 +1,4 @@
-//! Has a host check the partner's server now. This only makes the next look due; a running host makes it.
+//! Requests a look at the partner's server. This only makes the look due; a running host carries it out.
 
 use waybill_rules::job::status::Status;
 use waybill_store::{self as store, ComingLook, Pool};
@@ -9,7 +9,6 @@ use crate::error::OperationError;
 use crate::message::Message;
 use crate::{explain, words};
 
-/// Makes a look due.
 pub async fn request_look(pool: &Pool, job: JobRef, by: &str) -> Result<(), OperationError> {
     let before = record(pool, job).await?;
     super::read::require_history(pool, &before.job).await?;
@@ -34,7 +33,7 @@ pub async fn request_look(pool: &Pool, job: JobRef, by: &str) -> Result<(), Oper
     }
 }
 
-/// Why no look was made due, by what the job is now.
+/// Explains from the job's current state why no look was made due.
 fn refusal(now: &explain::Record) -> OperationError {
     let job = &now.job;
     let (state, explain) = (words::state(job.status, job.failure_reason), Action::Explain(job.into()));

@@ -52,7 +52,7 @@ pub async fn record(pool: &Pool, job: JobRef) -> Result<explain::Record, Operati
 /// Which jobs to list.
 #[derive(Debug, Default)]
 pub struct JobQuery {
-    /// As [`search::parse`] reads it, in the time zone.
+    /// A search in the syntax of [`search::parse`]. Its times are read in the query's time zone.
     pub search: Option<String>,
     pub time_zone: Option<String>,
     pub statuses: Vec<Status>,
@@ -98,7 +98,7 @@ async fn summaries(pool: &Pool, found: &[Job]) -> Result<Vec<JobSummary>, Operat
             jobs.push(summary);
             continue;
         }
-        // Only what was to be published can have been answered.
+        // Only a job that reached the publish fence can have an acknowledgment.
         let events = if job.publish_intended_at.is_some() { store::events_of(pool, job.id).await? } else { Vec::new() };
         let answer = explain::PartnerAnswer::of(job, &events);
         let alert = Alert::of(job, &events, Some(false)).filter(|_| answer.is_none() && job.status != Status::Failed);
@@ -108,7 +108,7 @@ async fn summaries(pool: &Pool, found: &[Job]) -> Result<Vec<JobSummary>, Operat
     Ok(jobs)
 }
 
-/// The query's fields and its search together; none if they exclude each other.
+/// Combines the query's fields with its search. `None` if they exclude each other.
 async fn conditions(pool: &Pool, tenant: Uuid, query: &JobQuery) -> Result<Option<store::JobSearch>, OperationError> {
     let mut search = store::JobSearch::default();
     if let Some(text) = query.search.as_ref().filter(|text| !text.is_empty()) {
@@ -139,7 +139,7 @@ async fn conditions(pool: &Pool, tenant: Uuid, query: &JobQuery) -> Result<Optio
     Ok(narrowed())
 }
 
-/// What two lists allow together. An empty one allows everything.
+/// Intersects two filters, of which an empty one allows everything. `None` if nothing is left.
 fn both<T: Clone + PartialEq>(one: &[T], other: &[T]) -> Option<Vec<T>> {
     if one.is_empty() || other.is_empty() {
         return Some([one, other].concat());
@@ -152,7 +152,7 @@ async fn held(pool: &Pool, job: &Job) -> Result<Option<String>, OperationError> 
     Ok(explain::held::is_held(pool, job).await?.then(|| explain::held::STATUS.to_owned()))
 }
 
-/// The job that an id or its beginning stands for. A whole id is not looked up.
+/// Resolves a job's id or its beginning. A complete id is returned without checking that it exists.
 pub async fn resolve(pool: &Pool, tenant: Uuid, typed: &str) -> Result<JobRef, OperationError> {
     let (first, last) = ids::range(typed)?.into_inner();
     let id = if first == last {
@@ -163,7 +163,7 @@ pub async fn resolve(pool: &Pool, tenant: Uuid, typed: &str) -> Result<JobRef, O
     id.map(|id| JobRef { tenant, id }).ok_or_else(|| no_such(tenant, typed))
 }
 
-/// Nothing can be decided about a job without its history.
+/// Refuses a job whose history was purged, because nothing can be decided without it.
 pub(super) async fn require_history(pool: &Pool, job: &Job) -> Result<(), OperationError> {
     let purged = store::retention::purged_at(pool, job.id).await?;
     purged.map_or(Ok(()), |at| Err(OperationError::conflict("Purged", Message::new(explain::purged::status(at)))))
@@ -173,7 +173,7 @@ pub async fn find(pool: &Pool, job: JobRef) -> Result<Job, OperationError> {
     store::find_tenant_job(pool, job.tenant, job.id).await?.ok_or_else(|| not_found(job))
 }
 
-/// The tenant has no such job; another tenant's looks the same.
+/// The refusal for a missing job. Another tenant's job gets the same refusal.
 pub(super) fn not_found(JobRef { tenant, id }: JobRef) -> OperationError {
     no_such(tenant, &id.to_string())
 }

@@ -13,7 +13,7 @@ use crate::error::OperationError;
 use crate::explain;
 use crate::message::Message;
 
-/// After this, a host checks whether an acknowledgment contradicts the record, and clears up.
+/// This long after the decision, a look checks whether an acknowledgment contradicts it, and removes temporary files.
 const LOOK_AFTER: Duration = Duration::from_mins(1);
 
 pub async fn reconcile(pool: &Pool, pending: &PendingDecision, outcome: Outcome) -> Result<(), OperationError> {
@@ -43,7 +43,7 @@ pub async fn reconcile(pool: &Pool, pending: &PendingDecision, outcome: Outcome)
     }
 }
 
-/// What the decision means; it continues "This step".
+/// The consequence of the decision, in words that follow "This step".
 pub const fn reconciliation_consequence(job: &Job, outcome: Outcome) -> &'static str {
     match outcome {
         Outcome::Completed if job.delivery_authorized_at.is_none() => {

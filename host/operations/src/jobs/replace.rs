@@ -26,7 +26,6 @@ pub struct ReplaceRequest {
     pub file_removed: bool,
 }
 
-/// A replacement that was created.
 #[derive(Debug)]
 pub struct Replacement {
     pub id: Uuid,

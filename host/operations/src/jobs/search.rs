@@ -15,7 +15,8 @@ const QUALIFIERS: [&str; 7] = ["partner:", "destination:", "state:", "since:", "
 const WEEKDAYS: [&str; 7] = ["monday", "tuesday", "wednesday", "thursday", "friday", "saturday", "sunday"];
 const MOST_BYTES: usize = 1000;
 
-/// Different qualifiers must all hold; of the states, and of the partners and destinations, one.
+/// A job must match every kind of qualifier. Among several states, and among several partners and destinations, one match
+/// is enough.
 pub fn parse(
     text: &str,
     destinations: &[DestinationState],

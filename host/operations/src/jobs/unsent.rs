@@ -11,7 +11,7 @@ use crate::error::OperationError;
 
 #[derive(Debug)]
 pub struct BulkRequest {
-    /// Its name or id.
+    /// The destination's name or id.
     pub destination: String,
     pub since: Option<time::OffsetDateTime>,
     pub by: String,
@@ -60,7 +60,7 @@ pub async fn replace_unsent(
     Ok(all)
 }
 
-/// A decision about many deliveries overrules no cancellation, and puts no older file over a newer one.
+/// Says why a delivery is left out: a decision about many must not overrule a cancellation, or put an older file over a newer one.
 fn needs_its_own_decision(outlook: &DeliveryOutlook) -> Option<String> {
     let why = if outlook.was_canceled {
         "a person has canceled it"

@@ -13,10 +13,10 @@ use waybill_rules::job::names::NamePattern;
 pub struct Described {
     pub bundle: String,
     pub manifest: Option<Manifest>,
-    /// The contract, a sentence a promise.
+    /// The contract, with one sentence for each promise.
     pub contract: Vec<String>,
     pub components: Vec<Component>,
-    /// What is allowed and most often a mistake.
+    /// Settings that are allowed, but usually a mistake.
     pub notes: Vec<String>,
     pub problems: Vec<String>,
 }
@@ -27,7 +27,7 @@ pub struct Component {
     pub file: String,
     pub bytes: usize,
     pub sha256: String,
-    /// The version of `waybill:partner` that it was built for.
+    /// The version of the plugin interface that the component was built for.
     pub version: Option<&'static str>,
     pub imports: Vec<String>,
 }
@@ -92,7 +92,7 @@ impl Described {
     }
 }
 
-/// The contract's interfaces by name. A language's runtime imports all of WASI, which says nothing about the plugin.
+/// Names the imports from the plugin interface. A language's runtime imports all of WASI, which says nothing about the plugin.
 fn imported(imports: &[String]) -> String {
     let (wasi, mut named): (Vec<&str>, Vec<&str>) =
         imports.iter().map(String::as_str).partition(|name| name.starts_with("wasi:"));
@@ -108,7 +108,7 @@ fn limits(limits: &Limits) -> String {
     )
 }
 
-/// What the contract promises, and what its silence means where deliveries feel it.
+/// Describes the contract's promises, and those of its defaults that affect deliveries.
 pub(crate) fn contract_in_words(contract: &Contract) -> Vec<String> {
     let mut said = Vec::new();
     let mut say = |promised: bool, sentence: &str| {

@@ -12,7 +12,7 @@ use crate::bundles::{Bundles, DestinationStatus};
 use crate::error::OperationError;
 use crate::message::Message;
 
-/// The one destination with this name or id. `tenants`: only theirs count.
+/// Finds the one destination with this name or id. If `tenants` is given, only their destinations count.
 pub async fn find<'b>(
     pool: &Pool,
     bundles: &'b Bundles,
@@ -27,14 +27,14 @@ pub async fn find<'b>(
                 continue;
             }
             ids.insert(status.destination);
-            // Of two bundles that have the same destination one is refused.
+            // If two bundles have the same destination, one of them is refused.
             served = served.or(bundle.manifest.as_ref().zip(destination).filter(|_| !status.is_refused()));
             refusal.get_or_insert_with(|| refused(bundle, &status));
         }
     }
     match refusal {
         Some(refusal) if ids.len() == 1 => served.ok_or(refusal),
-        // Nobody knows whose a bundle is that cannot be read.
+        // The tenant of a bundle that cannot be read is unknown.
         Some(_) | None => {
             Err(not_found(bundles, asked, &ids, if tenants.is_none() { unread(&bundles.all) } else { Vec::new() }))
         }
@@ -58,7 +58,7 @@ fn not_found(bundles: &Bundles, asked: &str, ids: &BTreeSet<Uuid>, unread: Vec<S
         .with("unread", unread)
 }
 
-/// A contract that no host takes in is not held against a server: what was found would pass for what is in force.
+/// A server is not checked against a refused bundle, because the result would be mistaken for that of the contract in force.
 fn refused(bundle: &ExaminedBundle, status: &DestinationStatus) -> OperationError {
     let (id, why) = (status.destination, status.why.as_deref().unwrap_or_default());
     let text = format!(
@@ -76,7 +76,7 @@ fn refused(bundle: &ExaminedBundle, status: &DestinationStatus) -> OperationErro
     .with("recorded", false)
 }
 
-/// Bundles whose `destinations.toml` could not be read: what is asked for may be there.
+/// The bundles whose `destinations.toml` could not be read. The missing destination may be in one of them.
 fn unread(bundles: &[ExaminedBundle]) -> Vec<String> {
     let unread = bundles.iter().filter(|bundle| bundle.destinations.is_empty());
     unread

@@ -99,7 +99,7 @@ fn in_words(
     text
 }
 
-/// How a host logs in; a directory on this machine has no login, and an object store has two keys.
+/// The SFTP login of a destination. Directories and buckets have none.
 fn login(destination: &Destination) -> Option<&SftpEndpoint> {
     match &destination.endpoint {
         Endpoint::Sftp(endpoint) => Some(endpoint),

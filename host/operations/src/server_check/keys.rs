@@ -1,9 +1,9 @@
-//! Whom a destination's files are encrypted to and signed by.
+//! The finding about a destination's OpenPGP keys for encryption and signing.
 
 use waybill_plugin::Destination;
 use waybill_remote::{Finding, Standing};
 
-/// None without OpenPGP. It blocks.
+/// Returns `None` if the destination does not use OpenPGP. This blocks while it reads the keys.
 pub(super) fn finding(destination: &Destination) -> Option<Finding> {
     let (stands, sentence) = match destination.envelope() {
         Err(error) => (Standing::Contradicts, error.why),

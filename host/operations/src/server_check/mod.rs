@@ -1,4 +1,4 @@
-//! A destination's server held against its contract: checked now, or by the check on record.
+//! Compares a destination's server with its contract, by a new server check or by the recorded one.
 
 mod keys;
 mod queries;

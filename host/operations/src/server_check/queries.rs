@@ -31,7 +31,7 @@ fn finding(described: Described) -> Finding {
     }
 }
 
-/// What to do about it.
+/// The advice for a query's error.
 fn next(error: &SourceError) -> &'static str {
     match error {
         SourceError::Address { .. } => {

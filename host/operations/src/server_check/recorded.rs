@@ -1,4 +1,4 @@
-//! What is recorded of a destination's server, compared with its contract: the same for every command.
+//! Compares a destination's recorded server check with its contract. All commands use this one comparison.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -78,7 +78,8 @@ pub fn limits_of(manifest: &serde_json::Value) -> serde_json::Result<Limits> {
     manifest.get("limits").map_or_else(|| Ok(Limits::default()), Limits::deserialize)
 }
 
-/// When the destination's server was shown to have no way to replace a file in one step; none if it has one, or if that is not known.
+/// The time of the server check that showed that the server cannot replace a file in one step. `None` if it can, or if that
+/// is not known.
 pub async fn cannot_overwrite(pool: &Pool, tenant: Uuid, destination: Uuid) -> Result<Option<String>, OperationError> {
     let Some(agreement) = store::agreement_in_force(pool, tenant, destination).await? else { return Ok(None) };
     let Some(checked) = &agreement.checked else { return Ok(None) };
@@ -89,7 +90,7 @@ pub async fn cannot_overwrite(pool: &Pool, tenant: Uuid, destination: Uuid) -> R
     Ok(none.then(|| words::at(check.finished_at)))
 }
 
-/// The findings for people: what contradicts first.
+/// The findings as text, with the contradictions first.
 pub fn findings_text(findings: &[Finding]) -> String {
     let mut lines = Vec::new();
     for (stands, word) in [

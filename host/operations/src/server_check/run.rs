@@ -19,7 +19,7 @@ use super::queries;
 use crate::command_line::resume;
 use crate::error::{OperationError, RefusalKind};
 
-/// How long the database of a query may take to say what it makes of it.
+/// How long a database may take to prepare a query.
 const QUERY_WITHIN: Duration = Duration::from_secs(20);
 
 /// What a check found, for scripts.
@@ -27,10 +27,10 @@ const QUERY_WITHIN: Duration = Duration::from_secs(20);
 pub struct CheckReport {
     pub destination: Uuid,
     pub partner: String,
-    /// `Agrees`, `Contradicts`, `NotPossible` (a bundle that is refused has an answer of its own, `Refused`); `QueryRefused` where only that stands against it, and `QueryNotAsked` where the database
-    /// of a query could not be asked and nothing else is wrong.
+    /// `Agrees`, `Contradicts` or `NotPossible`. If only a query is at fault, it is `QueryRefused`, or `QueryNotAsked` if
+    /// the query's database could not be reached.
     pub outcome: &'static str,
-    /// False: no host has joined this destination yet, so there was nothing to record it with.
+    /// False if no host has registered this destination yet, so that the check could not be recorded.
     pub recorded: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub server: Option<ServerFacts>,
@@ -39,15 +39,15 @@ pub struct CheckReport {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub problem: Option<String>,
     pub findings: Vec<Finding>,
-    /// How its queries stand: each was prepared by its database, and none was run.
+    /// The findings about the queries. Each was prepared by its database, and none was run.
     pub queries: Vec<Finding>,
-    /// The command that releases it, where it needs attention or is unreachable.
+    /// The command that resumes the destination, if it needs attention or is unreachable.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub next: Option<String>,
     /// None if everything agrees.
     #[serde(skip)]
     pub refusal: Option<RefusalKind>,
-    /// What the database has of the destination.
+    /// The destination's state in the database.
     #[serde(skip)]
     pub state: Option<DestinationState>,
 }
@@ -89,12 +89,12 @@ pub async fn check_unrecorded(destination: &Destination, manifest: &Manifest) ->
 
 /// How far a check came.
 enum Reached {
-    /// No session; `again`: trying again may help.
+    /// No session could be opened. `again` is true if trying again may help.
     Nothing {
         problem: String,
         again: bool,
     },
-    /// A session, and nothing proven.
+    /// A session was opened, but nothing was proven.
     Server {
         facts: ServerFacts,
         problem: String,
@@ -105,7 +105,7 @@ enum Reached {
     },
 }
 
-/// Logs in, looks, and proves.
+/// Logs in, observes the folders, and tests the server on scratch files.
 async fn reach(destination: &Destination, manifest: &Manifest) -> Reached {
     let scratch = match scratch(manifest) {
         Ok(scratch) => scratch,
@@ -138,7 +138,7 @@ async fn reach(destination: &Destination, manifest: &Manifest) -> Reached {
     }
 }
 
-/// The folder of temporary names, which is not there.
+/// Says that the folder for temporary names is missing.
 fn absent(manifest: &Manifest, directory: &str) -> String {
     let names = &manifest.names;
     let whole = names.temporary.to_string().replace("{final}", &names.final_name.to_string());
@@ -148,7 +148,7 @@ fn absent(manifest: &Manifest, directory: &str) -> String {
     )
 }
 
-/// Temporary names, in the folder in which those of a delivery would lie.
+/// Names for scratch files, in the folder that a delivery's temporary files would use.
 fn scratch(manifest: &Manifest) -> Result<ScratchNames, Box<dyn std::error::Error + Send + Sync>> {
     let pattern = NamePattern::parse(&manifest.names.final_name.to_string().replace('*', "check"))?;
     let final_name = pattern.mint(Parts { key: "check", attempt: "check", final_name: "check" })?;
@@ -227,7 +227,7 @@ fn report(
     }
 }
 
-/// Scratch files cannot show what a server does to final names only. A delivery that vanished when it was read has shown it.
+/// A finding for a delivery that vanished when it was read back. Scratch files cannot show what a server does only to final names.
 fn vanished_delivery(state: &DestinationState, manifest: &Manifest) -> Option<Finding> {
     let attention = state.attention.as_ref().filter(|attention| attention.why.starts_with(read_back::VANISHED))?;
     (manifest.limits.read_back_mib > 0 && !manifest.contract.collects).then(|| Finding {
@@ -241,7 +241,7 @@ fn vanished_delivery(state: &DestinationState, manifest: &Manifest) -> Option<Fi
     })
 }
 
-/// Why its jobs wait, whatever the check finds.
+/// Says why the destination's jobs wait, whatever the check finds.
 pub fn waits(state: &DestinationState) -> Option<String> {
     match (state.enabled, &state.attention, &state.pause) {
         (true, Some(_), _) => {
@@ -255,7 +255,7 @@ pub fn waits(state: &DestinationState) -> Option<String> {
     }
 }
 
-/// Queries of which nothing is known.
+/// The findings of queries whose database could not be asked.
 pub fn not_asked(queries: &[Finding]) -> impl Iterator<Item = &Finding> {
     queries.iter().filter(|finding| finding.stands == Standing::NotShown)
 }

@@ -1,4 +1,4 @@
-//! A check in words.
+//! Renders a server check as text.
 
 use waybill_bundle::Manifest;
 use waybill_plugin::Destination;

@@ -1,5 +1,5 @@
-//! What reconciliation and correction share: a named person decides about an outcome, and sees before it is written what
-//! is recorded and what the decision means.
+//! What `job reconcile` and `job correct` share: before a person's decision is written, they see the record and what the
+//! decision means.
 
 use uuid::Uuid;
 use waybill_api::Operation;

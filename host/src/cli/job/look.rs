@@ -1,6 +1,6 @@
-//! `waybill job look`: has a host check the partner's server now, and tells what it found.
+//! `waybill job look`: requests a look at the partner's server, and prints what it found.
 //!
-//! The command itself only makes the next look due. A running host makes it, as it does at any other time.
+//! The command itself only makes the look due. A running host carries it out.
 
 use serde_json::json;
 use waybill_api::requests::{job_changes, job_reads, partners};

@@ -25,7 +25,7 @@ pub(super) async fn watch(backend: &Backend, target: OneJob, output: Output) -> 
     follow(&backend.open(Role::Reader, &target.tenant, None).await?, target.job, output).await
 }
 
-/// Follows a job, and is done only if it or a replacement delivered the file.
+/// Follows a job, and succeeds only if it or a replacement delivered the file.
 pub(super) async fn until_delivered(session: &Session, job: String, output: Output) -> anyhow::Result<Ended> {
     let ended = follow(session, job.clone(), output).await?;
     let state = session.call(job_reads::JobEvents { job }).await?.delivery.state;
@@ -91,7 +91,7 @@ async fn follow(session: &Session, mut followed: String, output: Output) -> anyh
     }
 }
 
-/// A countdown alone is no new status.
+/// Removes the digits, so that a countdown does not count as a new status.
 fn without_digits(status: &str) -> String {
     status.chars().filter(|character| !character.is_ascii_digit()).collect()
 }

@@ -1,4 +1,4 @@
-//! `waybill partner check`: a destination's server against its contract, and its queries before their databases.
+//! `waybill partner check`: compares a destination's server with its contract, and has the databases check its queries.
 
 use waybill_api::requests::partners;
 

@@ -44,7 +44,7 @@ fn told(bundles: &[PartnerSummary], directory: &str) -> String {
         if listed.destinations.is_empty() {
             table.add_row([bundle, &revision, "", "", "refused", ""]);
         }
-        // The first one is in the table, next to each destination.
+        // The first problem is already in the table, next to each destination.
         for problem in listed.problems.iter().skip(usize::from(!listed.destinations.is_empty())) {
             let told = shortened(problem);
             is_shortened |= told != *problem;

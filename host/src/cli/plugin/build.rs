@@ -1,7 +1,7 @@
-//! `waybill plugin build`: from a bundle's sources to its components.
+//! `waybill plugin build`: compiles a bundle's sources into its components.
 //!
-//! Each part is built into a file beside, checked to be what its world demands, and only when every part is there are they
-//! given their names: a bundle is never left with one part of today and one that could not be built.
+//! Each plugin is built into a temporary file and checked against the plugin interface. The files get their final names
+//! only when all plugins are built, so a bundle never mixes a new component with one whose build failed.
 
 mod javascript;
 mod made;
@@ -63,7 +63,7 @@ struct Built {
     bytes: usize,
     sha256: Sha256,
     seconds: f64,
-    /// The component is what these sources made before.
+    /// True if the sources have not changed since the component was built.
     unchanged: bool,
 }
 
@@ -135,7 +135,7 @@ impl Build {
                 made.keep(sha256);
             }
         }
-        // Last: until then what is pinned refuses what was built.
+        // This comes last. Until it is done, the old checksums in the manifest refuse the new components.
         repin(&directory.join(MANIFEST), &built)?;
         let document = serde_json::json!({ "bundle": self.directory, "outcome": "Built", "parts": built });
         output.answer(&document, || told(&self.directory, &built))?;
@@ -143,11 +143,11 @@ impl Build {
     }
 }
 
-/// Where the manifest pins what was built, it pins it anew.
+/// Updates the checksums of the built components, where the manifest pins them.
 fn repin(manifest: &Path, built: &[Built]) -> anyhow::Result<()> {
     let text = match std::fs::read(manifest).and_then(waybill_rules::text::from_file) {
         Ok(text) => text,
-        // Whoever tests or serves the bundle is told.
+        // A missing manifest is reported when the bundle is tested or served.
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(()),
         Err(error) => return Err(error).with_context(|| format!("{} cannot be read", manifest.display())),
     };
@@ -166,7 +166,7 @@ fn not_found(output: Output, directory: &Path, why: &str) -> anyhow::Result<Ende
     Ok(Ended::NotFound)
 }
 
-/// What a failed build leaves is what was there before.
+/// Says which components of an earlier build remain after a failed one.
 fn left(before: &[&str]) -> String {
     if before.is_empty() {
         return String::new();
@@ -191,7 +191,7 @@ fn told(directory: &Path, built: &[Built]) -> String {
     text + &format!("Next:\n  waybill plugin test {}", directory.display())
 }
 
-/// Builds one part into a file of no lasting name beside the others.
+/// Builds one plugin into a temporary file in the bundle's directory.
 async fn build(
     steps: &Steps,
     directory: &Path,

@@ -13,13 +13,13 @@ pub(super) struct Compiled {
 }
 
 impl Compiled {
-    /// `None`: nowhere, since this user has no cache directory, or cannot write there.
+    /// The directory for compiled components. `None` if this user has no cache directory, or cannot write there.
     pub fn directory(self) -> Option<PathBuf> {
         self.cache.or_else(compiled_directory)
     }
 }
 
-/// The same where nobody says otherwise.
+/// The default directory for compiled components.
 pub(in crate::cli) fn compiled_directory() -> Option<PathBuf> {
     directory("compiled").filter(|directory| can_be_made(directory))
 }

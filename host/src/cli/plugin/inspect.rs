@@ -15,7 +15,7 @@ destinations.toml is checked too, if there is one. Which queries and columns the
 up to the plugins and not checked here: use `waybill plugin test` for those.\n\n\
 Exit code 0: a host would serve it; 3: no such directory; 4: a host would refuse it.";
 
-/// What reading a bundle does not show.
+/// Says what an inspection cannot find out.
 const UNKNOWN: &str =
     "\nNot checked: the queries and columns that the plugins read. `waybill plugin test` checks those.";
 
@@ -49,7 +49,7 @@ impl Inspect {
         let now = waybill_telemetry::wall_clock();
         let mut warnings: Vec<_> = examined.destinations.iter().flat_map(|one| one.schedule_warnings(now)).collect();
         if described.problems.is_empty() {
-            // What only the linker sees.
+            // Some faults show only when the components are linked.
             let own = tempfile::tempdir().context("no temporary directory for compiled components could be created")?;
             let cache_dir = self.compiled.directory().unwrap_or_else(|| own.path().join("compiled"));
             let plugins = Plugins::open(&PluginSettings::new(cache_dir))?;

@@ -76,10 +76,10 @@ impl New {
     }
 }
 
-/// The directory's own name, of `.` too.
+/// The directory's own name, also if it was given as `.`.
 fn name_of(directory: &Path) -> Option<String> {
     let name = |path: &Path| path.file_name().map(|name| name.to_string_lossy().into_owned());
-    // Of `..` the name is known once it is looked up; what is not there yet has the name that was given.
+    // The name of `..` is known only once the path is resolved. A directory that does not exist yet has the name that was given.
     name(directory).or_else(|| name(&directory.canonicalize().ok()?))
 }
 
@@ -95,7 +95,7 @@ fn told(shown: &str, files: &BTreeMap<PathBuf, String>, parts: &[Part]) -> Strin
     format!("Created: {shown}, {} files, described in its README.md. Next:\n{next}{other}", files.len())
 }
 
-/// A name that is a word in file names, crate names and host names alike.
+/// True if the name is valid in file names, crate names and host names alike.
 fn is_usable(partner: &str) -> bool {
     partner.len() <= 40
         && partner.starts_with(|first: char| first.is_ascii_lowercase())
@@ -103,7 +103,7 @@ fn is_usable(partner: &str) -> bool {
         && partner.bytes().all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-')
 }
 
-/// Why nothing can be made there, if so.
+/// The reason why no bundle can be created in the directory, if there is one.
 fn occupied(directory: &Path) -> anyhow::Result<Option<String>> {
     let shown = directory.display();
     match std::fs::read_dir(directory) {
@@ -117,8 +117,8 @@ fn occupied(directory: &Path) -> anyhow::Result<Option<String>> {
     }
 }
 
-/// Writes the files beside the directory and renames: it is whole or not there. An empty directory, which may be a mount or
-/// somebody's working directory, stays, and what is in the bundle is moved into it.
+/// Writes the files into a temporary directory and renames it, so that the bundle is complete or absent. An existing empty
+/// directory may be a mount or somebody's working directory, so it stays and the files are moved into it.
 fn write_whole(directory: &Path, files: &BTreeMap<PathBuf, String>) -> anyhow::Result<()> {
     let absolute = std::path::absolute(directory).context("the directory's path cannot be determined")?;
     let parent = absolute.parent().context("the file system's root cannot be a bundle")?;

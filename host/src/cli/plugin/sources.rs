@@ -7,7 +7,7 @@ use waybill_bundle::{Manifest, Part};
 
 use super::template::Language;
 
-/// What tools leave among the sources; it is none.
+/// Directories that build tools create among the sources.
 const MADE: [&str; 3] = ["target", "node_modules", "__pycache__"];
 
 /// What a part is written in, by the file that its tool reads.
@@ -17,12 +17,12 @@ pub(super) fn language_of(sources: &Path) -> Option<Language> {
         .find_map(|(file, language)| sources.join(file).is_file().then_some(language))
 }
 
-/// A sentence for each part whose component is not what its sources would make now. A component is tested and served as it
-/// lies there, so that this is a warning and no fault.
+/// Warns of each component that is missing, unused or older than its sources. These are not errors, because a
+/// component is tested and served as it is.
 pub(super) fn outdated(bundle: &Path) -> Vec<String> {
     let build = format!("run `waybill plugin build {}`", bundle.display());
     let mut said = Vec::new();
-    // Whoever loads the bundle is told of a manifest that cannot be read.
+    // A manifest that cannot be read is reported when the bundle is loaded.
     let manifest = std::fs::read(bundle.join("partner.toml"))
         .and_then(waybill_rules::text::from_file)
         .ok()

@@ -178,7 +178,7 @@ fn is_named(package: &toml::Value, dependency: &str) -> bool {
 mod tests {
     use super::*;
 
-    /// What stands in a folder of the repository and not in the list is missing from every new bundle.
+    /// A source file of an example that is not in these lists would be missing from every new bundle.
     #[test]
     fn every_source_of_the_examples_is_embedded() {
         for (folder, embedded) in [
@@ -208,7 +208,7 @@ mod tests {
     fn crates_have_the_versions_and_features_of_this_workspace() {
         let table = |text: &str| text.parse::<toml::Table>().unwrap();
         let workspace = table(include_str!("../../../../Cargo.toml"))["workspace"]["dependencies"].clone();
-        // A crate alone is its version; that it is optional is the example's own affair.
+        // Only the versions are compared. Whether a dependency is optional is up to the example.
         let plain = |crate_: &toml::Value| {
             let mut whole = match crate_ {
                 toml::Value::Table(whole) => whole.clone(),

@@ -209,7 +209,7 @@ fn bar(output: Output) -> ProgressBar {
 }
 
 fn show(bar: &ProgressBar, progress: Progress<'_>, output: Output) {
-    // In a build server's log nothing moves, so a line says what takes its time.
+    // A build server's log shows no progress bar, so each slow step gets a line.
     let line = |text: String| {
         if bar.is_hidden() && !output.is_json() {
             output.notice(&text);

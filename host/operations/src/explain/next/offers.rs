@@ -7,7 +7,7 @@ use waybill_store::{ComingLook, DestinationState, LaterLooks};
 use crate::action::{Action, JobRef, Outcome};
 use crate::explain::step::{Consequence, Step};
 
-/// What releases a queued job whose destination waits for a person.
+/// The step that releases a queued job whose destination waits for a person.
 pub(super) fn held_up(job: &Job, state: Option<&DestinationState>) -> Option<Step> {
     let (state, tenant, destination) = (state?, job.tenant, job.destination);
     if !state.enabled {
@@ -33,12 +33,12 @@ pub(super) fn create(job: &Job, scope: Scope, instruction: &str) -> Step {
 /// What a new job exports.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Scope {
-    /// The same as the job before, which may have no parameters.
+    /// The scope of the earlier job, which may have no parameters.
     Same,
     Another,
 }
 
-/// A check now, where there is something to look for and none is due.
+/// Offers a look now, if there is something to look for and no look is due.
 pub(super) fn look(job: &Job, looks: Option<LaterLooks>, instruction: &str) -> Option<Step> {
     matches!(looks?.next, ComingLook::At(_) | ComingLook::Never)
         .then(|| Step::new(Action::Look(job.into()), instruction))

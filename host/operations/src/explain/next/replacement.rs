@@ -11,7 +11,7 @@ use crate::explain::step::{Consequence, Step};
 
 const AGAIN: &str = "Deliver it again with a replacement job, which has the same key.";
 
-/// A replacement, where the original and the slot allow one. It is the original that is replaced.
+/// Offers to replace the original, if its state allows that and no other replacement is in the way.
 pub(super) fn replace(job: &Job, family: &Family) -> Option<Step> {
     let original = family.original(job);
     if let Some(holder) = family.holder(original.id) {
@@ -43,7 +43,7 @@ pub(super) fn once_more(original: &Job, instruction: &str) -> Step {
     Step::new(Action::Replace { job: original.into(), file_removed: true }, instruction)
 }
 
-/// What a replacement comes to while a file that may be the original's has the name.
+/// Says what a replacement would do while the final name holds a file that may be the original's.
 pub fn in_the_way(seen: SeenFile) -> String {
     let ends = match seen.kind {
         SeenKind::OfOurSize => "Failed/FinalNameOccupied or Failed/OriginalDelivered. The latter blocks",

@@ -1,5 +1,5 @@
-//! What can be done with a job that ended before anything was sent: its delivery key is used up, so that an original is followed by
-//! a job of another key.
+//! The steps for a job that ended before anything was sent. Its delivery key is used up, so a job that follows an original
+//! needs another key.
 
 use waybill_rules::job::model::Job;
 
@@ -13,7 +13,7 @@ use crate::words::bounded;
 /// Most characters of a delivery key.
 const KEY: usize = 200;
 
-/// The steps for what is Canceled or Stopped.
+/// The steps for a job that is Canceled or Stopped.
 pub(super) fn ended(job: &Job, family: &Family) -> Vec<Step> {
     match job.replaces {
         None => vec![create_anew(job)],
@@ -21,7 +21,7 @@ pub(super) fn ended(job: &Job, family: &Family) -> Vec<Step> {
     }
 }
 
-/// The steps for what policy rejected. It ends so for good: no edit and no replacement brings it back.
+/// The steps for a Rejected job. That state is final: neither an edit nor a replacement brings the job back.
 pub(super) fn rejected(job: &Job, family: &Family) -> Vec<Step> {
     let code = job.rejection.as_ref().and_then(|rejection| rejection.get("code")).and_then(|code| code.as_str());
     if job.replaces.is_some() {
@@ -61,7 +61,7 @@ pub(super) fn create_anew(job: &Job) -> Step {
         .when(Condition::StillNeeded)
 }
 
-/// The same after a build that failed.
+/// Offers a new delivery with another scope, after a build has failed.
 pub(super) fn with_another_scope(job: &Job) -> Step {
     create(job, Scope::Another, "Create a new job with a new key (generated, or set with --key).")
         .when(Condition::AnotherScopeWanted)

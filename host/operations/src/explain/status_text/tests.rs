@@ -77,7 +77,7 @@ fn write_steps(page: &mut String, job: &Job, partner: &PartnerSide) {
     }
 }
 
-/// What is said of later checks, and the steps where an earlier one can be asked for.
+/// Writes the sentences about looks, and the steps that ask for an earlier look.
 fn write_looks(page: &mut String) {
     let (soon, later) = (OffsetDateTime::UNIX_EPOCH, OffsetDateTime::UNIX_EPOCH + Duration::from_hours(1));
     for next in [ComingLook::At(soon), ComingLook::At(later), ComingLook::Due, ComingLook::UnderWay, ComingLook::Never]
@@ -265,7 +265,7 @@ fn can_08_canceled_is_said_only_of_what_is_canceled() {
     }
 }
 
-/// What a request of this outcome found.
+/// The states in which a cancellation with this outcome can have found the job.
 const fn found_with(outcome: CancellationOutcome) -> &'static [Status] {
     match outcome {
         CancellationOutcome::CanceledWhileQueued => &[Status::Queued],

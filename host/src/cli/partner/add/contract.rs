@@ -1,4 +1,4 @@
-//! The contract's questions. Only an answer makes a promise; what a check of the server showed makes none.
+//! Asks about the contract. Only a person's answer becomes a promise, never a finding of the server check.
 
 use toml::Value;
 
@@ -50,7 +50,7 @@ pub(super) struct Answers {
 }
 
 impl Answers {
-    /// Asks about the terms that the check's advice names, and answers with the options for those that stay open.
+    /// Asks about the terms that the server check proposes. Returns the options for those that stay unanswered.
     pub fn propose(&mut self, advice: &str, prompt: Prompt) -> anyhow::Result<Vec<String>> {
         let mut open = Vec::new();
         for ((term, fact), answer) in waybill_remote::OPENING_TERMS.into_iter().zip([
@@ -72,7 +72,7 @@ impl Answers {
         Ok(open)
     }
 
-    /// Those that most partners do not need, as far as they are given.
+    /// The terms that most partners do not need, as far as they were given.
     fn rare_terms(&self) -> impl Iterator<Item = (&'static str, Value)> {
         [
             ("sole_writer", &self.sole_writer),

@@ -132,7 +132,7 @@ impl EndpointOptions {
     }
 }
 
-/// A file's name as it is typed where no shell expands it.
+/// Parses the name of an existing file that was typed at a prompt, where no shell expands it.
 fn existing_file(text: &str) -> Result<PathBuf, String> {
     let path =
         text.strip_prefix("~/").zip(std::env::home_dir()).map_or_else(|| text.into(), |(rest, home)| home.join(rest));
@@ -157,7 +157,7 @@ async fn confirmed_host_key(host: &str, port: u16, prompt: Prompt) -> anyhow::Re
     bail!(OperationError::conflict("HostKeyNotConfirmed", Message::new(text)).with("fingerprint", fingerprint))
 }
 
-/// A host's advice names keys of files that do not exist yet. This says which options make them.
+/// A host's advice names keys of a bundle that does not exist yet. This adds the options that set those keys.
 pub(super) fn in_terms_of_options(problem: &str) -> String {
     let option = [
         ("`read_back_mib = 0` under", "--no-read-back"),

@@ -22,7 +22,7 @@ use crate::cli::arguments::UsageError;
 /// The private file in the bundle for an address that has a password.
 pub(super) const ADDRESS_FILE: &str = "database-url";
 const DESCRIBE_WITHIN: Duration = Duration::from_secs(20);
-/// Half of what `destinations.toml` may have.
+/// This is half of the size that `destinations.toml` may have.
 const LONGEST_QUERY_BYTES: u64 = 512 << 10;
 
 #[derive(Debug, clap::Args)]
@@ -112,7 +112,7 @@ impl Query {
         waybill_source::parameters(&self.sql).collect()
     }
 
-    /// The columns that the database says it returns. None if that is the private database, and it is not running yet.
+    /// The query's columns, as its database describes them. `None` if that is the private database and it is not running yet.
     pub async fn columns(&self, destination: &Destination) -> Result<Option<Vec<Column>>, OperationError> {
         match destination.describe_queries(DESCRIBE_WITHIN).await.pop().map(|query| query.columns).transpose() {
             Ok(columns) => Ok(columns),

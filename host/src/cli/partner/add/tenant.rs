@@ -14,7 +14,7 @@ const FIRST: &str = "main";
 pub(super) struct ChosenTenant {
     pub id: Uuid,
     pub name: Option<String>,
-    /// There is no other, so commands need not name it.
+    /// True if there is no other tenant, so that commands need not name this one.
     pub is_only: bool,
     pub is_new: bool,
 }

@@ -11,7 +11,7 @@ use waybill_bundle::Part;
 use super::steps::{Fault, Steps, answers, end_of, says};
 use super::{node, tools};
 
-/// Debian 12's npm does the second; its package of Node.js is too old for what `plugin new` writes.
+/// The second way works with Debian 12's npm, whose own Node.js is too old for what `plugin new` writes.
 const INSTALL: &str = "install it from nodejs.org, or run `npm install --prefix ~/node node@22` and put ~/node/node_modules/node/bin first in PATH (Debian 12's own package is version 18)";
 
 /// A component that was made with other options is built again.
@@ -71,7 +71,7 @@ pub(super) async fn build(steps: &Steps, bundle: &Path, part: Part, tools: &Path
     else {
         return Ok(());
     };
-    // The compiler counts errors of syntax; Node.js says where they are.
+    // The compiler only counts syntax errors, so Node.js is asked where they are.
     let mut check = Command::new("node");
     check.current_dir(&sources).args(["--check", &format!("{}.js", part.name())]);
     if let Some(checked) = steps.run("looking for the mistake", &mut check).await? {

@@ -1,8 +1,8 @@
-//! What a part's component was made from: one whose sources did not change is not built again. No two builds of Python are the
-//! same, and a host compiles whatever it has not seen. Of Rust cargo knows it by itself.
+//! Remembers which sources a component was built from, so that an unchanged plugin is not built again. No two builds of
+//! Python are identical, and a host must compile every component that it has not seen. For Rust, cargo does this itself.
 //!
-//! Beside the tools stands, by the digest of the sources, that of the component. The sources are all that lies in directories of
-//! the bundle, lock files and plugin interface included, but for the other part's and the tests.
+//! The tools directory holds the component's digest under the digest of its sources. The sources are all files in the
+//! bundle's directories, including lock files and the plugin interface, except the tests and the other plugin's files.
 
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
@@ -20,7 +20,7 @@ pub(super) struct Made {
 }
 
 impl Made {
-    /// `options` are the compiler's. `None` where the sources cannot be read: the build says what is wrong with them.
+    /// `options` are the compiler's. Returns `None` if the sources cannot be read; the build then reports why.
     pub fn of(tools: &Path, bundle: &Path, part: Part, options: &[&str]) -> Option<Self> {
         let apart = Part::ALL.into_iter().filter(|other| *other != part).map(Part::name).chain(["tests"]);
         let apart: Vec<PathBuf> = apart.map(|name| bundle.join(name)).collect();
@@ -40,7 +40,8 @@ impl Made {
         Some(Self { kept: tools.join("made").join(Sha256(digest.finalize().into()).to_string()), newest })
     }
 
-    /// The component's length and digest, if it is what these sources made. It is as new as they are then, or seems outdated.
+    /// The component's length and digest, if it was built from these sources. Its time is renewed, so that it does not seem
+    /// outdated.
     pub fn is_there(&self, component: &Path) -> Option<(usize, Sha256)> {
         let made = std::fs::read_to_string(&self.kept).ok()?;
         let bytes = std::fs::read(component).ok()?;
@@ -54,7 +55,7 @@ impl Made {
         Some((bytes.len(), sha256))
     }
 
-    /// Where this is not kept the part is built again next time, and that is all.
+    /// Records the component's digest. A failure is ignored, because it only means that the plugin is built again next time.
     pub fn keep(&self, component: Sha256) {
         let kept = self.kept.parent().map_or(Ok(()), std::fs::create_dir_all);
         if let Err(error) = kept.and_then(|()| std::fs::write(&self.kept, component.to_string())) {

@@ -1,8 +1,8 @@
-//! Whether a Node.js is one that the packages of a lock file ask for.
+//! Checks that the installed Node.js suits the packages of a lock file.
 //!
-//! npm only warns if it is not, and silently leaves out the optional packages, which hold the compiled code of others. What then
-//! fails, fails late, with a stack trace that does not speak of Node.js. So npm's own rule for `engine-strict` is kept here,
-//! before anything is installed. A range in a form that is not read here is left to npm.
+//! npm only warns of a wrong version, and silently leaves out the optional packages with compiled code. The build then
+//! fails late, with a stack trace that does not mention Node.js. So npm's rule for `engine-strict` is applied here, before
+//! anything is installed. A range in a form that this module cannot parse is left to npm.
 
 use std::collections::BTreeMap;
 
@@ -25,7 +25,7 @@ pub(super) fn unmet(lock: &str, node: &Version) -> Result<BTreeMap<String, Strin
 
 /// True if the version is in one of the alternatives of the range, or if one of them is in a form that is not read here.
 fn holds(range: &str, node: &Version) -> bool {
-    // A build before its release has what the release has.
+    // A prerelease counts as the release that follows it.
     let node = Version { pre: Prerelease::EMPTY, ..node.clone() };
     range.split("||").any(|one| VersionReq::parse(one.trim()).map_or(true, |one| one.matches(&node)))
 }
@@ -46,7 +46,7 @@ mod tests {
             ("^20.19.0 || >=22.12.0", "22.12.0-rc.1", true),
             ("18 || 20 || >=22", "20.1.0", true),
             ("18 || 20 || >=22", "19.9.0", false),
-            // Not read here.
+            // This form of range is not parsed, and so passes.
             (">=16 <19", "20.0.0", true),
         ] {
             assert_eq!(holds(range, &version.parse().unwrap()), expected, "{range} {version}");

@@ -9,10 +9,10 @@ use waybill_bundle::Part;
 use super::steps::{Fault, Steps, answers, end_of, says};
 use super::tools;
 
-/// The compiler without its script, whose first line holds the directory in which it was installed: caches are moved.
+/// Starts the compiler without its script. The script's first line holds its installation path, which breaks when a cache is moved.
 const COMPONENTIZE: &str = "import sys; from componentize_py import script; sys.exit(script())";
 
-/// The oldest that the plugins of `plugin new` are written for.
+/// The oldest Python that the plugins of `plugin new` support.
 const OLDEST: Version = Version::new(3, 10, 0);
 const VERSION: &str = "import sys; print('%d.%d.%d' % sys.version_info[:3])";
 

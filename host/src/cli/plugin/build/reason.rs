@@ -1,11 +1,11 @@
-//! The part of a compiler's words that says file, line and reason: what embeds a whole language says much more about itself.
+//! Extracts the file, line and reason from a compiler's output, most of which is about the compiler itself.
 
 use crate::cli::plugin::template::Language;
 
 /// What Python says of a package that is not there.
 const NO_MODULE: &str = "ModuleNotFoundError";
 
-/// The reason by itself; all that was said where there is none to be found. rustc's words are all about the sources.
+/// Returns the reason alone, or the whole output if no reason is found in it. rustc's output is kept whole.
 pub(super) fn reason(language: Language, said: &str) -> String {
     let found = match language {
         Language::Rust => said.to_owned(),
@@ -18,7 +18,7 @@ pub(super) fn reason(language: Language, said: &str) -> String {
 fn of_python(said: &str) -> String {
     let before = |text: &str, end: &str| text.split(end).next().unwrap_or_default().to_owned();
     let reason = before(&before(said, "Stack backtrace:"), "Caused by:");
-    // The compiler is itself a Python program, which fails with the guest's words.
+    // The compiler is itself a Python program, whose own error wraps the plugin's.
     let reason = reason.split_once("AssertionError: ").map_or(reason.as_str(), |(_, guests)| guests);
     // The sources are mounted under a name of the compiler's.
     let reason = reason.replace("File \"/0/", "File \"").trim_end().to_owned();
@@ -30,7 +30,7 @@ fn of_python(said: &str) -> String {
     reason
 }
 
-/// Up to the first error, without the place in the compiler that threw it.
+/// Keeps the output up to the first error, without the place in the compiler that threw it.
 fn of_javascript(said: &str) -> String {
     if said.contains("unknown imported function: 'wasi:random/") {
         return "The module asks for a random value at its top level. That code runs once, during the build, so every job would get the same value: move the call into a function.".to_owned();

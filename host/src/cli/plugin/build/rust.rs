@@ -9,14 +9,15 @@ use waybill_bundle::Part;
 use super::steps::{Fault, Steps, answers};
 
 const TARGET: &str = "wasm32-unknown-unknown";
-/// Debian's, which rustup's would hide.
+/// Debian's cargo, by its full path, because rustup's would come first in `PATH`.
 const DEBIAN_CARGO: &str = "/usr/bin/cargo";
 const DEBIAN_RUSTC: &str = "/usr/bin/rustc";
 
 pub(super) async fn build(steps: &Steps, bundle: &Path, part: Part, into: &Path) -> Result<(), Fault> {
     let sources = bundle.join(part.name());
     let library = library(&sources)?;
-    // One call for each part: cargo unites the features of one call, and a plugin must not carry the other world.
+    // Each plugin gets its own call of cargo. One call would enable the features of both, and a plugin must not contain the
+    // other's interface.
     let mut cargo = compiler(steps).await?.command();
     cargo
         .current_dir(&sources)
@@ -55,7 +56,7 @@ fn library(sources: &Path) -> Result<String, Fault> {
     Ok(name.replace('-', "_"))
 }
 
-/// The module among cargo's messages, which are one JSON document a line.
+/// Finds the built module in cargo's messages, which are one JSON document a line.
 fn artefact(messages: &[u8], library: &str) -> Option<PathBuf> {
     let messages = messages.split(|byte| *byte == b'\n').filter_map(|line| serde_json::from_slice(line).ok());
     messages
@@ -86,7 +87,7 @@ impl Compiler {
             }
             Self::Debian => {
                 let mut cargo = Command::new(DEBIAN_CARGO);
-                // A stable compiler builds its standard library only so; Debian's package has its sources.
+                // A stable compiler needs these settings to build the standard library, whose sources are in Debian's package.
                 cargo
                     .args(["build", "-Zbuild-std=std,panic_abort"])
                     .env("RUSTC", DEBIAN_RUSTC)

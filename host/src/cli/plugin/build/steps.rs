@@ -10,13 +10,13 @@ use tokio::process::Command;
 
 use crate::cli::output::Output;
 
-/// Lines of a tool that could not install something; why is among the last.
+/// How many of its last lines are shown when a tool fails to install something.
 const LINES: usize = 60;
 
 /// Why a part was not built.
 #[derive(Debug)]
 pub(super) enum Fault {
-    /// The author's to mend: what, and what the tool said.
+    /// The sources are wrong. `what` names the step, and `said` is the tool's output.
     Sources { what: String, said: String },
     /// A tool is missing, or could not be installed or run.
     Tools(anyhow::Error),
@@ -28,10 +28,10 @@ impl From<anyhow::Error> for Fault {
     }
 }
 
-/// Shows what is under way, where a person looks.
+/// Shows the progress of a build.
 pub(super) struct Steps {
     bar: ProgressBar,
-    /// Where nothing moves, such as a build server's log: a line for each step.
+    /// Set if there is no terminal to animate, as in a build server's log. Each step then gets a line.
     lines: Option<Output>,
 }
 
@@ -59,7 +59,7 @@ impl Steps {
         self.bar.finish_and_clear();
     }
 
-    /// Runs a tool to its end. `None`: it succeeded; else what it said.
+    /// Runs a tool to its end. Returns its output if it failed, and `None` if it succeeded.
     pub async fn run(&self, what: &str, command: &mut Command) -> anyhow::Result<Option<String>> {
         self.begin(what);
         let program = command.as_std().get_program().to_string_lossy().into_owned();
@@ -78,13 +78,13 @@ impl Steps {
     }
 }
 
-/// The end of what a tool said.
+/// The last lines of a tool's output.
 pub(super) fn end_of(said: &str) -> String {
     let lines: Vec<&str> = said.lines().collect();
     lines.get(lines.len().saturating_sub(LINES)..).unwrap_or_default().join("\n")
 }
 
-/// True if the program is there and answers.
+/// True if the program exists and succeeds with these arguments.
 pub(super) async fn answers(program: &str, arguments: &[&str]) -> bool {
     says(program, arguments).await.is_some()
 }

@@ -1,7 +1,8 @@
-//! The directory of tools: what makes components of JavaScript and Python, installed once for each lock file, whichever
-//! bundle it belongs to. `plugins/build-interpreted.sh` keeps its tools in the same form.
+//! The directory with the compilers for JavaScript and Python. They are installed once for each lock file, and shared by
+//! all bundles. `plugins/build-interpreted.sh` keeps its tools in the same form.
 //!
-//! A directory without its last file, `complete`, was interrupted and is made anew. A lock keeps two builds from making the same.
+//! A directory without the file `complete` was interrupted, and is installed again. A file lock keeps two builds from
+//! installing the same tools.
 
 use std::path::{Path, PathBuf};
 
@@ -35,7 +36,7 @@ where
     let failed = || format!("the tools cannot be stored in {}; choose another directory with --tools", tools.display());
     std::fs::create_dir_all(tools).with_context(failed)?;
     let guard = std::fs::File::create(directory.with_extension("lock")).with_context(failed)?;
-    // Waits for another build that installs the same; it ends with its process.
+    // This waits for another build that installs the same tools. The lock ends with that build's process.
     let guard = tokio::task::spawn_blocking(move || guard.lock().map(|()| guard))
         .await
         .context("waiting for the lock was interrupted")?;

@@ -1,13 +1,13 @@
-//! The end of the report, where the eye is: every failure in full, once however often it was found, and whether the bundle passed.
+//! The end of the report, which people read first: every distinct failure in full, and whether the bundle passed.
 
 use waybill_operations::words::counted;
 use waybill_rehearsal::{CaseReport, Report, Wrong};
 
-/// Characters of a line, which every terminal has.
+/// A line width that fits every terminal.
 const WIDTH: usize = 80;
-/// Places that are named of a failure that was found in many.
+/// How many places are named for a failure that was found in many.
 const NAMED: usize = 3;
-/// Where failures are told.
+/// Points from the summary to the failures.
 pub(super) const END: &str = "explained below";
 
 pub(super) fn report(report: &Report) -> String {
@@ -54,7 +54,7 @@ fn in_places(places: &[Wrong<'_>]) -> String {
     }
 }
 
-/// Lines that are broken between words, with so many spaces before those that go on.
+/// Wraps text between words, and indents the continuation lines by `spaces`.
 pub(super) fn indented(text: &str, spaces: usize) -> String {
     let mut broken = String::new();
     for (index, whole) in text.lines().enumerate() {

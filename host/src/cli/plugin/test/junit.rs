@@ -1,5 +1,5 @@
-//! The file of `--junit`: opened before anything is tested, so that what cannot be written is told at once and the report of
-//! last time never stands for this one.
+//! The file of `--junit`. It is opened before anything is tested, so that a wrong path is reported at once and an old
+//! report is never mistaken for the new one.
 
 use std::fs::File;
 use std::io::Write as _;
@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use anyhow::Context as _;
 use waybill_rehearsal::{Report, untested_junit};
 
-/// An open file, or none that was asked for.
+/// The open file, or `None` without `--junit`.
 pub(super) struct Junit(Option<(File, PathBuf)>);
 
 impl Junit {
@@ -22,7 +22,7 @@ impl Junit {
         self.write(|| Ok(report.to_junit()?))
     }
 
-    /// One test, which failed for this reason.
+    /// Writes a report with a single test that failed for this reason.
     pub fn untested(self, bundle: &Path, why: &str) -> anyhow::Result<()> {
         self.write(|| Ok(untested_junit(&bundle.display().to_string(), why)?))
     }

@@ -38,7 +38,7 @@ impl End {
         }
     }
 
-    /// Its name, and what that says.
+    /// The heading of this group, and its explanation.
     const fn words(self) -> (&'static str, &'static str) {
         match self {
             Self::Completed => ("Completed", "there is evidence that the file was delivered"),
@@ -54,7 +54,7 @@ impl End {
     }
 }
 
-/// `blessed`: golden files were written, and each is told.
+/// `blessed` is true if golden files were written. Each is then named.
 pub(super) fn report(report: &Report, blessed: bool) -> String {
     let mut text = String::new();
     for case in &report.cases {
@@ -71,7 +71,7 @@ pub(super) fn report(report: &Report, blessed: bool) -> String {
     text + &groups(report) + &still_unknown(report)
 }
 
-/// Recorded just now, or replayed.
+/// Describes a session that was recorded just now, or replayed.
 pub(super) fn one_session(session: &SessionReport) -> String {
     let mut text = String::new();
     let mark = if session.wrong.is_empty() { "ok  " } else { "FAIL" };

@@ -8,7 +8,7 @@ use waybill_rehearsal::{CaseReport, FaultReport, Judged, Report};
 
 use super::summary::one_session;
 
-/// Characters of a line where nobody says how many there are.
+/// The line width if the terminal's is not known.
 const WIDTH: u16 = 160;
 
 pub(super) fn report(report: &Report) -> String {
@@ -95,7 +95,7 @@ fn row(fault: &FaultReport, final_name: &str) -> [String; 6] {
     ]
 }
 
-/// The writer's requests, which is what matters of a delivery.
+/// Lists the requests that wrote to the server.
 fn delivering(fault: &FaultReport, final_name: &str) -> String {
     let words = ["send:", "publish:", "publish-over:", "put ", "make-directory "];
     let asked = fault.plugin_did.iter().filter_map(|did| did.strip_prefix("deliver: "));
