@@ -19,3 +19,4 @@ mod quick_start;
 mod schedules;
 mod service;
 mod site;
+mod tutorial;
