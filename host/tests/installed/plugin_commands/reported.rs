@@ -56,7 +56,7 @@ fn plg_06_a_file_for_build_servers_that_cannot_be_written_is_told_first_and_cost
 
 #[test]
 fn plg_06_the_guide_has_the_words_of_the_report() -> anyhow::Result<()> {
-    let guide = std::fs::read_to_string(repository().join("docs/guides/partners.md"))?;
+    let guide = std::fs::read_to_string(repository().join("docs/reference/bundle-tests.md"))?;
     let bench = Bench::made(
         &format!("{MANIFEST}keeps_seconds = 60\n"),
         &format!("{CASE}[server]\ncollects = true\n"),
