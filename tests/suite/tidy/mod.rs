@@ -4,6 +4,7 @@
 
 mod contract;
 mod imports;
+mod manual;
 mod repository;
 mod requirements;
 mod settings;
