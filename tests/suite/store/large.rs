@@ -18,7 +18,7 @@ async fn nor_do_they_at_ten_million_jobs() -> anyhow::Result<()> {
     measure(&World::on(server.database()).await?, 10_000_000).await
 }
 
-#[expect(clippy::print_stdout, reason = "the figures of docs/guides/scale.md")]
+#[expect(clippy::print_stdout, reason = "the figures of docs/reference/sizing.md")]
 async fn measure(world: &World, jobs: u32) -> anyhow::Result<()> {
     let mut connection = world.database.admin().await?.acquire().await?.detach();
     let mut run = async |sql: String| connection.fetch_all(AssertSqlSafe(sql)).await;

@@ -1,4 +1,4 @@
-//! What a delivery costs, counted and not timed. docs/guides/scale.md has the same numbers.
+//! What a delivery costs, counted and not timed. docs/reference/sizing.md has the same numbers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
