@@ -222,7 +222,7 @@ impl House {
 
     pub async fn create_job(&self, job: NewJob) -> anyhow::Result<Uuid> {
         let id = job.id;
-        let created = store::create(&self.api, job).await?;
+        let created = store::create(&self.api, job, store::CreationDetails::default()).await?;
         anyhow::ensure!(created == Creation::Created, "the job was not created: {created:?}");
         Ok(id)
     }

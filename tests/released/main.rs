@@ -3,6 +3,8 @@
 //! Each file in `callers/` uses every path, signature, field, variant and trait that its release exported. The compiler
 //! is the judge, and nothing of it runs. `plugins/sdk/tests/released.rs` does this for `waybill-guest`.
 
+mod store;
+
 #[allow(warnings, clippy::all, clippy::pedantic, clippy::restriction, reason = "generated code that is never run")]
 mod version_0_2_0 {
     include!("callers/waybill-0.2.0.rs");

@@ -9,7 +9,6 @@ use std::time::Duration;
 
 use tokio_util::sync::CancellationToken;
 use waybill_remote::{Names, Reader, Session};
-use waybill_rules::job::answers::count_reported_refusal;
 use waybill_rules::job::contract::{Acknowledgment, Contract};
 use waybill_rules::job::evidence::{Acknowledged, AuxiliaryPut, Receipt};
 use waybill_rules::job::names::Parts;
@@ -84,7 +83,7 @@ impl UncountedAcknowledgments {
     /// Counts a refusal in the plugin's report, unless that file was there before the attempt.
     pub fn count_reported_refusal(&self, names: &Names, receipt: &mut Receipt) {
         let parts = name_parts(names);
-        count_reported_refusal(receipt, parts, &self.old);
+        receipt.count_reported_refusal(parts, &self.old);
     }
 }
 

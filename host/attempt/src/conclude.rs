@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use waybill_remote::{RemoteError, Sending, Writer, upload_result};
 use waybill_rules::job::evidence::{Answer, Evidence, Receipt};
-use waybill_rules::job::facts::Found;
+use waybill_rules::job::facts::{Found, Listing};
 use waybill_rules::job::on_record::KeyHistory;
 use waybill_rules::job::read_back;
 use waybill_rules::job::verdict::compare::{self, OnRecord};
@@ -42,7 +42,7 @@ pub(super) async fn conclude(
     if sending.publish.is_some() {
         uncounted.count_reported_refusal(&prepared.names, &mut receipt);
     }
-    if receipt.look.as_ref().is_some_and(read_back::vanished_on_read) {
+    if receipt.look.as_ref().is_some_and(Listing::vanished_on_read) {
         record.attention(&read_back::attention(&prepared.expected.name)).await;
     }
     let contract = &context.bundle.manifest.contract;

@@ -52,7 +52,7 @@ pub(super) async fn check(
     let up_to = if compares_files(context) { context.bundle.manifest.limits.read_back_bytes() } else { 0 };
     let observation = remote::look(session, final_name, up_to).await;
     // Reading the file made it vanish. The name is free now, but the partner may or may not have that file.
-    if read_back::vanished_on_read(&observation) {
+    if observation.vanished_on_read() {
         let why = read_back::attention(final_name);
         record.attention(&why).await;
         return FinalNameCheck {

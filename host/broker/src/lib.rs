@@ -18,6 +18,6 @@ mod receiver;
 mod wakeup;
 
 pub use nats::Nats;
-pub use publisher::{Publisher, publish_page, publisher_over};
-pub use receiver::{Receiver, Subscription, receiver_over};
-pub use wakeup::{BrokerError, Published, Wakeup, row_of};
+pub use publisher::Publisher;
+pub use receiver::{Receiver, Subscription};
+pub use wakeup::{BrokerError, Published, Wakeup};

@@ -14,33 +14,35 @@ pub struct Publisher {
 }
 
 impl Publisher {
-    /// Over the dispatcher's pool.
+    /// Creates a publisher on the dispatcher's pool, with the database as the broker.
     pub fn new(pool: Pool) -> Self {
-        publisher_over(pool, None)
+        Self { pool, nats: None }
     }
 
-    /// Publishes a wake-up for a job under its outbox row's id. The broker has it once this answers.
+    /// Uses NATS as the broker, if it is given.
+    #[must_use]
+    pub fn with_nats(self, nats: Option<Nats>) -> Self {
+        Self { nats, ..self }
+    }
+
+    /// Publishes one wake-up for a job, under the id of its outbox row. The broker has it once this returns.
     pub async fn publish(&self, message: Uuid, job: Uuid) -> Result<Published, BrokerError> {
-        Ok(publish_page(self, &[(message, job)]).await?.pop().unwrap_or(Published::NothingToWake))
+        Ok(self.publish_page(&[(message, job)]).await?.pop().unwrap_or(Published::NothingToWake))
     }
-}
 
-pub fn publisher_over(pool: Pool, nats: Option<Nats>) -> Publisher {
-    Publisher { pool, nats }
-}
-
-/// Publishes messages with their jobs, and answers for each in order. After an error, some may have been published.
-pub async fn publish_page(publisher: &Publisher, page: &[(Uuid, Uuid)]) -> Result<Vec<Published>, BrokerError> {
-    let failed = |error| BrokerError::of("publish", error);
-    if let Some(nats) = &publisher.nats {
-        let jobs: Vec<Uuid> = page.iter().map(|(_, job)| *job).collect();
-        return nats.publish(page, store::queued_destinations(&publisher.pool, &jobs).await.map_err(failed)?).await;
+    /// Publishes messages with their jobs, and returns a result for each in order. After an error, some may have been published.
+    pub async fn publish_page(&self, page: &[(Uuid, Uuid)]) -> Result<Vec<Published>, BrokerError> {
+        let failed = |error| BrokerError::of("publish", error);
+        if let Some(nats) = &self.nats {
+            let jobs: Vec<Uuid> = page.iter().map(|(_, job)| *job).collect();
+            return nats.publish(page, store::queued_destinations(&self.pool, &jobs).await.map_err(failed)?).await;
+        }
+        let published = store::publish_wakeups(&self.pool, page).await.map_err(failed)?;
+        let answer = |published| match published {
+            PublishedWakeup::Published { .. } => Published::Accepted,
+            PublishedWakeup::Duplicate => Published::Duplicate,
+            PublishedWakeup::NothingToWake => Published::NothingToWake,
+        };
+        Ok(published.into_iter().map(answer).collect())
     }
-    let published = store::publish_wakeups(&publisher.pool, page).await.map_err(failed)?;
-    let answer = |published| match published {
-        PublishedWakeup::Published { .. } => Published::Accepted,
-        PublishedWakeup::Duplicate => Published::Duplicate,
-        PublishedWakeup::NothingToWake => Published::NothingToWake,
-    };
-    Ok(published.into_iter().map(answer).collect())
 }

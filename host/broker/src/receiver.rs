@@ -22,14 +22,16 @@ pub struct Receiver {
     nats: Option<Nats>,
 }
 
-pub fn receiver_over(receiver: Receiver, nats: Option<Nats>) -> Receiver {
-    Receiver { nats, ..receiver }
-}
-
 impl Receiver {
     /// Over the worker's pool. `hold`: how long a received wake-up is kept from others; policy and claim must fit in it.
     pub fn new(pool: Pool, worker: impl Into<String>, hold: Duration) -> Self {
         Self { pool, worker: worker.into(), hold, nats: None }
+    }
+
+    /// Uses NATS as the broker, if it is given.
+    #[must_use]
+    pub fn with_nats(self, nats: Option<Nats>) -> Self {
+        Self { nats, ..self }
     }
 
     /// Receives what is ready for these destinations, without waiting: the highest priority first, and then one of each in this

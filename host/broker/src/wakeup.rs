@@ -17,17 +17,19 @@ pub struct Wakeup {
     pub(crate) hold: Hold,
 }
 
+impl Wakeup {
+    /// Returns the id of the wake-up's row if the database is the broker, so that the claim can delete that row itself.
+    pub fn row_id(&self) -> Option<Uuid> {
+        matches!(self.hold, Hold::Row(_)).then_some(self.message)
+    }
+}
+
 /// What proves that a worker holds a wake-up.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Hold {
     Row(Uuid),
     /// The subject at which NATS takes the answer.
     Reply(String),
-}
-
-/// The row that a claim can delete itself, if the database is the broker.
-pub fn row_of(wakeup: &Wakeup) -> Option<Uuid> {
-    matches!(wakeup.hold, Hold::Row(_)).then_some(wakeup.message)
 }
 
 /// What the broker said to a publish. Each means that the outbox entry is done.

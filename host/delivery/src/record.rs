@@ -130,7 +130,7 @@ impl AttemptRecord for JobRecord {
             };
             match self
                 .with_retries(|| {
-                    store::authorize_with_rows(&self.pool, delivery.clone(), self.rows.get().copied().flatten())
+                    store::authorize_delivery(&self.pool, delivery.clone(), self.rows.get().copied().flatten())
                 })
                 .await
             {

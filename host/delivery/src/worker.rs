@@ -216,7 +216,7 @@ impl WakeupHandler {
             }
             WakeupAction::Leave => {}
             WakeupAction::Run { job, served, facts, slot } => {
-                if waybill_broker::row_of(&wakeup).is_none() {
+                if wakeup.row_id().is_none() {
                     self.settle(&wakeup).await;
                 }
                 let span =
@@ -365,7 +365,7 @@ impl WakeupHandler {
             lease: self.lease,
             digests: served.destination.digests.clone(),
         };
-        match store::claim_and_settle(&self.pool, claim, waybill_broker::row_of(wakeup)).await {
+        match store::claim(&self.pool, claim, wakeup.row_id()).await {
             Ok(Write::Written(claimed)) => {
                 tracing::info!(job = %claimed.id, attempt = %attempt, count = claimed.attempt_count, from = "Queued", to = "Running", "claimed");
                 WakeupAction::Run { job: Box::new(claimed), served, facts: Box::new(facts), slot }
@@ -470,7 +470,7 @@ pub fn policy_input<'a>(
     served: Option<&'a ServedDestination>,
     unserved: &'a DestinationRules,
 ) -> Facts<'a> {
-    let mut facts = store::policy_input(read, served.map_or(unserved, |served| &served.destination.rules));
+    let mut facts = read.policy_input(served.map_or(unserved, |served| &served.destination.rules));
     facts.jitter = rand::random();
     if let Some(destination) = &mut facts.destination {
         destination.served = served.is_some();

@@ -142,7 +142,7 @@ pub(super) async fn create(pool: &Pool, jobs: &[Planned]) -> anyhow::Result<()> 
             delivery_key: job.key.clone(),
             created_by: OPERATOR.to_owned(),
         };
-        match store::create(pool, new).await? {
+        match store::create(pool, new, store::CreationDetails::default()).await? {
             Creation::Created => {}
             refused @ (Creation::KeyTaken | Creation::NoSuchDestination) => {
                 bail!("the job {} was not created: {refused:?}", job.key)

@@ -52,7 +52,10 @@ pub(super) async fn leave(pool: &Pool, partners: &Path, server: &OpenSsh, crm: &
             delivery_key: key.to_owned(),
             created_by: "shop".to_owned(),
         };
-        ensure!(store::create(pool, job).await? == Creation::Created, "the job {key} was not created");
+        ensure!(
+            store::create(pool, job, store::CreationDetails::default()).await? == Creation::Created,
+            "the job {key} was not created"
+        );
         while store::find_job(pool, id).await?.is_none_or(|job| job.status != status) {
             tokio::time::sleep(LOOK_EVERY).await;
         }

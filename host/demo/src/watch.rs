@@ -102,7 +102,7 @@ impl Watch {
 pub(super) async fn all(reader: &Pool) -> anyhow::Result<BTreeMap<Uuid, Job>> {
     let mut found = BTreeMap::new();
     for tenant in &TENANTS {
-        let page = store::list_jobs(reader, tenant.id, &JobFilter::default(), None, store::LARGEST_PAGE).await?;
+        let page = store::list_jobs(reader, tenant.id, &store::JobSearch::default(), None, store::LARGEST_PAGE).await?;
         found.extend(page.jobs.into_iter().map(|job| (job.id, job)));
     }
     Ok(found)

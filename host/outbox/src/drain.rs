@@ -11,17 +11,17 @@ use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 use waybill_broker::Published;
 use waybill_rules::policy::growing_delay;
-use waybill_store::{ClaimedEntry, OutboxAnswer, Setback, StoreError};
+use waybill_store::{self as store, ClaimedEntry, OutboxAnswer, Pool, Setback, StoreError};
 use waybill_telemetry::metric::DRAINED;
 
 use crate::emitter::{Emission, Emitter};
 use crate::settings::{DispatcherError, DispatcherSettings, DrainPolicy};
-use crate::store::OutboxStore;
 
 pub struct Drain {
-    /// For logs and metrics.
+    /// The channel of the outbox whose entries are drained.
     pub channel: String,
-    pub store: Arc<dyn OutboxStore>,
+    /// The dispatcher's pool.
+    pub pool: Pool,
     pub emitter: Arc<dyn Emitter>,
     pub settings: DispatcherSettings,
     pub policy: DrainPolicy,
@@ -53,9 +53,6 @@ impl Drain {
         if lease <= publish_timeout {
             return Err(DispatcherError::LeaseTooShort { lease, page, publish_timeout });
         }
-        if self.policy.claim_leases && !self.store.can_claim() {
-            return Err(DispatcherError::CannotClaim);
-        }
         let refusals =
             OutboxAnswer::ALL.into_iter().filter(|answer| *answer != OutboxAnswer::Applied).map(OutboxAnswer::as_str);
         for outcome in refusals.chain(["published", "duplicate", "deferred", "failed", "dead_lettered"]) {
@@ -73,8 +70,8 @@ impl Drain {
             let claimed_at = Instant::now();
             let token = self.policy.claim_leases.then(Uuid::new_v4);
             let entries = match token {
-                Some(token) => self.store.claim(owner, token, *page, *lease).await?,
-                None => self.store.select(*page).await?,
+                Some(token) => store::claim_outbox(&self.pool, &self.channel, owner, token, *page, *lease).await?,
+                None => store::select_outbox(&self.pool, &self.channel, *page).await?,
             };
             let full = entries.len() == *page as usize;
             drained.pages += u32::from(!entries.is_empty());
@@ -129,7 +126,7 @@ impl Drain {
         if published.is_empty() {
             return Ok(());
         }
-        let answers = self.store.complete(&published.keys().copied().collect::<Vec<_>>(), token).await?;
+        let answers = store::complete_outbox(&self.pool, &published.keys().copied().collect::<Vec<_>>(), token).await?;
         for ((message, how), answer) in published.into_iter().zip(answers) {
             if self.count(message, answer, if how == Published::Duplicate { "duplicate" } else { "published" }, drained)
             {
@@ -177,7 +174,8 @@ impl Drain {
             (None, true) => "failed",
             (None, false) => "deferred",
         };
-        let applied = self.count(message, self.store.set_back(message, token, &setback).await?, outcome, drained);
+        let answer = store::set_back_outbox(&self.pool, message, token, &setback).await?;
+        let applied = self.count(message, answer, outcome, drained);
         if let Some(reason) = setback.dead_reason.filter(|_| applied) {
             tracing::error!(channel = self.channel, entry = %message, reason, "an outbox entry is now a dead letter (waybill outbox list)");
         }

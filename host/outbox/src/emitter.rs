@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use waybill_broker::{BrokerError, Published, Publisher, publish_page};
+use waybill_broker::{BrokerError, Published, Publisher};
 use waybill_store::ClaimedEntry;
 
 #[async_trait::async_trait]
@@ -30,7 +30,7 @@ pub enum Emission {
 impl Emitter for Publisher {
     async fn emit(&self, page: &[ClaimedEntry]) -> Vec<Emission> {
         let messages: Vec<_> = page.iter().map(|entry| (entry.message, entry.job)).collect();
-        match publish_page(self, &messages).await {
+        match self.publish_page(&messages).await {
             Ok(published) => published.into_iter().map(Emission::Published).collect(),
             // One entry may be at fault.
             Err(BrokerError::Refused { .. }) if page.len() > 1 => {

@@ -37,6 +37,7 @@ impl DispatcherSettings {
 pub enum DispatcherError {
     #[error("the dispatcher's page size is 0; it must be at least 1")]
     EmptyPage,
+    /// Never returned, because the outbox in PostgreSQL can always claim.
     #[error("claim leases are on, but this outbox cannot claim; turn them off, and run only one dispatcher")]
     CannotClaim,
     #[error(

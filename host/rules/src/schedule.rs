@@ -176,11 +176,28 @@ impl Schedule {
         None
     }
 
+    /// Returns the scope of a period's job: the `parameters` that the period was recorded with, and its start and end.
+    pub fn scope_of_period(
+        &self,
+        parameters: &BTreeMap<String, String>,
+        bounds: [OffsetDateTime; 2],
+    ) -> serde_json::Value {
+        let bounds = PERIOD.map(str::to_owned).into_iter().zip(bounds.map(|bound| self.zone().rfc_3339(bound)));
+        parameters.clone().into_iter().chain(bounds).collect()
+    }
+
+    /// Returns the delivery key of the run at this time, for a schedule that has no `key`.
+    pub fn default_key(&self, destination: Uuid, at: OffsetDateTime) -> String {
+        // Keys are unique in a tenant, whose destinations may have schedules of one name.
+        let mark = destination.as_u128() % 0xffff_fffb;
+        format!("{}-{}-{mark:08x}", self.name, Zone::default().at(at).strftime("%Y%m%dT%H%M%SZ"))
+    }
+
     pub(crate) fn key_at(&self, destination: Uuid, at: OffsetDateTime) -> Result<String, jiff::Error> {
         if let Some(format) = &self.key {
             return jiff::fmt::strtime::format(format, &self.zone().at(at));
         }
-        Ok(default_key(&self.name, destination, at))
+        Ok(self.default_key(destination, at))
     }
 }
 
@@ -225,24 +242,11 @@ impl Position {
         Some(Occurrence {
             at,
             key: schedule.key_at(destination, at).unwrap_or_default(),
-            scope: scope_of_period(&schedule.scope, &schedule.zone(), [self.next_start(schedule), at]),
+            scope: schedule.scope_of_period(&schedule.scope, [self.next_start(schedule), at]),
             deadline: from_then(&schedule.deadline),
             not_after: from_then(&schedule.not_after),
         })
     }
-}
-
-/// The scope of a period's job: the schedule's own parameters, and the period's start and end.
-pub fn scope_of_period(own: &BTreeMap<String, String>, zone: &Zone, bounds: [OffsetDateTime; 2]) -> serde_json::Value {
-    let bounds = PERIOD.map(str::to_owned).into_iter().zip(bounds.map(|bound| zone.rfc_3339(bound)));
-    own.clone().into_iter().chain(bounds).collect()
-}
-
-/// The delivery key of a run whose schedule has no `key`.
-pub fn default_key(schedule: &str, destination: Uuid, at: OffsetDateTime) -> String {
-    // Keys are unique in a tenant, whose destinations may have schedules of one name.
-    let mark = destination.as_u128() % 0xffff_fffb;
-    format!("{schedule}-{}-{mark:08x}", Zone::default().at(at).strftime("%Y%m%dT%H%M%SZ"))
 }
 
 fn one_pattern_or_a_list<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<String, D::Error> {

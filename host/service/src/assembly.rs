@@ -11,7 +11,7 @@ use tokio_util::sync::CancellationToken;
 use waybill_api::relay::Responder;
 use waybill_api::{Gateway, LocalWorker};
 use waybill_attempt::SharedResources;
-use waybill_broker::{Nats, Receiver, publisher_over, receiver_over};
+use waybill_broker::{Nats, Publisher, Receiver};
 use waybill_delivery::{RetrySettings, Worker, WorkerParts};
 use waybill_outbox::{DispatcherSettings, DrainPolicy};
 use waybill_plugin::Registry;
@@ -80,7 +80,7 @@ impl Assembly<'_> {
         let sessions = sessions_with_logins(SessionLimits::default(), idle, logins::across_hosts(&pool));
         let parts = WorkerParts {
             keeper_pool: self.open(Role::Worker, 4).await?,
-            receiver: receiver_over(Receiver::new(pool.clone(), &self.name, HOLD), self.nats.clone()),
+            receiver: Receiver::new(pool.clone(), &self.name, HOLD).with_nats(self.nats.clone()),
             poll: POLL,
             name: self.name.clone(),
             pool,
@@ -168,7 +168,7 @@ impl Assembly<'_> {
             lease: Duration::from_secs(given.lease_seconds),
             ..DispatcherSettings::new(&owner)
         };
-        let publisher = publisher_over(pool.clone(), self.nats.clone());
+        let publisher = Publisher::new(pool.clone()).with_nats(self.nats.clone());
         let dispatcher = upkeep::Dispatcher::with_policy(pool.clone(), publisher, settings, policy, self.stop.clone())?;
         let every = Duration::from_millis(given.poll_milliseconds);
         let wake = self.duties.every("dispatcher", every, dispatcher, |duty| Box::pin(duty.run_once()));

@@ -84,7 +84,7 @@ pub(crate) async fn open(config: &Config, url: &str, role: Role, connections: u3
     let installation = store::installation(&pool).await?;
     // These two decide nothing about a job.
     if !matches!(role, Role::Reader | Role::Dispatcher) {
-        store::keep_witness(&pool, &config.directories.data, installation.id).await?;
+        pool.keep_witness(&config.directories.data, installation.id).await?;
     }
     Ok(pool)
 }

@@ -1,5 +1,11 @@
 //! What version 0.2.0 exported as `waybill::store`.
 
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use uuid::Uuid;
+use waybill_rules::job::model::ClaimedJob;
+use waybill_store::{self as store, CreationDetails, Setback};
 pub use waybill_store::{
     Acceptance, Accepted, AgreementInForce, AppliedMigration, AttemptEvent, Attention, Authorization, Cancellation,
     CancellationRequest, Case, CheckedServer, Claim, ClaimedEntry, ComingLook, Conclusion, ConnectOptions, Corrected,
@@ -11,18 +17,109 @@ pub use waybill_store::{
     ReceivedWakeup, Reconciliation, ReconciliationByHand, RecordedCancellation, RecordedCheck, RecordedEdit, Release,
     Released, ReplacementRefused, Resumed, Showed, Standing, StoreError, Swept, Switch, Switched, TermsEdit,
     WakeupHint, WakeupHints, WordsMissing, Write, accept_loss, acknowledgment_period, agreement_in_force,
-    all_destinations, append_evidence, attempt_on_record, authorize_delivery, cancellations_of, claim, claim_look,
-    claim_outbox, clear_pause, clock, complete_outbox, connect, correct, create, create_once, create_replacement,
-    created_before, database_state, destination_state, destinations_of, differing_digests as differ,
-    disable_destination, disabled, edit_terms, edits_of, enable_destination, events_of, fail_outbox, fence_earlier,
-    find_check, find_expired, find_job, find_look, find_tenant_job, finish_delivery, finish_failed, finish_look,
-    finish_stopped, found, give_back_look, hand_back_wakeup, hint_wakeup, intend_publish, intend_removal, keep_check,
-    key_history, key_history_at, latest_check, list_jobs, listen_wakeups, mark_attention, migrate, open_attempts,
-    open_earlier_attempts, pause_destination, policy_facts, publish_wakeup, receive_wakeups, reconcile,
-    reconcile_by_hand, reject, release, release_outbox, renew, request_cancellation, request_look, resume_destination,
-    settle_wakeup, sweep, take_probe, upsert_destinations, wake_waiting, watch_stop,
+    all_destinations, append_evidence, attempt_on_record, cancellations_of, claim_look, clear_pause, clock, connect,
+    correct, create_replacement, database_state, destination_state, destinations_of, differing_digests as differ,
+    disable_destination, disabled, edit_terms, edits_of, enable_destination, events_of, fence_earlier, find_check,
+    find_expired, find_job, find_look, find_tenant_job, finish_failed, finish_look, finish_stopped, found,
+    give_back_look, hand_back_wakeup, intend_publish, intend_removal, keep_check, key_history, key_history_at,
+    latest_check, listen_wakeups, mark_attention, migrate, open_attempts, open_earlier_attempts, pause_destination,
+    policy_facts, receive_wakeups, reconcile, reconcile_by_hand, reject, renew, request_cancellation, request_look,
+    resume_destination, settle_wakeup, take_probe, wake_waiting, watch_stop,
 };
 
 pub mod take_over {
     pub use waybill_store::take_over::{Resolution, Resolve, TakeOver, exhaust, requeue, resolve, stop};
+}
+
+pub async fn create(pool: &Pool, job: NewJob) -> Result<Creation, StoreError> {
+    store::create(pool, job, CreationDetails::default()).await
+}
+
+pub async fn create_once(pool: &Pool, request: KeyedCreation) -> Result<CreatedOnce, StoreError> {
+    store::create_once(pool, request, CreationDetails::default()).await
+}
+
+pub async fn created_before(pool: &Pool, request: &KeyedCreation) -> Result<Option<CreatedOnce>, StoreError> {
+    store::created_before(pool, request, &CreationDetails::default(), None).await
+}
+
+pub async fn list_jobs(
+    pool: &Pool,
+    tenant: Uuid,
+    filter: &JobFilter,
+    after: Option<JobCursor>,
+    most: u16,
+) -> Result<JobPage, StoreError> {
+    store::list_jobs(pool, tenant, &filter.clone().into(), after, most).await
+}
+
+pub async fn claim(pool: &Pool, claim: Claim) -> Result<Write<ClaimedJob>, StoreError> {
+    store::claim(pool, claim, None).await
+}
+
+pub async fn release(pool: &Pool, release: Release) -> Result<Write<Released>, StoreError> {
+    store::release(pool, release, true).await
+}
+
+pub async fn authorize_delivery(pool: &Pool, delivery: Delivery) -> Result<Authorization, StoreError> {
+    store::authorize_delivery(pool, delivery, None).await
+}
+
+pub async fn finish_delivery(pool: &Pool, finish: Finish) -> Result<Write<()>, StoreError> {
+    store::finish_delivery(pool, finish, None).await
+}
+
+pub async fn upsert_destinations(
+    pool: &Pool,
+    joined: &[JoinedDestination],
+) -> Result<Vec<(Uuid, Joining)>, StoreError> {
+    Ok(store::upsert_destinations(pool, joined, &BTreeMap::new()).await?.0)
+}
+
+pub async fn claim_outbox(
+    pool: &Pool,
+    owner: &str,
+    token: Uuid,
+    page: u32,
+    lease: Duration,
+) -> Result<Vec<ClaimedEntry>, StoreError> {
+    store::claim_outbox(pool, store::BROKER_CHANNEL, owner, token, page, lease).await
+}
+
+pub async fn complete_outbox(pool: &Pool, message: Uuid, token: Uuid) -> Result<OutboxAnswer, StoreError> {
+    Ok(store::complete_outbox(pool, &[message], Some(token)).await?.pop().unwrap_or(OutboxAnswer::Missing))
+}
+
+pub async fn fail_outbox(
+    pool: &Pool,
+    message: Uuid,
+    token: Uuid,
+    error_code: &str,
+    backoff: Duration,
+) -> Result<OutboxAnswer, StoreError> {
+    let setback = Setback { error_code: Some(error_code.to_owned()), failed: true, after: backoff, dead_reason: None };
+    store::set_back_outbox(pool, message, Some(token), &setback).await
+}
+
+/// Makes claimed entries ready again without counting their claims, and returns how many of them this token held.
+pub async fn release_outbox(pool: &Pool, token: Uuid, untouched: &[Uuid]) -> Result<u64, StoreError> {
+    let setback = Setback { error_code: None, failed: false, after: Duration::ZERO, dead_reason: None };
+    let mut released = 0;
+    for message in untouched {
+        let answer = store::set_back_outbox(pool, *message, Some(token), &setback).await?;
+        released += u64::from(answer == OutboxAnswer::Applied);
+    }
+    Ok(released)
+}
+
+pub async fn publish_wakeup(pool: &Pool, message: Uuid, job: Uuid) -> Result<PublishedWakeup, StoreError> {
+    Ok(store::publish_wakeups(pool, &[(message, job)]).await?.pop().unwrap_or(PublishedWakeup::NothingToWake))
+}
+
+pub async fn hint_wakeup(pool: &Pool, destination: Uuid) -> Result<(), StoreError> {
+    store::send_hint(pool, store::WORKER_HINTS, &destination.to_string()).await
+}
+
+pub async fn sweep(pool: &Pool, older_than: Duration, most: u16) -> Result<Vec<Swept>, StoreError> {
+    Ok(store::sweep(pool, older_than, most, false).await?.into_iter().flatten().collect())
 }

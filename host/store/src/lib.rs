@@ -40,15 +40,15 @@ mod wakeups;
 
 pub use access::{audit, idempotency, tokens, worker_requests};
 pub use attempts::append_evidence::append_evidence;
-pub use attempts::authorize_delivery::{Authorization, Delivery, authorize_delivery, authorize_with_rows};
-pub use attempts::claim::{Claim, claim, claim_and_settle};
-pub use attempts::finish_delivery::{DeliveryOutcome, Finish, finish_delivery, finish_with_receipt};
+pub use attempts::authorize_delivery::{Authorization, Delivery, authorize_delivery};
+pub use attempts::claim::{Claim, claim};
+pub use attempts::finish_delivery::{DeliveryOutcome, Finish, finish_delivery};
 pub use attempts::finish_failed::finish_failed;
 pub use attempts::finish_stopped::finish_stopped;
 pub use attempts::intend_publish::{intend_publish, witness_fence};
-pub use attempts::policy_facts::{PolicyFacts, job_conditions, policy_facts, policy_input};
+pub use attempts::policy_facts::{PolicyFacts, job_conditions, policy_facts};
 pub use attempts::reject::reject;
-pub use attempts::release::{Release, Released, release, release_uncounted};
+pub use attempts::release::{Release, Released, release};
 pub use attempts::renew::renew;
 pub use attempts::watch_stop::watch_stop;
 pub use database::boundary::REREAD_WITHIN;
@@ -59,7 +59,7 @@ pub use database::installation::{Installation, SchemaError, installation, needed
 pub use database::migrate::{AppliedMigration, MigrateError, Migrated, migrate};
 pub use database::passwords::set_passwords;
 pub use database::pooler::SHARED_SESSIONS;
-pub use database::pools::{ConnectOptions, Pool, connect, connect_with_own_sessions, keep_witness};
+pub use database::pools::{ConnectOptions, Pool, connect, connect_with_own_sessions};
 pub use database::timestamp::Timestamp;
 pub use database::write::Write;
 pub use destinations::acknowledgment_period::acknowledgment_period;
@@ -84,7 +84,7 @@ pub use destinations::session_slots::{RefusedLogin, SessionSlot, blame_other_ses
 pub use destinations::switch_destination::{Switch, Switched, disable_destination, enable_destination};
 pub use destinations::take_probe::take_probe;
 pub use destinations::upsert_destination::{
-    JoinedDestination, Joining, Presented, differing_digests, upsert_destinations, upsert_served_destinations,
+    JoinedDestination, Joining, Presented, differing_digests, upsert_destinations,
 };
 pub use destinations::versions;
 pub use history::attempt_on_record::attempt_on_record;
@@ -92,27 +92,24 @@ pub use history::events_of::{AttemptEvent, RecordedCancellation, RecordedEdit, c
 pub use history::key_history::{FinalPlace, key_history, key_history_at};
 pub use history::known_keys::known_keys;
 pub use history::name_holder::name_holder;
-pub use jobs::create::{Creation, CreationDetails, NewJob, create, create_from};
+pub use jobs::create::{Creation, CreationDetails, NewJob, create};
 pub use jobs::create_once::{
-    CreatedOnce, EarlierCreation, KeyedCreation, Made, create_once, create_once_from, created_before,
-    created_before_from, earlier_creation,
+    CreatedOnce, EarlierCreation, KeyedCreation, Made, create_once, created_before, earlier_creation,
 };
 pub use jobs::edit_terms::{Edit, TermsEdit, edit_terms};
 pub use jobs::find_job::{find_job, find_tenant_job, job_ids_between};
-pub use jobs::list_jobs::{
-    JobCursor, JobFilter, JobPage, JobSearch, LARGEST_PAGE, list_jobs, noteworthy_jobs, search_jobs,
-};
+pub use jobs::list_jobs::{JobCursor, JobFilter, JobPage, JobSearch, LARGEST_PAGE, list_jobs, noteworthy_jobs};
 pub use jobs::request_cancellation::{Cancellation, CancellationRequest, request_cancellation};
 pub use looks::claim_look::{DueLook, Purpose, claim_look};
 pub use looks::find_look::{ComingLook, LaterLooks, find_look};
 pub use looks::finish_look::{NextLook, finish_look};
 pub use looks::intend_removal::intend_removal;
 pub use looks::request_look::request_look;
-pub use outbox::claim_outbox::{BROKER_CHANNEL, ClaimedEntry, claim_channel, claim_outbox, select_outbox};
-pub use outbox::complete_outbox::{complete_outbox, complete_page};
+pub use outbox::claim_outbox::{BROKER_CHANNEL, ClaimedEntry, claim_outbox, select_outbox};
+pub use outbox::complete_outbox::complete_outbox;
 pub use outbox::dead_letters;
-pub use outbox::fail_outbox::{Setback, fail_outbox, release_outbox, set_back_outbox};
 pub use outbox::outbox_answer::OutboxAnswer;
+pub use outbox::set_back_outbox::{Setback, set_back_outbox};
 pub use outcomes::correct::{Corrected, Correction, CorrectionRefused, correct};
 pub use outcomes::decision::{Decision, WordsMissing};
 pub use outcomes::ground::Ground;
@@ -143,10 +140,12 @@ pub use restores::hold::{
 };
 pub use wakeups::defer::defer;
 pub use wakeups::hand_back_wakeup::hand_back_wakeup;
-pub use wakeups::publish_wakeup::{PublishedWakeup, publish_wakeup, publish_wakeups, queued_destinations};
+pub use wakeups::publish_wakeup::{PublishedWakeup, publish_wakeups, queued_destinations};
 pub use wakeups::receive_wakeups::{ReceivedWakeup, receive_wakeups};
 pub use wakeups::settle_wakeup::settle_wakeup;
-pub use wakeups::sweep::{Swept, sweep, sweep_page};
+pub use wakeups::sweep::{Swept, sweep};
 pub use wakeups::wake_all::wake_all;
 pub use wakeups::wake_waiting::wake_waiting;
-pub use wakeups::wakeup_hints::{WakeupHint, WakeupHints, hint_outbox, hint_wakeup, listen_outbox, listen_wakeups};
+pub use wakeups::wakeup_hints::{
+    WORKER_HINTS, WakeupHint, WakeupHints, hint_outbox, listen_outbox, listen_wakeups, send_hint,
+};

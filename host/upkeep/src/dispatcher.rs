@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 use waybill_broker::Publisher;
-use waybill_outbox::{DispatcherError, DispatcherSettings, Drain, DrainPolicy, Drained, PostgresStore};
+use waybill_outbox::{DispatcherError, DispatcherSettings, Drain, DrainPolicy, Drained};
 use waybill_store::{self as store, BROKER_CHANNEL, Pool, StoreError};
 
 pub struct Dispatcher(Drain);
@@ -32,8 +32,7 @@ impl Dispatcher {
         stop: CancellationToken,
     ) -> Result<Self, DispatcherError> {
         let channel = BROKER_CHANNEL.to_owned();
-        let store = Arc::new(PostgresStore { pool, channel: channel.clone() });
-        Drain { channel, store, emitter: Arc::new(publisher), settings, policy, stop }.checked().map(Self)
+        Drain { channel, pool, emitter: Arc::new(publisher), settings, policy, stop }.checked().map(Self)
     }
 
     /// Hands over every wake-up that is due.

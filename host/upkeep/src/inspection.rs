@@ -141,7 +141,7 @@ impl Inspector {
                     &store::known_keys(pool, destination, uncounted.other_keys()).await?,
                     &mut observation,
                 );
-                if observation.look.as_ref().is_some_and(read_back::vanished_on_read) {
+                if observation.look.as_ref().is_some_and(Listing::vanished_on_read) {
                     let why = read_back::attention(&expected.name);
                     tracing::error!(%destination, why, "the destination needs attention; its jobs and looks wait");
                     store::mark_attention(pool, destination, &why).await?;

@@ -35,7 +35,7 @@ impl Sweeper {
     pub async fn run_once(&self) -> Result<usize, StoreError> {
         let mut woken = 0;
         loop {
-            let swept = store::sweep_page(&self.pool, self.older_than, BATCH, self.database_is_broker).await?;
+            let swept = store::sweep(&self.pool, self.older_than, BATCH, self.database_is_broker).await?;
             for job in swept.iter().flatten().filter(|job| job.sweep_count >= TOO_OFTEN) {
                 tracing::warn!(job = %job.job, sweeps = job.sweep_count, "a queued job had to be woken again; its wake-ups are not getting through");
             }

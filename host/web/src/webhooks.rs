@@ -14,7 +14,7 @@ use tokio_util::sync::CancellationToken;
 use url::Url;
 use uuid::Uuid;
 use waybill_broker::Published;
-use waybill_outbox::{DispatcherSettings, Drain, DrainPolicy, Emission, Emitter, PostgresStore};
+use waybill_outbox::{DispatcherSettings, Drain, DrainPolicy, Emission, Emitter};
 use waybill_store::{ClaimedEntry, Pool, events};
 use waybill_telemetry::log::error_chain;
 
@@ -65,7 +65,7 @@ pub fn drain(
         ..DispatcherSettings::new(owner)
     };
     Ok(Drain {
-        store: Arc::new(PostgresStore { pool: pool.clone(), channel: channel.clone() }),
+        pool: pool.clone(),
         emitter: Arc::new(Sender { pool, url, keys, client: http_client(ANSWER_WITHIN_SECONDS)? }),
         policy: DrainPolicy { max_failures: policy.max_failures.and(Some(webhook.max_failures.into())), ..policy },
         channel,

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use uuid::Uuid;
-use waybill_broker::{Nats, Published, Publisher, Receiver, Wakeup, publisher_over, receiver_over};
+use waybill_broker::{Nats, Published, Publisher, Receiver, Wakeup};
 use waybill_rules::job::status::Role;
 use waybill_tests::nats::NatsServer;
 use waybill_tests::{failover, wait};
@@ -29,7 +29,12 @@ impl Broker {
             assert!(connected.ensure_stream(1).await? && !connected.ensure_stream(1).await?);
             nats = Some(connected);
         }
-        Ok(Self { publisher: publisher_over(world.pool(Role::Dispatcher).await?, nats.clone()), world, nats, server })
+        Ok(Self {
+            publisher: Publisher::new(world.pool(Role::Dispatcher).await?).with_nats(nats.clone()),
+            world,
+            nats,
+            server,
+        })
     }
 
     async fn both() -> anyhow::Result<[Self; 2]> {
@@ -40,7 +45,7 @@ impl Broker {
     }
 
     fn receiver(&self, hold: Duration) -> Receiver {
-        receiver_over(Receiver::new(self.world.worker.clone(), "worker", hold), self.nats.clone())
+        Receiver::new(self.world.worker.clone(), "worker", hold).with_nats(self.nats.clone())
     }
 
     async fn publish(&self) -> anyhow::Result<Uuid> {

@@ -1,5 +1,7 @@
 use std::time::Duration;
 
+use std::collections::BTreeMap;
+
 use anyhow::Context;
 use serde_json::json;
 use uuid::Uuid;
@@ -31,7 +33,7 @@ fn joined(tenant: Uuid, revision: i32) -> JoinedDestination {
 
 /// Joins one destination alone.
 async fn join(world: &World, one: &JoinedDestination) -> anyhow::Result<Joining> {
-    let mut answers = store::upsert_destinations(&world.worker, std::slice::from_ref(one)).await?;
+    let mut answers = store::upsert_destinations(&world.worker, std::slice::from_ref(one), &BTreeMap::new()).await?.0;
     let (id, joining) = answers.pop().context("no answer")?;
     assert!(id == one.id && answers.is_empty(), "{answers:?}");
     Ok(joining)
@@ -198,12 +200,15 @@ async fn plg_01_destinations_are_joined_together_or_not_at_all() -> anyhow::Resu
     };
     let all = [named(2, "b", 1), named(1, "a", 1), named(3, "c", 1)];
     let ids = |answers: &[(Uuid, Joining)]| answers.iter().map(|(id, _)| id.as_u128()).collect::<Vec<_>>();
-    let answers = store::upsert_destinations(&world.worker, &all[..2]).await?;
+    let answers = store::upsert_destinations(&world.worker, &all[..2], &BTreeMap::new()).await?.0;
     assert_eq!(ids(&answers), [1, 2], "two hosts that join the same take the rows in one order");
     assert_eq!(join(&world, &all[2]).await?, Joining::Joined);
     let nul = JoinedDestination { manifest: json!({ "delimiter": "\0" }), ..named(2, "b", 2) };
     for (second, refusal) in [(named(2, "c", 2), "NameTaken"), (nul, "Unfit { why: \"")] {
-        let answers = store::upsert_destinations(&world.worker, &[named(1, "a", 2), second, named(3, "c", 2)]).await?;
+        let answers =
+            store::upsert_destinations(&world.worker, &[named(1, "a", 2), second, named(3, "c", 2)], &BTreeMap::new())
+                .await?
+                .0;
         assert_eq!(ids(&answers), [1, 2], "it went on after a refusal");
         assert!(format!("{:?}", answers[1].1).starts_with(refusal), "{answers:?}");
         for one in &all {
@@ -223,11 +228,11 @@ async fn plg_01_two_destinations_change_names_and_one_name_is_never_two_destinat
         ..joined(world.tenant, 1)
     };
     for pair in [[named(1, "a"), named(2, "b")], [named(1, "b"), named(2, "a")]] {
-        let answers = store::upsert_destinations(&world.worker, &pair).await?;
+        let answers = store::upsert_destinations(&world.worker, &pair, &BTreeMap::new()).await?.0;
         assert!(answers.iter().all(|(_, joining)| *joining == Joining::Joined), "{answers:?}");
     }
     assert_eq!(join(&world, &named(3, "b")).await?, Joining::NameTaken { by: Uuid::from_u128(1) });
-    let both = store::upsert_destinations(&world.worker, &[named(1, "c"), named(2, "c")]).await?;
+    let both = store::upsert_destinations(&world.worker, &[named(1, "c"), named(2, "c")], &BTreeMap::new()).await?.0;
     assert_eq!(both, [(Uuid::from_u128(1), Joining::NameTaken { by: Uuid::from_u128(2) })]);
     let names = "SELECT count(*) FROM destinations WHERE name = CASE right(id::text, 1) WHEN '1' THEN 'b' WHEN '2' THEN 'a' END";
     assert_eq!(world.count(names).await?, 2);

@@ -50,14 +50,15 @@ async fn out_04_out_09_a_dead_owners_page_is_taken_over_and_its_late_completion_
     let taken = claim(&pool, 10).await?.pop().context("an expired entry")?;
     assert_eq!((taken.message, taken.claims), (dead.message, 2));
 
-    assert_eq!(store::complete_outbox(&pool, dead.message, dead.token).await?, OutboxAnswer::StaleClaim);
-    let late = store::fail_outbox(&pool, dead.message, dead.token, "broker_refused", Duration::ZERO).await?;
+    assert_eq!(store::complete_outbox(&pool, &[dead.message], Some(dead.token)).await?[0], OutboxAnswer::StaleClaim);
+    let failed = store::Setback { error_code: None, failed: true, after: Duration::ZERO, dead_reason: None };
+    let late = store::set_back_outbox(&pool, dead.message, Some(dead.token), &failed).await?;
     assert_eq!(late, OutboxAnswer::StaleClaim);
     assert_eq!(world.count("SELECT count(*) FROM outbox WHERE published_at IS NULL").await?, 1);
 
-    assert_eq!(store::complete_outbox(&pool, taken.message, taken.token).await?, OutboxAnswer::Applied);
-    assert_eq!(store::complete_outbox(&pool, dead.message, dead.token).await?, OutboxAnswer::Terminal);
-    assert_eq!(store::complete_outbox(&pool, Uuid::new_v4(), dead.token).await?, OutboxAnswer::Missing);
+    assert_eq!(store::complete_outbox(&pool, &[taken.message], Some(taken.token)).await?[0], OutboxAnswer::Applied);
+    assert_eq!(store::complete_outbox(&pool, &[dead.message], Some(dead.token)).await?[0], OutboxAnswer::Terminal);
+    assert_eq!(store::complete_outbox(&pool, &[Uuid::new_v4()], Some(dead.token)).await?[0], OutboxAnswer::Missing);
     pass_outbox(&world, "1 day").await?;
     assert_eq!(claim(&pool, 10).await?, [], "a published entry was claimed again");
     Ok(())
@@ -70,7 +71,7 @@ async fn out_04_an_expired_lease_that_nobody_took_over_still_completes() -> anyh
     let pool = world.pool(Role::Dispatcher).await?;
     let entry = claim(&pool, 10).await?.pop().context("an entry")?;
     pass_outbox(&world, "1 day").await?;
-    assert_eq!(store::complete_outbox(&pool, entry.message, entry.token).await?, OutboxAnswer::Applied);
+    assert_eq!(store::complete_outbox(&pool, &[entry.message], Some(entry.token)).await?[0], OutboxAnswer::Applied);
     Ok(())
 }
 
@@ -110,8 +111,11 @@ async fn out_05_what_is_let_go_of_untouched_is_ready_at_once_and_not_counted() -
     let pool = world.pool(Role::Dispatcher).await?;
     let entries = claim(&pool, 10).await?;
     let rest: Vec<Uuid> = entries.iter().skip(1).map(|entry| entry.message).collect();
-    assert_eq!(store::release_outbox(&pool, Uuid::new_v4(), &rest).await?, 0, "another claim's entries went");
-    assert_eq!(store::release_outbox(&pool, entries[0].token, &rest).await?, 2);
+    let deferred = store::Setback { error_code: None, failed: false, after: Duration::ZERO, dead_reason: None };
+    for message in &rest {
+        let answer = store::set_back_outbox(&pool, *message, Some(entries[0].token), &deferred).await?;
+        assert_eq!(answer, OutboxAnswer::Applied);
+    }
     let again = claim(&pool, 10).await?;
     assert_eq!(
         again.iter().map(|entry| (entry.message, entry.claims)).collect::<Vec<_>>(),

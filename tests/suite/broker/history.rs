@@ -29,7 +29,7 @@ async fn authorize(world: &World, of: Attempt, name: &str, seed: u8) -> anyhow::
     let expected = FileFacts { name: name.to_owned(), bytes: u64::from(seed), sha256: Sha256([seed; 32]) };
     let delivery =
         Delivery { expected: expected.clone(), last_part: name.to_owned(), reused: true, ..World::delivery(of) };
-    let answer = store::authorize_delivery(&world.worker, delivery).await?;
+    let answer = store::authorize_delivery(&world.worker, delivery, None).await?;
     anyhow::ensure!(answer == Authorization::Authorized, "{answer:?}");
     Ok(expected)
 }
@@ -56,7 +56,7 @@ async fn vrd_03_an_attempt_alone_has_no_others_and_counts_its_own_fence() -> any
 async fn vrd_03_an_attempt_that_went_back_to_the_queue_was_never_authorized() -> anyhow::Result<()> {
     let world = World::new().await?;
     let of = world.running().await?;
-    store::release(&world.worker, World::release(of)).await?.written();
+    store::release(&world.worker, World::release(of), true).await?.written();
     let again = claimed(&world, of.job).await?;
     assert_eq!(history(&world, again).await?, KeyHistory::default());
     Ok(())

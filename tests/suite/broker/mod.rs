@@ -37,7 +37,7 @@ pub async fn publish(publisher: &Publisher, job: Uuid) -> anyhow::Result<Uuid> {
 
 /// Claims what the outbox holds, under a token of its own.
 pub async fn claim(dispatcher: &Pool, page: u32) -> anyhow::Result<Vec<ClaimedEntry>> {
-    Ok(store::claim_outbox(dispatcher, "dispatcher-1", Uuid::new_v4(), page, HOLD).await?)
+    Ok(store::claim_outbox(dispatcher, store::BROKER_CHANNEL, "dispatcher-1", Uuid::new_v4(), page, HOLD).await?)
 }
 
 /// Lets an interval pass for all wake-ups: what they wait for comes that much nearer.

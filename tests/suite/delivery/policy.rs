@@ -44,7 +44,7 @@ async fn clm_05_a_key_that_the_partner_does_not_accept_is_rejected_and_a_replace
         lease: std::time::Duration::from_secs(60),
         digests: digests(),
     };
-    anyhow::ensure!(store::claim(&pool, claim).await?.is_written(), "the claim was refused");
+    anyhow::ensure!(store::claim(&pool, claim, None).await?.is_written(), "the claim was refused");
     let failed = store::finish_failed(&pool, original, attempt, FailureReason::BuildFailed, "no rows").await?;
     anyhow::ensure!(failed.is_written(), "the end was refused");
     let replacement = NewReplacement {

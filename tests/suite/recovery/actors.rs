@@ -60,7 +60,7 @@ impl Actors {
         for _ in 1..MAX_ATTEMPTS {
             let attempt = self.claimed(job).await?.attempt;
             let release = World::release(Attempt { job, attempt });
-            store::release(&self.worker, release).await?.written().context("the release was refused")?;
+            store::release(&self.worker, release, true).await?.written().context("the release was refused")?;
         }
         Ok(Attempt { job, attempt: self.claimed(job).await?.attempt })
     }
@@ -134,7 +134,7 @@ impl Actors {
         let mut delivery = World::delivery(Attempt { job: original, attempt: of.attempt });
         delivery.job = of.job;
         delivery.expected.sha256 = sha256;
-        Ok(store::authorize_delivery(&self.worker, delivery).await?)
+        Ok(store::authorize_delivery(&self.worker, delivery, None).await?)
     }
 
     /// A replacement that is Delivering, past its fence.

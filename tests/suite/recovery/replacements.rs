@@ -220,7 +220,7 @@ async fn bring(actors: &Actors, original: Uuid, status: Status, reason: FailureR
         Status::Failed if reason == FailureReason::AttemptsExhausted => {
             let of = running().await?;
             let release = Release { max_attempts: 1, ..World::release(of) };
-            store::release(worker, release).await?.written().context("released")?;
+            store::release(worker, release, true).await?.written().context("released")?;
         }
         Status::Failed => {
             let of = running().await?;
@@ -290,7 +290,7 @@ async fn aut_06_a_correction_waits_for_a_replacements_open_authorization() -> an
     (delivery.job, delivery.attempt) = (of.job, of.attempt);
     let authorized = tokio::spawn({
         let pool = actors.worker.clone();
-        async move { store::authorize_delivery(&pool, delivery).await }
+        async move { store::authorize_delivery(&pool, delivery, None).await }
     });
     let authorizing = actors.blocked_by(held.pid).await?;
     let corrected = tokio::spawn({
@@ -320,7 +320,7 @@ async fn aut_06_a_replacements_authorization_waits_for_an_open_correction() -> a
     (delivery.job, delivery.attempt) = (of.job, of.attempt);
     let authorized = tokio::spawn({
         let pool = actors.worker.clone();
-        async move { store::authorize_delivery(&pool, delivery).await }
+        async move { store::authorize_delivery(&pool, delivery, None).await }
     });
     actors.blocked_by(correcting).await?;
     held.roll_back().await?;

@@ -28,7 +28,10 @@ async fn woken(world: &World, job: Uuid, minutes: u32) -> anyhow::Result<()> {
 async fn swp_01_past_the_threshold_a_job_is_woken_again_and_before_it_not() -> anyhow::Result<()> {
     let actors = Actors::new().await?;
     let (past, before) = (waiting(&actors, 31).await?, waiting(&actors, 29).await?);
-    assert_eq!(store::sweep(&actors.recovery, THRESHOLD, 500).await?, [Swept { job: past, sweep_count: 1 }]);
+    assert_eq!(
+        store::sweep(&actors.recovery, THRESHOLD, 500, false).await?,
+        [Some(Swept { job: past, sweep_count: 1 })]
+    );
     assert_eq!((actors.wakeups(past).await?, actors.wakeups(before).await?), (2, 1));
     let ready = format!(
         "SELECT count(DISTINCT message_id) FROM outbox JOIN outbox_claims USING (message_id)
@@ -36,9 +39,12 @@ async fn swp_01_past_the_threshold_a_job_is_woken_again_and_before_it_not() -> a
     );
     assert_eq!(actors.count(&ready).await?, 2, "a message id of its own, ready at once");
 
-    assert_eq!(store::sweep(&actors.recovery, THRESHOLD, 500).await?, [], "it was woken just now");
+    assert_eq!(store::sweep(&actors.recovery, THRESHOLD, 500, false).await?, [], "it was woken just now");
     woken(&actors, past, 31).await?;
-    assert_eq!(store::sweep(&actors.recovery, THRESHOLD, 500).await?, [Swept { job: past, sweep_count: 2 }]);
+    assert_eq!(
+        store::sweep(&actors.recovery, THRESHOLD, 500, false).await?,
+        [Some(Swept { job: past, sweep_count: 2 })]
+    );
     Ok(())
 }
 
@@ -49,7 +55,7 @@ async fn swp_01_only_queued_jobs_are_swept() -> anyhow::Result<()> {
     actors.cancel(canceled).await?;
     let running = waiting(&actors, 31).await?;
     actors.claimed(running).await?;
-    assert_eq!(store::sweep(&actors.recovery, THRESHOLD, 500).await?, []);
+    assert_eq!(store::sweep(&actors.recovery, THRESHOLD, 500, false).await?, []);
     Ok(())
 }
 
@@ -63,9 +69,9 @@ async fn swp_01_cre_04_a_job_scheduled_for_later_is_left_to_its_time() -> anyhow
         )
     };
     actors.run(Role::Api, &schedule("1 hour")).await?;
-    assert_eq!(store::sweep(&actors.recovery, THRESHOLD, 500).await?, []);
+    assert_eq!(store::sweep(&actors.recovery, THRESHOLD, 500, false).await?, []);
     actors.run(Role::Api, &schedule("-1 hour")).await?;
-    assert_eq!(store::sweep(&actors.recovery, THRESHOLD, 500).await?, [Swept { job, sweep_count: 1 }]);
+    assert_eq!(store::sweep(&actors.recovery, THRESHOLD, 500, false).await?, [Some(Swept { job, sweep_count: 1 })]);
     Ok(())
 }
 
@@ -76,9 +82,15 @@ async fn swp_01_a_locked_row_is_left_to_the_next_sweep() -> anyhow::Result<()> {
     let held = actors
         .hold_statement(Role::Api, &format!("SELECT 1 FROM export_jobs WHERE id = '{locked}' FOR UPDATE"))
         .await?;
-    assert_eq!(store::sweep(&actors.recovery, THRESHOLD, 500).await?, [Swept { job: free, sweep_count: 1 }]);
+    assert_eq!(
+        store::sweep(&actors.recovery, THRESHOLD, 500, false).await?,
+        [Some(Swept { job: free, sweep_count: 1 })]
+    );
     held.roll_back().await?;
-    assert_eq!(store::sweep(&actors.recovery, THRESHOLD, 500).await?, [Swept { job: locked, sweep_count: 1 }]);
+    assert_eq!(
+        store::sweep(&actors.recovery, THRESHOLD, 500, false).await?,
+        [Some(Swept { job: locked, sweep_count: 1 })]
+    );
     Ok(())
 }
 
@@ -92,9 +104,9 @@ async fn swp_01_a_job_that_leaves_the_queue_meanwhile_gets_no_wake_up() -> anyho
          WHERE id = '{job}'"
     );
     let claiming = actors.hold_statement(Role::Worker, &claim).await?;
-    assert_eq!(store::sweep(&actors.recovery, THRESHOLD, 500).await?, [], "while the claim is open");
+    assert_eq!(store::sweep(&actors.recovery, THRESHOLD, 500, false).await?, [], "while the claim is open");
     claiming.commit().await?;
-    assert_eq!(store::sweep(&actors.recovery, THRESHOLD, 500).await?, [], "and after it");
+    assert_eq!(store::sweep(&actors.recovery, THRESHOLD, 500, false).await?, [], "and after it");
     assert_eq!((actors.status(job).await?, actors.wakeups(job).await?), (Status::Running, 1));
     Ok(())
 }
@@ -108,14 +120,18 @@ async fn swp_01_a_batch_is_bounded_and_takes_the_oldest_first() -> anyhow::Resul
     }
     jobs.sort_by_key(|(minutes, _)| std::cmp::Reverse(*minutes));
     for batch in jobs.chunks(2) {
-        let mut swept: Vec<Uuid> =
-            store::sweep(&actors.recovery, THRESHOLD, 2).await?.into_iter().map(|swept| swept.job).collect();
+        let mut swept: Vec<Uuid> = store::sweep(&actors.recovery, THRESHOLD, 2, false)
+            .await?
+            .into_iter()
+            .flatten()
+            .map(|swept| swept.job)
+            .collect();
         let mut expected: Vec<Uuid> = batch.iter().map(|(_, job)| *job).collect();
         swept.sort();
         expected.sort();
         assert_eq!(swept, expected);
     }
-    assert_eq!(store::sweep(&actors.recovery, THRESHOLD, 2).await?, []);
+    assert_eq!(store::sweep(&actors.recovery, THRESHOLD, 2, false).await?, []);
     Ok(())
 }
 
@@ -124,7 +140,7 @@ async fn swp_01_a_sweep_keeps_the_jobs_priority() -> anyhow::Result<()> {
     let actors = Actors::new().await?;
     let job = actors.create(&store::NewJob { priority: 7, ..actors.new_job() }).await?;
     woken(&actors, job, 31).await?;
-    assert_eq!(store::sweep(&actors.recovery, THRESHOLD, 500).await?.len(), 1);
+    assert_eq!(store::sweep(&actors.recovery, THRESHOLD, 500, false).await?.len(), 1);
     assert_eq!(actors.count("SELECT count(*) FROM outbox_claims WHERE priority = 7").await?, 2);
     Ok(())
 }

@@ -150,7 +150,7 @@ async fn rcv_05_an_authorization_first_and_the_takeover_waits_and_matches_nothin
     let held = actors.hold(Role::Worker, of, EventKind::DeliveryAuthorized).await?;
     let authorized = tokio::spawn({
         let (pool, delivery) = (actors.worker.clone(), World::delivery(of));
-        async move { store::authorize_delivery(&pool, delivery).await }
+        async move { store::authorize_delivery(&pool, delivery, None).await }
     });
     let authorizing = actors.blocked_by(held.pid).await?;
 

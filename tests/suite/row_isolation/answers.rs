@@ -37,7 +37,7 @@ async fn aut_06_a_replacement_is_held_by_its_own_original_and_by_no_other() -> a
     replaced(&actors, actors.tenant, actors.destination, "summer").await?;
     let by_hand = store::reconcile_by_hand(&actors.corrector, actors.by_hand(original, true)).await?;
     assert!(by_hand.is_written());
-    let answer = store::authorize_delivery(&actors.worker, delivery(&actors, replacement).await?).await?;
+    let answer = store::authorize_delivery(&actors.worker, delivery(&actors, replacement).await?, None).await?;
     assert_eq!(answer, Authorization::OriginalCompleted);
     Ok(())
 }
@@ -57,7 +57,7 @@ async fn rpl_08_an_earlier_replacement_that_built_nothing_is_not_what_a_name_dif
     let right = delivery(&actors, second).await?;
     let wrong = Delivery { last_part: "other.csv".to_owned(), ..right.clone() };
     let wrong = Delivery { expected: FileFacts { name: "other.csv".to_owned(), ..right.expected.clone() }, ..wrong };
-    let answer = store::authorize_delivery(&actors.worker, wrong).await?;
+    let answer = store::authorize_delivery(&actors.worker, wrong, None).await?;
     let name = Some(right.expected.name);
     assert_eq!(answer, Authorization::DiffersFromEarlier { destination: actors.destination, name });
     Ok(())
@@ -73,12 +73,12 @@ async fn a_job_of_a_destination_that_is_switched_off_waits_while_others_go_on() 
         store::disable_destination(&actors.api, &switch(actors.tenant, actors.destination)).await?,
         Switched::Switched { before: true }
     );
-    match store::claim(&actors.worker, World::claim(waits, 1)).await? {
+    match store::claim(&actors.worker, World::claim(waits, 1), None).await? {
         Write::Refused(found) => assert!(!found.destination_enabled),
         other => panic!("{other:?}"),
     }
     assert!(actors.found(goes).await?.destination_enabled);
-    assert!(store::claim(&actors.worker, World::claim(goes, 1)).await?.is_written());
+    assert!(store::claim(&actors.worker, World::claim(goes, 1), None).await?.is_written());
     Ok(())
 }
 
@@ -97,7 +97,7 @@ async fn lst_01_a_claim_tells_of_its_own_job_and_original_with_and_without_its_a
         let (replacement, plain) = (actors.replacement(original).await?, actors.create(&new("winter")).await?);
         let ask = async |job: Uuid| {
             let struck = lose.then(|| line.at("claim", Fault::cut(Moment::After)));
-            let claimed = store::claim(&worker, World::claim(job, 1)).await?.written().context("claimed")?;
+            let claimed = store::claim(&worker, World::claim(job, 1), None).await?.written().context("claimed")?;
             assert!(struck.is_none_or(|struck| struck.has_happened()));
             anyhow::Ok(claimed)
         };
@@ -128,7 +128,7 @@ async fn lst_01_another_jobs_claim_and_an_ended_one_are_no_answer() -> anyhow::R
         // This attempt's job is no longer Running.
         (delivering.job, delivering.attempt),
     ] {
-        let answer = store::claim(&actors.worker, Claim { attempt, ..World::claim(job, 1) }).await?;
+        let answer = store::claim(&actors.worker, Claim { attempt, ..World::claim(job, 1) }, None).await?;
         assert!(matches!(answer, Write::Refused(_)), "{answer:?}");
     }
     Ok(())
@@ -284,14 +284,25 @@ async fn cre_03_a_key_answers_for_its_own_tenant_and_request() -> anyhow::Result
     let mut made = Vec::new();
     for (tenant, destination) in [(actors.tenant, actors.destination), (tenant, theirs)] {
         for key in ["order-1", "order-2", "order-3"] {
-            match store::create_once(&actors.api, keyed(&actors, tenant, destination, key)).await? {
+            match store::create_once(
+                &actors.api,
+                keyed(&actors, tenant, destination, key),
+                store::CreationDetails::default(),
+            )
+            .await?
+            {
                 CreatedOnce::Created(job) => made.push((tenant, destination, key, job)),
                 other => panic!("{other:?}"),
             }
         }
     }
     for (tenant, destination, key, job) in made {
-        let again = store::create_once(&actors.api, keyed(&actors, tenant, destination, key)).await?;
+        let again = store::create_once(
+            &actors.api,
+            keyed(&actors, tenant, destination, key),
+            store::CreationDetails::default(),
+        )
+        .await?;
         assert_eq!(again, CreatedOnce::Again(job), "{tenant} {key}");
     }
     Ok(())

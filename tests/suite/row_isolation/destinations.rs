@@ -1,5 +1,6 @@
 //! Writes about one destination leave every other one as it was.
 
+use std::collections::BTreeMap;
 use std::collections::BTreeSet;
 
 use anyhow::Context as _;
@@ -180,7 +181,8 @@ async fn plg_01_a_disabled_destination_without_open_jobs_gives_its_name_to_a_suc
         endpoint: "sftp.partner.test:22".to_owned(),
     };
     let join = async |one: &JoinedDestination| -> anyhow::Result<Joining> {
-        let mut answers = store::upsert_destinations(&actors.worker, std::slice::from_ref(one)).await?;
+        let mut answers =
+            store::upsert_destinations(&actors.worker, std::slice::from_ref(one), &BTreeMap::new()).await?.0;
         Ok(answers.pop().context("no answer")?.1)
     };
     for stage in STAGES {
@@ -199,7 +201,8 @@ async fn plg_01_a_disabled_destination_without_open_jobs_gives_its_name_to_a_suc
         let _ = store::disable_destination(&actors.api, &switch).await?;
         assert_eq!(join(&joined(Uuid::new_v4(), former.name.clone())).await?, Joining::Joined);
         // Joined beside the successor, it is no bundle's that is gone.
-        let both = store::upsert_destinations(&actors.worker, &[former.clone(), successor.clone()]).await?;
+        let both =
+            store::upsert_destinations(&actors.worker, &[former.clone(), successor.clone()], &BTreeMap::new()).await?.0;
         assert!(matches!(both.last(), Some((_, Joining::NameTaken { .. }))), "{stage:?}: {both:?}");
         let has_ended = matches!(stage, Stage::Canceled | Stage::Completed | Stage::Failed);
         assert_eq!(join(&successor).await?, if has_ended { Joining::Joined } else { taken }, "{stage:?}");

@@ -62,7 +62,9 @@ pub const STAGES: [Stage; 10] = [
 
 /// Brings a new job there. Its attempt is a stranger's word where it has none.
 pub async fn bring(actors: &Actors, new: &NewJob, stage: Stage) -> anyhow::Result<Attempt> {
-    anyhow::ensure!(store::create(&actors.api, new.clone()).await? == Creation::Created);
+    anyhow::ensure!(
+        store::create(&actors.api, new.clone(), store::CreationDetails::default()).await? == Creation::Created
+    );
     go_on(actors, new.tenant, new.id, stage).await
 }
 
@@ -85,7 +87,7 @@ pub async fn go_on(actors: &Actors, tenant: Uuid, job: Uuid, stage: Stage) -> an
         }
         _ => {}
     }
-    match store::authorize_delivery(&actors.worker, delivery(actors, of).await?).await? {
+    match store::authorize_delivery(&actors.worker, delivery(actors, of).await?, None).await? {
         Authorization::Authorized => {}
         refused => bail!("{refused:?}"),
     }

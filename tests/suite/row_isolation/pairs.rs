@@ -46,7 +46,7 @@ const ACTS: &[Act] = &[
         |actors, tenant, of| store::renew(&actors.worker, of.job, of.attempt, LEASE).await?.is_written()
     ),
     act!("authorize_delivery", &[Stage::Running], false, |actors, tenant, of| {
-        let answer = store::authorize_delivery(&actors.worker, delivery(actors, of).await?).await?;
+        let answer = store::authorize_delivery(&actors.worker, delivery(actors, of).await?, None).await?;
         answer == store::Authorization::Authorized
     }),
     act!("intend_publish", &[Stage::Delivering], false, |actors, tenant, of| {
@@ -66,7 +66,7 @@ const ACTS: &[Act] = &[
         store::finish_stopped(&actors.worker, of.job, of.attempt, "building").await?.is_written()
     }),
     act!("release", &[Stage::Running, Stage::Stopping], false, |actors, tenant, of| {
-        store::release(&actors.worker, World::release(of)).await?.is_written()
+        store::release(&actors.worker, World::release(of), true).await?.is_written()
     }),
     act!("requeue", &[Stage::Running], true, |actors, tenant, of| {
         take_over::requeue(&actors.recovery, taking(of), MAX_ATTEMPTS).await?.is_written()

@@ -97,7 +97,7 @@ async fn brk_03_what_waits_for_later_stands_in_nobodys_way() -> anyhow::Result<(
     // More of them, and more urgent, than are looked at for one.
     for _ in 0..4 {
         let job = actors.create(&store::NewJob { priority: 9, ..actors.new_job() }).await?;
-        let published = store::publish_wakeup(&dispatcher, Uuid::new_v4(), job).await?;
+        let published = store::publish_wakeups(&dispatcher, &[(Uuid::new_v4(), job)]).await?[0];
         assert!(matches!(published, PublishedWakeup::Published { .. }), "{published:?}");
     }
     let token = Uuid::new_v4();
@@ -107,7 +107,7 @@ async fn brk_03_what_waits_for_later_stands_in_nobodys_way() -> anyhow::Result<(
         assert!(store::hand_back_wakeup(&actors.worker, wakeup.message, token, SOON).await?);
     }
     let job = actors.queued().await?;
-    let published = store::publish_wakeup(&dispatcher, Uuid::new_v4(), job).await?;
+    let published = store::publish_wakeups(&dispatcher, &[(Uuid::new_v4(), job)]).await?[0];
     assert!(matches!(published, PublishedWakeup::Published { .. }), "{published:?}");
     let received = receive(1).await?;
     assert_eq!(received.iter().map(|wakeup| wakeup.job).collect::<Vec<_>>(), [job]);

@@ -93,7 +93,7 @@ async fn readings(actors: &Actors, subject: &Subject) -> anyhow::Result<Vec<(&'s
         delivery_key: Some(subject.key.to_owned()),
         created_by: Some("olga".to_owned()),
     };
-    all.push(("list_jobs", format!("{:?}", store::list_jobs(&reader, tenant, &filter, None, 10).await?)));
+    all.push(("list_jobs", format!("{:?}", store::list_jobs(&reader, tenant, &filter.into(), None, 10).await?)));
     all.push(("destination_state", format!("{:?}", store::destination_state(worker, actors.destination).await?)));
     let period = store::acknowledgment_period(&reader, actors.destination).await?;
     all.push(("acknowledgment_period", format!("{period:?}")));
@@ -174,7 +174,7 @@ async fn can_03_nothing_is_read_by_half_of_a_key() -> anyhow::Result<()> {
         JobFilter { created_by: Some("nobody".to_owned()), ..JobFilter::default() },
         JobFilter { destination: Some(theirs), ..JobFilter::default() },
     ] {
-        let page = store::list_jobs(&actors.api, actors.tenant, &filter, None, 20).await?;
+        let page = store::list_jobs(&actors.api, actors.tenant, &filter.into(), None, 20).await?;
         for job in &page.jobs {
             assert_eq!(job.tenant, actors.tenant, "{filter:?}");
             assert!(filter.statuses.is_empty() || filter.statuses.contains(&job.status), "{filter:?}");

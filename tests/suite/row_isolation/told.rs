@@ -40,11 +40,15 @@ async fn aut_07_the_holder_of_the_very_name_is_told_among_many() -> anyhow::Resu
     ] {
         let of = bring(&actors, &new(key), Stage::Running).await?;
         let delivery = named(of, delivery(&actors, of).await?, endpoint, directory, name);
-        assert_eq!(store::authorize_delivery(&actors.worker, delivery).await?, Authorization::Authorized, "{key}");
+        assert_eq!(
+            store::authorize_delivery(&actors.worker, delivery, None).await?,
+            Authorization::Authorized,
+            "{key}"
+        );
     }
     let ask = async |of: Attempt| {
         let delivery = named(of, delivery(&actors, of).await?, "sftp.partner.test:22", "/upload", "contacts.csv");
-        anyhow::Ok(store::authorize_delivery(&actors.worker, delivery).await?)
+        anyhow::Ok(store::authorize_delivery(&actors.worker, delivery, None).await?)
     };
     let late = bring(&actors, &new("late"), Stage::Running).await?;
     assert_eq!(ask(late).await?, Authorization::NameTaken { holder: Some("the holder".to_owned()) });
@@ -82,15 +86,15 @@ async fn rpl_08_the_earlier_attempt_that_differs_is_told_among_strangers() -> an
     let wrong = Delivery { last_part: "other.csv".to_owned(), ..delivery(&actors, replacement).await? };
     let wrong = Delivery { expected: FileFacts { name: "other.csv".to_owned(), ..wrong.expected.clone() }, ..wrong };
     let told = Some("contacts-spring.csv".to_owned());
-    let answer = store::authorize_delivery(&actors.worker, wrong).await?;
+    let answer = store::authorize_delivery(&actors.worker, wrong, None).await?;
     assert_eq!(answer, Authorization::DiffersFromEarlier { destination: actors.destination, name: told });
     // What the tenant's other keys were delivered as says nothing of this one: only its lease is in the way.
     let right = delivery(&actors, replacement).await?;
     actors.expire(replacement).await?;
-    assert_eq!(store::authorize_delivery(&actors.worker, right.clone()).await?, Authorization::LeaseLapsed);
+    assert_eq!(store::authorize_delivery(&actors.worker, right.clone(), None).await?, Authorization::LeaseLapsed);
     let lease = Duration::from_secs(60);
     assert!(store::renew(&actors.worker, replacement.job, replacement.attempt, lease).await?.is_written());
-    assert_eq!(store::authorize_delivery(&actors.worker, right).await?, Authorization::Authorized);
+    assert_eq!(store::authorize_delivery(&actors.worker, right, None).await?, Authorization::Authorized);
     Ok(())
 }
 

@@ -15,32 +15,39 @@ async fn out_04_an_entry_is_settled_by_message_and_lease() -> anyhow::Result<()>
     for _ in 0..2 {
         actors.queued().await?;
     }
+    let failure = store::Setback { error_code: Some("Down".to_owned()), failed: true, after: SOON, dead_reason: None };
+    let deferral = store::Setback { failed: false, after: std::time::Duration::ZERO, ..failure.clone() };
     let (mine, theirs) = (Uuid::new_v4(), Uuid::new_v4());
-    let one = store::claim_outbox(&dispatcher, "dispatcher-1", mine, 1, SOON).await?.remove(0);
-    let other = store::claim_outbox(&dispatcher, "dispatcher-2", theirs, 1, SOON).await?.remove(0);
+    let one = store::claim_outbox(&dispatcher, store::BROKER_CHANNEL, "dispatcher-1", mine, 1, SOON).await?.remove(0);
+    let other =
+        store::claim_outbox(&dispatcher, store::BROKER_CHANNEL, "dispatcher-2", theirs, 1, SOON).await?.remove(0);
     assert_ne!(one.message, other.message);
     for (message, token) in [(one.message, theirs), (other.message, mine), (Uuid::new_v4(), mine)] {
         let before = everything(&actors).await?;
-        assert_ne!(store::complete_outbox(&dispatcher, message, token).await?, OutboxAnswer::Applied);
-        assert_ne!(store::fail_outbox(&dispatcher, message, token, "Down", SOON).await?, OutboxAnswer::Applied);
-        assert_eq!(store::release_outbox(&dispatcher, token, &[message]).await?, 0);
+        assert_ne!(store::complete_outbox(&dispatcher, &[message], Some(token)).await?[0], OutboxAnswer::Applied);
+        assert_ne!(store::set_back_outbox(&dispatcher, message, Some(token), &failure).await?, OutboxAnswer::Applied);
         assert!(everything(&actors).await? == before);
     }
     let left = of(&actors, other.message).await?;
-    assert_eq!(store::fail_outbox(&dispatcher, one.message, mine, "Down", SOON).await?, OutboxAnswer::Applied);
+    assert_eq!(store::set_back_outbox(&dispatcher, one.message, Some(mine), &failure).await?, OutboxAnswer::Applied);
     assert!(of(&actors, other.message).await? == left);
-    assert_eq!(store::release_outbox(&dispatcher, theirs, &[other.message]).await?, 1);
+    assert_eq!(
+        store::set_back_outbox(&dispatcher, other.message, Some(theirs), &deferral).await?,
+        OutboxAnswer::Applied
+    );
     let again = Uuid::new_v4();
-    let other = store::claim_outbox(&dispatcher, "dispatcher-1", again, 10, SOON).await?;
+    let other = store::claim_outbox(&dispatcher, store::BROKER_CHANNEL, "dispatcher-1", again, 10, SOON).await?;
     assert_eq!(other.len(), 1, "the failed one waits");
     let failed = of(&actors, one.message).await?;
-    assert_eq!(store::complete_outbox(&dispatcher, other[0].message, again).await?, OutboxAnswer::Applied);
+    assert_eq!(store::complete_outbox(&dispatcher, &[other[0].message], Some(again)).await?[0], OutboxAnswer::Applied);
     assert!(of(&actors, one.message).await? == failed);
     // An end is an end.
     let before = everything(&actors).await?;
-    assert_ne!(store::complete_outbox(&dispatcher, other[0].message, again).await?, OutboxAnswer::Applied);
-    assert_ne!(store::fail_outbox(&dispatcher, other[0].message, again, "Down", SOON).await?, OutboxAnswer::Applied);
-    assert_eq!(store::release_outbox(&dispatcher, again, &[other[0].message]).await?, 0);
+    assert_ne!(store::complete_outbox(&dispatcher, &[other[0].message], Some(again)).await?[0], OutboxAnswer::Applied);
+    assert_ne!(
+        store::set_back_outbox(&dispatcher, other[0].message, Some(again), &failure).await?,
+        OutboxAnswer::Applied
+    );
     assert!(everything(&actors).await? == before);
     Ok(())
 }
@@ -52,12 +59,12 @@ async fn brk_03_a_wake_up_is_settled_by_message_and_lease() -> anyhow::Result<()
     for _ in 0..2 {
         let job = actors.queued().await?;
         let message = Uuid::new_v4();
-        let published = store::publish_wakeup(&dispatcher, message, job).await?;
+        let published = store::publish_wakeups(&dispatcher, &[(message, job)]).await?[0];
         assert_eq!(published, PublishedWakeup::Published { destination: actors.destination });
     }
     let before = everything(&actors).await?;
     for job in [Uuid::new_v4(), actors.ended(store::DeliveryOutcome::Completed).await?.job] {
-        let published = store::publish_wakeup(&dispatcher, Uuid::new_v4(), job).await?;
+        let published = store::publish_wakeups(&dispatcher, &[(Uuid::new_v4(), job)]).await?[0];
         assert!(!matches!(published, PublishedWakeup::Published { .. }), "{published:?}");
     }
     assert!(everything(&actors).await?["wakeups"] == before["wakeups"]);
@@ -92,7 +99,7 @@ async fn brk_03_what_another_worker_took_meanwhile_is_not_received_as_well() -> 
     let actors = Actors::new().await?;
     let dispatcher = actors.pool(Role::Dispatcher).await?;
     let job = actors.queued().await?;
-    let published = store::publish_wakeup(&dispatcher, Uuid::new_v4(), job).await?;
+    let published = store::publish_wakeups(&dispatcher, &[(Uuid::new_v4(), job)]).await?[0];
     assert!(matches!(published, PublishedWakeup::Published { .. }), "{published:?}");
     // The slow worker stops between its look and its lock: at a gate in a policy of the table.
     let mut gate = actors.database.admin().await?.acquire().await?.detach();

@@ -174,7 +174,7 @@ async fn can_05_the_lock_is_real() -> anyhow::Result<()> {
     let canceling = world.blocked_by(held.pid).await?;
     let claim = tokio::spawn({
         let (pool, claim) = (world.worker.clone(), World::claim(job, 1));
-        async move { store::claim(&pool, claim).await }
+        async move { store::claim(&pool, claim, None).await }
     });
     world.blocked_by(canceling).await?;
     held.roll_back().await?;

@@ -34,7 +34,7 @@ async fn cre_01_if_one_insert_fails_none_happened() -> anyhow::Result<()> {
     for failing in TABLES {
         let toggle = |statement: String| sqlx::raw_sql(sqlx::AssertSqlSafe(statement)).execute(&admin);
         toggle(format!("CREATE TRIGGER fail AFTER INSERT ON {failing} FOR EACH ROW EXECUTE FUNCTION fail()")).await?;
-        let refused = store::create(&world.api, world.new_job()).await.unwrap_err();
+        let refused = store::create(&world.api, world.new_job(), store::CreationDetails::default()).await.unwrap_err();
         assert_eq!(refused.code(), Some("WBXXX"), "{failing}");
         for table in TABLES {
             assert_eq!(world.count(&format!("SELECT count(*) FROM {table}")).await?, 0, "{failing} failed");
@@ -51,7 +51,7 @@ async fn cre_02_a_key_is_minted_once_a_tenant() -> anyhow::Result<()> {
     world.create(&first).await?;
 
     let second = NewJob { id: Uuid::new_v4(), ..first.clone() };
-    assert_eq!(store::create(&world.api, second.clone()).await?, Creation::KeyTaken);
+    assert_eq!(store::create(&world.api, second.clone(), store::CreationDetails::default()).await?, Creation::KeyTaken);
     let direct = format!(
         "INSERT INTO export_jobs (id, tenant_id, status, version, destination_id, delivery_key, created_by, woken_at,
                                   known_system, known_timeline)
@@ -63,7 +63,11 @@ async fn cre_02_a_key_is_minted_once_a_tenant() -> anyhow::Result<()> {
     let other = Uuid::new_v4();
     let elsewhere =
         NewJob { tenant: other, destination: world.destination(other, serde_json::json!({})).await?, ..second };
-    assert_eq!(store::create(&world.api, elsewhere).await?, Creation::Created, "another tenant has keys of its own");
+    assert_eq!(
+        store::create(&world.api, elsewhere, store::CreationDetails::default()).await?,
+        Creation::Created,
+        "another tenant has keys of its own"
+    );
     assert_eq!(world.count("SELECT count(*) FROM export_jobs").await?, 2);
     Ok(())
 }
@@ -73,7 +77,7 @@ async fn cre_02_a_job_names_only_a_destination_of_its_tenant() -> anyhow::Result
     let world = World::new().await?;
     let foreign = world.destination(Uuid::new_v4(), serde_json::json!({})).await?;
     let job = NewJob { destination: foreign, ..world.new_job() };
-    assert_eq!(store::create(&world.api, job).await?, Creation::NoSuchDestination);
+    assert_eq!(store::create(&world.api, job, store::CreationDetails::default()).await?, Creation::NoSuchDestination);
     Ok(())
 }
 
@@ -86,7 +90,7 @@ async fn cre_04_a_scheduled_job_is_not_claimed_before_its_time_and_woken_at_it()
     let scheduled = NewJob { not_before: Some(later), priority: 7, ..world.new_job() };
     let job = world.create(&scheduled).await?;
 
-    match store::claim(&world.worker, World::claim(job, 1)).await? {
+    match store::claim(&world.worker, World::claim(job, 1), None).await? {
         store::Write::Refused(found) => assert!(!found.due && found.destination_enabled && found.history_known),
         answer => panic!("{answer:?}"),
     }

@@ -39,7 +39,7 @@ async fn aut_01_a_stop_request_under_way_is_waited_for() -> anyhow::Result<()> {
         .await?;
     let authorized = tokio::spawn({
         let (pool, delivery) = (world.worker.clone(), World::delivery(of));
-        async move { store::authorize_delivery(&pool, delivery).await }
+        async move { store::authorize_delivery(&pool, delivery, None).await }
     });
     world.blocked_by(held.pid).await?;
     held.commit().await?;
@@ -74,7 +74,7 @@ async fn aut_03_after_a_takeover_every_write_of_the_old_attempt_matches_nothing(
     assert!(
         matches!(world.authorize(old).await?, Authorization::NotOwner(found) if found.is(Status::Running, new.attempt))
     );
-    assert!(!store::release(&world.worker, World::release(old)).await?.is_written());
+    assert!(!store::release(&world.worker, World::release(old), true).await?.is_written());
     assert!(!store::finish_stopped(&world.worker, old.job, old.attempt, "building").await?.is_written());
     assert!(
         !store::finish_failed(&world.worker, old.job, old.attempt, FailureReason::BuildFailed, "late")
@@ -179,7 +179,7 @@ async fn aut_05_a_replacement_of_a_completed_original_is_refused() -> anyhow::Re
     let (original, replacement) = replaced(&world).await?;
     world.run(Role::Corrector, &correction(original.job)).await?;
     let delivery = same_name(original, replacement);
-    assert_eq!(store::authorize_delivery(&world.worker, delivery).await?, Authorization::OriginalCompleted);
+    assert_eq!(store::authorize_delivery(&world.worker, delivery, None).await?, Authorization::OriginalCompleted);
     let ended = store::finish_failed(
         &world.worker,
         replacement.job,
@@ -201,7 +201,7 @@ async fn aut_06_authorization_waits_for_a_correction_and_looks_again() -> anyhow
         let held = world.hold(Role::Corrector, &correction(original.job)).await?;
         let authorized = tokio::spawn({
             let (pool, delivery) = (world.worker.clone(), same_name(original, replacement));
-            async move { store::authorize_delivery(&pool, delivery).await }
+            async move { store::authorize_delivery(&pool, delivery, None).await }
         });
         world.blocked_by(held.pid).await?;
         held.end(how).await?;
@@ -225,7 +225,7 @@ async fn aut_06_a_correction_waits_for_an_authorization() -> anyhow::Result<()> 
     let held = world.hold_event(replacement, EventKind::DeliveryAuthorized).await?;
     let authorized = tokio::spawn({
         let (pool, delivery) = (world.worker.clone(), same_name(original, replacement));
-        async move { store::authorize_delivery(&pool, delivery).await }
+        async move { store::authorize_delivery(&pool, delivery, None).await }
     });
     let authorizing = world.blocked_by(held.pid).await?;
     let mut corrector = world.login(Role::Corrector).await?;
@@ -244,12 +244,12 @@ async fn aut_06_a_correction_waits_for_an_authorization() -> anyhow::Result<()> 
 async fn rpl_08_a_replacement_keeps_its_originals_final_name() -> anyhow::Result<()> {
     let world = World::new().await?;
     let (original, replacement) = replaced(&world).await?;
-    let answer = store::authorize_delivery(&world.worker, World::delivery(replacement)).await?;
+    let answer = store::authorize_delivery(&world.worker, World::delivery(replacement), None).await?;
     let was = Some(World::delivery(original).expected.name);
     assert_eq!(answer, Authorization::DiffersFromEarlier { destination: world.destination, name: was });
     assert_eq!(world.status(replacement.job).await?, Status::Running);
     let same = same_name(original, replacement);
-    assert_eq!(store::authorize_delivery(&world.worker, same).await?, Authorization::Authorized);
+    assert_eq!(store::authorize_delivery(&world.worker, same, None).await?, Authorization::Authorized);
     Ok(())
 }
 
@@ -267,12 +267,12 @@ async fn aut_07_two_keys_never_get_one_final_name() -> anyhow::Result<()> {
     let world = World::new().await?;
     let first = world.running().await?;
     let delivery = under(World::delivery(first), "/upload", "Contacts.csv");
-    assert_eq!(store::authorize_delivery(&world.worker, delivery).await?, Authorization::Authorized);
+    assert_eq!(store::authorize_delivery(&world.worker, delivery, None).await?, Authorization::Authorized);
     let holder = store::find_job(&world.worker, first.job).await?.context("the holder")?.delivery_key;
 
     let second = world.running().await?;
     let delivery = under(World::delivery(second), "/Upload/", "contacts.CSV");
-    let taken = store::authorize_delivery(&world.worker, delivery).await?;
+    let taken = store::authorize_delivery(&world.worker, delivery, None).await?;
     assert_eq!(taken, Authorization::NameTaken { holder: Some(holder) });
     assert_eq!(world.status(second.job).await?, Status::Running, "the whole statement was taken back");
     assert_eq!(world.kinds(second.job).await?, [EventKind::Claimed]);
@@ -288,12 +288,12 @@ async fn aut_07_two_keys_never_get_one_final_name() -> anyhow::Result<()> {
     let foreign = world.claimed(world.create(&foreign).await?).await?;
     let foreign = Attempt { job: foreign.id, attempt: foreign.attempt };
     let delivery = under(World::delivery(foreign), "/upload", "contacts.csv");
-    let taken = store::authorize_delivery(&world.worker, delivery).await?;
+    let taken = store::authorize_delivery(&world.worker, delivery, None).await?;
     assert_eq!(taken, Authorization::NameTaken { holder: None }, "also across tenants, and their keys stay theirs");
 
     let delivery = under(World::delivery(foreign), "/upload/in", "contacts.csv");
     assert_eq!(
-        store::authorize_delivery(&world.worker, delivery).await?,
+        store::authorize_delivery(&world.worker, delivery, None).await?,
         Authorization::Authorized,
         "another directory"
     );
@@ -317,7 +317,7 @@ async fn aut_07_of_two_at_once_one_waits_and_is_refused() -> anyhow::Result<()> 
         .await?;
     let authorized = tokio::spawn({
         let (pool, delivery) = (world.worker.clone(), under(World::delivery(second), "/upload", "contacts.csv"));
-        async move { store::authorize_delivery(&pool, delivery).await }
+        async move { store::authorize_delivery(&pool, delivery, None).await }
     });
     world.blocked_by(held.pid).await?;
     held.commit().await?;
@@ -338,10 +338,13 @@ async fn aut_07_a_reused_name_is_handed_on_once_its_holder_is_settled() -> anyho
     let delivery = |of: Attempt| Delivery { reused: true, ..under(World::delivery(of), "/upload", "weekly.csv") };
 
     let first = claimed().await?;
-    assert_eq!(store::authorize_delivery(&world.worker, delivery(first)).await?, Authorization::Authorized);
+    assert_eq!(store::authorize_delivery(&world.worker, delivery(first), None).await?, Authorization::Authorized);
     let second = claimed().await?;
     let taken = async |of| -> anyhow::Result<bool> {
-        Ok(matches!(store::authorize_delivery(&world.worker, delivery(of)).await?, Authorization::NameTaken { .. }))
+        Ok(matches!(
+            store::authorize_delivery(&world.worker, delivery(of), None).await?,
+            Authorization::NameTaken { .. }
+        ))
     };
     assert!(taken(second).await?, "its holder is delivering");
     world.finish(first, DeliveryOutcome::OutcomeUnknown).await?.written().context("the end")?;
@@ -357,9 +360,9 @@ async fn aut_07_a_reused_name_is_handed_on_once_its_holder_is_settled() -> anyho
         .await?;
     let not_reused = Delivery { reused: false, ..delivery(second) };
     assert!(
-        matches!(store::authorize_delivery(&world.worker, not_reused).await?, Authorization::NameTaken { .. }),
+        matches!(store::authorize_delivery(&world.worker, not_reused, None).await?, Authorization::NameTaken { .. }),
         "the attempt's own contract does not reuse names"
     );
-    assert_eq!(store::authorize_delivery(&world.worker, delivery(second)).await?, Authorization::Authorized);
+    assert_eq!(store::authorize_delivery(&world.worker, delivery(second), None).await?, Authorization::Authorized);
     Ok(())
 }

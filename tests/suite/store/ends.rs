@@ -66,7 +66,7 @@ async fn rec_04_an_acknowledgment_is_looked_for_also_after_completed() -> anyhow
         look_after: Duration::from_secs(60),
         acknowledgment_within: Some(Duration::from_secs(86_400)),
     };
-    assert!(store::finish_delivery(&world.worker, finish).await?.is_written());
+    assert!(store::finish_delivery(&world.worker, finish, None).await?.is_written());
     let looks = "SELECT count(*) FROM looks WHERE purpose = 'acknowledgment' AND until > clock_timestamp() + interval '23 hours'";
     assert_eq!(world.count(looks).await?, 1);
     Ok(())

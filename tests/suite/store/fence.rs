@@ -117,7 +117,7 @@ async fn fen_10_the_temporary_name_is_on_record_before_the_fence_and_no_attempt_
 
     let mut claim = World::claim(world.queued().await?, 1);
     claim.attempt = of.attempt;
-    let refused = store::claim(&world.worker, claim).await.unwrap_err();
+    let refused = store::claim(&world.worker, claim, None).await.unwrap_err();
     assert_eq!(refused.constraint(), Some("uq_attempt_claimed"));
     Ok(())
 }

@@ -22,7 +22,7 @@ fn request(world: &World) -> KeyedCreation {
 }
 
 async fn created(world: &World, request: KeyedCreation) -> anyhow::Result<Made> {
-    match store::create_once(&world.api, request).await? {
+    match store::create_once(&world.api, request, store::CreationDetails::default()).await? {
         CreatedOnce::Created(made) => Ok(made),
         other => bail!("{other:?}"),
     }
@@ -43,14 +43,20 @@ async fn cre_03_the_same_request_twice_makes_one_job_and_one_answer() -> anyhow:
     let world = World::new().await?;
     let made = created(&world, request(&world)).await?;
     for _ in 0..2 {
-        assert_eq!(store::create_once(&world.api, request(&world)).await?, CreatedOnce::Again(made.clone()));
+        assert_eq!(
+            store::create_once(&world.api, request(&world), store::CreationDetails::default()).await?,
+            CreatedOnce::Again(made.clone())
+        );
     }
     assert_eq!(counts(&world).await?, [1; 5]);
     let row = store::find_tenant_job(&world.api, world.tenant, made.job).await?.context("the job")?;
     assert_eq!(row.delivery_key, made.delivery_key, "the answer names what was made");
     // Also when the job has gone on meanwhile.
     world.claimed(made.job).await?;
-    assert_eq!(store::create_once(&world.api, request(&world)).await?, CreatedOnce::Again(made));
+    assert_eq!(
+        store::create_once(&world.api, request(&world), store::CreationDetails::default()).await?,
+        CreatedOnce::Again(made)
+    );
     Ok(())
 }
 
@@ -59,9 +65,15 @@ async fn cre_03_the_same_key_with_other_content_is_refused_and_names_who_used_it
     let world = World::new().await?;
     let made = created(&world, request(&world)).await?;
     let other = KeyedCreation { job: NewJob { priority: 5, ..world.new_job() }, ..request(&world) };
-    assert_eq!(store::create_once(&world.api, other).await?, CreatedOnce::OtherContent { used_by: "olga".to_owned() });
+    assert_eq!(
+        store::create_once(&world.api, other, store::CreationDetails::default()).await?,
+        CreatedOnce::OtherContent { used_by: "olga".to_owned() }
+    );
     assert_eq!(counts(&world).await?, [1; 5]);
-    assert_eq!(store::create_once(&world.api, request(&world)).await?, CreatedOnce::Again(made));
+    assert_eq!(
+        store::create_once(&world.api, request(&world), store::CreationDetails::default()).await?,
+        CreatedOnce::Again(made)
+    );
     Ok(())
 }
 
@@ -87,12 +99,13 @@ async fn cre_03_one_in_flight_is_said_so_and_its_rollback_leaves_the_key_free() 
     );
     let held = world.hold(Role::Api, &begun).await?;
     let hasty = KeyedCreation { lock_timeout: Duration::from_millis(50), ..request(&world) };
-    assert_eq!(store::create_once(&world.api, hasty).await?, CreatedOnce::InFlight);
+    assert_eq!(store::create_once(&world.api, hasty, store::CreationDetails::default()).await?, CreatedOnce::InFlight);
     assert_eq!(counts(&world).await?, [0; 5]);
 
     // A patient one waits for exactly that transaction, and goes on when it has left nothing.
     let (pool, patient) = (world.api.clone(), request(&world));
-    let waiting = tokio::spawn(async move { store::create_once(&pool, patient).await });
+    let waiting =
+        tokio::spawn(async move { store::create_once(&pool, patient, store::CreationDetails::default()).await });
     world.blocked_by(held.pid).await?;
     held.roll_back().await?;
     assert!(matches!(waiting.await??, CreatedOnce::Created(_)));
@@ -106,7 +119,7 @@ async fn cre_03_of_requests_sent_at_once_one_makes_the_job() -> anyhow::Result<(
     let tasks: Vec<_> = (0..6)
         .map(|_| {
             let (pool, request) = (world.api.clone(), request(&world));
-            tokio::spawn(async move { store::create_once(&pool, request).await })
+            tokio::spawn(async move { store::create_once(&pool, request, store::CreationDetails::default()).await })
         })
         .collect();
     let (mut first, mut answers) = (0, Vec::new());
@@ -130,7 +143,10 @@ async fn cre_03_of_requests_sent_at_once_one_makes_the_job() -> anyhow::Result<(
 async fn cre_03_a_refused_creation_leaves_nothing_and_its_key_free() -> anyhow::Result<()> {
     let world = World::new().await?;
     let nowhere = KeyedCreation { job: NewJob { destination: Uuid::new_v4(), ..world.new_job() }, ..request(&world) };
-    assert_eq!(store::create_once(&world.api, nowhere).await?, CreatedOnce::NoSuchDestination);
+    assert_eq!(
+        store::create_once(&world.api, nowhere, store::CreationDetails::default()).await?,
+        CreatedOnce::NoSuchDestination
+    );
     assert_eq!(counts(&world).await?, [0; 5]);
     let made = created(&world, request(&world)).await?;
     let taken = KeyedCreation {
@@ -139,7 +155,7 @@ async fn cre_03_a_refused_creation_leaves_nothing_and_its_key_free() -> anyhow::
         names_delivery_key: true,
         ..request(&world)
     };
-    assert_eq!(store::create_once(&world.api, taken).await?, CreatedOnce::KeyTaken);
+    assert_eq!(store::create_once(&world.api, taken, store::CreationDetails::default()).await?, CreatedOnce::KeyTaken);
     assert_eq!(counts(&world).await?, [1; 5]);
     Ok(())
 }

@@ -32,6 +32,7 @@ async fn claims_at_the_same_moment_do_not_pass_a_limit_together() -> anyhow::Res
             claims.push(store::claim(
                 &world.worker,
                 World::claim(world.create(&NewJob { destination, ..world.new_job() }).await?, 1),
+                None,
             ));
         }
         let claims = futures::future::try_join_all(claims).await?;
@@ -48,6 +49,7 @@ async fn a_look_waits_for_the_slot_of_a_dead_worker_and_then_keeps_claims_out() 
             store::claim(
                 &world.worker,
                 store::Claim { lease: Duration::from_secs(1), ..World::claim(world.queued().await?, 1) },
+                None,
             )
             .await?
             .is_written(),

@@ -28,7 +28,7 @@ async fn forget(world: &World) -> anyhow::Result<()> {
 }
 
 async fn is_claimed(world: &World, job: Uuid) -> anyhow::Result<bool> {
-    match store::claim(&world.worker, World::claim(job, 1)).await? {
+    match store::claim(&world.worker, World::claim(job, 1), None).await? {
         Write::Written(_) => Ok(true),
         Write::Refused(found) => {
             assert!(!found.history_known, "refused for another reason");

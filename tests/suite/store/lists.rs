@@ -16,7 +16,7 @@ async fn api_03_pages_neither_skip_nor_repeat_while_jobs_are_created() -> anyhow
     let reader = world.pool(Role::Reader).await?;
     let (mut seen, mut after) = (Vec::new(), None);
     loop {
-        let page = store::list_jobs(&reader, world.tenant, &JobFilter::default(), after, 3).await?;
+        let page = store::list_jobs(&reader, world.tenant, &store::JobSearch::default(), after, 3).await?;
         seen.extend(page.jobs.iter().map(|job| job.id));
         world.queued().await?;
         after = page.next;
@@ -36,7 +36,7 @@ async fn api_02_api_03_a_list_is_the_tenants_own_and_filtered() -> anyhow::Resul
     let queued = world.new_job();
     world.create(&queued).await?;
     let list = async |tenant: Uuid, filter: JobFilter| -> anyhow::Result<Vec<Uuid>> {
-        let page = store::list_jobs(&world.api, tenant, &filter, None, 100).await?;
+        let page = store::list_jobs(&world.api, tenant, &filter.into(), None, 100).await?;
         Ok(page.jobs.iter().map(|job| job.id).collect())
     };
     assert!(list(Uuid::new_v4(), JobFilter::default()).await?.is_empty());

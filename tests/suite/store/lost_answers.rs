@@ -22,13 +22,13 @@ async fn lst_01_an_attempt_finds_itself_after_every_lost_answer() -> anyhow::Res
     let struck = line.at("claim", Fault::cut(Moment::After));
     let claim = World::claim(job, 1);
     let of = Attempt { job, attempt: claim.attempt };
-    let claimed = store::claim(&worker, claim).await?.written().expect("it finds its claim");
+    let claimed = store::claim(&worker, claim, None).await?.written().expect("it finds its claim");
     assert_eq!((claimed.attempt, claimed.attempt_count), (of.attempt, 1));
     assert_eq!(claimed.scope, json!({ "list": "spring" }));
     assert!(struck.has_happened(), "the answer was lost");
 
     let struck = line.at("authorize_delivery", Fault::cut(Moment::After));
-    assert_eq!(store::authorize_delivery(&worker, World::delivery(of)).await?, Authorization::Authorized);
+    assert_eq!(store::authorize_delivery(&worker, World::delivery(of), None).await?, Authorization::Authorized);
     assert!(struck.has_happened());
 
     let struck = line.at("intend_publish", Fault::cut(Moment::After));
@@ -44,7 +44,7 @@ async fn lst_01_an_attempt_finds_itself_after_every_lost_answer() -> anyhow::Res
         look_after: std::time::Duration::from_secs(1),
         acknowledgment_within: None,
     };
-    assert!(store::finish_delivery(&worker, finish).await?.is_written());
+    assert!(store::finish_delivery(&worker, finish, None).await?.is_written());
     assert!(struck.has_happened());
 
     assert_eq!(world.kinds(job).await?, [Claimed, DeliveryAuthorized, PublishIntended, Finished], "each once");
@@ -58,7 +58,7 @@ async fn lst_01_a_release_finds_its_event_after_a_lost_answer() -> anyhow::Resul
     let worker = line.store(&world.database, Role::Worker).await?;
     let of = world.running().await?;
     let struck = line.at("release", Fault::cut(Moment::After));
-    assert_eq!(store::release(&worker, World::release(of)).await?, Write::Written(Released::Queued));
+    assert_eq!(store::release(&worker, World::release(of), true).await?, Write::Written(Released::Queued));
     assert!(struck.has_happened());
 
     let stopping = world.running().await?;
@@ -76,10 +76,10 @@ async fn lst_03_if_the_row_cannot_be_read_either_nobody_guesses() -> anyhow::Res
     let worker = line.store(&world.database, Role::Worker).await?;
     let job = world.queued().await?;
     let struck = line.at("claim", Fault::cut(Moment::After).then_refusing());
-    let error = store::claim(&worker, World::claim(job, 1)).await.unwrap_err();
+    let error = store::claim(&worker, World::claim(job, 1), None).await.unwrap_err();
     assert!(struck.has_happened() && matches!(error, StoreError::MaybeCommitted { .. }), "{error:?}");
     assert_eq!(world.status(job).await?, Status::Running, "it had committed; recovery takes it from here");
-    let again = store::claim(&world.worker, World::claim(job, 1)).await?;
+    let again = store::claim(&world.worker, World::claim(job, 1), None).await?;
     assert!(!again.is_written(), "the redelivered message does nothing");
     Ok(())
 }
@@ -101,7 +101,7 @@ async fn lst_01_creation_and_cancellation_find_their_record() -> anyhow::Result<
     let api = line.store(&world.database, Role::Api).await?;
     let job = world.new_job();
     let struck = line.at("create", Fault::cut(Moment::After));
-    assert_eq!(store::create(&api, job.clone()).await?, Creation::Created);
+    assert_eq!(store::create(&api, job.clone(), store::CreationDetails::default()).await?, Creation::Created);
     assert!(struck.has_happened());
     assert_eq!(world.wakeups(job.id).await?, 1);
 

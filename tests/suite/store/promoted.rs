@@ -79,7 +79,7 @@ async fn ops_04_on_a_promoted_copy_nothing_moves_until_a_person_said_what_was_lo
     assert_eq!(there.held_back, HeldBack { queued: 1, owned: 2, unproven: 1 });
 
     let (recovery, reconciler) = (after.pool(Role::Recovery).await?, after.pool(Role::Reconciler).await?);
-    let refused = store::claim(&after.worker, World::claim(queued, 1)).await?;
+    let refused = store::claim(&after.worker, World::claim(queued, 1), None).await?;
     assert!(matches!(&refused, Write::Refused(found) if !found.history_known), "{refused:?}");
     after.expire(silent).await?;
     after.expire(delivering).await?;
@@ -88,11 +88,11 @@ async fn ops_04_on_a_promoted_copy_nothing_moves_until_a_person_said_what_was_lo
     assert!(!store::reconcile(&reconciler, never_fenced(unfenced)).await?.is_written());
     assert_eq!(store::database_state(&reader).await?.held_back, there.held_back);
     // What is created there is held back too.
-    assert!(!store::claim(&after.worker, World::claim(after.queued().await?, 1)).await?.is_written());
+    assert!(!store::claim(&after.worker, World::claim(after.queued().await?, 1), None).await?.is_written());
 
     says(&after, LossOf::All { standing: false }, false).await?;
     assert_eq!(store::database_state(&reader).await?.held_back, HeldBack { queued: 0, owned: 0, unproven: 1 });
-    assert!(store::claim(&after.worker, World::claim(queued, 1)).await?.is_written());
+    assert!(store::claim(&after.worker, World::claim(queued, 1), None).await?.is_written());
     assert!(take_over::requeue(&recovery, by(silent), 5).await?.is_written());
     assert!(take_over::resolve(&recovery, resolve(delivering)).await?.is_written());
     // Its fence was among what was lost, so nothing may conclude from its absence.

@@ -32,7 +32,8 @@ fn edit(world: &World, job: Uuid, expected_version: i32, not_before: Option<Offs
 /// The jobs whose wake-ups a dispatcher gets now, in its order.
 async fn dispatched(world: &World, most: u32) -> anyhow::Result<Vec<Uuid>> {
     let pool = world.pool(Role::Dispatcher).await?;
-    let entries = store::claim_outbox(&pool, "dispatcher-1", Uuid::new_v4(), most, LEASE).await?;
+    let entries =
+        store::claim_outbox(&pool, store::BROKER_CHANNEL, "dispatcher-1", Uuid::new_v4(), most, LEASE).await?;
     Ok(entries.into_iter().map(|entry| entry.job).collect())
 }
 
@@ -43,10 +44,10 @@ async fn cre_04_a_job_for_later_is_neither_claimed_nor_woken_nor_swept_before_it
     let job = world.create(&NewJob { not_before: Some(later), ..world.new_job() }).await?;
     let recovery = world.pool(Role::Recovery).await?;
 
-    let refused = store::claim(&world.worker, World::claim(job, 1)).await?;
+    let refused = store::claim(&world.worker, World::claim(job, 1), None).await?;
     assert!(matches!(refused, Write::Refused(found) if !found.due && found.history_known && found.destination_enabled));
     assert_eq!(dispatched(&world, PAGE).await?, Vec::<Uuid>::new());
-    assert_eq!(store::sweep(&recovery, Duration::from_secs(1), 500).await?, []);
+    assert_eq!(store::sweep(&recovery, Duration::from_secs(1), 500, false).await?, []);
 
     // Its time, not its age, keeps the sweeper away: woken long ago, it is still left alone.
     world
@@ -55,7 +56,7 @@ async fn cre_04_a_job_for_later_is_neither_claimed_nor_woken_nor_swept_before_it
             &format!("UPDATE export_jobs SET woken_at = clock_timestamp() - interval '1 day' WHERE id = '{job}'"),
         )
         .await?;
-    assert_eq!(store::sweep(&recovery, Duration::from_secs(1), 500).await?, []);
+    assert_eq!(store::sweep(&recovery, Duration::from_secs(1), 500, false).await?, []);
     assert_eq!(world.wakeups(job).await?, 1);
     Ok(())
 }
@@ -67,7 +68,10 @@ async fn cre_04_the_time_is_a_term_and_brought_forward_the_job_is_woken_and_clai
     let job = world.create(&NewJob { not_before: Some(start + Duration::from_secs(3_600)), ..world.new_job() }).await?;
     let edited = store::edit_terms(&world.api, edit(&world, job, 1, Some(start))).await?;
     assert_eq!(edited, Edit::Answered(Write::Written(2)), "another time is another version");
-    assert!(!store::claim(&world.worker, World::claim(job, 1)).await?.is_written(), "the old version claims nothing");
+    assert!(
+        !store::claim(&world.worker, World::claim(job, 1), None).await?.is_written(),
+        "the old version claims nothing"
+    );
     assert_eq!(dispatched(&world, PAGE).await?, [job]);
     world.claimed(job).await?;
     Ok(())
@@ -83,7 +87,7 @@ async fn cre_04_put_off_the_job_is_woken_again_at_the_new_time() -> anyhow::Resu
         store::edit_terms(&world.api, edit(&world, job, 1, Some(later))).await?,
         Edit::Answered(Write::Written(2))
     );
-    let refused = store::claim(&world.worker, World::claim(job, 2)).await?;
+    let refused = store::claim(&world.worker, World::claim(job, 2), None).await?;
     assert!(matches!(refused, Write::Refused(found) if !found.due));
     let stored = store::find_job(&world.worker, job).await?.context("the job")?.not_before.context("its time")?;
     let ready: OffsetDateTime = sqlx::query_scalar(
@@ -103,7 +107,8 @@ async fn cre_04_a_wake_up_comes_when_the_time_has_come_and_not_a_moment_before()
     let job = world.create(&NewJob { not_before: Some(soon), ..world.new_job() }).await?;
     let pool = world.pool(Role::Dispatcher).await?;
     let seen = waybill_tests::wait::until("the wake-up of a job for later", async || {
-        let entries = store::claim_outbox(&pool, "dispatcher-1", Uuid::new_v4(), PAGE, LEASE).await?;
+        let entries =
+            store::claim_outbox(&pool, store::BROKER_CHANNEL, "dispatcher-1", Uuid::new_v4(), PAGE, LEASE).await?;
         Ok((!entries.is_empty()).then_some(entries))
     })
     .await?;
@@ -128,13 +133,13 @@ async fn cre_04_priority_orders_wake_ups() -> anyhow::Result<()> {
     let pool = world.pool(Role::Dispatcher).await?;
     let mut order = Vec::new();
     for _ in &jobs {
-        let page = store::claim_outbox(&pool, "dispatcher-1", Uuid::new_v4(), 1, LEASE).await?;
+        let page = store::claim_outbox(&pool, store::BROKER_CHANNEL, "dispatcher-1", Uuid::new_v4(), 1, LEASE).await?;
         order.extend(page.into_iter().map(|entry| (entry.job, entry.message)));
     }
     assert_eq!(order.iter().map(|(job, _)| *job).collect::<Vec<_>>(), expected, "out of the outbox");
     // Published the other way round, they still come to a worker in that order.
     for (job, message) in order.into_iter().rev() {
-        let _ = store::publish_wakeup(&pool, message, job).await?;
+        let _ = store::publish_wakeups(&pool, &[(message, job)]).await?[0];
     }
     let received =
         store::receive_wakeups(&world.worker, "worker-1", Uuid::new_v4(), &[world.destination], 4, LEASE).await?;

@@ -114,7 +114,7 @@ impl World {
     }
 
     pub async fn create(&self, job: &NewJob) -> anyhow::Result<Uuid> {
-        match store::create(&self.api, job.clone()).await? {
+        match store::create(&self.api, job.clone(), store::CreationDetails::default()).await? {
             Creation::Created => Ok(job.id),
             refused => bail!("{refused:?}"),
         }
@@ -131,7 +131,7 @@ impl World {
 
     pub async fn claimed(&self, job: Uuid) -> anyhow::Result<ClaimedJob> {
         let version = self.found(job).await?.version;
-        store::claim(&self.worker, Self::claim(job, version)).await?.written().context("the claim was refused")
+        store::claim(&self.worker, Self::claim(job, version), None).await?.written().context("the claim was refused")
     }
 
     pub async fn running(&self) -> anyhow::Result<Attempt> {
@@ -154,7 +154,7 @@ impl World {
     }
 
     pub async fn authorize(&self, of: Attempt) -> anyhow::Result<Authorization> {
-        Ok(store::authorize_delivery(&self.worker, Self::delivery(of)).await?)
+        Ok(store::authorize_delivery(&self.worker, Self::delivery(of), None).await?)
     }
 
     pub async fn delivering(&self) -> anyhow::Result<Attempt> {
@@ -184,7 +184,7 @@ impl World {
             look_after: Duration::from_secs(10),
             acknowledgment_within: None,
         };
-        Ok(store::finish_delivery(&self.worker, finish).await?)
+        Ok(store::finish_delivery(&self.worker, finish, None).await?)
     }
 
     pub async fn ended(&self, outcome: DeliveryOutcome) -> anyhow::Result<Attempt> {

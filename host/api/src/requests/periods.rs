@@ -6,7 +6,6 @@ use uuid::Uuid;
 use waybill_operations::schedules::time_since_removal;
 use waybill_operations::{Message, OperationError, jobs};
 use waybill_rules::access::AccessRole;
-use waybill_rules::schedule::{default_key, scope_of_period};
 use waybill_store::schedules::{self, Closing, PeriodJob, RunWithoutJob, ScheduleState};
 use waybill_store::{Timestamp, scheduled_jobs};
 
@@ -63,10 +62,10 @@ impl Operation for SendPeriod {
         }
         let mut created = Vec::new();
         for (state, run) in runs {
-            let own_key = || default_key(&state.schedule.name, state.destination, run.period_end.0);
+            let own_key = || state.schedule.default_key(state.destination, run.period_end.0);
             let key = self.delivery_key.clone().unwrap_or_else(own_key);
             jobs::check_key(&context.pool, context.tenant, &self.destination, &key).await?;
-            let scope = scope_of_period(&run.scope, &state.schedule.zone(), [run.period_start.0, run.period_end.0]);
+            let scope = state.schedule.scope_of_period(&run.scope, [run.period_start.0, run.period_end.0]);
             let job = PeriodJob { id: Uuid::now_v7(), key: &key, scope };
             let refusal = |code, why: &str| {
                 let before = if created.is_empty() { "" } else { " The periods before it got their jobs." };

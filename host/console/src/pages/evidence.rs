@@ -4,7 +4,6 @@ use maud::{Markup, html};
 use waybill_api::requests::job_reads::{JobHistory, RecordedEvent};
 use waybill_rules::job::evidence::{Answer, Evidence};
 use waybill_rules::job::facts::{Found, Listing};
-use waybill_rules::job::read_back::vanished_on_read;
 use waybill_rules::zone::Zone;
 
 use crate::visit::Visit;
@@ -70,7 +69,7 @@ fn listing(look: &Listing, history: &JobHistory) -> Markup {
         |same: bool| html! { " " @if same { span.badge.good { "same" } } @else { span.badge.bad { "differs" } } };
     html! {
         @match &look.found {
-            Found::Absent if vanished_on_read(look) => { p { "The file was there, and vanished when Waybill read it back." } }
+            Found::Absent if look.vanished_on_read() => { p { "The file was there, and vanished when Waybill read it back." } }
             Found::Absent => { p { "No file." } }
             Found::NotVisible { why } => { p { "The server does not show it: " (why) } }
             Found::Unknown { why } => { p { "It could not be seen: " (why) } }

@@ -71,11 +71,7 @@ impl JobRecord {
             backoff,
             max_attempts: self.retries.max_attempts,
         };
-        let written = if counts {
-            store::release(&self.pool, release).await
-        } else {
-            store::release_uncounted(&self.pool, release).await
-        };
+        let written = store::release(&self.pool, release, counts).await;
         last_write(self.attempt, written, |released| match released {
             Released::Queued => Status::Queued,
             Released::Stopped => Status::Stopped,
@@ -128,7 +124,7 @@ impl JobRecord {
         };
         let was_interrupted = |write: &Write<()>| matches!(write, Write::Refused(found) if found.is(Status::Delivering, self.attempt) && found.history_known);
         let written = retry_while_unavailable(self.lease_length, was_interrupted, || {
-            store::finish_with_receipt(&self.pool, finish.clone(), self.receipt.get())
+            store::finish_delivery(&self.pool, finish.clone(), self.receipt.get())
         })
         .await;
         // An attempt that has lost its job still records what it observed.

@@ -198,7 +198,7 @@ impl Act<'_> {
                 delivery_key: scene.key(),
                 created_by: OPERATOR.to_owned(),
             };
-            match store::create(&self.operator.api, new).await? {
+            match store::create(&self.operator.api, new, store::CreationDetails::default()).await? {
                 Creation::Created => Ok(Some(id)),
                 Creation::NoSuchDestination => Ok(None),
                 Creation::KeyTaken => bail!("the delivery key {} is taken", scene.key()),

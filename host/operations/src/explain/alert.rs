@@ -1,7 +1,8 @@
 //! Findings of the latest look that a person should read first. They come before the status and the advice.
 
+use waybill_rules::job::facts::Listing;
 use waybill_rules::job::model::Job;
-use waybill_rules::job::read_back::{REMEDY, unconfirmed_read, vanished_on_read};
+use waybill_rules::job::read_back::{REMEDY, unconfirmed_read};
 use waybill_rules::job::status::Status;
 use waybill_rules::job::verdict::{ANOTHER_FILE, GONE_EARLY};
 use waybill_store::AttemptEvent;
@@ -32,7 +33,7 @@ impl Alert {
         let own = events.iter().filter(|event| Some(event.attempt) == job.attempt);
         let mut receipts: Vec<_> = own.filter_map(|event| evidence(event)?.look().cloned()).collect();
         let looks = || receipts.iter().filter_map(|receipt| receipt.look.as_ref());
-        if job.status == Status::OutcomeUnknown && unconfirmed_read(looks()).is_some_and(vanished_on_read) {
+        if job.status == Status::OutcomeUnknown && unconfirmed_read(looks()).is_some_and(Listing::vanished_on_read) {
             return Some(Self::VanishedOnRead);
         }
         let was_read_back = looks().any(|look| look.sha256.is_some());

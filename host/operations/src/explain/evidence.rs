@@ -3,12 +3,11 @@
 //! A new kind of evidence is one more arm in [`of_evidence`]. A document that this version cannot read is shown as it is,
 //! up to a limit.
 
-use waybill_rules::job::answers::{ReportedAnswer, read_by_plugin};
+use waybill_rules::job::answers::ReportedAnswer;
 use waybill_rules::job::contract::Contract;
 use waybill_rules::job::evidence::{Answer, Evidence, PublishForm, Receipt};
 use waybill_rules::job::facts::{Found, Listing};
 use waybill_rules::job::model::Job;
-use waybill_rules::job::read_back::not_seen_after_read;
 use waybill_rules::job::status::EventKind;
 use waybill_store::AttemptEvent;
 
@@ -85,7 +84,7 @@ fn receipt_in_words(receipt: &Receipt) -> String {
         let kind = if put.trigger { "trigger" } else { "auxiliary" };
         said.push(format!("the upload of the {kind} file {} was {}", put.name, answered(&put.answer)));
     }
-    for acknowledged in receipt.acknowledgments.iter().filter(|one| read_by_plugin(one).is_none()) {
+    for acknowledged in receipt.acknowledgments.iter().filter(|one| one.read_by_plugin().is_none()) {
         let reason = acknowledged.reason.as_ref().map(|reason| format!(" ({})", bounded(reason, WORDS)));
         said.push(format!(
             "the partner's answer {} says {}{}",
@@ -123,7 +122,7 @@ fn receipt_in_words(receipt: &Receipt) -> String {
 
 fn seen(look: &Listing) -> String {
     match &look.found {
-        Found::Absent | Found::NotVisible { .. } if not_seen_after_read(look) => {
+        Found::Absent | Found::NotVisible { .. } if look.not_seen_after_read() => {
             format!("the file at {} was read back, and was gone right after that", look.at)
         }
         Found::Absent => format!("the host found no file at {}", look.at),

@@ -60,7 +60,7 @@ impl Family {
         // The two reads must agree on the latest job, or a replacement that came between them would be in neither. They
         // disagree only if that job has just moved on, which it does a bounded number of times.
         let (jobs, outlook) = loop {
-            let jobs = store::list_jobs(pool, job.tenant, &filter, None, LARGEST_PAGE).await?.jobs;
+            let jobs = store::list_jobs(pool, job.tenant, &filter.into(), None, LARGEST_PAGE).await?.jobs;
             if jobs.iter().all(|job| job.status != Status::Failed) {
                 break (jobs, None);
             }

@@ -9,7 +9,6 @@ use std::time::Duration;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use time::OffsetDateTime;
-use waybill_rules::job::answers::read_by_plugin;
 use waybill_rules::job::evidence::{Acknowledged, Evidence};
 use waybill_rules::job::facts::{FileFacts, Found, Listing};
 use waybill_rules::job::model::Job;
@@ -152,7 +151,7 @@ impl PartnerAnswer {
             let Some(evidence) = evidence(event) else { continue };
             for acknowledged in evidence.look().into_iter().flat_map(|receipt| &receipt.acknowledgments) {
                 let Some(kind) = AnswerKind::of(acknowledged, job) else { continue };
-                let remarks = read_by_plugin(acknowledged);
+                let remarks = acknowledged.read_by_plugin();
                 // Of two acknowledgments that say the same, the one that the host read itself weighs more.
                 if weightiest
                     .as_ref()

@@ -59,7 +59,7 @@ async fn create_new(pool: &Pool, tenant: Uuid, request: &CreateRequest) -> Resul
         store::CreationDetails { destination_as_typed: Some(request.destination.clone()), ..request.from.clone() };
     if request.idempotency_key.is_none() {
         let advice = Message::new("check with `").action(Action::ListJobs { tenant }).text("` before you try again");
-        return match store::create_from(pool, job, from)
+        return match store::create(pool, job, from)
             .await
             .map_err(|source| OperationError::CreationUnknown { advice, source })?
         {
@@ -70,7 +70,7 @@ async fn create_new(pool: &Pool, tenant: Uuid, request: &CreateRequest) -> Resul
     }
     let advice = Message::new("repeat it with the same ").input(Input::IdempotencyKey);
     let keyed = keyed(job, request);
-    let created = store::create_once_from(pool, keyed.clone(), from)
+    let created = store::create_once(pool, keyed.clone(), from)
         .await
         .map_err(|source| OperationError::CreationUnknown { advice, source })?;
     answer(pool, request, &keyed, created).await
@@ -100,7 +100,7 @@ pub(super) async fn first_answer(
     };
     let keyed = keyed(new_job(tenant, destination, request), request);
     // If a purge has just removed the key, repeating the request creates a job.
-    let created = store::created_before_from(pool, &keyed, &request.from, file).await?.unwrap_or(CreatedOnce::InFlight);
+    let created = store::created_before(pool, &keyed, &request.from, file).await?.unwrap_or(CreatedOnce::InFlight);
     answer(pool, request, &keyed, created).await
 }
 
@@ -221,7 +221,7 @@ fn key_forbidden(destination: &str, given: Option<&str>, pattern: &str) -> Opera
 /// The refusal of a key that is taken. It names the job that has the key.
 async fn key_taken(pool: &Pool, tenant: Uuid, key: &str) -> Result<OperationError, store::StoreError> {
     let filter = JobFilter { delivery_key: Some(key.to_owned()), ..JobFilter::default() };
-    let jobs = store::list_jobs(pool, tenant, &filter, None, store::LARGEST_PAGE).await?.jobs;
+    let jobs = store::list_jobs(pool, tenant, &filter.into(), None, store::LARGEST_PAGE).await?.jobs;
     const ANOTHER_KEY: &str = "Use another key, or see that job";
     let refusal = |by: &str, advice: &str, action| {
         let text = format!("the delivery key {key:?} is already used{by}; nothing was created. {advice}: ");

@@ -74,7 +74,7 @@ pub async fn list(pool: &Pool, tenant: Uuid, query: JobQuery) -> Result<JobList,
     let Some(search) = conditions(pool, tenant, &query).await? else {
         return Ok(JobList { jobs: Vec::new(), next: None });
     };
-    let page = store::search_jobs(pool, tenant, &search, query.after, query.limit).await?;
+    let page = store::list_jobs(pool, tenant, &search, query.after, query.limit).await?;
     Ok(JobList { jobs: summaries(pool, &page.jobs).await?, next: page.next })
 }
 

@@ -49,29 +49,33 @@ impl ReportedAnswer {
     }
 }
 
-/// Adds a refusal that the plugin reported to the receipt's answers, so that it holds back Completed like one that the host read.
-/// A plugin's word can only speak against a delivery. `old_answers` are the files from before the attempt, which a plugin cannot
-/// tell from new ones.
-pub fn count_reported_refusal(receipt: &mut Receipt, parts: Parts<'_>, old_answers: &[String]) {
-    let Some(reported) = ReportedAnswer::of(receipt) else { return };
-    let is_known = |read: &Acknowledged| read.name == reported.name && read.says == reported.says;
-    if !matches!(reported.says.as_str(), "refused" | "duplicate")
-        || !reported.may_be_about(parts)
-        || old_answers.contains(&reported.name)
-        || receipt.acknowledgments.iter().any(is_known)
-    {
-        return;
+impl Receipt {
+    /// Adds a refusal that the plugin reported to the receipt's answers, so that it holds back Completed like one that the host read.
+    /// A plugin's word can only speak against a delivery. `old_answers` are the files from before the attempt, which a plugin cannot
+    /// tell from new ones.
+    pub fn count_reported_refusal(&mut self, parts: Parts<'_>, old_answers: &[String]) {
+        let Some(reported) = ReportedAnswer::of(self) else { return };
+        let is_known = |read: &Acknowledged| read.name == reported.name && read.says == reported.says;
+        if !matches!(reported.says.as_str(), "refused" | "duplicate")
+            || !reported.may_be_about(parts)
+            || old_answers.contains(&reported.name)
+            || self.acknowledgments.iter().any(is_known)
+        {
+            return;
+        }
+        let reason = Some(format!("{READ_BY_PLUGIN} {}", reported.remarks().join("; ")).trim_end().to_owned());
+        let ReportedAnswer { name, says, .. } = reported;
+        // What speaks against the delivery stands first.
+        let key = Some(parts.key.to_owned());
+        self.acknowledgments.insert(0, Acknowledged { name, says, key, attempt: None, sha256: None, reason });
     }
-    let reason = Some(format!("{READ_BY_PLUGIN} {}", reported.remarks().join("; ")).trim_end().to_owned());
-    let ReportedAnswer { name, says, .. } = reported;
-    // What speaks against the delivery stands first.
-    let key = Some(parts.key.to_owned());
-    receipt.acknowledgments.insert(0, Acknowledged { name, says, key, attempt: None, sha256: None, reason });
 }
 
-/// The plugin's remarks, which may be empty, if [`count_reported_refusal`] added this answer.
-pub fn read_by_plugin(answer: &Acknowledged) -> Option<&str> {
-    answer.reason.as_deref()?.strip_prefix(READ_BY_PLUGIN).map(str::trim_start)
+impl Acknowledged {
+    /// The plugin's remarks, which may be empty, if [`Receipt::count_reported_refusal`] added this answer.
+    pub fn read_by_plugin(&self) -> Option<&str> {
+        self.reason.as_deref()?.strip_prefix(READ_BY_PLUGIN).map(str::trim_start)
+    }
 }
 
 #[cfg(test)]
@@ -94,12 +98,8 @@ mod tests {
         ] {
             let told = json!({ "name": name, "says": says, "delivery_key": key, "attempt": attempt, "extra": [["row 7", "no IBAN"]] });
             let mut receipt = Receipt { reported: Some(json!({ "acknowledgment": told })), ..Receipt::default() };
-            count_reported_refusal(
-                &mut receipt,
-                Parts { key: "k", attempt: &ours, final_name: "f" },
-                &["old".to_owned()],
-            );
-            let counted: Vec<_> = receipt.acknowledgments.iter().map(read_by_plugin).collect();
+            receipt.count_reported_refusal(Parts { key: "k", attempt: &ours, final_name: "f" }, &["old".to_owned()]);
+            let counted: Vec<_> = receipt.acknowledgments.iter().map(Acknowledged::read_by_plugin).collect();
             assert_eq!(counted, Vec::from_iter(counts.then_some(Some("row 7: no IBAN"))), "{told}");
         }
     }

@@ -17,24 +17,26 @@ pub const VANISHED: &str = "a file vanished when Waybill read it back";
 /// The setting that serves a server which removes files once they are read.
 pub const REMEDY: &str = "set `read_back_mib = 0` under [limits] in partner.toml, agree on another proof such as `publishes_whole`, and raise `revision`";
 
-/// True if we read the file, and the look after that did not show it or failed.
-pub fn not_seen_after_read(look: &Listing) -> bool {
-    look.hashed_by.as_deref() == Some(NOT_SEEN_AFTER_READ)
-}
+impl Listing {
+    /// True if the host read the file, and the next observation failed or did not show it.
+    pub fn not_seen_after_read(&self) -> bool {
+        self.hashed_by.as_deref() == Some(NOT_SEEN_AFTER_READ)
+    }
 
-/// True if we read the file, and the server then answered that it has none to show.
-pub fn vanished_on_read(look: &Listing) -> bool {
-    not_seen_after_read(look) && matches!(look.found, Found::Absent | Found::NotVisible { .. })
+    /// True if the host read the file, and the server then replied that it has no such file to show.
+    pub fn vanished_on_read(&self) -> bool {
+        self.not_seen_after_read() && matches!(self.found, Found::Absent | Found::NotVisible { .. })
+    }
 }
 
 /// The look at which we last read the file, unless a look since has shown it. `looks` are in the order of their recording.
 pub fn unconfirmed_read<'a>(looks: impl DoubleEndedIterator<Item = &'a Listing>) -> Option<&'a Listing> {
     let mut latest_first = looks.rev();
-    let decisive = latest_first.find(|look| not_seen_after_read(look) || matches!(look.found, Found::Present(_)));
-    decisive.filter(|look| not_seen_after_read(look))
+    let decisive = latest_first.find(|look| look.not_seen_after_read() || matches!(look.found, Found::Present(_)));
+    decisive.filter(|look| look.not_seen_after_read())
 }
 
-/// Why a destination needs attention after [`vanished_on_read`].
+/// Why a destination needs attention after [`Listing::vanished_on_read`].
 pub fn attention(name: &str) -> String {
     format!(
         "{VANISHED}: {name:?}. The server may remove a file once it is downloaded, and then the partner does not have this one: ask them. If the server does that, {REMEDY}. If the partner takes files at once, set `collects`"

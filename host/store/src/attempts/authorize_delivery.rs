@@ -58,13 +58,9 @@ pub enum Authorization {
     Absent,
 }
 
-/// Authorizes delivery for an attempt. Nothing was written unless it answers `Authorized`.
-pub async fn authorize_delivery(pool: &Pool, delivery: Delivery) -> Result<Authorization, StoreError> {
-    authorize_with_rows(pool, delivery, None).await
-}
-
-/// The same, with the builder's count for the record.
-pub async fn authorize_with_rows(
+/// Authorizes an attempt to deliver, and records the number of `rows` that the builder counted. Nothing was written unless
+/// it returns `Authorized`.
+pub async fn authorize_delivery(
     pool: &Pool,
     delivery: Delivery,
     rows: Option<u64>,

@@ -31,17 +31,9 @@ pub struct Claim {
     pub digests: Digests,
 }
 
-/// Claims a job. `Written` also after a lost answer, if the row is Running with this attempt.
-pub async fn claim(pool: &Pool, claim: Claim) -> Result<Write<ClaimedJob>, StoreError> {
-    claim_and_settle(pool, claim, None).await
-}
-
-/// The same, and the statement that claims deletes this wake-up.
-pub async fn claim_and_settle(
-    pool: &Pool,
-    claim: Claim,
-    wakeup: Option<Uuid>,
-) -> Result<Write<ClaimedJob>, StoreError> {
+/// Claims a job and deletes its `wakeup`, in one statement. After a lost reply it also returns `Written` if the job is
+/// Running with this attempt.
+pub async fn claim(pool: &Pool, claim: Claim, wakeup: Option<Uuid>) -> Result<Write<ClaimedJob>, StoreError> {
     let detail = serde_json::to_value(&claim.digests).map_err(|error| StoreError::unreadable(ACT, error))?;
     let Claim { job, version, attempt, worker, lease, digests: _ } = claim;
     let boundary = Boundary {

@@ -57,17 +57,10 @@ pub struct Finish {
     pub acknowledgment_within: Option<Duration>,
 }
 
-/// Records a delivery's outcome. Refused: a takeover came first, and evidence is all that this attempt may still write.
-pub async fn finish_delivery(pool: &Pool, finish: Finish) -> Result<Write<()>, StoreError> {
-    finish_with_receipt(pool, finish, None).await
-}
-
-/// The same, with the attempt's last evidence in the same commit. A refused write records neither.
-pub async fn finish_with_receipt(
-    pool: &Pool,
-    finish: Finish,
-    receipt: Option<&Evidence>,
-) -> Result<Write<()>, StoreError> {
+/// Records a delivery's outcome and the attempt's last evidence, in one commit.
+///
+/// It is refused if recovery took the job over first. Then neither is recorded, and the attempt may only append evidence.
+pub async fn finish_delivery(pool: &Pool, finish: Finish, receipt: Option<&Evidence>) -> Result<Write<()>, StoreError> {
     let receipt = receipt
         .map(serde_json::to_value)
         .transpose()

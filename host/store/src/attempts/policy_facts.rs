@@ -55,6 +55,40 @@ pub struct PolicyFacts {
     pub conditions: Conditions,
 }
 
+impl PolicyFacts {
+    /// Returns the input of the policy for a host that serves the destination under these rules. It accepts any delivery
+    /// key and has no jitter.
+    pub fn policy_input<'a>(&'a self, rules: &'a DestinationRules) -> Facts<'a> {
+        let state = match (&self.attention, &self.pause) {
+            (Some(why), _) => State::NeedsAttention { why },
+            (None, Some(pause)) => State::Paused(Pause { left: pause.left, probing: pause.probing.is_some() }),
+            (None, None) => State::Ready,
+        };
+        const DAY: u32 = 86_400;
+        let offset = rules.time_zone.as_ref().map_or(0, |zone| zone.at(self.conditions.now).offset().seconds());
+        let local = ((u32::from(self.weekday) + 7) * DAY + self.second_of_day).saturating_add_signed(offset);
+        let day = Weekday::ALL.get((local / DAY % 7) as usize).copied().unwrap_or(Weekday::Monday);
+        Facts {
+            tenant: self.tenant,
+            scope: &self.scope,
+            new_key: self.replaces.is_none().then_some(self.delivery_key.as_str()),
+            starts_in: self.starts_in,
+            destination: Some(DestinationFacts {
+                tenant: self.destination_tenant,
+                name: &self.destination_name,
+                served: true,
+                enabled: self.enabled,
+                state,
+                rules,
+                keys: None,
+                load: Load { started: self.started, oldest: self.oldest_start },
+            }),
+            clock: Clock { day, second: local % DAY },
+            jitter: 0,
+        }
+    }
+}
+
 /// Reads the facts; `None` if there is no such job. `rate_period`: that of the destination's rules; without one, starts
 /// are not counted.
 pub async fn policy_facts(
@@ -91,37 +125,6 @@ pub async fn policy_facts(
         trace_parent: row.trace_parent,
         conditions: row.conditions.0,
     }))
-}
-
-/// What was read, as policy sees it on a host that serves the destination under these rules: any key, and no jitter.
-pub fn policy_input<'a>(read: &'a PolicyFacts, rules: &'a DestinationRules) -> Facts<'a> {
-    let state = match (&read.attention, &read.pause) {
-        (Some(why), _) => State::NeedsAttention { why },
-        (None, Some(pause)) => State::Paused(Pause { left: pause.left, probing: pause.probing.is_some() }),
-        (None, None) => State::Ready,
-    };
-    const DAY: u32 = 86_400;
-    let offset = rules.time_zone.as_ref().map_or(0, |zone| zone.at(read.conditions.now).offset().seconds());
-    let local = ((u32::from(read.weekday) + 7) * DAY + read.second_of_day).saturating_add_signed(offset);
-    let day = Weekday::ALL.get((local / DAY % 7) as usize).copied().unwrap_or(Weekday::Monday);
-    Facts {
-        tenant: read.tenant,
-        scope: &read.scope,
-        new_key: read.replaces.is_none().then_some(read.delivery_key.as_str()),
-        starts_in: read.starts_in,
-        destination: Some(DestinationFacts {
-            tenant: read.destination_tenant,
-            name: &read.destination_name,
-            served: true,
-            enabled: read.enabled,
-            state,
-            rules,
-            keys: None,
-            load: Load { started: read.started, oldest: read.oldest_start },
-        }),
-        clock: Clock { day, second: local % DAY },
-        jitter: 0,
-    }
 }
 
 /// Of a job that exists.

@@ -42,20 +42,14 @@ pub enum Released {
     AttemptsExhausted,
 }
 
-/// Releases a job that this attempt owns and has not authorized. Refused: it does not own it, or is past cutoff 2.
-pub async fn release(pool: &Pool, release: Release) -> Result<Write<Released>, StoreError> {
-    write(pool, release, false).await
-}
-
-/// The same for a reason of the host's own, such as its shutdown: the attempt does not count against the cap.
-pub async fn release_uncounted(pool: &Pool, release: Release) -> Result<Write<Released>, StoreError> {
-    write(pool, Release { max_attempts: i32::MAX, ..release }, true).await
-}
-
-async fn write(pool: &Pool, release: Release, uncounted: bool) -> Result<Write<Released>, StoreError> {
+/// Releases a job that this attempt owns. It is refused if the attempt has lost the job or is past cutoff 2.
+///
+/// `counts` is false if the reason is the host's own, such as a shutdown. The attempt then does not count against the cap.
+pub async fn release(pool: &Pool, release: Release, counts: bool) -> Result<Write<Released>, StoreError> {
     let Release { job, attempt, worker, why, backoff, max_attempts } = release;
+    let max_attempts = if counts { max_attempts } else { i32::MAX };
     let detail = storable::document(
-        serde_json::json!({ "why": why, "backoff_seconds": backoff.as_secs(), "uncounted": uncounted }),
+        serde_json::json!({ "why": why, "backoff_seconds": backoff.as_secs(), "uncounted": !counts }),
     );
     let boundary = Boundary {
         act: ACT,

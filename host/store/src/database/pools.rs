@@ -147,13 +147,6 @@ async fn prepare_session(
     }
 }
 
-/// Has a new pool present the witness in this directory, now and with each new connection, and keep its fences there.
-pub async fn keep_witness(pool: &Pool, directory: &Path, installation: i64) -> Result<(), StoreError> {
-    const ACT: &str = "present_witness";
-    let witness = pool.witness.get_or_init(|| Witness::new(directory, installation));
-    witness.present(&mut *pool.acquire(ACT).await?).await.map_err(|error| StoreError::sort(ACT, error))
-}
-
 /// The pool tries until its time is over, and then tells only that. One more try tells why.
 async fn why_none(settings: &PgConnectOptions, within: Duration) -> sqlx::Error {
     match tokio::time::timeout(within, PgConnection::connect_with(settings)).await {
@@ -181,6 +174,14 @@ impl Pool {
     /// The role that it logs in as.
     pub fn role(&self) -> Role {
         self.role
+    }
+
+    /// Makes the pool present the witness in this directory, now and on each new connection, and record its publish
+    /// fences there.
+    pub async fn keep_witness(&self, directory: &Path, installation: i64) -> Result<(), StoreError> {
+        const ACT: &str = "present_witness";
+        let witness = self.witness.get_or_init(|| Witness::new(directory, installation));
+        witness.present(&mut *self.acquire(ACT).await?).await.map_err(|error| StoreError::sort(ACT, error))
     }
 
     /// Waits for writes under way, then closes every connection.

@@ -79,15 +79,6 @@ impl Joining {
 
 const ACT: &str = "upsert_destinations";
 
-/// Joins destinations into their rows, in the order of their ids, one host at a time. It ends at the first that is refused,
-/// which is the last of the answer, and then none is written.
-pub async fn upsert_destinations(
-    pool: &Pool,
-    joined: &[JoinedDestination],
-) -> Result<Vec<(Uuid, Joining)>, StoreError> {
-    Ok(upsert_served_destinations(pool, joined, &BTreeMap::new()).await?.0)
-}
-
 /// What a host says about a destination besides its row.
 pub struct Presented<'a> {
     pub host: &'a ServingHost,
@@ -95,9 +86,12 @@ pub struct Presented<'a> {
     pub version: ServedVersion<'a>,
 }
 
-/// The same for a host, which presents each destination's version. A version that may not take effect is checked and
-/// recorded as served, and leaves the row as it is. The second part of the answer says what has changed.
-pub async fn upsert_served_destinations(
+/// Writes destinations to their rows, in the order of their ids and one host at a time. Returns the result for each
+/// destination, and the changes that took effect.
+///
+/// The first refusal is the last result, and then nothing is written. A presented version that may not take effect is
+/// checked and recorded as served, and leaves the row as it is.
+pub async fn upsert_destinations(
     pool: &Pool,
     joined: &[JoinedDestination],
     presented: &BTreeMap<Uuid, Presented<'_>>,

@@ -37,12 +37,6 @@ pub enum Creation {
     NoSuchDestination,
 }
 
-/// Creates a job. Sent again after a lost answer, with the same id, it says `Created` and makes no second one only if
-/// the row shows it; a caller that retries on its own sees `KeyTaken`.
-pub async fn create(pool: &Pool, job: NewJob) -> Result<Creation, StoreError> {
-    create_from(pool, job, CreationDetails::default()).await
-}
-
 /// Where a request came from, and what holds for all jobs of its key.
 #[derive(Debug, Clone, Default)]
 pub struct CreationDetails {
@@ -63,8 +57,9 @@ pub(crate) struct RequestKey {
     pub lock_timeout: std::time::Duration,
 }
 
-/// [`create`], with the request on record.
-pub async fn create_from(pool: &Pool, job: NewJob, from: CreationDetails) -> Result<Creation, StoreError> {
+/// Creates a job. After a lost reply it returns `Created` only if the job's row exists. A caller that repeats the call
+/// itself gets `KeyTaken`, and no second job is made.
+pub async fn create(pool: &Pool, job: NewJob, from: CreationDetails) -> Result<Creation, StoreError> {
     write(pool, job, from, None).await
 }
 

@@ -70,17 +70,12 @@ pub enum CreatedOnce {
 /// Creates a job unless this request has made it already.
 ///
 /// A lost answer is settled by the key: the answer that stands there is this request's, whichever submission wrote it.
-pub async fn create_once(pool: &Pool, request: KeyedCreation) -> Result<CreatedOnce, StoreError> {
-    create_once_from(pool, request, CreationDetails::default()).await
-}
-
-/// [`create_once`], with the request on record.
-pub async fn create_once_from(
+pub async fn create_once(
     pool: &Pool,
     request: KeyedCreation,
     from: CreationDetails,
 ) -> Result<CreatedOnce, StoreError> {
-    let asked = Asked::with(&request, &from, from.upload.as_ref().map(|upload| upload.sha256));
+    let asked = Asked::new(&request, &from, from.upload.as_ref().map(|upload| upload.sha256));
     let made = Made { job: request.job.id, delivery_key: request.job.delivery_key.clone() };
     let key =
         RequestKey { key: request.idempotency_key, fingerprint: asked.fingerprint, lock_timeout: request.lock_timeout };
@@ -101,19 +96,15 @@ pub async fn create_once_from(
     answered(pool, &asked).await?.map_or(otherwise, Ok)
 }
 
-/// What an earlier submission of this request was answered; `None` if there was none. Nothing is written.
-pub async fn created_before(pool: &Pool, request: &KeyedCreation) -> Result<Option<CreatedOnce>, StoreError> {
-    answered(pool, &Asked::of(request)).await
-}
-
-/// [`created_before`], for a request with these details and a file of this digest.
-pub async fn created_before_from(
+/// Returns the result of an earlier submission of this request, if there was one. `file` is the checksum of the request's
+/// finished file. Nothing is written.
+pub async fn created_before(
     pool: &Pool,
     request: &KeyedCreation,
     from: &CreationDetails,
     file: Option<facts::Sha256>,
 ) -> Result<Option<CreatedOnce>, StoreError> {
-    answered(pool, &Asked::with(request, from, file)).await
+    answered(pool, &Asked::new(request, from, file)).await
 }
 
 /// What is needed to compare a request with the one that has created a job under its idempotency key.
@@ -163,13 +154,12 @@ struct Asked {
 }
 
 impl Asked {
-    fn of(request: &KeyedCreation) -> Self {
-        let job = &request.job;
-        Self { tenant: job.tenant, key: request.idempotency_key.clone(), fingerprint: fingerprint(request) }
-    }
-
-    fn with(request: &KeyedCreation, from: &CreationDetails, file: Option<facts::Sha256>) -> Self {
-        let mut asked = Self::of(request);
+    fn new(request: &KeyedCreation, from: &CreationDetails, file: Option<facts::Sha256>) -> Self {
+        let mut asked = Self {
+            tenant: request.job.tenant,
+            key: request.idempotency_key.clone(),
+            fingerprint: fingerprint(request),
+        };
         // Only if there are any, so that the keys of earlier releases still match.
         if file.is_some() || from.deadline.or(from.not_after).is_some() {
             let more = json!([

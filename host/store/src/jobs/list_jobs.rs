@@ -41,17 +41,6 @@ pub struct JobPage {
     pub next: Option<JobCursor>,
 }
 
-/// Lists at most `most` jobs (and at most [`LARGEST_PAGE`]) of a tenant.
-pub async fn list_jobs(
-    pool: &Pool,
-    tenant: Uuid,
-    filter: &JobFilter,
-    after: Option<JobCursor>,
-    most: u16,
-) -> Result<JobPage, StoreError> {
-    search_jobs(pool, tenant, &JobSearch { filter: filter.clone(), ..JobSearch::default() }, after, most).await
-}
-
 /// A filter, with what else people search by.
 #[derive(Debug, Default)]
 pub struct JobSearch {
@@ -66,7 +55,14 @@ pub struct JobSearch {
     pub ids: Option<std::ops::RangeInclusive<Uuid>>,
 }
 
-pub async fn search_jobs(
+impl From<JobFilter> for JobSearch {
+    fn from(filter: JobFilter) -> Self {
+        Self { filter, ..Self::default() }
+    }
+}
+
+/// Lists at most `most` jobs of a tenant, and never more than [`LARGEST_PAGE`].
+pub async fn list_jobs(
     pool: &Pool,
     tenant: Uuid,
     search: &JobSearch,

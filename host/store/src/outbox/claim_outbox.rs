@@ -25,24 +25,14 @@ pub struct ClaimedEntry {
     pub failures: i32,
 }
 
-/// Claims up to `page` ready entries, the highest priority first. `token` is new for each call.
-///
-/// After a lost answer the entries come again when the lease ends; nothing needs settling.
-pub async fn claim_outbox(
-    pool: &Pool,
-    owner: &str,
-    token: Uuid,
-    page: u32,
-    lease: Duration,
-) -> Result<Vec<ClaimedEntry>, StoreError> {
-    claim_channel(pool, BROKER_CHANNEL, owner, token, page, lease).await
-}
-
 /// The channel of wake-ups.
 pub const BROKER_CHANNEL: &str = "broker";
 
-/// The same for any channel. A webhook's entries have the nil id for a job.
-pub async fn claim_channel(
+/// Claims up to `page` ready entries of a channel, the highest priority first. `token` must be new for each call. The
+/// entries of a webhook have the nil id as their job.
+///
+/// If the reply is lost, the entries become ready again when the lease ends.
+pub async fn claim_outbox(
     pool: &Pool,
     channel: &str,
     owner: &str,

@@ -7,16 +7,11 @@ use crate::database::pools::Pool;
 use crate::database::statement::run;
 use crate::outbox::outbox_answer::{OutboxAnswer, refused};
 
-/// Completes an entry that this dispatcher holds. A lease that ran out does not matter until another dispatcher takes the
-/// entry over.
+/// Completes entries that this dispatcher holds, and returns a result for each. A drain without claim leases has no token.
+/// An expired lease does not matter until another dispatcher takes the entry over.
 ///
-/// After a lost answer the entry is published again by whoever claims it next, under the same message id.
-pub async fn complete_outbox(pool: &Pool, message: Uuid, token: Uuid) -> Result<OutboxAnswer, StoreError> {
-    Ok(complete_page(pool, &[message], Some(token)).await?.pop().unwrap_or(OutboxAnswer::Missing))
-}
-
-/// The same for a page, with an answer for each entry. A drain without claim leases has no token.
-pub async fn complete_page(
+/// If the write is lost, the next dispatcher that claims the entry publishes it again, under the same message id.
+pub async fn complete_outbox(
     pool: &Pool,
     messages: &[Uuid],
     token: Option<Uuid>,

@@ -25,13 +25,9 @@ pub enum PublishedWakeup {
     NothingToWake,
 }
 
-/// Publishes a wake-up. Repeating it after a lost answer is safe: the id makes it one wake-up while it is unsettled, and a
-/// second hint afterwards changes nothing.
-pub async fn publish_wakeup(pool: &Pool, message: Uuid, job: Uuid) -> Result<PublishedWakeup, StoreError> {
-    Ok(publish_wakeups(pool, &[(message, job)]).await?.pop().unwrap_or(PublishedWakeup::NothingToWake))
-}
-
-/// The same for a page of messages and their jobs, with one notification a destination.
+/// Publishes a page of wake-ups, each given as its message id and its job, and notifies each destination once.
+///
+/// Repeating the call after a lost reply is safe, because a message id makes only one wake-up while that is unsettled.
 pub async fn publish_wakeups(pool: &Pool, page: &[(Uuid, Uuid)]) -> Result<Vec<PublishedWakeup>, StoreError> {
     let (messages, jobs): (Vec<Uuid>, Vec<Uuid>) = page.iter().copied().unzip();
     let query = sqlx::query_file!("src/wakeups/publish_wakeups.sql", &messages, &jobs);

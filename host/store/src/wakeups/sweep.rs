@@ -23,13 +23,9 @@ pub struct Swept {
 /// are left to the next sweep, and jobs scheduled for later to their time. Fewer than `most`: nothing more is due.
 ///
 /// A lost answer needs no settling: what was swept is not due again, and what was not is found by the next sweep.
-pub async fn sweep(pool: &Pool, older_than: Duration, most: u16) -> Result<Vec<Swept>, StoreError> {
-    Ok(sweep_page(pool, older_than, most, false).await?.into_iter().flatten().collect())
-}
-
-/// The same. Where the database is the broker, a job whose wake-up is still there only waits its turn: it is not woken,
-/// and is `None` in the page.
-pub async fn sweep_page(
+///
+/// If the database is the broker, a job that still has its wake-up is not woken again, and is `None` in the page.
+pub async fn sweep(
     pool: &Pool,
     older_than: Duration,
     most: u16,

@@ -10,20 +10,17 @@ use uuid::Uuid;
 use crate::database::error::StoreError;
 use crate::database::pools::Pool;
 
-const CHANNEL: &str = "waybill_wakeups";
-const OUTBOX: &str = "waybill_outbox";
-
-/// Tells listening workers that a wake-up for this destination was published.
-pub async fn hint_wakeup(pool: &Pool, destination: Uuid) -> Result<(), StoreError> {
-    hint(pool, CHANNEL, &destination.to_string()).await
-}
+/// The notification channel on which workers listen. A payload is the id of a destination.
+pub const WORKER_HINTS: &str = "waybill_wakeups";
+const DISPATCHER_HINTS: &str = "waybill_outbox";
 
 /// Tells listening dispatchers that the outbox has something new.
 pub async fn hint_outbox(pool: &Pool) -> Result<(), StoreError> {
-    hint(pool, OUTBOX, "").await
+    send_hint(pool, DISPATCHER_HINTS, "").await
 }
 
-async fn hint(pool: &Pool, channel: &str, payload: &str) -> Result<(), StoreError> {
+/// Notifies the listeners of a channel.
+pub async fn send_hint(pool: &Pool, channel: &str, payload: &str) -> Result<(), StoreError> {
     const ACT: &str = "hint_wakeup";
     let mut connection = pool.acquire(ACT).await?;
     sqlx::query!(
@@ -51,12 +48,12 @@ pub enum WakeupHint {
 
 /// Begins to listen. Look once after it.
 pub async fn listen_wakeups(pool: &Pool) -> Result<WakeupHints, StoreError> {
-    listen(pool, CHANNEL).await
+    listen(pool, WORKER_HINTS).await
 }
 
 /// The same for a dispatcher, whose hints name no destination.
 pub async fn listen_outbox(pool: &Pool) -> Result<WakeupHints, StoreError> {
-    listen(pool, OUTBOX).await
+    listen(pool, DISPATCHER_HINTS).await
 }
 
 async fn listen(pool: &Pool, channel: &str) -> Result<WakeupHints, StoreError> {

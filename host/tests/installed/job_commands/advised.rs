@@ -28,7 +28,7 @@ impl Stage {
             backoff: std::time::Duration::from_secs(30),
             max_attempts: 5,
         };
-        anyhow::ensure!(store::release(&self.worker, release).await?.is_written(), "the release was refused");
+        anyhow::ensure!(store::release(&self.worker, release, true).await?.is_written(), "the release was refused");
         Ok(of.job)
     }
 
@@ -50,7 +50,7 @@ impl Stage {
             look_after: std::time::Duration::from_secs(10),
             acknowledgment_within: None,
         };
-        assert!(store::finish_delivery(&self.worker, finish).await?.is_written());
+        assert!(store::finish_delivery(&self.worker, finish, None).await?.is_written());
         if let Some(says) = says {
             let says = Acknowledged {
                 name: "answers/4711.ack".to_owned(),

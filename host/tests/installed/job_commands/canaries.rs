@@ -121,7 +121,7 @@ async fn create(house: &House, destination: Uuid) -> anyhow::Result<Uuid> {
         delivery_key: id.simple().to_string(),
         created_by: "rosa".to_owned(),
     };
-    anyhow::ensure!(store::create(&house.api, job).await? == Creation::Created);
+    anyhow::ensure!(store::create(&house.api, job, store::CreationDetails::default()).await? == Creation::Created);
     Ok(id)
 }
 

@@ -126,7 +126,7 @@ impl Stage {
             delivery_key: format!("key-{id}"),
             created_by: "olga".to_owned(),
         };
-        match store::create(&self.api, job).await? {
+        match store::create(&self.api, job, store::CreationDetails::default()).await? {
             Creation::Created => Ok(id),
             refused => bail!("{refused:?}"),
         }
@@ -151,7 +151,7 @@ impl Stage {
             lease: Duration::from_secs(60),
             digests,
         };
-        let claimed = store::claim(&self.worker, claim).await?.written().context("the claim was refused")?;
+        let claimed = store::claim(&self.worker, claim, None).await?.written().context("the claim was refused")?;
         Ok(Attempt { job, attempt: claimed.attempt })
     }
 
@@ -167,7 +167,7 @@ impl Stage {
             last_part: name,
             reused: false,
         };
-        match store::authorize_delivery(&self.worker, delivery).await? {
+        match store::authorize_delivery(&self.worker, delivery, None).await? {
             Authorization::Authorized => Ok(()),
             refused => bail!("{refused:?}"),
         }
@@ -203,7 +203,7 @@ impl Stage {
             look_after: Duration::from_secs(10),
             acknowledgment_within,
         };
-        store::finish_delivery(&self.worker, finish).await?.written().context("the end was refused")
+        store::finish_delivery(&self.worker, finish, None).await?.written().context("the end was refused")
     }
 
     /// A job whose delivery passed the publish fence and ended so.

@@ -42,7 +42,7 @@ pub(super) async fn join(
     presented: &BTreeMap<Uuid, Presented<'_>>,
 ) -> Result<Vec<(Uuid, Joining)>, StoreError> {
     if pool.role() != Role::Recovery {
-        let (answers, changes) = waybill_store::upsert_served_destinations(pool, all, presented).await?;
+        let (answers, changes) = waybill_store::upsert_destinations(pool, all, presented).await?;
         for change in changes {
             let destination = all.iter().find(|one| one.id == change.destination).map(|one| one.name.as_str());
             if let Some(changes) = change.changes {

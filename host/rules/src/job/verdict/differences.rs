@@ -8,7 +8,6 @@ use serde::Deserialize;
 
 use crate::job::evidence::{A_VALUE, Acknowledged, Answer, Receipt};
 use crate::job::facts::{Found, Listing};
-use crate::job::read_back::not_seen_after_read;
 
 /// A plugin's report, as receipts and observations keep it.
 #[derive(Deserialize)]
@@ -31,7 +30,7 @@ pub fn of_report(receipt: &Receipt) -> Vec<String> {
     let Some(Report { listing, acknowledgment, auxiliary }) = report else { return Vec::new() };
     let mut found = match (&receipt.look, &listing) {
         // If our read removed the file, the plugin was right when it looked.
-        (Some(look), Some(reported)) if !not_seen_after_read(look) => of_listing(look, reported),
+        (Some(look), Some(reported)) if !look.not_seen_after_read() => of_listing(look, reported),
         (Some(_) | None, _) => Vec::new(),
     };
     match (receipt.acknowledgments.as_slice(), acknowledgment) {

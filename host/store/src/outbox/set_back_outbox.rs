@@ -9,19 +9,6 @@ use crate::database::pools::Pool;
 use crate::database::statement::run;
 use crate::outbox::outbox_answer::{OutboxAnswer, refused};
 
-/// Counts a failed publish of an entry that this dispatcher holds, and lets go of it until the backoff has passed.
-/// `error_code` is a stable code, not a text.
-pub async fn fail_outbox(
-    pool: &Pool,
-    message: Uuid,
-    token: Uuid,
-    error_code: &str,
-    backoff: Duration,
-) -> Result<OutboxAnswer, StoreError> {
-    let setback = Setback { error_code: Some(error_code.to_owned()), failed: true, after: backoff, dead_reason: None };
-    set_back_outbox(pool, message, Some(token), &setback).await
-}
-
 /// Why an entry was not published, and what becomes of it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Setback {
@@ -64,27 +51,4 @@ pub async fn set_back_outbox(
         return Ok(OutboxAnswer::Applied);
     }
     refused(pool, message, token).await
-}
-
-/// Lets go of what is left of a page, so that nobody has to wait for its lease. Nothing of it was emitted, so these
-/// claims are not counted. Answers how many entries it let go of.
-pub async fn release_outbox(pool: &Pool, token: Uuid, untouched: &[Uuid]) -> Result<u64, StoreError> {
-    const ACT: &str = "release_outbox";
-    if untouched.is_empty() {
-        return Ok(0);
-    }
-    let mut connection = pool.acquire(ACT).await?;
-    let released = sqlx::query!(
-        "-- store::release_outbox
-         -- What has ended has no token: ck_outbox_claims_released.
-         UPDATE outbox_claims
-         SET claims = claims - 1, owner = NULL, token = NULL, claimed_at = NULL, expires_at = NULL
-         WHERE message_id = ANY($2) AND token = $1",
-        token,
-        untouched
-    )
-    .execute(&mut *connection)
-    .await
-    .map_err(|error| StoreError::sort(ACT, error))?;
-    Ok(released.rows_affected())
 }
