@@ -12,7 +12,7 @@ use waybill_operations::jobs::search;
 use waybill_remote::sftp::normalise;
 use waybill_rules::job::contract::Contract;
 use waybill_rules::job::names::{NamePattern, Parts, check_name};
-use waybill_rules::job::verdict::acknowledgment::{Before, File, Reader};
+use waybill_rules::job::verdict::acknowledgment::{AcknowledgmentBaseline, File, Reader};
 use waybill_source::{Queries, Query, Value};
 use waybill_tests::{Database, switch};
 
@@ -145,7 +145,9 @@ fn an_answer_says_what_its_lines_say_in_any_encoding() -> anyhow::Result<()> {
     )?;
     let reader = Reader::new(&contract, &contract)?;
     let read = |bytes: &[u8]| {
-        reader.read(File { name: "ab.ack", bytes, before: Before::Absent, written_by_us: false }, PARTS).ok()
+        reader
+            .read(File { name: "ab.ack", bytes, before: AcknowledgmentBaseline::Absent, written_by_us: false }, PARTS)
+            .ok()
     };
     fuzz(&(text("\nOK |\r\nNO |OK |ab|ab|ab |c| |\n|\r|ü|\0|\u{1a}", 9), vec(any::<u8>(), 0..8)), |(text, noise)| {
         let has = |word| {

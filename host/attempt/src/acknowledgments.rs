@@ -13,7 +13,9 @@ use waybill_rules::job::contract::{Acknowledgment, Contract};
 use waybill_rules::job::evidence::{Acknowledged, AuxiliaryPut, Receipt};
 use waybill_rules::job::names::Parts;
 use waybill_rules::job::verdict::acknowledgment::untied::Untied;
-use waybill_rules::job::verdict::acknowledgment::{Before, Disregarded, File, MAX_BYTES, Reader as Acknowledgments};
+use waybill_rules::job::verdict::acknowledgment::{
+    AcknowledgmentBaseline, Disregarded, File, MAX_BYTES, Reader as Acknowledgments,
+};
 use waybill_rules::job::verdict::differences;
 
 use super::context::AttemptContext;
@@ -194,7 +196,7 @@ async fn read_all(
     findings.unread = listed.unread;
     for name in listed.names {
         let before = state_at_baseline(query, &name, parts);
-        if before == Before::There {
+        if before == AcknowledgmentBaseline::There {
             continue;
         }
         let bytes = if expressions.reads(&name, parts) {
@@ -251,15 +253,15 @@ async fn read_all(
 }
 
 /// Says whether the baseline showed this file. The baseline listed only the names of the contract at the claim.
-fn state_at_baseline(query: AcknowledgmentQuery<'_>, name: &str, parts: Parts<'_>) -> Before {
-    let Some(there) = query.there_before else { return Before::NotLooked };
+fn state_at_baseline(query: AcknowledgmentQuery<'_>, name: &str, parts: Parts<'_>) -> AcknowledgmentBaseline {
+    let Some(there) = query.there_before else { return AcknowledgmentBaseline::NotLooked };
     let mut patterns = query.then.acknowledgment.iter().flat_map(Acknowledgment::names);
     if there.iter().any(|one| one == name) {
-        Before::There
+        AcknowledgmentBaseline::There
     } else if patterns.any(|(_, pattern)| pattern.matches(name, parts)) {
-        Before::Absent
+        AcknowledgmentBaseline::Absent
     } else {
-        Before::NotLooked
+        AcknowledgmentBaseline::NotLooked
     }
 }
 

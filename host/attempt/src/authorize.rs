@@ -10,7 +10,7 @@ use waybill_rules::job::evidence::{Evidence, Receipt};
 use waybill_rules::job::facts::FileFacts;
 use waybill_rules::job::portable_name;
 use waybill_rules::job::status::FailureReason;
-use waybill_rules::job::verdict::Before;
+use waybill_rules::job::verdict::SendDecision;
 use waybill_spool::SpoolFile;
 
 use super::context::AttemptContext;
@@ -58,7 +58,7 @@ pub(super) async fn run(
         Some(proof) => proof,
         None => server_check::proof(context, record, session, &expected.name).await?,
     };
-    if name_check.decision == Before::CannotTell {
+    if name_check.decision == SendDecision::CannotTell {
         return Err(AttemptEnd::Released(name_check.release_reason(session)));
     }
     let prepared = PreparedDelivery { file, handed, expected, names, location, proof };
@@ -102,8 +102,8 @@ async fn check_final_name(
         name_check = name_check::check(context, record, session, final_name, &history) => name_check,
     };
     match name_check.decision {
-        Before::Go | Before::GoOver | Before::CannotTell => Ok(name_check),
-        Before::FinalNameOccupied => {
+        SendDecision::Go | SendDecision::GoOver | SendDecision::CannotTell => Ok(name_check),
+        SendDecision::FinalNameOccupied => {
             if location.reused {
                 // A person may adopt exactly this file, so its size and digest go on record.
                 let look =
@@ -112,7 +112,7 @@ async fn check_final_name(
             }
             Err(failed(FailureReason::FinalNameOccupied, name_check.cause()))
         }
-        Before::OriginalDelivered => Err(failed(FailureReason::OriginalDelivered, name_check.cause())),
+        SendDecision::OriginalDelivered => Err(failed(FailureReason::OriginalDelivered, name_check.cause())),
     }
 }
 

@@ -7,7 +7,7 @@ use waybill_remote::{Names, Reader, Session};
 use waybill_rules::job::evidence::{Evidence, Receipt};
 use waybill_rules::job::facts::{Found, Listing};
 use waybill_rules::job::on_record::KeyHistory;
-use waybill_rules::job::verdict::{Before, Conclusion, NotDeliveredProof, differences};
+use waybill_rules::job::verdict::{Conclusion, NotDeliveredProof, SendDecision, differences};
 
 use super::authorize::PreparedDelivery;
 use super::context::AttemptContext;
@@ -71,25 +71,27 @@ pub(super) async fn take(
         ))));
     }
     match seen.decision {
-        Before::Go | Before::GoOver => {
+        SendDecision::Go | SendDecision::GoOver => {
             if let Some(name) = existing_auxiliary_file(session, &prepared.names).await {
                 return Err(never_sent(record, auxiliary_name_taken(name)).await);
             }
             Ok(Baseline {
-                overwrite: seen.decision == Before::GoOver,
+                overwrite: seen.decision == SendDecision::GoOver,
                 look: seen.observation,
                 acknowledgments,
                 old_answer,
                 evidence: vec![evidence],
             })
         }
-        Before::FinalNameOccupied => match unread {
+        SendDecision::FinalNameOccupied => match unread {
             None => Err(AttemptEnd::Delivered(DeliveryResult::Occupied { cause: seen.cause() })),
             // It may be the file that we delivered there last.
             Some(why) => Err(never_sent(record, format!("{} But {why}.", seen.cause())).await),
         },
-        Before::OriginalDelivered => Err(AttemptEnd::Delivered(DeliveryResult::OriginalThere { cause: seen.cause() })),
-        Before::CannotTell => Err(never_sent(record, seen.cause()).await),
+        SendDecision::OriginalDelivered => {
+            Err(AttemptEnd::Delivered(DeliveryResult::OriginalThere { cause: seen.cause() }))
+        }
+        SendDecision::CannotTell => Err(never_sent(record, seen.cause()).await),
     }
 }
 

@@ -13,7 +13,7 @@ use uuid::Uuid;
 use waybill_remote::Session;
 use waybill_rules::job::evidence::Receipt;
 use waybill_rules::job::on_record::{AttemptOnRecord, KeyHistory, Recorded};
-use waybill_rules::job::verdict::{Leave, worth_removing};
+use waybill_rules::job::verdict::{RemovalPermission, worth_removing};
 
 use super::context::AttemptContext;
 use super::later_look::{
@@ -70,7 +70,7 @@ async fn close_one(
     let Some(facts) = facts_after_look(earlier, &recorded, &observation, others, began.elapsed()) else {
         return Ok(false);
     };
-    let permission = Leave {
+    let permission = RemovalPermission {
         may_remove_temporaries: recorded.contract.may_remove_temporaries,
         one_name_space: recorded.contract.one_name_space,
     };

@@ -12,7 +12,7 @@ use waybill_rules::job::evidence::{Answer, Evidence, Receipt};
 use waybill_rules::job::facts::{FileFacts, Found};
 use waybill_rules::job::on_record::{AttemptOnRecord, KeyHistory, Recorded};
 use waybill_rules::job::verdict::compare::{self, OnRecord};
-use waybill_rules::job::verdict::{Facts, Publish, differences};
+use waybill_rules::job::verdict::{Publish, VerdictFacts, differences};
 
 use super::acknowledgments::{self, AcknowledgmentFindings, AcknowledgmentQuery, UncountedAcknowledgments};
 use super::old_acknowledgment;
@@ -105,7 +105,7 @@ pub fn facts_after_look(
     observation: &Receipt,
     others: OtherAttempts<'_>,
     looked_for: Duration,
-) -> Option<Facts> {
+) -> Option<VerdictFacts> {
     let expected = attempt.expected.as_ref()?;
     let publish = compare::publish_on_record(attempt.publish_intended, &attempt.evidence, &recorded.contract)
         .filter(|_| attempt.fenced)?;

@@ -9,7 +9,7 @@ use waybill_rules::job::on_record::{AttemptOnRecord, KeyHistory, Recorded};
 use waybill_rules::job::read_back;
 use waybill_rules::job::remedy::Remedy;
 use waybill_rules::job::verdict::compare::OnRecord;
-use waybill_rules::job::verdict::{Acceptance, Before, Intent, Publish, before_sending, compare};
+use waybill_rules::job::verdict::{Acceptance, Intent, Publish, SendDecision, before_sending, compare};
 
 use super::context::AttemptContext;
 use super::later_look::{acknowledgments_of, expected_of_others, recorded_names};
@@ -18,7 +18,7 @@ use super::record::{AttemptRecord, FinalNameLocation, RecordError, ReleaseReason
 /// An observation of the final name, and the decision that follows from it.
 pub(super) struct FinalNameCheck {
     pub observation: Listing,
-    pub decision: Before,
+    pub decision: SendDecision,
     /// Why no decision was possible, if the reason is not in the observation itself.
     unclear: Option<String>,
 }
@@ -56,7 +56,7 @@ pub(super) async fn check(
         let why = read_back::attention(final_name);
         record.attention(&why).await;
         return FinalNameCheck {
-            decision: Before::CannotTell,
+            decision: SendDecision::CannotTell,
             observation,
             unclear: Some(format!("Nothing was sent, because {why}.")),
         };
@@ -72,7 +72,7 @@ pub(super) async fn check(
         Err(why) => {
             let unclear =
                 Some(format!("The partner's answers about the original could not be read ({why}); nothing was sent."));
-            return FinalNameCheck { decision: Before::CannotTell, observation, unclear };
+            return FinalNameCheck { decision: SendDecision::CannotTell, observation, unclear };
         }
     };
     let decide = |file, said| {
@@ -80,10 +80,10 @@ pub(super) async fn check(
     };
     // Each earlier file leads to a decision, and the most cautious one wins.
     let decision = earlier.iter().map(|(file, said)| decide(Some(file), *said)).max_by_key(|decision| match decision {
-        Before::Go | Before::GoOver => 0,
-        Before::FinalNameOccupied => 1,
-        Before::CannotTell => 2,
-        Before::OriginalDelivered => 3,
+        SendDecision::Go | SendDecision::GoOver => 0,
+        SendDecision::FinalNameOccupied => 1,
+        SendDecision::CannotTell => 2,
+        SendDecision::OriginalDelivered => 3,
     });
     FinalNameCheck { decision: decision.unwrap_or_else(|| decide(None, Acceptance::None)), observation, unclear: None }
 }

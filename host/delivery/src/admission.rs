@@ -2,7 +2,7 @@
 
 use uuid::Uuid;
 use waybill_plugin::ServedDestination;
-use waybill_rules::policy::{self, Decision, Facts, FileTerms, Rejection};
+use waybill_rules::policy::{self, Decision, FileTerms, PolicyInput, Rejection};
 use waybill_store::{self as store, PolicyFacts, Pool, StoreError};
 
 /// Asks policy, and then applies the rules that depend on the served bundle or on the delivery's other jobs.
@@ -10,7 +10,7 @@ pub(super) async fn decide(
     pool: &Pool,
     job: Uuid,
     read: &PolicyFacts,
-    facts: &Facts<'_>,
+    facts: &PolicyInput<'_>,
     served: Option<&ServedDestination>,
 ) -> Result<Decision, StoreError> {
     let decision = policy::decide(facts, &read.conditions);

@@ -6,7 +6,7 @@ use futures::future::BoxFuture;
 use waybill_remote::{Fence, FenceRefused};
 use waybill_rules::job::evidence::PublishForm;
 use waybill_rules::job::status::Status;
-use waybill_store::{self as store, Found, StoreError, Write};
+use waybill_store::{self as store, JobSnapshot, StoreError, Write};
 use waybill_telemetry::log::error_chain;
 
 use super::record::{HELD_AFTER_RESTORE, JobRecord};
@@ -67,7 +67,7 @@ impl JobRecord {
     }
 
     /// Returns why this attempt may not publish, or `None` if nothing explains the refusal.
-    fn obstacle(&self, found: &Found) -> Option<String> {
+    fn obstacle(&self, found: &JobSnapshot) -> Option<String> {
         if !found.is(Status::Delivering, self.attempt) {
             Some(format!("the job is {} and this attempt may no longer publish", found.status))
         } else if self.is_late.load(Ordering::SeqCst) {

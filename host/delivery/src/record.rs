@@ -24,7 +24,7 @@ use waybill_rules::job::evidence::{Answer, Evidence, PublishForm, Receipt};
 use waybill_rules::job::facts::FileFacts;
 use waybill_rules::job::on_record::{AttemptOnRecord, KeyHistory, NameHolder};
 use waybill_spool::Spool;
-use waybill_store::{self as store, CheckedServer, FinishedCheck, Pool, Showed, StoreError, Write};
+use waybill_store::{self as store, CheckedServer, FinishedCheck, Pool, ServerFindings, StoreError, Write};
 use waybill_telemetry::log::error_chain;
 
 use self::end::describe_end;
@@ -255,7 +255,7 @@ impl AttemptRecord for JobRecord {
     ) -> BoxFuture<'a, Result<Option<Uuid>, RecordError>> {
         let token = Uuid::new_v4();
         Box::pin(async move {
-            let fencing = store::Fencing {
+            let fencing = store::FenceRequest {
                 job: self.job,
                 attempt: self.attempt,
                 earlier_job: earlier.job.id,
@@ -297,7 +297,7 @@ impl AttemptRecord for JobRecord {
     fn known<'a>(&'a self, server: &'a ServerFacts) -> BoxFuture<'a, Result<Option<KnownServer>, RecordError>> {
         Box::pin(async move {
             let found = store::find_check(&self.pool, self.destination, &self.checked, &server.fingerprint()).await;
-            let Some(Showed { proof, seen }) = found.map_err(record_error)? else { return Ok(None) };
+            let Some(ServerFindings { proof, seen }) = found.map_err(record_error)? else { return Ok(None) };
             // If this version cannot parse the saved check, the server is checked again.
             let (proof, seen) = (serde_json::from_value(proof), serde_json::from_value(seen));
             Ok(proof.ok().zip(seen.ok()).map(|(proof, seen)| KnownServer { proof, seen: Some(seen) }))
@@ -317,7 +317,7 @@ impl AttemptRecord for JobRecord {
             let unwritable = |error: serde_json::Error| RecordError { why: error.to_string() };
             let facts = serde_json::to_value(server).map_err(unwritable)?;
             let result = match checked {
-                Ok(Check { proof, seen }) => Ok(Showed {
+                Ok(Check { proof, seen }) => Ok(ServerFindings {
                     proof: serde_json::to_value(proof).map_err(unwritable)?,
                     seen: serde_json::to_value(seen).map_err(unwritable)?,
                 }),

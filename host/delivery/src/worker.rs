@@ -21,7 +21,7 @@ use waybill_remote::{close_kept_session, session_idle_time};
 use waybill_rules::job::model::ClaimedJob;
 use waybill_rules::job::remedy::Remedy;
 use waybill_rules::job::status::Status;
-use waybill_rules::policy::{self, Decision, DestinationRules, Facts};
+use waybill_rules::policy::{self, Decision, DestinationRules, PolicyInput};
 use waybill_store::{self as store, Claim, PolicyFacts, Pool, SessionSlot, Write};
 use waybill_telemetry::log::error_chain;
 use waybill_telemetry::trace;
@@ -469,7 +469,7 @@ pub fn policy_input<'a>(
     read: &'a PolicyFacts,
     served: Option<&'a ServedDestination>,
     unserved: &'a DestinationRules,
-) -> Facts<'a> {
+) -> PolicyInput<'a> {
     let mut facts = read.policy_input(served.map_or(unserved, |served| &served.destination.rules));
     facts.jitter = rand::random();
     if let Some(destination) = &mut facts.destination {

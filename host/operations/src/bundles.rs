@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 use waybill_bundle::{Limits, Manifest};
 use waybill_plugin::{Destination, ExaminedBundle, examine_preferring};
-use waybill_store::{self as store, DestinationState, Joining, Pool};
+use waybill_store::{self as store, DestinationState, JoinOutcome, Pool};
 use waybill_upkeep as upkeep;
 
 use crate::destinations::{DISABLED, disabled_by, resumed_by, status, status_word};
@@ -120,7 +120,7 @@ impl DestinationStatus {
         let state = store::destination_state(pool, destination.id).await?;
         let apart = match apart(examined, destination, state.as_ref())? {
             None if state.is_none() => match (&examined.manifest, holder_of_name(pool, destination).await?) {
-                (Some(manifest), Some(by)) => refused(manifest, destination, None, &Joining::NameTaken { by }),
+                (Some(manifest), Some(by)) => refused(manifest, destination, None, &JoinOutcome::NameTaken { by }),
                 _ => None,
             },
             apart => apart,
@@ -214,7 +214,7 @@ fn apart(
     }
     let (Some(manifest), Some(state)) = (&examined.manifest, state) else { return Ok(None) };
     if state.tenant != destination.tenant || state.partner != manifest.partner {
-        return Ok(refused(manifest, destination, None, &Joining::Foreign));
+        return Ok(refused(manifest, destination, None, &JoinOutcome::Foreign));
     }
     let (in_database, revision) = (i64::from(state.revision), i64::from(manifest.revision));
     let own = serde_json::to_value(destination.revision_digests(manifest))?;
@@ -230,7 +230,7 @@ fn apart(
         );
         Some(("older than the database's", why))
     } else if !differ.is_empty() {
-        refused(manifest, destination, Some(state), &Joining::SameRevision { differ })
+        refused(manifest, destination, Some(state), &JoinOutcome::SameRevision { differ })
     } else if state.digests != own || state.name != destination.name {
         Some(("not joined", "no host has applied the latest changes to destinations.toml yet, or running hosts have another version of it (see `waybill doctor`)".to_owned()))
     } else {
@@ -242,7 +242,7 @@ fn refused(
     manifest: &Manifest,
     destination: &Destination,
     state: Option<&DestinationState>,
-    joining: &Joining,
+    joining: &JoinOutcome,
 ) -> Option<(&'static str, String)> {
     let why = upkeep::registration_problem(manifest, destination, joining)?;
     Some(("refused", format!("{why}{}", goes_on(state))))

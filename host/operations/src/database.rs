@@ -8,7 +8,8 @@ use uuid::Uuid;
 use waybill_rules::job::status::Status;
 use waybill_rules::schedule::Missed;
 use waybill_store::{
-    self as store, Acceptance, Accepted, CounterInHold, DatabaseState, HeldJob, Hold, LossOf, OrderInHold, Pool,
+    self as store, CounterInHold, DatabaseState, HeldJob, Hold, LossAcceptance, LossAcceptanceOutcome, LossOf,
+    OrderInHold, Pool,
 };
 
 use crate::error::OperationError;
@@ -215,7 +216,7 @@ fn named(items: &[String]) -> String {
 }
 
 /// Records what was lost, and says what follows from it.
-pub async fn accept(pool: &Pool, acceptance: Acceptance) -> Result<String, OperationError> {
+pub async fn accept(pool: &Pool, acceptance: LossAcceptance) -> Result<String, OperationError> {
     let (about, later) = match acceptance.of {
         LossOf::Job(job) => (format!("job {job}"), ""),
         LossOf::All { standing } => ("all jobs".to_owned(), if standing { " and later ones" } else { "" }),
@@ -229,19 +230,19 @@ pub async fn accept(pool: &Pool, acceptance: Acceptance) -> Result<String, Opera
         (false, _) => "Interrupted deliveries stay unknown until evidence settles them.",
     };
     match store::accept_loss(pool, acceptance).await? {
-        Accepted::Recorded { system, timeline } => {
+        LossAcceptanceOutcome::Recorded { system, timeline } => {
             Ok(format!("{about} released on system {system}, timeline {timeline}{later}. {interrupted}"))
         }
-        Accepted::NoSuchJob => Err(OperationError::not_found(
+        LossAcceptanceOutcome::NoSuchJob => Err(OperationError::not_found(
             "NotFound",
             Message::new(format!("there is no {about}; nothing was recorded")),
         )),
-        Accepted::NothingLost => {
+        LossAcceptanceOutcome::NothingLost => {
             let text =
                 format!("{about}: not held back, so nothing was recorded; `waybill database show` shows what is");
             Err(OperationError::conflict("NothingLost", Message::new(text)))
         }
-        Accepted::WordsMissing => {
+        LossAcceptanceOutcome::WordsMissing => {
             Err(OperationError::conflict("WordsMissing", Message::new("say what was lost; nothing was recorded")))
         }
     }

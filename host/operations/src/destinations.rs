@@ -4,7 +4,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 use waybill_rules::job::delivery_key::KeyPattern;
-use waybill_store::{self as store, DestinationState, Pool, StoreError, Switch, Switched};
+use waybill_store::{self as store, DestinationState, Pool, StoreError, Switch, SwitchOutcome};
 
 use crate::action::Action;
 use crate::error::OperationError;
@@ -99,16 +99,16 @@ pub async fn enable(pool: &Pool, tenant: Uuid, request: &SwitchRequest) -> Resul
     let agreement = store::agreement_in_force(pool, tenant, destination).await?.ok_or_else(absent)?;
     let check = server_check::agreeing_check(pool, tenant, destination, &agreement).await.map_err(about)?;
     match store::enable_destination(pool, &switch, &agreement.contract, check).await? {
-        Switched::Switched { before } => Ok(SwitchAnswer {
+        SwitchOutcome::Switched { before } => Ok(SwitchAnswer {
             destination,
             was_enabled: before,
             woken: store::wake_waiting(pool, tenant, destination).await?,
         }),
-        Switched::Changed => {
+        SwitchOutcome::Changed => {
             let text = "its contract or the last check changed in the meantime; nothing was changed, try again";
             Err(about(OperationError::try_again("Changed", Message::new(text))))
         }
-        Switched::Absent => Err(absent()),
+        SwitchOutcome::Absent => Err(absent()),
     }
 }
 
@@ -116,10 +116,10 @@ pub async fn enable(pool: &Pool, tenant: Uuid, request: &SwitchRequest) -> Resul
 pub async fn disable(pool: &Pool, tenant: Uuid, request: &SwitchRequest) -> Result<SwitchAnswer, OperationError> {
     let switch = switch(pool, tenant, request).await?;
     match store::disable_destination(pool, &switch).await? {
-        Switched::Switched { before } => {
+        SwitchOutcome::Switched { before } => {
             Ok(SwitchAnswer { destination: switch.destination, was_enabled: before, woken: None })
         }
-        Switched::Changed | Switched::Absent => Err(not_found(tenant, &request.destination)),
+        SwitchOutcome::Changed | SwitchOutcome::Absent => Err(not_found(tenant, &request.destination)),
     }
 }
 

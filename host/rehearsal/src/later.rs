@@ -19,8 +19,8 @@ use waybill_rules::job::facts::FileFacts;
 use waybill_rules::job::on_record::{AttemptOnRecord, Recorded};
 use waybill_rules::job::status::Status;
 use waybill_rules::job::verdict::{
-    Acceptance, Conclusion, Facts, Leave, Lost, Removal, after_removal, compare, conclude, without_fence,
-    worth_removing,
+    Acceptance, Conclusion, Removal, RemovalPermission, UnfencedFacts, VerdictFacts, after_removal, compare, conclude,
+    without_fence, worth_removing,
 };
 
 use super::record::MemoryRecord;
@@ -72,7 +72,7 @@ impl Looked {
         &self.recorded.contract
     }
 
-    fn facts(&self, contract: &Contract) -> Option<Facts> {
+    fn facts(&self, contract: &Contract) -> Option<VerdictFacts> {
         // Of the key there is no other attempt.
         let others = OtherAttempts { expected: &[], past_the_fence: 1 };
         let recorded = Recorded { contract: contract.clone(), ..self.recorded.clone() };
@@ -83,7 +83,7 @@ impl Looked {
         let fenced = self.attempt.fenced;
         match self.facts(contract) {
             Some(facts) => after_removal(&facts, compare::removal(&self.attempt.evidence)),
-            None => without_fence(Lost { lost: true, fenced, database_unchanged: true }),
+            None => without_fence(UnfencedFacts { lost: true, fenced, database_unchanged: true }),
         }
     }
 
@@ -95,14 +95,17 @@ impl Looked {
             Some(_) | None => self.conclude(contract),
         });
         let silent = self.facts(agreed).filter(|facts| facts.acceptance == Acceptance::None);
-        let answered = silent.map(|facts| conclude(&Facts { acceptance: Acceptance::Tied, ..facts }));
+        let answered = silent.map(|facts| conclude(&VerdictFacts { acceptance: Acceptance::Tied, ..facts }));
         promised.extend(answered.map(|conclusion| Promised::acknowledged(agreed, conclusion)));
         promised
     }
 }
 
-const fn leave(contract: &Contract) -> Leave {
-    Leave { may_remove_temporaries: contract.may_remove_temporaries, one_name_space: contract.one_name_space }
+const fn leave(contract: &Contract) -> RemovalPermission {
+    RemovalPermission {
+        may_remove_temporaries: contract.may_remove_temporaries,
+        one_name_space: contract.one_name_space,
+    }
 }
 
 impl Looking<'_> {

@@ -48,15 +48,16 @@ pub mod status {
 
 pub mod verdict {
     pub use waybill_rules::job::verdict::{
-        ANOTHER_FILE, Acceptance, Baseline, Before, BeforeFacts, Compared, Conclusion, Facts, FinalName, Form,
-        GONE_EARLY, Intent, Leave, Likeness, Lost, NotDeliveredProof, Others, Promises, Proof, Publish, Removal, Since,
-        Standing, Temporary, Trigger, WhyUnknown, after_removal, before_sending, conclude, conclude_own, contradiction,
-        without_fence, worth_removing,
+        ANOTHER_FILE, Acceptance, Baseline, BeforeFacts, Compared, CompetingAttempts as Others, Conclusion, FinalName,
+        FinalNameState as Standing, Form, GONE_EARLY, Intent, Likeness, NotDeliveredProof, Promises, Proof, Publish,
+        Removal, RemovalPermission as Leave, SendDecision as Before, SinceBaseline as Since, Temporary, Trigger,
+        UnfencedFacts as Lost, VerdictFacts as Facts, WhyUnknown, after_removal, before_sending, conclude,
+        conclude_own, contradiction, without_fence, worth_removing,
     };
 
     pub mod acknowledgment {
         pub use waybill_rules::job::verdict::acknowledgment::{
-            Before, Disregarded, ExpressionError, File, MAX_BYTES, Reader,
+            AcknowledgmentBaseline as Before, Disregarded, ExpressionError, File, MAX_BYTES, Reader,
         };
     }
 

@@ -54,7 +54,7 @@ pub use attempts::watch_stop::watch_stop;
 pub use database::boundary::REREAD_WITHIN;
 pub use database::clock::clock;
 pub use database::error::StoreError;
-pub use database::found::{Found, found};
+pub use database::found::{JobSnapshot, found};
 pub use database::installation::{Installation, SchemaError, installation, needed_schema};
 pub use database::migrate::{AppliedMigration, MigrateError, Migrated, migrate};
 pub use database::passwords::set_passwords;
@@ -73,18 +73,18 @@ pub use destinations::destination_state::{
 pub use destinations::disabled::{Disabled, disabled};
 pub use destinations::find_check::find_check;
 pub use destinations::halted_destinations::halted_destinations;
-pub use destinations::keep_check::{CheckedServer, FinishedCheck, Showed, keep_check};
+pub use destinations::keep_check::{CheckedServer, FinishedCheck, ServerFindings, keep_check};
 pub use destinations::latest_check::{RecordedCheck, latest_check};
 pub use destinations::list_tenants::{Tenant, list_tenants};
 pub use destinations::login_turns::{LoginAdmission, LoginTurn};
 pub use destinations::mark_attention::mark_attention;
-pub use destinations::pause_destination::{PAUSE_CAP, PAUSE_FIRST, Pausing, pause_destination};
+pub use destinations::pause_destination::{PAUSE_CAP, PAUSE_FIRST, PauseOutcome, pause_destination};
 pub use destinations::resume_destination::{Resumed, resume_destination};
 pub use destinations::session_slots::{RefusedLogin, SessionSlot, blame_other_session};
-pub use destinations::switch_destination::{Switch, Switched, disable_destination, enable_destination};
+pub use destinations::switch_destination::{Switch, SwitchOutcome, disable_destination, enable_destination};
 pub use destinations::take_probe::take_probe;
 pub use destinations::upsert_destination::{
-    JoinedDestination, Joining, Presented, differing_digests, upsert_destinations,
+    JoinOutcome, JoinedDestination, PresentedVersion, differing_digests, upsert_destinations,
 };
 pub use destinations::versions;
 pub use history::attempt_on_record::attempt_on_record;
@@ -94,7 +94,7 @@ pub use history::known_keys::known_keys;
 pub use history::name_holder::name_holder;
 pub use jobs::create::{Creation, CreationDetails, NewJob, create};
 pub use jobs::create_once::{
-    CreatedOnce, EarlierCreation, KeyedCreation, Made, create_once, created_before, earlier_creation,
+    CreatedOnce, EarlierCreation, KeyedCreation, RecordedCreation, create_once, created_before, earlier_creation,
 };
 pub use jobs::edit_terms::{Edit, TermsEdit, edit_terms};
 pub use jobs::find_job::{find_job, find_tenant_job, job_ids_between};
@@ -110,18 +110,18 @@ pub use outbox::complete_outbox::complete_outbox;
 pub use outbox::dead_letters;
 pub use outbox::outbox_answer::OutboxAnswer;
 pub use outbox::set_back_outbox::{Setback, set_back_outbox};
-pub use outcomes::correct::{Corrected, Correction, CorrectionRefused, correct};
+pub use outcomes::correct::{CorrectedOutcome, Correction, CorrectionRefused, correct};
 pub use outcomes::decision::{Decision, WordsMissing};
-pub use outcomes::ground::Ground;
-pub use outcomes::reconcile::{Conclusion, Reconciliation, reconcile};
+pub use outcomes::evidence_kind::EvidenceKind;
+pub use outcomes::reconcile::{ReconciledOutcome, Reconciliation, reconcile};
 pub use outcomes::reconcile_by_hand::{ReconciliationByHand, reconcile_by_hand};
-pub use recovery::find_expired::{Case, Expired, ExpiredAfter, Standing, find_expired};
+pub use recovery::find_expired::{AttemptStage, ExpiredAfter, ExpiredAttempt, TakeOverKind, find_expired};
 pub use recovery::take_over;
 pub use replacements::accepted_meanwhile::accepted_meanwhile;
 pub use replacements::create_replacement::{
     NewReplacement, OpenAttempt, ReplacementRefused, create_replacement, open_attempts,
 };
-pub use replacements::fence_earlier::{Fencing, fence_earlier, give_back_look};
+pub use replacements::fence_earlier::{FenceRequest, fence_earlier, give_back_look};
 pub use replacements::open_earlier_attempts::open_earlier_attempts;
 pub use replacements::outlook::{
     DeliveryOutlook, NewerDelivery, OrderOutlook, OrderVerdict, awaiting_standing_order, delivery_outlook,
@@ -131,7 +131,7 @@ pub use replacements::standing_orders::{
     StandingOrder, carry_out_standing_orders, give_standing_order, standing_order,
 };
 pub use replacements::unsent_deliveries::{UnsentDelivery, unsent_deliveries};
-pub use restores::accept_loss::{Acceptance, Accepted, LossOf, accept_loss};
+pub use restores::accept_loss::{LossAcceptance, LossAcceptanceOutcome, LossOf, accept_loss};
 pub use restores::close_held::close_held;
 pub use restores::database_state::{DatabaseState, HeldBack, database_state};
 pub use restores::declare_restore::declare_restore;
@@ -143,7 +143,7 @@ pub use wakeups::hand_back_wakeup::hand_back_wakeup;
 pub use wakeups::publish_wakeup::{PublishedWakeup, publish_wakeups, queued_destinations};
 pub use wakeups::receive_wakeups::{ReceivedWakeup, receive_wakeups};
 pub use wakeups::settle_wakeup::settle_wakeup;
-pub use wakeups::sweep::{Swept, sweep};
+pub use wakeups::sweep::{SweptJob, sweep};
 pub use wakeups::wake_all::wake_all;
 pub use wakeups::wake_waiting::wake_waiting;
 pub use wakeups::wakeup_hints::{

@@ -1,20 +1,20 @@
 //! Classifies the evidence on which recovery or the reconciler records Completed, as the store's statement needs it.
 
 use waybill_rules::job::verdict::{Proof, Publish};
-use waybill_store::Ground;
+use waybill_store::EvidenceKind;
 
 use super::inspection::Inspection;
 
 /// Returns the kind of evidence behind a proof. If the server confirmed this attempt's own publish, no other attempt of
 /// the key can cast doubt on it.
-pub(super) fn ground(proof: Proof, inspection: &Inspection) -> Ground {
+pub(super) fn ground(proof: Proof, inspection: &Inspection) -> EvidenceKind {
     let acknowledged = inspection.facts.as_ref().is_some_and(|facts| matches!(facts.publish, Publish::Acknowledged(_)));
     match proof {
-        Proof::AcknowledgedAttempt if names_the_attempt(inspection) => Ground::Attempt,
-        Proof::Collected | Proof::DropBox => Ground::Attempt,
-        Proof::Checksum | Proof::NewerTime if acknowledged => Ground::Attempt,
-        Proof::AcknowledgedAttempt | Proof::Checksum => Ground::Content,
-        Proof::AcknowledgedKey | Proof::Listing | Proof::NameAndSize | Proof::NewerTime => Ground::Listing,
+        Proof::AcknowledgedAttempt if names_the_attempt(inspection) => EvidenceKind::Attempt,
+        Proof::Collected | Proof::DropBox => EvidenceKind::Attempt,
+        Proof::Checksum | Proof::NewerTime if acknowledged => EvidenceKind::Attempt,
+        Proof::AcknowledgedAttempt | Proof::Checksum => EvidenceKind::Content,
+        Proof::AcknowledgedKey | Proof::Listing | Proof::NameAndSize | Proof::NewerTime => EvidenceKind::Listing,
     }
 }
 

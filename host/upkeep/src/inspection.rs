@@ -22,7 +22,7 @@ use waybill_rules::job::facts::{FileFacts, Found, Listing};
 use waybill_rules::job::on_record::{AttemptOnRecord, Folder, Recorded};
 use waybill_rules::job::read_back;
 use waybill_rules::job::status::Status;
-use waybill_rules::job::verdict::{Facts, Publish, Removal, compare};
+use waybill_rules::job::verdict::{Publish, Removal, VerdictFacts, compare};
 use waybill_store::{self as store, Pool, StoreError};
 
 use super::against_record::against_record;
@@ -48,7 +48,7 @@ pub(super) struct Inspection {
     /// How long to wait for the partner's acknowledgment.
     pub acknowledgment_period: Option<Duration>,
     /// This is `None` if the attempt did not pass the publish fence.
-    pub facts: Option<Facts>,
+    pub facts: Option<VerdictFacts>,
     /// How this look contradicts the recorded outcome, if it does.
     pub against_record: Option<&'static str>,
     pub removal: Removal,

@@ -21,7 +21,8 @@ use waybill_rules::job::evidence::Evidence;
 use waybill_rules::job::facts::Found;
 use waybill_rules::job::status::Status;
 use waybill_rules::job::verdict::{
-    Acceptance, Conclusion, Leave, Lost, NotDeliveredProof, after_removal, without_fence, worth_removing,
+    Acceptance, Conclusion, NotDeliveredProof, RemovalPermission, UnfencedFacts, after_removal, without_fence,
+    worth_removing,
 };
 use waybill_rules::policy::growing_delay;
 use waybill_store::{self as store, DueLook, NextLook, Pool, Reconciliation, StoreError, Write};
@@ -182,7 +183,7 @@ impl Reconciler {
     /// its row alone. Any other look is postponed, because the bundle may return or another host may have it.
     async fn settle_from_row(&self, look: &DueLook) -> Result<LookResult, StoreError> {
         if let Some(status) =
-            self.reconcile(look, None, &self.unique_run_name(), store::Conclusion::NeverFenced).await?
+            self.reconcile(look, None, &self.unique_run_name(), store::ReconciledOutcome::NeverFenced).await?
         {
             return Ok(LookResult::Reconciled(status));
         }
@@ -196,20 +197,20 @@ impl Reconciler {
         let conclusion = conclude(inspection);
         let settled = match conclusion {
             Conclusion::Completed(proof) => {
-                let conclusion = store::Conclusion::Completed(ground(proof, inspection));
+                let conclusion = store::ReconciledOutcome::Completed(ground(proof, inspection));
                 self.reconcile(look, Some(inspection), &run, conclusion).await?
             }
             Conclusion::NotDelivered(NotDeliveredProof::NoFence) => {
                 if let Some(Found::Present(_)) = inspection.observation.look.as_ref().map(|look| &look.found) {
                     tracing::warn!(job = %look.job, attempt = %look.attempt, name = inspection.expected.name, "a file that is not ours has the final name of an attempt that never published");
                 }
-                self.reconcile(look, Some(inspection), &run, store::Conclusion::NeverFenced).await?
+                self.reconcile(look, Some(inspection), &run, store::ReconciledOutcome::NeverFenced).await?
             }
             Conclusion::NotDelivered(
                 NotDeliveredProof::NeverSent
                 | NotDeliveredProof::RefusedAndUnchanged
                 | NotDeliveredProof::TemporaryRemoved,
-            ) => self.reconcile(look, Some(inspection), &run, store::Conclusion::NotDelivered).await?,
+            ) => self.reconcile(look, Some(inspection), &run, store::ReconciledOutcome::NotDelivered).await?,
             Conclusion::Unknown(_) => None,
         };
         if let Some(status) = settled {
@@ -233,7 +234,7 @@ impl Reconciler {
         look: &DueLook,
         inspection: Option<&Inspection>,
         run: &str,
-        conclusion: store::Conclusion,
+        conclusion: store::ReconciledOutcome,
     ) -> Result<Option<Status>, StoreError> {
         let concluded = inspection.map_or(Conclusion::NotDelivered(NotDeliveredProof::NoFence), conclude);
         let reconciliation = Reconciliation {
@@ -272,8 +273,10 @@ impl Reconciler {
             return Ok(false);
         };
         let contract = &inspection.contract;
-        let permission =
-            Leave { may_remove_temporaries: contract.may_remove_temporaries, one_name_space: contract.one_name_space };
+        let permission = RemovalPermission {
+            may_remove_temporaries: contract.may_remove_temporaries,
+            one_name_space: contract.one_name_space,
+        };
         if !worth_removing(facts, permission) {
             return Ok(false);
         }
@@ -380,7 +383,7 @@ impl Reconciler {
 fn conclude(inspection: &Inspection) -> Conclusion {
     match &inspection.facts {
         Some(facts) => after_removal(facts, inspection.removal),
-        None => without_fence(Lost {
+        None => without_fence(UnfencedFacts {
             lost: true,
             fenced: inspection.attempt.fenced,
             database_unchanged: inspection.attempt.fences_known,

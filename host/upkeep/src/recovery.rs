@@ -21,7 +21,7 @@ use uuid::Uuid;
 use waybill_rules::job::evidence::Evidence;
 use waybill_rules::job::verdict::{Conclusion, conclude};
 use waybill_store::take_over::{self, Resolution, Resolve, TakeOver};
-use waybill_store::{self as store, Case, Expired, ExpiredAfter, Pool, Standing, StoreError, Write};
+use waybill_store::{self as store, AttemptStage, ExpiredAfter, ExpiredAttempt, Pool, StoreError, TakeOverKind, Write};
 
 use super::ground::ground;
 use super::inspection::{Inspector, NoInspection};
@@ -159,7 +159,7 @@ impl Recovery {
     }
 
     /// Reads a page of expired attempts. Returns `None` if the database has been available for less than one lease.
-    async fn expired_page(&self, after: Option<ExpiredAfter>) -> Result<Option<Vec<Expired>>, StoreError> {
+    async fn expired_page(&self, after: Option<ExpiredAfter>) -> Result<Option<Vec<ExpiredAttempt>>, StoreError> {
         let asked = Instant::now();
         let page = store::find_expired(&self.pool, after, PAGE).await?;
         let mut since = self.available_since();
@@ -176,7 +176,11 @@ impl Recovery {
     }
 
     /// Returns true if this run took the job over.
-    async fn take_over(&self, expired: &Expired, unresponsive: &UnresponsiveDestinations) -> Result<bool, StoreError> {
+    async fn take_over(
+        &self,
+        expired: &ExpiredAttempt,
+        unresponsive: &UnresponsiveDestinations,
+    ) -> Result<bool, StoreError> {
         if !expired.history_known {
             tracing::debug!(job = %expired.job, attempt = %expired.attempt, "an attempt that stopped responding is left as it is: the database may have lost commits, and someone must state what was lost (waybill database accept)");
             return Ok(false);
@@ -188,10 +192,10 @@ impl Recovery {
         let max_attempts = self.settings.max_attempts;
         let case = expired.case(max_attempts);
         let write = match case {
-            Case::Requeue => take_over::requeue(&self.pool, by, max_attempts).await?,
-            Case::Stop => take_over::stop(&self.pool, by).await?,
-            Case::Exhaust => take_over::exhaust(&self.pool, by, max_attempts).await?,
-            Case::Resolve => self.resolve(expired, by, unresponsive).await?,
+            TakeOverKind::Requeue => take_over::requeue(&self.pool, by, max_attempts).await?,
+            TakeOverKind::Stop => take_over::stop(&self.pool, by).await?,
+            TakeOverKind::Exhaust => take_over::exhaust(&self.pool, by, max_attempts).await?,
+            TakeOverKind::Resolve => self.resolve(expired, by, unresponsive).await?,
         };
         match &write {
             Write::Written(()) => {
@@ -217,7 +221,7 @@ impl Recovery {
 
     async fn resolve(
         &self,
-        expired: &Expired,
+        expired: &ExpiredAttempt,
         by: TakeOver,
         unresponsive: &UnresponsiveDestinations,
     ) -> Result<Write<()>, StoreError> {
@@ -307,15 +311,15 @@ impl Recovery {
 }
 
 /// Returns true if the attempt passed the publish fence, after which only the partner's server can show what happened.
-const fn needs_look(expired: &Expired) -> bool {
-    matches!(expired.standing, Standing::Delivering { publish_intended: true })
+const fn needs_look(expired: &ExpiredAttempt) -> bool {
+    matches!(expired.standing, AttemptStage::Delivering { publish_intended: true })
 }
 
-const fn case_name(case: Case) -> &'static str {
+const fn case_name(case: TakeOverKind) -> &'static str {
     match case {
-        Case::Requeue => "requeued",
-        Case::Stop => "stopped",
-        Case::Exhaust => "exhausted",
-        Case::Resolve => "resolved",
+        TakeOverKind::Requeue => "requeued",
+        TakeOverKind::Stop => "stopped",
+        TakeOverKind::Exhaust => "exhausted",
+        TakeOverKind::Resolve => "resolved",
     }
 }

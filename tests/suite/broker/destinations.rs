@@ -8,8 +8,8 @@ use uuid::Uuid;
 use waybill_rules::job::status::Role;
 use waybill_rules::policy::growing_delay;
 use waybill_store::{
-    self as store, Authorization, FinishedCheck, JoinedDestination, Joining, NewJob, PAUSE_CAP, PAUSE_FIRST, Pausing,
-    PolicyFacts, Switch, Switched,
+    self as store, Authorization, FinishedCheck, JoinOutcome, JoinedDestination, NewJob, PAUSE_CAP, PAUSE_FIRST,
+    PauseOutcome, PolicyFacts, Switch, SwitchOutcome,
 };
 
 use crate::store::world::{Attempt, CHECKED, World, check_of};
@@ -32,7 +32,7 @@ fn joined(tenant: Uuid, revision: i32) -> JoinedDestination {
 }
 
 /// Joins one destination alone.
-async fn join(world: &World, one: &JoinedDestination) -> anyhow::Result<Joining> {
+async fn join(world: &World, one: &JoinedDestination) -> anyhow::Result<JoinOutcome> {
     let mut answers = store::upsert_destinations(&world.worker, std::slice::from_ref(one), &BTreeMap::new()).await?.0;
     let (id, joining) = answers.pop().context("no answer")?;
     assert!(id == one.id && answers.is_empty(), "{answers:?}");
@@ -57,23 +57,23 @@ async fn pass(world: &World, interval: &str) -> anyhow::Result<()> {
 async fn plg_01_the_newest_manifest_stands_and_the_operators_switch_is_kept() -> anyhow::Result<()> {
     let world = World::new().await?;
     let first = joined(world.tenant, 2);
-    assert_eq!(join(&world, &first).await?, Joining::Joined);
+    assert_eq!(join(&world, &first).await?, JoinOutcome::Joined);
     world.run(Role::Api, &format!("UPDATE destinations SET enabled = false WHERE id = '{}'", first.id)).await?;
     store::mark_attention(&world.worker, first.id, "the partner refuses our key").await?;
 
     let newer = JoinedDestination { name: "south".to_owned(), revision: 3, ..first.clone() };
-    assert_eq!(join(&world, &newer).await?, Joining::Joined);
-    assert_eq!(join(&world, &first).await?, Joining::Older { in_force: 3 });
+    assert_eq!(join(&world, &newer).await?, JoinOutcome::Joined);
+    assert_eq!(join(&world, &first).await?, JoinOutcome::Older { in_force: 3 });
     let edited = JoinedDestination { name: "west".to_owned(), ..newer.clone() };
-    assert_eq!(join(&world, &edited).await?, Joining::Joined, "the same revision replaces");
+    assert_eq!(join(&world, &edited).await?, JoinOutcome::Joined, "the same revision replaces");
     // The operator's part is free under a revision; the partner's is not.
     let digests = |builder: &str, settings: &str| json!({ "builder": builder, "manifest": "m", "settings": settings });
     let (fourth, other) = (JoinedDestination { revision: 4, digests: digests("b", "s"), ..edited.clone() }, "c");
-    assert_eq!(join(&world, &fourth).await?, Joining::Joined);
+    assert_eq!(join(&world, &fourth).await?, JoinOutcome::Joined);
     let settings = JoinedDestination { digests: digests("b", "t"), ..fourth.clone() };
-    assert_eq!(join(&world, &settings).await?, Joining::Joined);
+    assert_eq!(join(&world, &settings).await?, JoinOutcome::Joined);
     let unraised = JoinedDestination { name: "lost".to_owned(), digests: digests(other, "u"), ..fourth.clone() };
-    let refused = Joining::SameRevision { differ: vec!["builder".to_owned()] };
+    let refused = JoinOutcome::SameRevision { differ: vec!["builder".to_owned()] };
     assert_eq!(join(&world, &unraised).await?, refused);
 
     let state = store::destination_state(&world.worker, first.id).await?.context("it is gone")?;
@@ -93,7 +93,7 @@ async fn plg_01_hosts_that_join_a_new_destination_at_the_same_instant_all_serve_
     for round in 0..500 {
         let new = JoinedDestination { name: format!("new {round}"), ..joined(world.tenant, 1) };
         let answers = futures::future::try_join_all([(); 4].map(|()| join(&world, &new))).await?;
-        assert_eq!(answers, vec![Joining::Joined; 4]);
+        assert_eq!(answers, vec![JoinOutcome::Joined; 4]);
     }
     Ok(())
 }
@@ -104,9 +104,9 @@ async fn plg_01_of_destinations_that_take_one_name_at_the_same_instant_one_gets_
     for round in 0..100 {
         let rivals = [(); 4].map(|()| JoinedDestination { name: format!("new {round}"), ..joined(world.tenant, 1) });
         let mut answers = futures::future::try_join_all(rivals.iter().map(|one| join(&world, one))).await?;
-        let first = answers.iter().position(|answer| *answer == Joining::Joined).context("nobody got the name")?;
+        let first = answers.iter().position(|answer| *answer == JoinOutcome::Joined).context("nobody got the name")?;
         let _joined = answers.remove(first);
-        assert_eq!(answers, vec![Joining::NameTaken { by: rivals[first].id }; 3]);
+        assert_eq!(answers, vec![JoinOutcome::NameTaken { by: rivals[first].id }; 3]);
     }
     Ok(())
 }
@@ -128,7 +128,7 @@ async fn plg_01_all_that_a_bundle_says_of_a_destination_is_taken_over_and_nothin
     let world = World::new().await?;
     let digests = |manifest: &str, settings: &str| json!({ "builder": "b", "destination": "d", "manifest": manifest, "settings": settings, "contract": settings });
     let first = JoinedDestination { digests: digests("first", "first"), ..joined(world.tenant, 1) };
-    assert_eq!(join(&world, &first).await?, Joining::Joined);
+    assert_eq!(join(&world, &first).await?, JoinOutcome::Joined);
     let raised = JoinedDestination {
         name: "south".to_owned(),
         revision: 2,
@@ -151,7 +151,7 @@ async fn plg_01_all_that_a_bundle_says_of_a_destination_is_taken_over_and_nothin
     };
     for next in [raised, edited] {
         let before = row(&world, first.id).await?;
-        assert_eq!(join(&world, &next).await?, Joining::Joined);
+        assert_eq!(join(&world, &next).await?, JoinOutcome::Joined);
         let after = row(&world, first.id).await?;
         let mut expected = before.clone();
         for (column, value) in [
@@ -176,17 +176,17 @@ async fn plg_01_all_that_a_bundle_says_of_a_destination_is_taken_over_and_nothin
 async fn plg_01_a_destination_never_changes_hands_and_names_are_unique_in_a_tenant() -> anyhow::Result<()> {
     let world = World::new().await?;
     let ours = joined(world.tenant, 1);
-    assert_eq!(join(&world, &ours).await?, Joining::Joined);
+    assert_eq!(join(&world, &ours).await?, JoinOutcome::Joined);
     for foreign in [
         JoinedDestination { tenant: Uuid::new_v4(), revision: 9, ..ours.clone() },
         JoinedDestination { partner: "another".to_owned(), revision: 9, ..ours.clone() },
     ] {
-        assert_eq!(join(&world, &foreign).await?, Joining::Foreign);
+        assert_eq!(join(&world, &foreign).await?, JoinOutcome::Foreign);
     }
     let same_name = JoinedDestination { id: Uuid::new_v4(), ..ours.clone() };
-    assert_eq!(join(&world, &same_name).await?, Joining::NameTaken { by: ours.id });
+    assert_eq!(join(&world, &same_name).await?, JoinOutcome::NameTaken { by: ours.id });
     let elsewhere = JoinedDestination { tenant: Uuid::new_v4(), ..same_name };
-    assert_eq!(join(&world, &elsewhere).await?, Joining::Joined);
+    assert_eq!(join(&world, &elsewhere).await?, JoinOutcome::Joined);
     Ok(())
 }
 
@@ -199,10 +199,10 @@ async fn plg_01_destinations_are_joined_together_or_not_at_all() -> anyhow::Resu
         ..joined(world.tenant, revision)
     };
     let all = [named(2, "b", 1), named(1, "a", 1), named(3, "c", 1)];
-    let ids = |answers: &[(Uuid, Joining)]| answers.iter().map(|(id, _)| id.as_u128()).collect::<Vec<_>>();
+    let ids = |answers: &[(Uuid, JoinOutcome)]| answers.iter().map(|(id, _)| id.as_u128()).collect::<Vec<_>>();
     let answers = store::upsert_destinations(&world.worker, &all[..2], &BTreeMap::new()).await?.0;
     assert_eq!(ids(&answers), [1, 2], "two hosts that join the same take the rows in one order");
-    assert_eq!(join(&world, &all[2]).await?, Joining::Joined);
+    assert_eq!(join(&world, &all[2]).await?, JoinOutcome::Joined);
     let nul = JoinedDestination { manifest: json!({ "delimiter": "\0" }), ..named(2, "b", 2) };
     for (second, refusal) in [(named(2, "c", 2), "NameTaken"), (nul, "Unfit { why: \"")] {
         let answers =
@@ -229,11 +229,11 @@ async fn plg_01_two_destinations_change_names_and_one_name_is_never_two_destinat
     };
     for pair in [[named(1, "a"), named(2, "b")], [named(1, "b"), named(2, "a")]] {
         let answers = store::upsert_destinations(&world.worker, &pair, &BTreeMap::new()).await?.0;
-        assert!(answers.iter().all(|(_, joining)| *joining == Joining::Joined), "{answers:?}");
+        assert!(answers.iter().all(|(_, joining)| *joining == JoinOutcome::Joined), "{answers:?}");
     }
-    assert_eq!(join(&world, &named(3, "b")).await?, Joining::NameTaken { by: Uuid::from_u128(1) });
+    assert_eq!(join(&world, &named(3, "b")).await?, JoinOutcome::NameTaken { by: Uuid::from_u128(1) });
     let both = store::upsert_destinations(&world.worker, &[named(1, "c"), named(2, "c")], &BTreeMap::new()).await?.0;
-    assert_eq!(both, [(Uuid::from_u128(1), Joining::NameTaken { by: Uuid::from_u128(2) })]);
+    assert_eq!(both, [(Uuid::from_u128(1), JoinOutcome::NameTaken { by: Uuid::from_u128(2) })]);
     let names = "SELECT count(*) FROM destinations WHERE name = CASE right(id::text, 1) WHEN '1' THEN 'b' WHEN '2' THEN 'a' END";
     assert_eq!(world.count(names).await?, 2);
     Ok(())
@@ -248,9 +248,9 @@ async fn clm_06_a_pause_grows_as_policy_reckons_and_one_job_at_a_time_probes() -
     for failures in 1..=8 {
         let expected = growing_delay(failures, PAUSE_FIRST, PAUSE_CAP);
         let pausing = store::pause_destination(&world.worker, destination, probing).await?;
-        assert_eq!(pausing, Pausing::Paused { failures: i32::try_from(failures)?, delay: expected });
+        assert_eq!(pausing, PauseOutcome::Paused { failures: i32::try_from(failures)?, delay: expected });
         let under_way = store::pause_destination(&world.worker, destination, waiting).await?;
-        assert_eq!(under_way, Pausing::AlreadyPaused, "one outage counted twice");
+        assert_eq!(under_way, PauseOutcome::AlreadyPaused, "one outage counted twice");
         let pause = facts(&world, waiting, None).await?.pause.context("no pause")?;
         assert!(
             pause.left <= expected && pause.left + pause.since >= expected.saturating_sub(Duration::from_millis(1))
@@ -266,7 +266,7 @@ async fn clm_06_a_pause_grows_as_policy_reckons_and_one_job_at_a_time_probes() -
     assert!(store::clear_pause(&world.worker, destination).await?);
     assert!(!store::clear_pause(&world.worker, destination).await?);
     assert_eq!(facts(&world, waiting, None).await?.pause, None);
-    assert_eq!(store::pause_destination(&world.worker, Uuid::new_v4(), probing).await?, Pausing::Absent);
+    assert_eq!(store::pause_destination(&world.worker, Uuid::new_v4(), probing).await?, PauseOutcome::Absent);
     Ok(())
 }
 
@@ -406,7 +406,7 @@ async fn plg_01_enabling_asks_again_for_what_it_was_decided_by() -> anyhow::Resu
     let (destination, contract) = (joined(world.tenant, 1), json!({ "publishes_whole": true }));
     let digests = json!({ "checked": CHECKED });
     let destination = JoinedDestination { contract: contract.clone(), digests, ..destination };
-    assert_eq!(join(&world, &destination).await?, Joining::Joined);
+    assert_eq!(join(&world, &destination).await?, JoinOutcome::Joined);
     let switch = Switch {
         tenant: world.tenant,
         destination: destination.id,
@@ -417,28 +417,28 @@ async fn plg_01_enabling_asks_again_for_what_it_was_decided_by() -> anyhow::Resu
         store::keep_check(&world.worker, check_of(destination.id, "openssh", json!({}))).await?;
         Ok(store::latest_check(&world.api, destination.id, CHECKED).await?.context("no check")?.id)
     };
-    assert_eq!(store::disable_destination(&world.api, &switch).await?, Switched::Switched { before: true });
+    assert_eq!(store::disable_destination(&world.api, &switch).await?, SwitchOutcome::Switched { before: true });
     let (first, second) = (check().await?, check().await?);
     let enable = async |switch: &Switch, contract: &serde_json::Value, check: Uuid| {
         store::enable_destination(&world.api, switch, contract, check).await
     };
-    assert_eq!(enable(&switch, &contract, first).await?, Switched::Changed, "a later check was not asked for");
-    assert_eq!(enable(&switch, &json!({}), second).await?, Switched::Changed, "another contract is in force");
+    assert_eq!(enable(&switch, &contract, first).await?, SwitchOutcome::Changed, "a later check was not asked for");
+    assert_eq!(enable(&switch, &json!({}), second).await?, SwitchOutcome::Changed, "another contract is in force");
     // Its host is another one since; then it is the old one again, and a check of the other in between counts for nothing.
     let moved = JoinedDestination { digests: json!({ "checked": "moved" }), ..destination.clone() };
-    assert_eq!(join(&world, &moved).await?, Joining::Joined, "the operator's part is free");
-    assert_eq!(enable(&switch, &contract, second).await?, Switched::Changed, "the check was another server's");
+    assert_eq!(join(&world, &moved).await?, JoinOutcome::Joined, "the operator's part is free");
+    assert_eq!(enable(&switch, &contract, second).await?, SwitchOutcome::Changed, "the check was another server's");
     let agreed = store::agreement_in_force(&world.api, world.tenant, destination.id).await?.context("it is gone")?;
     assert_eq!(agreed.checked.as_deref(), Some("moved"));
     let of_the_other = FinishedCheck { checked: "moved".to_owned(), ..check_of(destination.id, "other", json!({})) };
     assert!(store::keep_check(&world.worker, of_the_other).await?);
-    assert_eq!(join(&world, &destination).await?, Joining::Joined);
+    assert_eq!(join(&world, &destination).await?, JoinOutcome::Joined);
     let foreign = Switch { tenant: Uuid::new_v4(), ..switch.clone() };
-    assert_eq!(enable(&foreign, &contract, second).await?, Switched::Absent);
-    assert_eq!(store::disable_destination(&world.api, &foreign).await?, Switched::Absent);
+    assert_eq!(enable(&foreign, &contract, second).await?, SwitchOutcome::Absent);
+    assert_eq!(store::disable_destination(&world.api, &foreign).await?, SwitchOutcome::Absent);
     let state = store::destination_state(&world.api, destination.id).await?.context("it is gone")?;
     assert!(!state.enabled, "a refused switch was written");
-    assert_eq!(enable(&switch, &contract, second).await?, Switched::Switched { before: false });
+    assert_eq!(enable(&switch, &contract, second).await?, SwitchOutcome::Switched { before: false });
     let recorded = "SELECT count(*) FROM audit WHERE actor = 'rosa' AND detail ->> 'reason' = 'why'";
     assert_eq!(world.count(recorded).await?, 2, "one row a switch that was written");
     let others = format!("SELECT count(*) FROM destinations WHERE id <> '{}' AND NOT enabled", destination.id);

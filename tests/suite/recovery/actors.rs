@@ -12,8 +12,8 @@ use waybill_rules::job::facts::Sha256;
 use waybill_rules::job::status::{EventKind, FailureReason, Role};
 use waybill_store::take_over::{self, Resolution, Resolve, TakeOver};
 use waybill_store::{
-    self as store, Authorization, Case, Conclusion, Corrected, Correction, Decision, DeliveryOutcome, Ground,
-    NewReplacement, Pool, Reconciliation, ReconciliationByHand, StoreError, Write,
+    self as store, Authorization, CorrectedOutcome, Correction, Decision, DeliveryOutcome, EvidenceKind,
+    NewReplacement, Pool, ReconciledOutcome, Reconciliation, ReconciliationByHand, StoreError, TakeOverKind, Write,
 };
 
 use crate::store::world::{Attempt, Held, MAX_ATTEMPTS, World};
@@ -42,13 +42,13 @@ impl Actors {
     }
 
     /// An attempt that went silent in the state that each takeover is for.
-    pub async fn silent(&self, case: Case) -> anyhow::Result<Attempt> {
+    pub async fn silent(&self, case: TakeOverKind) -> anyhow::Result<Attempt> {
         let of = match case {
-            Case::Requeue | Case::Stop => self.running().await?,
-            Case::Exhaust => self.running_at_the_cap().await?,
-            Case::Resolve => self.intended().await?,
+            TakeOverKind::Requeue | TakeOverKind::Stop => self.running().await?,
+            TakeOverKind::Exhaust => self.running_at_the_cap().await?,
+            TakeOverKind::Resolve => self.intended().await?,
         };
-        if case == Case::Stop {
+        if case == TakeOverKind::Stop {
             self.cancel(of.job).await?;
         }
         self.expire(of).await?;
@@ -66,7 +66,7 @@ impl Actors {
     }
 
     /// Tries the takeover of a case, with `OutcomeUnknown` for a delivery.
-    pub async fn take_over(&self, case: Case, of: Attempt, run: &str) -> Result<Write<()>, StoreError> {
+    pub async fn take_over(&self, case: TakeOverKind, of: Attempt, run: &str) -> Result<Write<()>, StoreError> {
         take_over(&self.recovery, case, of, run).await
     }
 
@@ -82,7 +82,7 @@ impl Actors {
         Ok(of)
     }
 
-    pub async fn reconcile(&self, of: Attempt, conclusion: Conclusion) -> anyhow::Result<Write<()>> {
+    pub async fn reconcile(&self, of: Attempt, conclusion: ReconciledOutcome) -> anyhow::Result<Write<()>> {
         Ok(store::reconcile(&self.reconciler, reconciliation(of, conclusion)).await?)
     }
 
@@ -98,7 +98,7 @@ impl Actors {
         }
     }
 
-    pub fn correction(&self, of: Attempt, corrected: Corrected) -> Correction {
+    pub fn correction(&self, of: Attempt, corrected: CorrectedOutcome) -> Correction {
         Correction { tenant: self.tenant, job: of.job, attempt: of.attempt, corrected, decision: decision() }
     }
 
@@ -303,13 +303,13 @@ impl Actors {
     }
 }
 
-pub async fn take_over(pool: &Pool, case: Case, of: Attempt, run: &str) -> Result<Write<()>, StoreError> {
+pub async fn take_over(pool: &Pool, case: TakeOverKind, of: Attempt, run: &str) -> Result<Write<()>, StoreError> {
     let taking = TakeOver { job: of.job, attempt: of.attempt, run: run.to_owned() };
     match case {
-        Case::Requeue => take_over::requeue(pool, taking, MAX_ATTEMPTS).await,
-        Case::Stop => take_over::stop(pool, taking).await,
-        Case::Exhaust => take_over::exhaust(pool, taking, MAX_ATTEMPTS).await,
-        Case::Resolve => take_over::resolve(pool, resolving(of, Resolution::OutcomeUnknown, run)).await,
+        TakeOverKind::Requeue => take_over::requeue(pool, taking, MAX_ATTEMPTS).await,
+        TakeOverKind::Stop => take_over::stop(pool, taking).await,
+        TakeOverKind::Exhaust => take_over::exhaust(pool, taking, MAX_ATTEMPTS).await,
+        TakeOverKind::Resolve => take_over::resolve(pool, resolving(of, Resolution::OutcomeUnknown, run)).await,
     }
 }
 
@@ -323,7 +323,7 @@ pub fn resolving(of: Attempt, resolution: Resolution, run: &str) -> Resolve {
     }
 }
 
-pub fn reconciliation(of: Attempt, conclusion: Conclusion) -> Reconciliation {
+pub fn reconciliation(of: Attempt, conclusion: ReconciledOutcome) -> Reconciliation {
     Reconciliation {
         job: of.job,
         attempt: of.attempt,
@@ -340,16 +340,17 @@ pub fn decision() -> Decision {
     Decision::new("rosa", "the partner sent its log", "case 4711").expect("all words are there")
 }
 
-pub const CASES: [Case; 4] = [Case::Requeue, Case::Stop, Case::Exhaust, Case::Resolve];
-pub const COMPLETED: Resolution = Resolution::Completed(Ground::Attempt);
+pub const CASES: [TakeOverKind; 4] =
+    [TakeOverKind::Requeue, TakeOverKind::Stop, TakeOverKind::Exhaust, TakeOverKind::Resolve];
+pub const COMPLETED: Resolution = Resolution::Completed(EvidenceKind::Attempt);
 pub const NOT_DELIVERED: DeliveryOutcome = DeliveryOutcome::Failed(FailureReason::NotDelivered);
 
 /// The event that a takeover of this case records.
-pub const fn kind(case: Case) -> EventKind {
+pub const fn kind(case: TakeOverKind) -> EventKind {
     match case {
-        Case::Requeue => EventKind::RequeuedByRecovery,
-        Case::Stop => EventKind::StoppedByRecovery,
-        Case::Exhaust => EventKind::AttemptsExhausted,
-        Case::Resolve => EventKind::ResolvedByRecovery,
+        TakeOverKind::Requeue => EventKind::RequeuedByRecovery,
+        TakeOverKind::Stop => EventKind::StoppedByRecovery,
+        TakeOverKind::Exhaust => EventKind::AttemptsExhausted,
+        TakeOverKind::Resolve => EventKind::ResolvedByRecovery,
     }
 }

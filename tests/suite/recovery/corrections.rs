@@ -3,15 +3,20 @@ use uuid::Uuid;
 use waybill_rules::job::facts::Sha256;
 use waybill_rules::job::status::{EventKind, FailureReason, Role, Status};
 use waybill_store::{
-    self as store, Authorization, Case, Conclusion, Corrected, Correction, CorrectionRefused, DeliveryOutcome,
+    self as store, Authorization, CorrectedOutcome, Correction, CorrectionRefused, DeliveryOutcome, ReconciledOutcome,
+    TakeOverKind,
 };
 
 use super::actors::{Actors, NOT_DELIVERED};
 use crate::store::world::Attempt;
 
-const TO_FAILED: Corrected = Corrected::ToFailed(FailureReason::NotDelivered);
+const TO_FAILED: CorrectedOutcome = CorrectedOutcome::ToFailed(FailureReason::NotDelivered);
 
-async fn correct(actors: &Actors, of: Attempt, corrected: Corrected) -> anyhow::Result<Result<(), CorrectionRefused>> {
+async fn correct(
+    actors: &Actors,
+    of: Attempt,
+    corrected: CorrectedOutcome,
+) -> anyhow::Result<Result<(), CorrectionRefused>> {
     Ok(store::correct(&actors.corrector, actors.correction(of, corrected)).await?)
 }
 
@@ -19,8 +24,8 @@ async fn correct(actors: &Actors, of: Attempt, corrected: Corrected) -> anyhow::
 async fn cor_01_a_named_person_corrects_once_in_either_direction_with_reason_and_evidence() -> anyhow::Result<()> {
     let actors = Actors::new().await?;
     for (outcome, corrected, back) in [
-        (NOT_DELIVERED, Corrected::ToCompleted, TO_FAILED),
-        (DeliveryOutcome::Completed, TO_FAILED, Corrected::ToCompleted),
+        (NOT_DELIVERED, CorrectedOutcome::ToCompleted, TO_FAILED),
+        (DeliveryOutcome::Completed, TO_FAILED, CorrectedOutcome::ToCompleted),
     ] {
         let of = actors.ended(outcome).await?;
         assert_eq!(correct(&actors, of, corrected).await?, Ok(()));
@@ -47,24 +52,27 @@ async fn cor_01_a_correction_asks_for_the_record_that_it_mends() -> anyhow::Resu
     let actors = Actors::new().await?;
     let of = actors.ended(NOT_DELIVERED).await?;
     let other = Attempt { attempt: Uuid::new_v4(), ..of };
-    assert!(matches!(correct(&actors, other, Corrected::ToCompleted).await?, Err(CorrectionRefused::NotAsRecorded(_))));
-    let foreign = Correction { tenant: Uuid::new_v4(), ..actors.correction(of, Corrected::ToCompleted) };
+    assert!(matches!(
+        correct(&actors, other, CorrectedOutcome::ToCompleted).await?,
+        Err(CorrectionRefused::NotAsRecorded(_))
+    ));
+    let foreign = Correction { tenant: Uuid::new_v4(), ..actors.correction(of, CorrectedOutcome::ToCompleted) };
     assert_eq!(store::correct(&actors.corrector, foreign).await?, Err(CorrectionRefused::Absent));
     assert!(matches!(correct(&actors, of, TO_FAILED).await?, Err(CorrectionRefused::NotAsRecorded(_))));
 
     for of in [actors.running().await?, actors.intended().await?, actors.unknown(true).await?] {
-        for corrected in [Corrected::ToCompleted, TO_FAILED] {
+        for corrected in [CorrectedOutcome::ToCompleted, TO_FAILED] {
             let refused = correct(&actors, of, corrected).await?;
             assert!(matches!(refused, Err(CorrectionRefused::NotAsRecorded(_))), "{refused:?}");
         }
     }
 
-    let never = actors.silent(Case::Exhaust).await?;
-    assert!(actors.take_over(Case::Exhaust, never, "run-1").await?.is_written());
-    assert_eq!(correct(&actors, never, Corrected::ToCompleted).await?, Err(CorrectionRefused::NeverAuthorized));
+    let never = actors.silent(TakeOverKind::Exhaust).await?;
+    assert!(actors.take_over(TakeOverKind::Exhaust, never, "run-1").await?.is_written());
+    assert_eq!(correct(&actors, never, CorrectedOutcome::ToCompleted).await?, Err(CorrectionRefused::NeverAuthorized));
     // Whatever else may have been lost.
     actors.forget_history(never.job).await?;
-    assert_eq!(correct(&actors, never, Corrected::ToCompleted).await?, Err(CorrectionRefused::NeverAuthorized));
+    assert_eq!(correct(&actors, never, CorrectedOutcome::ToCompleted).await?, Err(CorrectionRefused::NeverAuthorized));
     Ok(())
 }
 
@@ -72,7 +80,7 @@ async fn cor_01_a_correction_asks_for_the_record_that_it_mends() -> anyhow::Resu
 async fn cor_01_fen_03_what_never_passed_the_fence_is_not_corrected_to_completed() -> anyhow::Result<()> {
     let actors = Actors::new().await?;
     let lost = actors.unknown(false).await?;
-    assert!(actors.reconcile(lost, Conclusion::NeverFenced).await?.is_written());
+    assert!(actors.reconcile(lost, ReconciledOutcome::NeverFenced).await?.is_written());
     // It found the original's file at its baseline, and sent nothing.
     let original = actors.unknown(true).await?;
     let job = actors.replacement(original.job).await?;
@@ -81,12 +89,12 @@ async fn cor_01_fen_03_what_never_passed_the_fence_is_not_corrected_to_completed
     assert_eq!(authorized, Authorization::Authorized);
     assert!(actors.finish(found, DeliveryOutcome::Failed(FailureReason::OriginalDelivered)).await?.is_written());
     for of in [lost, found] {
-        assert_eq!(correct(&actors, of, Corrected::ToCompleted).await?, Err(CorrectionRefused::NeverPublished));
+        assert_eq!(correct(&actors, of, CorrectedOutcome::ToCompleted).await?, Err(CorrectionRefused::NeverPublished));
         assert!(actors.found(of.job).await?.is(Status::Failed, of.attempt));
     }
     // A fence that may have been lost proves nothing.
     actors.forget_history(lost.job).await?;
-    assert_eq!(correct(&actors, lost, Corrected::ToCompleted).await?, Ok(()));
+    assert_eq!(correct(&actors, lost, CorrectedOutcome::ToCompleted).await?, Ok(()));
     Ok(())
 }
 
@@ -96,7 +104,7 @@ async fn cor_01_of_two_corrections_at_once_one_is_recorded() -> anyhow::Result<(
     let of = actors.ended(NOT_DELIVERED).await?;
     let held = actors.hold(Role::Corrector, of, EventKind::Corrected).await?;
     let run = || {
-        let (pool, correction) = (actors.corrector.clone(), actors.correction(of, Corrected::ToCompleted));
+        let (pool, correction) = (actors.corrector.clone(), actors.correction(of, CorrectedOutcome::ToCompleted));
         tokio::spawn(async move { store::correct(&pool, correction).await })
     };
     let first = run();
@@ -114,7 +122,9 @@ async fn cor_01_of_two_corrections_at_once_one_is_recorded() -> anyhow::Result<(
 #[tokio::test]
 async fn cor_02_the_database_refuses_every_role_but_the_correctors() -> anyhow::Result<()> {
     let actors = Actors::new().await?;
-    for (outcome, corrected) in [(NOT_DELIVERED, Corrected::ToCompleted), (DeliveryOutcome::Completed, TO_FAILED)] {
+    for (outcome, corrected) in
+        [(NOT_DELIVERED, CorrectedOutcome::ToCompleted), (DeliveryOutcome::Completed, TO_FAILED)]
+    {
         let of = actors.ended(outcome).await?;
         for role in Role::ALL.iter().filter(|role| **role != Role::Corrector) {
             let pool = actors.pool(*role).await?;
@@ -123,8 +133,8 @@ async fn cor_02_the_database_refuses_every_role_but_the_correctors() -> anyhow::
         }
         // Without the event, so that it is the edge that is refused.
         let bare = match corrected {
-            Corrected::ToCompleted => "status = 'Completed', failure_reason = NULL",
-            Corrected::ToFailed(_) => "status = 'Failed', failure_reason = 'NotDelivered'",
+            CorrectedOutcome::ToCompleted => "status = 'Completed', failure_reason = NULL",
+            CorrectedOutcome::ToFailed(_) => "status = 'Failed', failure_reason = 'NotDelivered'",
         };
         let bare = format!("UPDATE export_jobs SET {bare} WHERE id = '{}'", of.job);
         for (role, code) in [
@@ -151,14 +161,14 @@ async fn cor_03_a_failed_replacement_is_not_corrected_while_another_holds_the_sl
     actors.finish(first, NOT_DELIVERED).await?.written().context("finished")?;
     let second = actors.replacement(original.job).await?;
 
-    let refused = correct(&actors, first, Corrected::ToCompleted).await?.unwrap_err();
+    let refused = correct(&actors, first, CorrectedOutcome::ToCompleted).await?.unwrap_err();
     assert_eq!(refused, CorrectionRefused::SlotTaken);
     assert!(refused.to_string().contains("another replacement of the same original"), "{refused}");
     assert!(actors.found(first.job).await?.is(Status::Failed, first.attempt));
     assert!(!actors.kinds(first.job).await?.contains(&EventKind::Corrected));
 
     actors.cancel(second).await?;
-    assert_eq!(correct(&actors, first, Corrected::ToCompleted).await?, Ok(()), "once the slot is free");
+    assert_eq!(correct(&actors, first, CorrectedOutcome::ToCompleted).await?, Ok(()), "once the slot is free");
     Ok(())
 }
 

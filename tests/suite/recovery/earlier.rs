@@ -6,7 +6,7 @@ use anyhow::Context;
 use uuid::Uuid;
 use waybill_rules::job::facts::Sha256;
 use waybill_store::take_over::Resolution;
-use waybill_store::{self as store, Conclusion, Fencing};
+use waybill_store::{self as store, FenceRequest, ReconciledOutcome};
 
 use super::actors::Actors;
 use crate::store::world::Attempt;
@@ -20,8 +20,8 @@ async fn delivering(actors: &Actors, original: Uuid) -> anyhow::Result<Attempt> 
     Ok(of)
 }
 
-fn fencing(of: Attempt, earlier: Attempt) -> Fencing {
-    Fencing {
+fn fencing(of: Attempt, earlier: Attempt) -> FenceRequest {
+    FenceRequest {
         job: of.job,
         attempt: of.attempt,
         earlier_job: earlier.job,
@@ -33,7 +33,7 @@ fn fencing(of: Attempt, earlier: Attempt) -> Fencing {
     }
 }
 
-async fn fence(actors: &Actors, fencing: Fencing) -> anyhow::Result<bool> {
+async fn fence(actors: &Actors, fencing: FenceRequest) -> anyhow::Result<bool> {
     Ok(store::fence_earlier(&actors.worker, fencing).await?.is_written())
 }
 
@@ -63,7 +63,7 @@ async fn rpl_09_one_at_a_time_holds_the_look_of_an_earlier_attempt() -> anyhow::
     assert!(!store::give_back_look(&actors.worker, earlier.job, bystander.attempt, first.token).await?);
     assert!(store::give_back_look(&actors.worker, earlier.job, earlier.attempt, first.token).await?);
 
-    let second = Fencing { lease: Duration::ZERO, ..fencing(of, earlier) };
+    let second = FenceRequest { lease: Duration::ZERO, ..fencing(of, earlier) };
     assert!(fence(&actors, second).await?);
     assert!(fence(&actors, fencing(of, earlier)).await?, "the lease before it ran out");
     Ok(())
@@ -76,7 +76,7 @@ async fn rpl_09_an_earlier_attempt_is_fenced_in_any_status_but_under_way() -> an
     for with_a_look in [true, false] {
         let earlier = actors.unknown(true).await?;
         let of = delivering(&actors, earlier.job).await?;
-        actors.reconcile(earlier, Conclusion::NotDelivered).await?.written().context("reconciled")?;
+        actors.reconcile(earlier, ReconciledOutcome::NotDelivered).await?.written().context("reconciled")?;
         if !with_a_look {
             actors.forget_look(earlier.job).await?;
         }

@@ -4,7 +4,7 @@ use serde_json::json;
 use uuid::Uuid;
 use waybill_rules::job::facts::Sha256;
 use waybill_rules::job::status::{EventKind, FailureReason, Role, Status};
-use waybill_store::{self as store, Conclusion, Ground, Reconciliation, ReconciliationByHand, Write};
+use waybill_store::{self as store, EvidenceKind, ReconciledOutcome, Reconciliation, ReconciliationByHand, Write};
 
 use super::actors::{Actors, NOT_DELIVERED, reconciliation};
 use crate::store::world::Attempt;
@@ -16,8 +16,8 @@ const OTHER: Sha256 = Sha256([8; 32]);
 async fn rec_01_an_unknown_outcome_is_reconciled_once_and_both_events_survive() -> anyhow::Result<()> {
     let actors = Actors::new().await?;
     for (conclusion, status, reason) in [
-        (Conclusion::Completed(Ground::Listing), Status::Completed, None),
-        (Conclusion::NotDelivered, Status::Failed, Some(FailureReason::NotDelivered)),
+        (ReconciledOutcome::Completed(EvidenceKind::Listing), Status::Completed, None),
+        (ReconciledOutcome::NotDelivered, Status::Failed, Some(FailureReason::NotDelivered)),
     ] {
         let of = actors.unknown(true).await?;
         assert!(actors.reconcile(of, conclusion).await?.is_written());
@@ -30,7 +30,7 @@ async fn rec_01_an_unknown_outcome_is_reconciled_once_and_both_events_survive() 
         assert_eq!(detail["outcome"], json!(status));
         assert_eq!(detail["proof"]["look"], "as the test says");
 
-        for again in [Conclusion::NotDelivered, Conclusion::Completed(Ground::Attempt)] {
+        for again in [ReconciledOutcome::NotDelivered, ReconciledOutcome::Completed(EvidenceKind::Attempt)] {
             assert!(matches!(actors.reconcile(of, again).await?, Write::Refused(found) if found.status == status));
         }
         let second = format!(
@@ -48,12 +48,12 @@ async fn rec_01_a_reconciliation_asks_for_status_and_attempt() -> anyhow::Result
     let actors = Actors::new().await?;
     let of = actors.unknown(true).await?;
     let other = Attempt { attempt: Uuid::new_v4(), ..of };
-    assert!(matches!(actors.reconcile(other, Conclusion::NotDelivered).await?, Write::Refused(_)));
+    assert!(matches!(actors.reconcile(other, ReconciledOutcome::NotDelivered).await?, Write::Refused(_)));
     let missing = Attempt { job: Uuid::new_v4(), ..of };
-    assert_eq!(actors.reconcile(missing, Conclusion::NotDelivered).await?, Write::Absent);
+    assert_eq!(actors.reconcile(missing, ReconciledOutcome::NotDelivered).await?, Write::Absent);
     let live = actors.intended().await?;
     assert!(
-        matches!(actors.reconcile(live, Conclusion::NotDelivered).await?, Write::Refused(found) if found.status == Status::Delivering)
+        matches!(actors.reconcile(live, ReconciledOutcome::NotDelivered).await?, Write::Refused(found) if found.status == Status::Delivering)
     );
     assert_eq!(actors.status(of.job).await?, Status::OutcomeUnknown);
     Ok(())
@@ -66,7 +66,7 @@ async fn rec_01_of_two_reconcilers_and_a_person_one_settles_it() -> anyhow::Resu
     let held = actors.hold(Role::Reconciler, of, EventKind::Reconciled).await?;
     let first = tokio::spawn({
         let pool = actors.reconciler.clone();
-        async move { store::reconcile(&pool, reconciliation(of, Conclusion::NotDelivered)).await }
+        async move { store::reconcile(&pool, reconciliation(of, ReconciledOutcome::NotDelivered)).await }
     });
     let reconciling = actors.blocked_by(held.pid).await?;
     let second = tokio::spawn({
@@ -113,7 +113,7 @@ async fn rec_01_each_reconciliation_has_its_own_login() -> anyhow::Result<()> {
     let actors = Actors::new().await?;
     let of = actors.unknown(true).await?;
     for role in [Role::Owner, Role::Api, Role::Worker, Role::Dispatcher, Role::Recovery, Role::Reader] {
-        let error = store::reconcile(&actors.pool(role).await?, reconciliation(of, Conclusion::NotDelivered))
+        let error = store::reconcile(&actors.pool(role).await?, reconciliation(of, ReconciledOutcome::NotDelivered))
             .await
             .unwrap_err();
         assert!(matches!(error.code(), Some("42501" | "WB001")), "{role:?}: {error:?}");
@@ -126,8 +126,8 @@ async fn rec_01_each_reconciliation_has_its_own_login() -> anyhow::Result<()> {
 async fn fen_03_an_absent_fence_proves_not_delivered_in_the_reconciling_statement() -> anyhow::Result<()> {
     let actors = Actors::new().await?;
     let of = actors.unknown(false).await?;
-    for ground in [Ground::Attempt, Ground::Content, Ground::Listing] {
-        let refused = actors.reconcile(of, Conclusion::Completed(ground)).await?;
+    for ground in [EvidenceKind::Attempt, EvidenceKind::Content, EvidenceKind::Listing] {
+        let refused = actors.reconcile(of, ReconciledOutcome::Completed(ground)).await?;
         assert!(matches!(refused, Write::Refused(_)), "a file found there is somebody else's: {ground:?}");
     }
     let by_hand = store::reconcile_by_hand(&actors.corrector, actors.by_hand(of, true)).await?;
@@ -135,7 +135,7 @@ async fn fen_03_an_absent_fence_proves_not_delivered_in_the_reconciling_statemen
 
     let with_file = Reconciliation {
         proof: json!({ "found": { "name": "contacts.csv", "bytes": 99 } }),
-        ..reconciliation(of, Conclusion::NeverFenced)
+        ..reconciliation(of, ReconciledOutcome::NeverFenced)
     };
     assert!(store::reconcile(&actors.reconciler, with_file).await?.is_written());
     let found = actors.found(of.job).await?;
@@ -146,7 +146,7 @@ async fn fen_03_an_absent_fence_proves_not_delivered_in_the_reconciling_statemen
 
     let fenced = actors.unknown(true).await?;
     assert!(
-        matches!(actors.reconcile(fenced, Conclusion::NeverFenced).await?, Write::Refused(found) if found.publish_intended)
+        matches!(actors.reconcile(fenced, ReconciledOutcome::NeverFenced).await?, Write::Refused(found) if found.publish_intended)
     );
     Ok(())
 }
@@ -157,7 +157,7 @@ async fn fen_03_while_the_attempt_owns_the_job_an_absent_fence_proves_nothing() 
     let of = actors.delivering().await?;
     actors.expire(of).await?;
     assert!(
-        matches!(actors.reconcile(of, Conclusion::NeverFenced).await?, Write::Refused(found) if found.status == Status::Delivering)
+        matches!(actors.reconcile(of, ReconciledOutcome::NeverFenced).await?, Write::Refused(found) if found.status == Status::Delivering)
     );
     Ok(())
 }
@@ -167,23 +167,26 @@ async fn fen_03_ops_04_a_database_that_lost_commits_may_have_lost_the_fence() ->
     let actors = Actors::new().await?;
     let of = actors.unknown(false).await?;
     actors.forget_history(of.job).await?;
-    assert!(!actors.reconcile(of, Conclusion::NeverFenced).await?.is_written());
+    assert!(!actors.reconcile(of, ReconciledOutcome::NeverFenced).await?.is_written());
     actors.accept_loss(of.job, false).await?;
-    assert!(!actors.reconcile(of, Conclusion::NeverFenced).await?.is_written(), "fences may be among what was lost");
+    assert!(
+        !actors.reconcile(of, ReconciledOutcome::NeverFenced).await?.is_written(),
+        "fences may be among what was lost"
+    );
 
     let delivered = actors.unknown(false).await?;
     actors.forget_history(delivered.job).await?;
     assert!(
-        actors.reconcile(delivered, Conclusion::Completed(Ground::Content)).await?.is_written(),
+        actors.reconcile(delivered, ReconciledOutcome::Completed(EvidenceKind::Content)).await?.is_written(),
         "a checksum counts"
     );
 
     actors.accept_loss(of.job, true).await?;
     assert!(
-        !actors.reconcile(of, Conclusion::Completed(Ground::Content)).await?.is_written(),
+        !actors.reconcile(of, ReconciledOutcome::Completed(EvidenceKind::Content)).await?.is_written(),
         "now it is a proof again"
     );
-    assert!(actors.reconcile(of, Conclusion::NeverFenced).await?.is_written());
+    assert!(actors.reconcile(of, ReconciledOutcome::NeverFenced).await?.is_written());
     Ok(())
 }
 
@@ -194,14 +197,14 @@ async fn rec_05_a_listing_completes_neither_once_another_attempt_of_the_key_was_
     let of = actors.replacement_under_way(original.job, SAME).await?;
     actors.finish(of, store::DeliveryOutcome::OutcomeUnknown).await?.written().unwrap();
     for side in [original, of] {
-        for ground in [Ground::Listing, Ground::Content] {
-            let refused = actors.reconcile(side, Conclusion::Completed(ground)).await?;
+        for ground in [EvidenceKind::Listing, EvidenceKind::Content] {
+            let refused = actors.reconcile(side, ReconciledOutcome::Completed(ground)).await?;
             assert!(matches!(refused, Write::Refused(found) if found.status == Status::OutcomeUnknown), "{ground:?}");
         }
     }
     for side in [original, of] {
         assert!(
-            actors.reconcile(side, Conclusion::Completed(Ground::Attempt)).await?.is_written(),
+            actors.reconcile(side, ReconciledOutcome::Completed(EvidenceKind::Attempt)).await?.is_written(),
             "what names it counts"
         );
     }
@@ -210,10 +213,13 @@ async fn rec_05_a_listing_completes_neither_once_another_attempt_of_the_key_was_
     let other = actors.replacement_under_way(original.job, OTHER).await?;
     actors.finish(other, NOT_DELIVERED).await?.written().unwrap();
     assert!(
-        !actors.reconcile(original, Conclusion::Completed(Ground::Listing)).await?.is_written(),
+        !actors.reconcile(original, ReconciledOutcome::Completed(EvidenceKind::Listing)).await?.is_written(),
         "however it ended"
     );
-    assert!(actors.reconcile(original, Conclusion::Completed(Ground::Content)).await?.is_written(), "its own content");
+    assert!(
+        actors.reconcile(original, ReconciledOutcome::Completed(EvidenceKind::Content)).await?.is_written(),
+        "its own content"
+    );
     Ok(())
 }
 
@@ -223,7 +229,7 @@ async fn rec_05_a_replacement_that_was_not_authorized_takes_nothing_away() -> an
     let original = actors.unknown(true).await?;
     let replacement = actors.replacement(original.job).await?;
     actors.claimed(replacement).await?;
-    assert!(actors.reconcile(original, Conclusion::Completed(Ground::Listing)).await?.is_written());
+    assert!(actors.reconcile(original, ReconciledOutcome::Completed(EvidenceKind::Listing)).await?.is_written());
     Ok(())
 }
 
@@ -244,14 +250,14 @@ async fn rec_04_the_look_for_the_outcome_ends_or_goes_on_for_the_acknowledgment(
 
     let ended = actors.unknown(true).await?;
     actors.run(Role::Reconciler, &leased(ended)).await?;
-    assert!(actors.reconcile(ended, Conclusion::NotDelivered).await?.is_written());
+    assert!(actors.reconcile(ended, ReconciledOutcome::NotDelivered).await?.is_written());
     assert_eq!(actors.count(&look(ended, "ended_at IS NOT NULL AND token IS NULL")).await?, 1);
 
     let goes_on = actors.unknown(true).await?;
     actors.run(Role::Reconciler, &leased(goes_on)).await?;
     let with_period = Reconciliation {
         acknowledgment_within: period,
-        ..reconciliation(goes_on, Conclusion::Completed(Ground::Content))
+        ..reconciliation(goes_on, ReconciledOutcome::Completed(EvidenceKind::Content))
     };
     assert!(store::reconcile(&actors.reconciler, with_period).await?.is_written());
     let open = "ended_at IS NULL AND token IS NULL AND next_at > clock_timestamp() AND until > next_at";

@@ -4,8 +4,8 @@ use uuid::Uuid;
 use waybill_rules::job::facts::Sha256;
 use waybill_rules::job::status::{EventKind, FailureReason, Role, Status};
 use waybill_store::{
-    self as store, Authorization, Case, Corrected, DeliveryOutcome, NewReplacement, Release, ReplacementRefused,
-    TermsEdit,
+    self as store, Authorization, CorrectedOutcome, DeliveryOutcome, NewReplacement, Release, ReplacementRefused,
+    TakeOverKind, TermsEdit,
 };
 
 use super::actors::{Actors, NOT_DELIVERED};
@@ -59,8 +59,8 @@ async fn rpl_01_only_what_may_not_have_been_delivered_is_replaced() -> anyhow::R
         store::finish_failed(&actors.worker, of.job, of.attempt, reason, "cause").await?.written().context("failed")?;
         anyhow::Ok(of.job)
     };
-    let exhausted = actors.silent(Case::Exhaust).await?;
-    assert!(actors.take_over(Case::Exhaust, exhausted, "run-1").await?.is_written());
+    let exhausted = actors.silent(TakeOverKind::Exhaust).await?;
+    assert!(actors.take_over(TakeOverKind::Exhaust, exhausted, "run-1").await?.is_written());
     for original in [
         actors.unknown(true).await?.job,
         actors.unknown(false).await?.job,
@@ -75,8 +75,8 @@ async fn rpl_01_only_what_may_not_have_been_delivered_is_replaced() -> anyhow::R
     actors.cancel(canceled).await?;
     let rejected = actors.queued().await?;
     store::reject(&actors.worker, rejected, 1, json!({})).await?.written().context("rejected")?;
-    let stopped = actors.silent(Case::Stop).await?;
-    assert!(actors.take_over(Case::Stop, stopped, "run-1").await?.is_written());
+    let stopped = actors.silent(TakeOverKind::Stop).await?;
+    assert!(actors.take_over(TakeOverKind::Stop, stopped, "run-1").await?.is_written());
     for (original, status, failure_reason) in [
         (actors.queued().await?, Status::Queued, None),
         (actors.running().await?.job, Status::Running, None),
@@ -265,7 +265,7 @@ async fn rpl_03_aut_05_a_correction_waits_for_a_creation_and_cutoff_two_refuses_
     });
     let creating = actors.blocked_by(held.pid).await?;
     let corrected = tokio::spawn({
-        let (pool, correction) = (actors.corrector.clone(), actors.correction(original, Corrected::ToCompleted));
+        let (pool, correction) = (actors.corrector.clone(), actors.correction(original, CorrectedOutcome::ToCompleted));
         async move { store::correct(&pool, correction).await }
     });
     actors.blocked_by(creating).await?;
@@ -294,7 +294,7 @@ async fn aut_06_a_correction_waits_for_a_replacements_open_authorization() -> an
     });
     let authorizing = actors.blocked_by(held.pid).await?;
     let corrected = tokio::spawn({
-        let (pool, correction) = (actors.corrector.clone(), actors.correction(original, Corrected::ToCompleted));
+        let (pool, correction) = (actors.corrector.clone(), actors.correction(original, CorrectedOutcome::ToCompleted));
         async move { store::correct(&pool, correction).await }
     });
     actors.blocked_by(authorizing).await?;
@@ -312,7 +312,7 @@ async fn aut_06_a_replacements_authorization_waits_for_an_open_correction() -> a
     let of = Attempt { job, attempt: actors.claimed(job).await?.attempt };
     let held = actors.hold(Role::Corrector, original, EventKind::Corrected).await?;
     let corrected = tokio::spawn({
-        let (pool, correction) = (actors.corrector.clone(), actors.correction(original, Corrected::ToCompleted));
+        let (pool, correction) = (actors.corrector.clone(), actors.correction(original, CorrectedOutcome::ToCompleted));
         async move { store::correct(&pool, correction).await }
     });
     let correcting = actors.blocked_by(held.pid).await?;

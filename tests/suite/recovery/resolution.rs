@@ -3,7 +3,7 @@ use std::time::Duration;
 use waybill_rules::job::facts::Sha256;
 use waybill_rules::job::status::{EventKind, FailureReason, Role, Status};
 use waybill_store::take_over::{self, Resolution, Resolve};
-use waybill_store::{self as store, Case, Conclusion, Ground, Write};
+use waybill_store::{self as store, EvidenceKind, ReconciledOutcome, TakeOverKind, Write};
 
 use super::actors::{self, Actors, COMPLETED, resolving};
 
@@ -15,7 +15,7 @@ async fn rcv_04_an_expired_delivery_is_completed_only_past_the_fence_else_unknow
     let actors = Actors::new().await?;
     let unfenced = actors.delivering().await?;
     actors.expire(unfenced).await?;
-    for ground in [Ground::Attempt, Ground::Content, Ground::Listing] {
+    for ground in [EvidenceKind::Attempt, EvidenceKind::Content, EvidenceKind::Listing] {
         let refused = actors.resolve(unfenced, Resolution::Completed(ground)).await?;
         assert!(matches!(&refused, Write::Refused(found) if !found.publish_intended), "{ground:?}: {refused:?}");
     }
@@ -24,7 +24,7 @@ async fn rcv_04_an_expired_delivery_is_completed_only_past_the_fence_else_unknow
 
     let fenced = actors.intended().await?;
     actors.expire(fenced).await?;
-    assert!(actors.resolve(fenced, Resolution::Completed(Ground::Listing)).await?.is_written());
+    assert!(actors.resolve(fenced, Resolution::Completed(EvidenceKind::Listing)).await?.is_written());
     assert!(actors.found(fenced.job).await?.is(Status::Completed, fenced.attempt));
     let (run, detail) = actors.detail(fenced.job, EventKind::ResolvedByRecovery).await?;
     assert_eq!(run.as_deref(), Some("run-1"));
@@ -38,7 +38,7 @@ async fn rcv_04_an_expired_delivery_is_completed_only_past_the_fence_else_unknow
 #[tokio::test]
 async fn rcv_04_recovery_never_fails_a_delivery() -> anyhow::Result<()> {
     let actors = Actors::new().await?;
-    let of = actors.silent(Case::Resolve).await?;
+    let of = actors.silent(TakeOverKind::Resolve).await?;
     let mut recovery = actors.login(Role::Recovery).await?;
     for outcome in ["Failed", "Queued", "Delivering", "Stopped"] {
         let rows = sqlx::query(include_str!("../../../host/store/src/recovery/take_over/resolve.sql"))
@@ -64,11 +64,11 @@ async fn rcv_04_recovery_never_fails_a_delivery() -> anyhow::Result<()> {
 #[tokio::test]
 async fn rcv_04_what_stays_unknown_is_looked_for_again_and_a_late_acknowledgment_too() -> anyhow::Result<()> {
     let actors = Actors::new().await?;
-    let unknown = actors.silent(Case::Resolve).await?;
+    let unknown = actors.silent(TakeOverKind::Resolve).await?;
     assert!(actors.resolve(unknown, Resolution::OutcomeUnknown).await?.is_written());
-    let completed = actors.silent(Case::Resolve).await?;
+    let completed = actors.silent(TakeOverKind::Resolve).await?;
     assert!(actors.resolve(completed, COMPLETED).await?.is_written());
-    let acknowledged = actors.silent(Case::Resolve).await?;
+    let acknowledged = actors.silent(TakeOverKind::Resolve).await?;
     let with_period = Resolve {
         acknowledgment_within: Some(Duration::from_secs(3600)),
         ..resolving(acknowledged, COMPLETED, "run-1")
@@ -94,7 +94,7 @@ async fn rec_05_recovery_takes_no_listing_once_another_attempt_of_the_key_was_au
     let original = actors.unknown(true).await?;
     let replacement = actors.replacement_under_way(original.job, SAME).await?;
     actors.expire(replacement).await?;
-    for ground in [Ground::Listing, Ground::Content] {
+    for ground in [EvidenceKind::Listing, EvidenceKind::Content] {
         assert!(
             matches!(actors.resolve(replacement, Resolution::Completed(ground)).await?, Write::Refused(_)),
             "{ground:?}"
@@ -105,8 +105,11 @@ async fn rec_05_recovery_takes_no_listing_once_another_attempt_of_the_key_was_au
     let original = actors.unknown(true).await?;
     let replacement = actors.replacement_under_way(original.job, OTHER).await?;
     actors.expire(replacement).await?;
-    assert!(!actors.resolve(replacement, Resolution::Completed(Ground::Listing)).await?.is_written());
-    assert!(actors.resolve(replacement, Resolution::Completed(Ground::Content)).await?.is_written(), "its own content");
+    assert!(!actors.resolve(replacement, Resolution::Completed(EvidenceKind::Listing)).await?.is_written());
+    assert!(
+        actors.resolve(replacement, Resolution::Completed(EvidenceKind::Content)).await?.is_written(),
+        "its own content"
+    );
     Ok(())
 }
 
@@ -119,7 +122,7 @@ async fn rec_05_an_attempt_that_was_never_authorized_takes_no_listing_from_the_n
     assert!(failed.await?.is_written());
     let replacement = actors.replacement_under_way(original.job, SAME).await?;
     actors.expire(replacement).await?;
-    assert!(actors.resolve(replacement, Resolution::Completed(Ground::Listing)).await?.is_written());
+    assert!(actors.resolve(replacement, Resolution::Completed(EvidenceKind::Listing)).await?.is_written());
     Ok(())
 }
 
@@ -138,7 +141,7 @@ async fn fen_02_a_takeover_waits_for_an_open_fence_and_never_becomes_not_deliver
     let intending = actors.blocked_by(held.pid).await?;
     let taken = tokio::spawn({
         let pool = actors.recovery.clone();
-        async move { actors::take_over(&pool, Case::Resolve, of, "run-1").await }
+        async move { actors::take_over(&pool, TakeOverKind::Resolve, of, "run-1").await }
     });
     actors.blocked_by(intending).await?;
     held.roll_back().await?;
@@ -146,7 +149,7 @@ async fn fen_02_a_takeover_waits_for_an_open_fence_and_never_becomes_not_deliver
     assert!(taken.await??.is_written());
     assert!(actors.found(of.job).await?.publish_intended);
 
-    let refused = actors.reconcile(of, Conclusion::NeverFenced).await?;
+    let refused = actors.reconcile(of, ReconciledOutcome::NeverFenced).await?;
     assert!(matches!(&refused, Write::Refused(found) if found.publish_intended), "{refused:?}");
     assert_eq!(actors.status(of.job).await?, Status::OutcomeUnknown, "until evidence settles it");
     Ok(())
@@ -160,7 +163,7 @@ async fn fen_01_fen_02_a_fence_waits_for_an_open_takeover_and_gives_no_leave() -
     let held = actors.hold(Role::Recovery, of, EventKind::ResolvedByRecovery).await?;
     let taken = tokio::spawn({
         let pool = actors.recovery.clone();
-        async move { actors::take_over(&pool, Case::Resolve, of, "run-1").await }
+        async move { actors::take_over(&pool, TakeOverKind::Resolve, of, "run-1").await }
     });
     let taking = actors.blocked_by(held.pid).await?;
     let intended = tokio::spawn({
@@ -173,7 +176,7 @@ async fn fen_01_fen_02_a_fence_waits_for_an_open_takeover_and_gives_no_leave() -
     held.roll_back().await?;
     assert!(taken.await??.is_written());
     assert!(matches!(intended.await??, Write::Refused(found) if found.is(Status::OutcomeUnknown, of.attempt)));
-    assert!(actors.reconcile(of, Conclusion::NeverFenced).await?.is_written());
+    assert!(actors.reconcile(of, ReconciledOutcome::NeverFenced).await?.is_written());
     assert!(!actors.kinds(of.job).await?.contains(&EventKind::PublishIntended));
     Ok(())
 }

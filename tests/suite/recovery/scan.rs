@@ -1,5 +1,5 @@
 use waybill_rules::job::status::Role;
-use waybill_store::{self as store, Case, DeliveryOutcome, Expired, Standing};
+use waybill_store::{self as store, AttemptStage, DeliveryOutcome, ExpiredAttempt, TakeOverKind};
 
 use super::actors::{Actors, CASES};
 use crate::store::world::MAX_ATTEMPTS;
@@ -22,8 +22,8 @@ async fn rcv_01_the_scan_finds_expired_attempts_and_nothing_else() -> anyhow::Re
         assert_eq!(expired.worker, "worker-1");
         assert_eq!(expired.case(MAX_ATTEMPTS), case);
         assert!(expired.history_known);
-        if case == Case::Resolve {
-            assert_eq!(expired.standing, Standing::Delivering { publish_intended: true });
+        if case == TakeOverKind::Resolve {
+            assert_eq!(expired.standing, AttemptStage::Delivering { publish_intended: true });
         }
         assert!(actors.take_over(case, of, "run-1").await?.is_written());
     }
@@ -35,7 +35,7 @@ async fn rcv_01_the_scan_pages_past_what_cannot_be_taken_over_now() -> anyhow::R
     let actors = Actors::new().await?;
     let mut silent = Vec::new();
     for _ in 0..5 {
-        silent.push(actors.silent(Case::Requeue).await?.job);
+        silent.push(actors.silent(TakeOverKind::Requeue).await?.job);
     }
     // Two expired at the same moment: the job's id tells them apart.
     let same = format!(
@@ -45,7 +45,7 @@ async fn rcv_01_the_scan_pages_past_what_cannot_be_taken_over_now() -> anyhow::R
     actors.run(Role::Worker, &same).await?;
     actors.forget_history(silent[0]).await?;
 
-    let (mut seen, mut after): (Vec<Expired>, _) = (Vec::new(), None);
+    let (mut seen, mut after): (Vec<ExpiredAttempt>, _) = (Vec::new(), None);
     loop {
         let page = store::find_expired(&actors.recovery, after, 2).await?;
         let Some(last) = page.last() else { break };

@@ -2,7 +2,7 @@ use std::time::Duration;
 
 use uuid::Uuid;
 use waybill_rules::job::status::{Role, Status};
-use waybill_store::{self as store, Swept};
+use waybill_store::{self as store, SweptJob};
 
 use super::actors::Actors;
 use crate::store::world::World;
@@ -30,7 +30,7 @@ async fn swp_01_past_the_threshold_a_job_is_woken_again_and_before_it_not() -> a
     let (past, before) = (waiting(&actors, 31).await?, waiting(&actors, 29).await?);
     assert_eq!(
         store::sweep(&actors.recovery, THRESHOLD, 500, false).await?,
-        [Some(Swept { job: past, sweep_count: 1 })]
+        [Some(SweptJob { job: past, sweep_count: 1 })]
     );
     assert_eq!((actors.wakeups(past).await?, actors.wakeups(before).await?), (2, 1));
     let ready = format!(
@@ -43,7 +43,7 @@ async fn swp_01_past_the_threshold_a_job_is_woken_again_and_before_it_not() -> a
     woken(&actors, past, 31).await?;
     assert_eq!(
         store::sweep(&actors.recovery, THRESHOLD, 500, false).await?,
-        [Some(Swept { job: past, sweep_count: 2 })]
+        [Some(SweptJob { job: past, sweep_count: 2 })]
     );
     Ok(())
 }
@@ -71,7 +71,7 @@ async fn swp_01_cre_04_a_job_scheduled_for_later_is_left_to_its_time() -> anyhow
     actors.run(Role::Api, &schedule("1 hour")).await?;
     assert_eq!(store::sweep(&actors.recovery, THRESHOLD, 500, false).await?, []);
     actors.run(Role::Api, &schedule("-1 hour")).await?;
-    assert_eq!(store::sweep(&actors.recovery, THRESHOLD, 500, false).await?, [Some(Swept { job, sweep_count: 1 })]);
+    assert_eq!(store::sweep(&actors.recovery, THRESHOLD, 500, false).await?, [Some(SweptJob { job, sweep_count: 1 })]);
     Ok(())
 }
 
@@ -84,12 +84,12 @@ async fn swp_01_a_locked_row_is_left_to_the_next_sweep() -> anyhow::Result<()> {
         .await?;
     assert_eq!(
         store::sweep(&actors.recovery, THRESHOLD, 500, false).await?,
-        [Some(Swept { job: free, sweep_count: 1 })]
+        [Some(SweptJob { job: free, sweep_count: 1 })]
     );
     held.roll_back().await?;
     assert_eq!(
         store::sweep(&actors.recovery, THRESHOLD, 500, false).await?,
-        [Some(Swept { job: locked, sweep_count: 1 })]
+        [Some(SweptJob { job: locked, sweep_count: 1 })]
     );
     Ok(())
 }

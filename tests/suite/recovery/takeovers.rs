@@ -2,7 +2,7 @@ use anyhow::Context;
 use uuid::Uuid;
 use waybill_rules::job::status::{EventKind, FailureReason, Role, Status};
 use waybill_store::take_over::{self, TakeOver};
-use waybill_store::{self as store, Authorization, Case, Write};
+use waybill_store::{self as store, Authorization, TakeOverKind, Write};
 
 use super::actors::{self, Actors, CASES, kind};
 use crate::store::world::{Attempt, LEASE, MAX_ATTEMPTS, World};
@@ -10,8 +10,8 @@ use crate::store::world::{Attempt, LEASE, MAX_ATTEMPTS, World};
 #[tokio::test]
 async fn rcv_01_an_expired_running_attempt_is_queued_with_its_event_and_a_wake_up_of_its_own() -> anyhow::Result<()> {
     let actors = Actors::new().await?;
-    let of = actors.silent(Case::Requeue).await?;
-    assert!(actors.take_over(Case::Requeue, of, "run-1").await?.is_written());
+    let of = actors.silent(TakeOverKind::Requeue).await?;
+    assert!(actors.take_over(TakeOverKind::Requeue, of, "run-1").await?.is_written());
 
     let job = store::find_job(&actors.worker, of.job).await?.context("the job")?;
     assert_eq!((job.status, job.attempt, job.lease_expires_at), (Status::Queued, None, None));
@@ -30,8 +30,8 @@ async fn rcv_01_an_expired_running_attempt_is_queued_with_its_event_and_a_wake_u
 #[tokio::test]
 async fn rcv_02_an_expired_attempt_with_a_stop_request_is_stopped_and_keeps_its_id() -> anyhow::Result<()> {
     let actors = Actors::new().await?;
-    let of = actors.silent(Case::Stop).await?;
-    assert!(actors.take_over(Case::Stop, of, "run-1").await?.is_written());
+    let of = actors.silent(TakeOverKind::Stop).await?;
+    assert!(actors.take_over(TakeOverKind::Stop, of, "run-1").await?.is_written());
     let found = actors.found(of.job).await?;
     assert!(found.is(Status::Stopped, of.attempt), "{found:?}");
     assert_eq!(actors.kinds(of.job).await?, [EventKind::Claimed, EventKind::StoppedByRecovery]);
@@ -48,7 +48,11 @@ async fn rcv_03_a_job_that_ends_each_worker_ends_failed_at_the_cap() -> anyhow::
         actors.expire(of).await?;
         let expired = store::find_expired(&actors.recovery, None, 10).await?;
         let case = expired.first().context("it is expired")?.case(MAX_ATTEMPTS);
-        assert_eq!(case, if turn < MAX_ATTEMPTS { Case::Requeue } else { Case::Exhaust }, "turn {turn}");
+        assert_eq!(
+            case,
+            if turn < MAX_ATTEMPTS { TakeOverKind::Requeue } else { TakeOverKind::Exhaust },
+            "turn {turn}"
+        );
         assert!(actors.take_over(case, of, "run-1").await?.is_written());
     }
     let found = actors.found(job).await?;
@@ -107,7 +111,7 @@ async fn rcv_01_rcv_02_rcv_03_a_takeover_asks_for_the_attempt_the_lease_and_the_
         assert!(actors.take_over(case, of, "run-1").await?.is_written(), "{case:?}: once the loss is accepted");
     }
     assert_eq!(
-        actors.take_over(Case::Stop, Attempt { job: Uuid::new_v4(), attempt: Uuid::new_v4() }, "run-1").await?,
+        actors.take_over(TakeOverKind::Stop, Attempt { job: Uuid::new_v4(), attempt: Uuid::new_v4() }, "run-1").await?,
         Write::Absent
     );
     Ok(())
@@ -116,11 +120,11 @@ async fn rcv_01_rcv_02_rcv_03_a_takeover_asks_for_the_attempt_the_lease_and_the_
 #[tokio::test]
 async fn rcv_05_a_takeover_first_and_the_late_authorization_is_refused() -> anyhow::Result<()> {
     let actors = Actors::new().await?;
-    let of = actors.silent(Case::Requeue).await?;
+    let of = actors.silent(TakeOverKind::Requeue).await?;
     let held = actors.hold(Role::Recovery, of, EventKind::RequeuedByRecovery).await?;
     let requeued = tokio::spawn({
         let pool = actors.recovery.clone();
-        async move { actors::take_over(&pool, Case::Requeue, of, "run-1").await }
+        async move { actors::take_over(&pool, TakeOverKind::Requeue, of, "run-1").await }
     });
     let requeuing = actors.blocked_by(held.pid).await?;
 
@@ -158,10 +162,10 @@ async fn rcv_05_an_authorization_first_and_the_takeover_waits_and_matches_nothin
         Ok(store::find_expired(&actors.recovery, None, 1).await?.pop())
     })
     .await?;
-    assert_eq!(nominated.case(MAX_ATTEMPTS), Case::Requeue, "the scan saw it Running");
+    assert_eq!(nominated.case(MAX_ATTEMPTS), TakeOverKind::Requeue, "the scan saw it Running");
     let requeued = tokio::spawn({
         let pool = actors.recovery.clone();
-        async move { actors::take_over(&pool, Case::Requeue, of, "run-1").await }
+        async move { actors::take_over(&pool, TakeOverKind::Requeue, of, "run-1").await }
     });
     actors.blocked_by(authorizing).await?;
     held.roll_back().await?;
@@ -216,7 +220,7 @@ async fn rcv_10_a_takeover_that_was_cut_before_its_commit_did_not_happen() -> an
 #[tokio::test]
 async fn lse_06_an_expired_lease_is_renewed_until_the_takeover_commits() -> anyhow::Result<()> {
     let actors = Actors::new().await?;
-    for case in [Case::Requeue, Case::Resolve] {
+    for case in [TakeOverKind::Requeue, TakeOverKind::Resolve] {
         let of = actors.silent(case).await?;
         assert!(
             store::renew(&actors.worker, of.job, of.attempt, LEASE).await?.is_written(),
@@ -286,13 +290,13 @@ async fn lse_07_a_takeover_waits_for_an_open_renewal_and_looks_again() -> anyhow
 #[tokio::test]
 async fn rcv_01_a_stop_request_after_the_scan_turns_the_requeue_away() -> anyhow::Result<()> {
     let actors = Actors::new().await?;
-    let of = actors.silent(Case::Requeue).await?;
+    let of = actors.silent(TakeOverKind::Requeue).await?;
     let capped = TakeOver { job: of.job, attempt: of.attempt, run: "run-1".to_owned() };
     assert!(!take_over::requeue(&actors.recovery, capped, 1).await?.is_written(), "the cap counts as it is now");
     actors.cancel(of.job).await?;
     assert!(
-        matches!(actors.take_over(Case::Requeue, of, "run-1").await?, Write::Refused(found) if found.stop_request.is_some())
+        matches!(actors.take_over(TakeOverKind::Requeue, of, "run-1").await?, Write::Refused(found) if found.stop_request.is_some())
     );
-    assert!(actors.take_over(Case::Stop, of, "run-1").await?.is_written());
+    assert!(actors.take_over(TakeOverKind::Stop, of, "run-1").await?.is_written());
     Ok(())
 }

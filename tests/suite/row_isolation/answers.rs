@@ -7,8 +7,8 @@ use waybill_rules::job::evidence::{Evidence, Receipt};
 use waybill_rules::job::facts::FileFacts;
 use waybill_rules::job::status::{EventKind, FailureReason, Role};
 use waybill_store::{
-    self as store, Authorization, Claim, Conclusion, CreatedOnce, Delivery, Edit, HeldBack, KeyedCreation, Switched,
-    TermsEdit, Write,
+    self as store, Authorization, Claim, CreatedOnce, Delivery, Edit, HeldBack, KeyedCreation, ReconciledOutcome,
+    SwitchOutcome, TermsEdit, Write,
 };
 use waybill_tests::Proxy;
 use waybill_tests::proxy::{Fault, Moment};
@@ -71,7 +71,7 @@ async fn a_job_of_a_destination_that_is_switched_off_waits_while_others_go_on() 
     let goes = actors.create(&store::NewJob { destination: other, ..actors.new_job() }).await?;
     assert_eq!(
         store::disable_destination(&actors.api, &switch(actors.tenant, actors.destination)).await?,
-        Switched::Switched { before: true }
+        SwitchOutcome::Switched { before: true }
     );
     match store::claim(&actors.worker, World::claim(waits, 1), None).await? {
         Write::Refused(found) => assert!(!found.destination_enabled),
@@ -163,7 +163,7 @@ async fn fen_03_a_look_that_is_long_overdue_is_anybodys_only_where_the_row_can_s
     bring(&actors, &actors.new_job(), Stage::Unknown).await?;
     // Settled already, and looked at for a late answer.
     let settled = bring(&actors, &actors.new_job(), Stage::Unfenced).await?;
-    let reconciled = reconciliation(settled, Conclusion::NeverFenced);
+    let reconciled = reconciliation(settled, ReconciledOutcome::NeverFenced);
     let reconciled = store::Reconciliation { acknowledgment_within: Some(SOON), ..reconciled };
     assert!(store::reconcile(&actors.reconciler, reconciled).await?.is_written());
     let claim = async || store::claim_look(&actors.reconciler, "r-1", &[], SOON).await;

@@ -7,7 +7,7 @@ use anyhow::Context as _;
 use futures::future::BoxFuture;
 use serde_json::json;
 use uuid::Uuid;
-use waybill_store::{self as store, JoinedDestination, Joining, NewJob, Pausing};
+use waybill_store::{self as store, JoinOutcome, JoinedDestination, NewJob, PauseOutcome};
 
 use super::{SOON, STAGES, Stage, another_tenant, bring, everything, of};
 use crate::recovery::actors::Actors;
@@ -27,7 +27,7 @@ async fn clm_06_what_is_said_of_one_destination_is_said_of_no_other() -> anyhow:
         ("pause_destination", |actors, destination, job| {
             Box::pin(async move {
                 let paused = store::pause_destination(&actors.worker, destination, job).await?;
-                assert!(matches!(paused, Pausing::Paused { .. }), "{paused:?}");
+                assert!(matches!(paused, PauseOutcome::Paused { .. }), "{paused:?}");
                 Ok(())
             })
         }),
@@ -153,7 +153,10 @@ async fn del_08_who_waits_at_a_destination_that_is_ready_again_is_woken_and_nobo
         sqlx::query("UPDATE destinations SET enabled = true").execute(&actors.database.admin().await?).await?;
         anyhow::Ok(())
     };
-    assert_eq!(store::disable_destination(&actors.api, &switch).await?, store::Switched::Switched { before: true });
+    assert_eq!(
+        store::disable_destination(&actors.api, &switch).await?,
+        store::SwitchOutcome::Switched { before: true }
+    );
     assert_eq!(wake(actors.tenant).await?, None);
     on().await?;
     assert_eq!(wake(tenant).await?, None, "another tenant's");
@@ -180,17 +183,17 @@ async fn plg_01_a_disabled_destination_without_open_jobs_gives_its_name_to_a_suc
         digests: json!({}),
         endpoint: "sftp.partner.test:22".to_owned(),
     };
-    let join = async |one: &JoinedDestination| -> anyhow::Result<Joining> {
+    let join = async |one: &JoinedDestination| -> anyhow::Result<JoinOutcome> {
         let mut answers =
             store::upsert_destinations(&actors.worker, std::slice::from_ref(one), &BTreeMap::new()).await?.0;
         Ok(answers.pop().context("no answer")?.1)
     };
     for stage in STAGES {
         let former = joined(actors.tenant, format!("{stage:?}"));
-        assert_eq!(join(&former).await?, Joining::Joined);
+        assert_eq!(join(&former).await?, JoinOutcome::Joined);
         bring(&actors, &NewJob { destination: former.id, ..actors.new_job() }, stage).await?;
         let successor = joined(actors.tenant, former.name.clone());
-        let taken = Joining::NameTaken { by: former.id };
+        let taken = JoinOutcome::NameTaken { by: former.id };
         assert_eq!(join(&successor).await?, taken, "{stage:?}: it is enabled");
         let switch = store::Switch {
             tenant: actors.tenant,
@@ -199,13 +202,13 @@ async fn plg_01_a_disabled_destination_without_open_jobs_gives_its_name_to_a_suc
             reason: "they left".to_owned(),
         };
         let _ = store::disable_destination(&actors.api, &switch).await?;
-        assert_eq!(join(&joined(Uuid::new_v4(), former.name.clone())).await?, Joining::Joined);
+        assert_eq!(join(&joined(Uuid::new_v4(), former.name.clone())).await?, JoinOutcome::Joined);
         // Joined beside the successor, it is no bundle's that is gone.
         let both =
             store::upsert_destinations(&actors.worker, &[former.clone(), successor.clone()], &BTreeMap::new()).await?.0;
-        assert!(matches!(both.last(), Some((_, Joining::NameTaken { .. }))), "{stage:?}: {both:?}");
+        assert!(matches!(both.last(), Some((_, JoinOutcome::NameTaken { .. }))), "{stage:?}: {both:?}");
         let has_ended = matches!(stage, Stage::Canceled | Stage::Completed | Stage::Failed);
-        assert_eq!(join(&successor).await?, if has_ended { Joining::Joined } else { taken }, "{stage:?}");
+        assert_eq!(join(&successor).await?, if has_ended { JoinOutcome::Joined } else { taken }, "{stage:?}");
         let state = store::destination_state(&actors.api, former.id).await?.context("it is gone")?;
         let renamed = format!("{} ({})", former.name, former.id);
         assert_eq!(state.name, if has_ended { renamed } else { former.name }, "{stage:?}");

@@ -5,7 +5,9 @@ use std::sync::Arc;
 
 use sqlx::Executor as _;
 use waybill_rules::job::status::{FailureReason, Role, Status};
-use waybill_store::{self as store, Cancellation, Case, Corrected, Correction, Decision, DeliveryOutcome, Write};
+use waybill_store::{
+    self as store, Cancellation, CorrectedOutcome, Correction, Decision, DeliveryOutcome, TakeOverKind, Write,
+};
 use waybill_tests::Proxy;
 use waybill_tests::proxy::{Fault, Moment, Rewrite};
 
@@ -13,7 +15,7 @@ use super::{Stage, another_tenant, bring, everything};
 use crate::recovery::actors::Actors;
 use crate::store::world::World;
 
-const TO_FAILED: Corrected = Corrected::ToFailed(FailureReason::NotDelivered);
+const TO_FAILED: CorrectedOutcome = CorrectedOutcome::ToFailed(FailureReason::NotDelivered);
 
 /// A line on which the statement that locks a job for a cancellation says something else.
 fn lying(actors: &Actors, truth: &'static str, lie: String) -> anyhow::Result<Proxy> {
@@ -105,7 +107,7 @@ async fn rcv_03_a_takeover_that_stops_asks_by_itself_whether_the_job_runs() -> a
         .await?;
     actors.expire(of).await?;
     let before = everything(&actors).await?;
-    let answer = actors.take_over(Case::Stop, of, "run-1").await?;
+    let answer = actors.take_over(TakeOverKind::Stop, of, "run-1").await?;
     assert!(matches!(answer, Write::Refused(_)), "{answer:?}");
     assert!(everything(&actors).await? == before);
     Ok(())

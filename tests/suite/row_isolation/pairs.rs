@@ -7,8 +7,8 @@ use waybill_rules::job::evidence::{Evidence, PublishForm, Receipt};
 use waybill_rules::job::status::FailureReason;
 use waybill_store::take_over::{self, Resolution, TakeOver};
 use waybill_store::{
-    self as store, Case, Conclusion, Corrected, DeliveryOutcome, Edit, Ground, NextLook, Reconciliation,
-    ReconciliationByHand, TermsEdit, Write,
+    self as store, CorrectedOutcome, DeliveryOutcome, Edit, EvidenceKind, NextLook, ReconciledOutcome, Reconciliation,
+    ReconciliationByHand, TakeOverKind, TermsEdit, Write,
 };
 
 use super::{SOON, STAGES, Stage, another_tenant, bring, delivery, everything, of};
@@ -81,29 +81,29 @@ const ACTS: &[Act] = &[
         take_over::resolve(&actors.recovery, resolving(of, Resolution::OutcomeUnknown, "run-1")).await?.is_written()
     }),
     act!("resolve, by content", &[Stage::Intended], true, |actors, tenant, of| {
-        let resolution = Resolution::Completed(Ground::Content);
+        let resolution = Resolution::Completed(EvidenceKind::Content);
         take_over::resolve(&actors.recovery, resolving(of, resolution, "run-1")).await?.is_written()
     }),
     act!("resolve, by a listing", &[Stage::Intended], true, |actors, tenant, of| {
-        let resolution = Resolution::Completed(Ground::Listing);
+        let resolution = Resolution::Completed(EvidenceKind::Listing);
         take_over::resolve(&actors.recovery, resolving(of, resolution, "run-1")).await?.is_written()
     }),
     act!("reconcile, by content", &[Stage::Unknown], false, |actors, tenant, of| {
-        let reconciliation = reconciliation(of, Conclusion::Completed(Ground::Content));
+        let reconciliation = reconciliation(of, ReconciledOutcome::Completed(EvidenceKind::Content));
         store::reconcile(&actors.reconciler, reconciliation).await?.is_written()
     }),
     act!("reconcile, by a listing", &[Stage::Unknown], false, |actors, tenant, of| {
         let reconciliation = Reconciliation {
             acknowledgment_within: Some(SOON),
-            ..reconciliation(of, Conclusion::Completed(Ground::Listing))
+            ..reconciliation(of, ReconciledOutcome::Completed(EvidenceKind::Listing))
         };
         store::reconcile(&actors.reconciler, reconciliation).await?.is_written()
     }),
     act!("reconcile, never fenced", &[Stage::Unfenced], false, |actors, tenant, of| {
-        store::reconcile(&actors.reconciler, reconciliation(of, Conclusion::NeverFenced)).await?.is_written()
+        store::reconcile(&actors.reconciler, reconciliation(of, ReconciledOutcome::NeverFenced)).await?.is_written()
     }),
     act!("reconcile, not delivered", &[Stage::Unknown, Stage::Unfenced], false, |actors, tenant, of| {
-        store::reconcile(&actors.reconciler, reconciliation(of, Conclusion::NotDelivered)).await?.is_written()
+        store::reconcile(&actors.reconciler, reconciliation(of, ReconciledOutcome::NotDelivered)).await?.is_written()
     }),
     act!("reconcile_by_hand", &[Stage::Unknown, Stage::Unfenced], false, |actors, tenant, of| {
         let by_hand = ReconciliationByHand { tenant, ..actors.by_hand(of, false) };
@@ -116,12 +116,14 @@ const ACTS: &[Act] = &[
         |actors, tenant, of| store::request_look(&actors.corrector, tenant, of.job, of.attempt, "rosa").await?
     ),
     act!("correct to completed", &[Stage::Failed], false, |actors, tenant, of| {
-        let correction = store::Correction { tenant, ..actors.correction(of, Corrected::ToCompleted) };
+        let correction = store::Correction { tenant, ..actors.correction(of, CorrectedOutcome::ToCompleted) };
         store::correct(&actors.corrector, correction).await?.is_ok()
     }),
     act!("correct to failed", &[Stage::Completed], false, |actors, tenant, of| {
-        let correction =
-            store::Correction { tenant, ..actors.correction(of, Corrected::ToFailed(FailureReason::NotDelivered)) };
+        let correction = store::Correction {
+            tenant,
+            ..actors.correction(of, CorrectedOutcome::ToFailed(FailureReason::NotDelivered))
+        };
         store::correct(&actors.corrector, correction).await?.is_ok()
     }),
 ];
@@ -312,8 +314,8 @@ async fn rec_02_a_look_is_held_by_job_attempt_and_lease() -> anyhow::Result<()> 
 #[tokio::test]
 async fn rec_02_a_look_is_requested_where_something_was_sent_and_none_is_under_way() -> anyhow::Result<()> {
     let actors = Actors::new().await?;
-    let (sent, never) = (actors.unknown(true).await?, actors.silent(Case::Exhaust).await?);
-    assert!(actors.take_over(Case::Exhaust, never, "run-1").await?.is_written());
+    let (sent, never) = (actors.unknown(true).await?, actors.silent(TakeOverKind::Exhaust).await?);
+    assert!(actors.take_over(TakeOverKind::Exhaust, never, "run-1").await?.is_written());
     let request =
         async |tenant, of: Attempt| store::request_look(&actors.corrector, tenant, of.job, of.attempt, "rosa").await;
     let claim = async |lease| store::claim_look(&actors.reconciler, "reconciler-1", &[actors.destination], lease).await;

@@ -4,7 +4,7 @@ use anyhow::Context;
 use serde_json::json;
 use uuid::Uuid;
 use waybill_rules::job::status::Role;
-use waybill_store::{self as store, FinishedCheck, PublishedWakeup, Switch, Switched};
+use waybill_store::{self as store, FinishedCheck, PublishedWakeup, Switch, SwitchOutcome};
 
 use super::{SOON, another_tenant};
 use crate::recovery::actors::Actors;
@@ -147,7 +147,7 @@ async fn plg_01_switching_on_is_decided_by_the_destinations_own_finished_check()
     let (ours, other) = (actors.destination, actors.destination(actors.tenant, json!({})).await?);
     for destination in [ours, other] {
         let off = store::disable_destination(&actors.api, &switch(actors.tenant, destination)).await?;
-        assert_eq!(off, Switched::Switched { before: true });
+        assert_eq!(off, SwitchOutcome::Switched { before: true });
         store::keep_check(&actors.worker, check_of(destination, "openssh", json!({}))).await?;
     }
     let check = store::latest_check(&actors.api, ours, CHECKED).await?.context("no check")?.id;
@@ -164,9 +164,9 @@ async fn plg_01_switching_on_is_decided_by_the_destinations_own_finished_check()
         sqlx::query(sqlx::AssertSqlSafe(statement)).execute(&admin).await?;
     }
     let unknown = switch(actors.tenant, Uuid::new_v4());
-    assert_eq!(store::enable_destination(&actors.api, &unknown, &json!({}), check).await?, Switched::Absent);
+    assert_eq!(store::enable_destination(&actors.api, &unknown, &json!({}), check).await?, SwitchOutcome::Absent);
     let on = store::enable_destination(&actors.api, &switch(actors.tenant, ours), &json!({}), check).await?;
-    assert_eq!(on, Switched::Switched { before: false });
+    assert_eq!(on, SwitchOutcome::Switched { before: false });
     for (destination, enabled) in [(ours, true), (other, false)] {
         let state = store::destination_state(&actors.worker, destination).await?.context("the destination")?;
         assert_eq!(state.enabled, enabled);

@@ -10,7 +10,7 @@ use uuid::Uuid;
 use waybill_rules::job::evidence::Evidence;
 use waybill_rules::job::facts::Found;
 use waybill_rules::job::status::{FailureReason, Role, Status};
-use waybill_store::{self as store, Corrected, Correction, Decision, NewJob, ReconciliationByHand};
+use waybill_store::{self as store, CorrectedOutcome, Correction, Decision, NewJob, ReconciliationByHand};
 use waybill_tests::house::DESTINATION;
 use waybill_tests::sftp_server::{Action, Event, Fault, When};
 use waybill_tests::{House, Reach, SftpServer, wait};
@@ -127,7 +127,7 @@ async fn rec_04_cor_01_a_refusal_agrees_with_a_record_that_was_corrected_to_fail
         tenant: job.tenant,
         job: job.id,
         attempt: job.attempt.context("no attempt")?,
-        corrected: Corrected::ToFailed(FailureReason::NotDelivered),
+        corrected: CorrectedOutcome::ToFailed(FailureReason::NotDelivered),
         decision: decision()?,
     };
     store::correct(&silent.house.database.store(Role::Corrector).await?, correction).await??;

@@ -41,7 +41,7 @@ async fn edt_01_an_edit_raises_the_version_and_wakes_the_job() -> anyhow::Result
 async fn edt_01_an_edit_of_another_version_or_status_changes_nothing() -> anyhow::Result<()> {
     let world = World::new().await?;
     let job = world.queued().await?;
-    let refused = async |edit: TermsEdit| -> anyhow::Result<store::Found> {
+    let refused = async |edit: TermsEdit| -> anyhow::Result<store::JobSnapshot> {
         match store::edit_terms(&world.api, edit).await? {
             Edit::Answered(Write::Refused(found)) => Ok(found),
             other => anyhow::bail!("{other:?}"),

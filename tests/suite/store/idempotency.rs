@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::{Context, bail};
 use uuid::Uuid;
 use waybill_rules::job::status::Role;
-use waybill_store::{self as store, CreatedOnce, KeyedCreation, Made, NewJob};
+use waybill_store::{self as store, CreatedOnce, KeyedCreation, NewJob, RecordedCreation};
 
 use super::world::World;
 
@@ -21,7 +21,7 @@ fn request(world: &World) -> KeyedCreation {
     }
 }
 
-async fn created(world: &World, request: KeyedCreation) -> anyhow::Result<Made> {
+async fn created(world: &World, request: KeyedCreation) -> anyhow::Result<RecordedCreation> {
     match store::create_once(&world.api, request, store::CreationDetails::default()).await? {
         CreatedOnce::Created(made) => Ok(made),
         other => bail!("{other:?}"),

@@ -6,12 +6,14 @@ use anyhow::Context;
 use uuid::Uuid;
 use waybill_rules::job::status::{CancellationOutcome, Role, Status};
 use waybill_store::take_over::{self, Resolution, Resolve, TakeOver};
-use waybill_store::{self as store, Acceptance, Accepted, Cancellation, HeldBack, LossOf, Pool, Write};
+use waybill_store::{
+    self as store, Cancellation, HeldBack, LossAcceptance, LossAcceptanceOutcome, LossOf, Pool, Write,
+};
 
 use super::world::{Attempt, World};
 
-fn words(of: LossOf, fences_intact: bool) -> Acceptance {
-    Acceptance { of, fences_intact, statement: "the last minute".to_owned(), accepted_by: "ines".to_owned() }
+fn words(of: LossOf, fences_intact: bool) -> LossAcceptance {
+    LossAcceptance { of, fences_intact, statement: "the last minute".to_owned(), accepted_by: "ines".to_owned() }
 }
 
 /// As if the database had been promoted: everything so far was written on the timeline before. Only the superuser can do that to rows.
@@ -61,7 +63,7 @@ fn never_fenced(of: Attempt) -> store::Reconciliation {
     store::Reconciliation {
         job: of.job,
         attempt: of.attempt,
-        conclusion: store::Conclusion::NeverFenced,
+        conclusion: store::ReconciledOutcome::NeverFenced,
         proof: serde_json::json!({}),
         run: Uuid::new_v4().to_string(),
         look_after: Duration::from_secs(60),
@@ -82,7 +84,7 @@ async fn ops_04_words_about_one_job_free_that_one_and_words_about_all_the_rest()
     assert!(!is_claimed(&world, one).await? && !is_claimed(&world, other).await?);
 
     let (system, timeline) = (state.system, state.timeline);
-    let recorded = Accepted::Recorded { system, timeline };
+    let recorded = LossAcceptanceOutcome::Recorded { system, timeline };
     assert_eq!(store::accept_loss(&corrector, words(LossOf::Job(one), false)).await?, recorded);
     assert!(is_claimed(&world, one).await? && !is_claimed(&world, other).await?);
     assert_eq!(store::accept_loss(&corrector, words(LossOf::All { standing: false }, false)).await?, recorded);
@@ -98,10 +100,19 @@ async fn ops_04_words_about_a_job_that_lost_nothing_are_not_needed_beside_one_th
     let lost = world.queued().await?;
     forget(&world).await?;
     let kept = world.queued().await?;
-    assert_eq!(store::accept_loss(&corrector, words(LossOf::Job(kept), true)).await?, Accepted::NothingLost);
+    assert_eq!(
+        store::accept_loss(&corrector, words(LossOf::Job(kept), true)).await?,
+        LossAcceptanceOutcome::NothingLost
+    );
     let nobody = Uuid::new_v4();
-    assert_eq!(store::accept_loss(&corrector, words(LossOf::Job(nobody), true)).await?, Accepted::NoSuchJob);
-    assert!(matches!(store::accept_loss(&corrector, words(LossOf::Job(lost), true)).await?, Accepted::Recorded { .. }));
+    assert_eq!(
+        store::accept_loss(&corrector, words(LossOf::Job(nobody), true)).await?,
+        LossAcceptanceOutcome::NoSuchJob
+    );
+    assert!(matches!(
+        store::accept_loss(&corrector, words(LossOf::Job(lost), true)).await?,
+        LossAcceptanceOutcome::Recorded { .. }
+    ));
     Ok(())
 }
 
@@ -111,14 +122,23 @@ async fn ops_04_words_without_need_or_without_words_are_not_recorded() -> anyhow
     let corrector = world.pool(Role::Corrector).await?;
     let job = world.queued().await?;
     let all = LossOf::All { standing: false };
-    assert_eq!(store::accept_loss(&corrector, words(all, true)).await?, Accepted::NothingLost);
-    assert_eq!(store::accept_loss(&corrector, words(LossOf::Job(job), true)).await?, Accepted::NothingLost);
-    assert_eq!(store::accept_loss(&corrector, words(LossOf::Job(Uuid::new_v4()), true)).await?, Accepted::NoSuchJob);
-    let silent = Acceptance { statement: "  ".to_owned(), ..words(all, true) };
-    assert_eq!(store::accept_loss(&corrector, silent).await?, Accepted::WordsMissing);
+    assert_eq!(store::accept_loss(&corrector, words(all, true)).await?, LossAcceptanceOutcome::NothingLost);
+    assert_eq!(
+        store::accept_loss(&corrector, words(LossOf::Job(job), true)).await?,
+        LossAcceptanceOutcome::NothingLost
+    );
+    assert_eq!(
+        store::accept_loss(&corrector, words(LossOf::Job(Uuid::new_v4()), true)).await?,
+        LossAcceptanceOutcome::NoSuchJob
+    );
+    let silent = LossAcceptance { statement: "  ".to_owned(), ..words(all, true) };
+    assert_eq!(store::accept_loss(&corrector, silent).await?, LossAcceptanceOutcome::WordsMissing);
     assert_eq!(world.count("SELECT count(*) FROM accepted_losses").await?, 0);
     let standing = LossOf::All { standing: true };
-    assert!(matches!(store::accept_loss(&corrector, words(standing, true)).await?, Accepted::Recorded { .. }));
+    assert!(matches!(
+        store::accept_loss(&corrector, words(standing, true)).await?,
+        LossAcceptanceOutcome::Recorded { .. }
+    ));
     assert!(store::database_state(&world.pool(Role::Reader).await?).await?.standing, "said before a failover");
     Ok(())
 }
@@ -138,13 +158,13 @@ async fn ops_04_a_silent_attempt_and_an_absent_fence_wait_for_the_words_that_fit
     assert!(!store::reconcile(&reconciler, never_fenced()).await?.is_written());
 
     let all = LossOf::All { standing: false };
-    assert!(matches!(store::accept_loss(&corrector, words(all, false)).await?, Accepted::Recorded { .. }));
+    assert!(matches!(store::accept_loss(&corrector, words(all, false)).await?, LossAcceptanceOutcome::Recorded { .. }));
     assert!(take_over::requeue(&recovery, by(silent), 5).await?.is_written());
     assert!(!store::reconcile(&reconciler, never_fenced()).await?.is_written(), "a fence may be among what was lost");
     assert_eq!(store::database_state(&reader).await?.held_back.unproven, 1);
     assert!(matches!(
         store::accept_loss(&corrector, words(LossOf::Job(unfenced.job), true)).await?,
-        Accepted::Recorded { .. }
+        LossAcceptanceOutcome::Recorded { .. }
     ));
     assert!(store::reconcile(&reconciler, never_fenced()).await?.is_written());
     Ok(())
@@ -156,7 +176,7 @@ async fn ops_04_a_standing_acceptance_lets_jobs_move_after_the_next_failover() -
     let (corrector, reader) = (world.pool(Role::Corrector).await?, world.pool(Role::Reader).await?);
     let job = world.queued().await?;
     let standing = words(LossOf::All { standing: true }, true);
-    assert!(matches!(store::accept_loss(&corrector, standing).await?, Accepted::Recorded { .. }));
+    assert!(matches!(store::accept_loss(&corrector, standing).await?, LossAcceptanceOutcome::Recorded { .. }));
     forget(&world).await?;
     assert_eq!(store::database_state(&reader).await?.held_back, HeldBack::default());
     assert!(is_claimed(&world, job).await?);
@@ -173,7 +193,7 @@ async fn ops_04_a_fence_that_may_be_lost_stays_so_until_words_about_that_very_jo
     let later = unfenced(&world, &recovery).await?;
     let says = async |of: LossOf, fences_intact: bool| -> anyhow::Result<()> {
         let accepted = store::accept_loss(&corrector, words(of, fences_intact)).await?;
-        anyhow::ensure!(matches!(accepted, Accepted::Recorded { .. }), "{accepted:?}");
+        anyhow::ensure!(matches!(accepted, LossAcceptanceOutcome::Recorded { .. }), "{accepted:?}");
         Ok(())
     };
     says(LossOf::All { standing: false }, false).await?;
@@ -204,7 +224,7 @@ async fn can_01_ops_04_nothing_is_canceled_whose_claim_the_database_may_have_los
     assert_eq!((answer, world.found(job).await?.status), (Cancellation::HistoryUnknown, Status::Queued));
     assert_eq!(world.count("SELECT count(*) FROM cancellation_requests").await?, 0);
     let accepted = store::accept_loss(&corrector, words(LossOf::Job(job), false)).await?;
-    assert!(matches!(accepted, Accepted::Recorded { .. }));
+    assert!(matches!(accepted, LossAcceptanceOutcome::Recorded { .. }));
     let Cancellation::Recorded(canceled) = store::request_cancellation(&world.api, request).await? else {
         anyhow::bail!("not recorded")
     };

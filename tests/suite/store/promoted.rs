@@ -5,7 +5,7 @@ use std::time::Duration;
 use uuid::Uuid;
 use waybill_rules::job::status::{Role, Status};
 use waybill_store::take_over::{self, Resolution, Resolve, TakeOver};
-use waybill_store::{self as store, Acceptance, Accepted, DeliveryOutcome, HeldBack, LossOf, Write};
+use waybill_store::{self as store, DeliveryOutcome, HeldBack, LossAcceptance, LossAcceptanceOutcome, LossOf, Write};
 use waybill_tests::failover::Server;
 
 use super::world::{Attempt, World};
@@ -28,7 +28,7 @@ fn never_fenced(of: Attempt) -> store::Reconciliation {
     store::Reconciliation {
         job: of.job,
         attempt: of.attempt,
-        conclusion: store::Conclusion::NeverFenced,
+        conclusion: store::ReconciledOutcome::NeverFenced,
         proof: serde_json::json!({}),
         run: Uuid::new_v4().to_string(),
         look_after: Duration::from_secs(60),
@@ -39,9 +39,9 @@ fn never_fenced(of: Attempt) -> store::Reconciliation {
 async fn says(world: &World, of: LossOf, fences_intact: bool) -> anyhow::Result<()> {
     let corrector = world.pool(Role::Corrector).await?;
     let words =
-        Acceptance { of, fences_intact, statement: "the last minute".to_owned(), accepted_by: "ines".to_owned() };
+        LossAcceptance { of, fences_intact, statement: "the last minute".to_owned(), accepted_by: "ines".to_owned() };
     let accepted = store::accept_loss(&corrector, words).await?;
-    anyhow::ensure!(matches!(accepted, Accepted::Recorded { .. }), "{accepted:?}");
+    anyhow::ensure!(matches!(accepted, LossAcceptanceOutcome::Recorded { .. }), "{accepted:?}");
     Ok(())
 }
 

@@ -14,7 +14,7 @@ use waybill_rules::job::status::{EventKind, Role, Status};
 use waybill_store::{
     self as store, Authorization, Cancellation, CancellationRequest, CheckedServer, Claim,
     ConnectOptions as StoreOptions, Creation, Delivery, DeliveryOutcome, Finish, FinishedCheck, NewJob, Pool,
-    RecordedCancellation, Release, Showed, Write,
+    RecordedCancellation, Release, ServerFindings, Write,
 };
 use waybill_tests::{Database, wait};
 
@@ -246,7 +246,7 @@ impl World {
         Ok(())
     }
 
-    pub async fn found(&self, job: Uuid) -> anyhow::Result<store::Found> {
+    pub async fn found(&self, job: Uuid) -> anyhow::Result<store::JobSnapshot> {
         store::found(&self.worker, job).await?.context("no such job")
     }
 
@@ -343,7 +343,7 @@ pub fn check_of(destination: Uuid, fingerprint: &str, proof: serde_json::Value) 
         checked: CHECKED.to_owned(),
         requested_by: "olga".to_owned(),
         server: Some(CheckedServer { facts: json!({ "banner": fingerprint }), fingerprint: fingerprint.to_owned() }),
-        result: Ok(Showed { proof, seen: json!({ "shows": true }) }),
+        result: Ok(ServerFindings { proof, seen: json!({ "shows": true }) }),
     }
 }
 

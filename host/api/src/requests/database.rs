@@ -133,7 +133,7 @@ impl Operation for AcceptLoss {
             _ => return Err(OperationError::invalid("give either job or all; standing goes only with all")),
         };
         let pool = &context.pool;
-        let acceptance = store::Acceptance {
+        let acceptance = store::LossAcceptance {
             of,
             fences_intact: self.fences_intact,
             statement: self.lost.0,

@@ -7,7 +7,7 @@ use waybill_operations::explain::Line;
 use waybill_operations::{Message, OperationError, Outcome, jobs, words};
 use waybill_rules::access::AccessRole;
 use waybill_rules::job::status::{FailureReason, Role, Status};
-use waybill_store::Corrected;
+use waybill_store::CorrectedOutcome;
 
 use super::fields::{Done, read_job_tag};
 use crate::operation::{Context, Operation, Result};
@@ -100,7 +100,7 @@ impl Operation for CorrectJob {
                 );
             }
         };
-        let corrected = failure.map_or(Corrected::ToCompleted, Corrected::ToFailed);
+        let corrected = failure.map_or(CorrectedOutcome::ToCompleted, CorrectedOutcome::ToFailed);
         let request = jobs::DecisionRequest {
             attempt: self.attempt,
             by: context.by(),

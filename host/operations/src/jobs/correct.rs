@@ -3,7 +3,7 @@
 use uuid::Uuid;
 use waybill_rules::job::model::Job;
 use waybill_rules::job::status::{EventKind, FailureReason};
-use waybill_store::{self as store, Corrected, Correction, CorrectionRefused, Pool, StoreError};
+use waybill_store::{self as store, CorrectedOutcome, Correction, CorrectionRefused, Pool, StoreError};
 
 use super::decision::{PendingDecision, decided_before};
 use super::read::not_found;
@@ -12,13 +12,17 @@ use crate::error::OperationError;
 use crate::message::Message;
 use crate::{explain, words};
 
-pub async fn correct(pool: &Pool, pending: &PendingDecision, corrected: Corrected) -> Result<(), OperationError> {
+pub async fn correct(
+    pool: &Pool,
+    pending: &PendingDecision,
+    corrected: CorrectedOutcome,
+) -> Result<(), OperationError> {
     let (job, attempt, decision) = (&pending.record.job, pending.attempt, pending.decision.clone());
     match store::correct(pool, Correction { tenant: job.tenant, job: job.id, attempt, corrected, decision }).await {
         Ok(Ok(())) => Ok(()),
         // A restore may have hidden the attempt that was authorized.
         Ok(Err(CorrectionRefused::NeverAuthorized))
-            if corrected == Corrected::ToCompleted && super::held::try_close(pool, pending).await? =>
+            if corrected == CorrectedOutcome::ToCompleted && super::held::try_close(pool, pending).await? =>
         {
             Ok(())
         }
@@ -28,18 +32,20 @@ pub async fn correct(pool: &Pool, pending: &PendingDecision, corrected: Correcte
 }
 
 /// The consequence of the correction, in words that follow "This step".
-pub fn correction_consequence(job: &Job, corrected: Corrected) -> String {
+pub fn correction_consequence(job: &Job, corrected: CorrectedOutcome) -> String {
     let replaced = match (corrected, job.replaces) {
-        (Corrected::ToCompleted, None) => {
+        (CorrectedOutcome::ToCompleted, None) => {
             " A replacement that is not cleared to publish yet will not be; one that is cleared continues."
         }
-        (Corrected::ToCompleted, Some(_)) => " This replacement then counts as the delivery, and no other one can.",
-        (Corrected::ToFailed(FailureReason::NotDelivered), None) => " The job can then be replaced.",
-        (Corrected::ToFailed(_), _) => "",
+        (CorrectedOutcome::ToCompleted, Some(_)) => {
+            " This replacement then counts as the delivery, and no other one can."
+        }
+        (CorrectedOutcome::ToFailed(FailureReason::NotDelivered), None) => " The job can then be replaced.",
+        (CorrectedOutcome::ToFailed(_), _) => "",
     };
     let records = match corrected {
-        Corrected::ToCompleted => "records, in your name, that the partner has this attempt's file.".to_owned(),
-        Corrected::ToFailed(code) => {
+        CorrectedOutcome::ToCompleted => "records, in your name, that the partner has this attempt's file.".to_owned(),
+        CorrectedOutcome::ToFailed(code) => {
             format!(
                 "records, in your name, that the partner does not have this attempt's file, or refused it ({code})."
             )

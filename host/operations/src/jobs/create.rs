@@ -34,7 +34,11 @@ pub struct CreateRequest {
 }
 
 /// A request that is repeated with its idempotency key gets its first answer, whatever has changed since.
-pub async fn create(pool: &Pool, tenant: Uuid, request: CreateRequest) -> Result<store::Made, OperationError> {
+pub async fn create(
+    pool: &Pool,
+    tenant: Uuid,
+    request: CreateRequest,
+) -> Result<store::RecordedCreation, OperationError> {
     let result = create_new(pool, tenant, &request).await;
     if matches!(result, Err(OperationError::Refused(_)))
         && let Some(earlier) = earlier_creation(pool, tenant, &request).await?
@@ -45,7 +49,11 @@ pub async fn create(pool: &Pool, tenant: Uuid, request: CreateRequest) -> Result
     result
 }
 
-async fn create_new(pool: &Pool, tenant: Uuid, request: &CreateRequest) -> Result<store::Made, OperationError> {
+async fn create_new(
+    pool: &Pool,
+    tenant: Uuid,
+    request: &CreateRequest,
+) -> Result<store::RecordedCreation, OperationError> {
     let terms = terms_of(pool, tenant, &request.destination).await?;
     if terms.needs_file && request.from.upload.is_none() {
         return Err(OperationError::invalid(
@@ -53,7 +61,7 @@ async fn create_new(pool: &Pool, tenant: Uuid, request: &CreateRequest) -> Resul
         ));
     }
     let job = new_job(tenant, terms.destination, request);
-    let made = store::Made { job: job.id, delivery_key: job.delivery_key.clone() };
+    let made = store::RecordedCreation { job: job.id, delivery_key: job.delivery_key.clone() };
     forbidden_key(request, &terms, &made.delivery_key)?.map_or(Ok(()), Err)?;
     let from =
         store::CreationDetails { destination_as_typed: Some(request.destination.clone()), ..request.from.clone() };
@@ -93,7 +101,7 @@ pub(super) async fn first_answer(
     request: &CreateRequest,
     earlier: &store::EarlierCreation,
     file: Option<Sha256>,
-) -> Result<store::Made, OperationError> {
+) -> Result<store::RecordedCreation, OperationError> {
     let destination = match earlier.destination {
         Some(destination) => destination,
         None => terms_of(pool, tenant, &request.destination).await?.destination,
@@ -131,7 +139,7 @@ async fn answer(
     request: &CreateRequest,
     keyed: &KeyedCreation,
     created: CreatedOnce,
-) -> Result<store::Made, OperationError> {
+) -> Result<store::RecordedCreation, OperationError> {
     let (key, tenant) = (&keyed.idempotency_key, keyed.job.tenant);
     match created {
         CreatedOnce::Created(made) | CreatedOnce::Again(made) => Ok(made),

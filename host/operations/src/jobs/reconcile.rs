@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use waybill_rules::job::model::Job;
 use waybill_rules::job::status::{EventKind, Status};
-use waybill_store::{self as store, Found, Pool, ReconciliationByHand, Write};
+use waybill_store::{self as store, JobSnapshot, Pool, ReconciliationByHand, Write};
 
 use super::decision::{PendingDecision, decided_before};
 use super::read::not_found;
@@ -61,7 +61,12 @@ pub const fn reconciliation_consequence(job: &Job, outcome: Outcome) -> &'static
     }
 }
 
-fn refusal(pending: &PendingDecision, outcome: Outcome, found: &Found, settled: Option<String>) -> OperationError {
+fn refusal(
+    pending: &PendingDecision,
+    outcome: Outcome,
+    found: &JobSnapshot,
+    settled: Option<String>,
+) -> OperationError {
     let see = |text: String| Message::new(text).see(Action::Explain((&pending.record.job).into()));
     let (attempt, status) = (pending.attempt, found.status);
     if let Some(by) = settled {

@@ -17,7 +17,7 @@ pub async fn create_with_file(
     mut request: CreateRequest,
     content: Content,
     sha256: Option<&str>,
-) -> Result<store::Made, OperationError> {
+) -> Result<store::RecordedCreation, OperationError> {
     // A repeated request is only compared with the first one, so no rule that has changed since applies to it.
     if let Some(earlier) = earlier_creation(pool, tenant, &request).await? {
         let digest = waybill_uploads::digest(content, earlier.file_bytes).await.map_err(refusal)?;

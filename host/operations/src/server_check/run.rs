@@ -13,7 +13,7 @@ use waybill_remote::{
 };
 use waybill_rules::job::names::{NamePattern, Parts};
 use waybill_rules::job::read_back;
-use waybill_store::{self as store, CheckedServer, DestinationState, FinishedCheck, Pool, Showed};
+use waybill_store::{self as store, CheckedServer, DestinationState, FinishedCheck, Pool, ServerFindings};
 
 use super::queries;
 use crate::command_line::resume;
@@ -164,7 +164,7 @@ fn finished(destination: &Destination, requested_by: String, reached: &Reached) 
         Reached::Server { facts, problem } => (Some(server(facts)?), Err(problem.clone())),
         Reached::Proven { facts, check } => {
             let (proof, seen) = (serde_json::to_value(&check.proof)?, serde_json::to_value(&check.seen)?);
-            (Some(server(facts)?), Ok(Showed { proof, seen }))
+            (Some(server(facts)?), Ok(ServerFindings { proof, seen }))
         }
     };
     let checked = destination.digests.checked.clone();

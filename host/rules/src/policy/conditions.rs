@@ -6,7 +6,7 @@ use serde::Deserialize;
 use time::OffsetDateTime;
 use uuid::Uuid;
 
-use super::evaluate::{Decision, Facts, Rejection, evaluate};
+use super::evaluate::{Decision, PolicyInput, Rejection, evaluate};
 use crate::export_size::SmallExport;
 use crate::job::facts::Sha256;
 use crate::job::status::Status;
@@ -61,7 +61,7 @@ pub struct JobAhead {
 }
 
 /// Policy's whole decision about a queued job.
-pub fn decide(facts: &Facts<'_>, conditions: &Conditions) -> Decision {
+pub fn decide(facts: &PolicyInput<'_>, conditions: &Conditions) -> Decision {
     if let Some(sentence) = conditions.too_late() {
         return Decision::Reject(Rejection { code: "too_late", sentence });
     }

@@ -33,7 +33,7 @@ pub struct Rejection {
 
 /// Everything that the decision rests on.
 #[derive(Debug, Clone)]
-pub struct Facts<'a> {
+pub struct PolicyInput<'a> {
     pub tenant: Uuid,
     pub scope: &'a serde_json::Value,
     /// The delivery key; `None` for a replacement, which can have no other key than its original.
@@ -112,7 +112,7 @@ const LEAST: Duration = Duration::from_secs(1);
 
 /// Decides. What comes first in this order is what is said: nothing is judged before its time, terms are judged before
 /// circumstances, and what a person has to mend before what passes by itself.
-pub fn evaluate(facts: &Facts<'_>) -> Decision {
+pub fn evaluate(facts: &PolicyInput<'_>) -> Decision {
     if !facts.starts_in.is_zero() {
         return Decision::Later {
             after: facts.starts_in.max(LEAST),
@@ -192,7 +192,7 @@ pub fn evaluate(facts: &Facts<'_>) -> Decision {
 }
 
 /// True where an allowed job is the one that probes a paused destination: the caller takes the probe's place first.
-pub fn is_probe(facts: &Facts<'_>) -> bool {
+pub fn is_probe(facts: &PolicyInput<'_>) -> bool {
     facts.destination.as_ref().is_some_and(|destination| matches!(destination.state, State::Paused(_)))
         && evaluate(facts) == Decision::Allow
 }

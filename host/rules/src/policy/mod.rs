@@ -16,6 +16,6 @@ mod rules;
 
 pub use conditions::{Conditions, Upload, decide};
 pub use delay::{growing_delay, with_jitter};
-pub use evaluate::{Clock, Decision, DestinationFacts, Facts, Load, Pause, Rejection, State, evaluate, is_probe};
+pub use evaluate::{Clock, Decision, DestinationFacts, Load, Pause, PolicyInput, Rejection, State, evaluate, is_probe};
 pub use files::FileTerms;
 pub use rules::{DestinationRules, Rate, RulesError, TimeOfDay, Weekday, Window};

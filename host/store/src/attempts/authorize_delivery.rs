@@ -10,7 +10,7 @@ use waybill_rules::job::status::Status;
 
 use crate::database::boundary::{AskTheRow, Boundary, landed_if};
 use crate::database::error::{StoreError, sqlstate};
-use crate::database::found::Found;
+use crate::database::found::JobSnapshot;
 use crate::database::pools::Pool;
 use crate::database::write::Write;
 
@@ -45,7 +45,7 @@ pub enum Authorization {
     /// The attempt owns the job, but its lease has expired. Renew, and try once more.
     LeaseLapsed,
     /// Another attempt, or a state that this attempt did not write, holds the row. Write nothing to it.
-    NotOwner(Found),
+    NotOwner(JobSnapshot),
     /// A replacement whose original was corrected or reconciled to Completed. End it `Failed/OriginalDelivered`.
     OriginalCompleted,
     /// Another delivery key holds the final name: which one, if it is the same tenant's. End the job
@@ -130,7 +130,7 @@ impl Place {
     }
 }
 
-async fn refusal(pool: &Pool, delivery: &Delivery, found: Found) -> Result<Authorization, StoreError> {
+async fn refusal(pool: &Pool, delivery: &Delivery, found: JobSnapshot) -> Result<Authorization, StoreError> {
     if !found.is(Status::Running, delivery.attempt) || !found.history_known {
         return Ok(Authorization::NotOwner(found));
     }

@@ -6,7 +6,7 @@ use sqlx::types::Json;
 use uuid::Uuid;
 use waybill_rules::job::status::Status;
 use waybill_rules::policy::{
-    Clock, Conditions, DestinationFacts, DestinationRules, Facts, Load, Pause, State, Weekday,
+    Clock, Conditions, DestinationFacts, DestinationRules, Load, Pause, PolicyInput, State, Weekday,
 };
 
 use crate::database::error::{StoreError, stored};
@@ -58,7 +58,7 @@ pub struct PolicyFacts {
 impl PolicyFacts {
     /// Returns the input of the policy for a host that serves the destination under these rules. It accepts any delivery
     /// key and has no jitter.
-    pub fn policy_input<'a>(&'a self, rules: &'a DestinationRules) -> Facts<'a> {
+    pub fn policy_input<'a>(&'a self, rules: &'a DestinationRules) -> PolicyInput<'a> {
         let state = match (&self.attention, &self.pause) {
             (Some(why), _) => State::NeedsAttention { why },
             (None, Some(pause)) => State::Paused(Pause { left: pause.left, probing: pause.probing.is_some() }),
@@ -68,7 +68,7 @@ impl PolicyFacts {
         let offset = rules.time_zone.as_ref().map_or(0, |zone| zone.at(self.conditions.now).offset().seconds());
         let local = ((u32::from(self.weekday) + 7) * DAY + self.second_of_day).saturating_add_signed(offset);
         let day = Weekday::ALL.get((local / DAY % 7) as usize).copied().unwrap_or(Weekday::Monday);
-        Facts {
+        PolicyInput {
             tenant: self.tenant,
             scope: &self.scope,
             new_key: self.replaces.is_none().then_some(self.delivery_key.as_str()),

@@ -11,7 +11,7 @@ use waybill_rules::job::status::{FailureReason, Status};
 use crate::database::boundary::{AskTheRow, Boundary};
 use crate::database::connection::Connection;
 use crate::database::error::{StoreError, stored};
-use crate::database::found::Found;
+use crate::database::found::JobSnapshot;
 use crate::database::pools::Pool;
 use crate::database::storable;
 use crate::database::write::Write;
@@ -99,7 +99,7 @@ async fn released_before(
     connection: &mut Connection,
     job: Uuid,
     attempt: Uuid,
-    found: &Found,
+    found: &JobSnapshot,
 ) -> Result<Option<String>, StoreError> {
     let ended_here = found.is(Status::Stopped, attempt)
         || (found.is(Status::Failed, attempt) && found.failure_reason == Some(FailureReason::AttemptsExhausted));

@@ -11,7 +11,7 @@ use uuid::Uuid;
 
 use crate::database::connection::Connection;
 use crate::database::error::StoreError;
-use crate::database::found::{self, Found};
+use crate::database::found::{self, JobSnapshot};
 use crate::database::pools::Pool;
 use crate::database::write::Write;
 
@@ -32,7 +32,7 @@ pub(crate) enum AskTheRow {
 
 /// What the row proves: given state and ownership, the value of the write if it took effect.
 pub(crate) type Landed<T> =
-    Box<dyn for<'c> FnOnce(&'c mut Connection, &'c Found) -> BoxFuture<'c, Result<Option<T>, StoreError>> + Send>;
+    Box<dyn for<'c> FnOnce(&'c mut Connection, &'c JobSnapshot) -> BoxFuture<'c, Result<Option<T>, StoreError>> + Send>;
 
 /// A boundary write.
 pub(crate) struct Boundary<T> {
@@ -46,7 +46,9 @@ pub(crate) struct Boundary<T> {
 }
 
 /// A check of the row that needs nothing but what was found.
-pub(crate) fn landed_if<T: Send + 'static>(check: impl FnOnce(&Found) -> Option<T> + Send + 'static) -> Landed<T> {
+pub(crate) fn landed_if<T: Send + 'static>(
+    check: impl FnOnce(&JobSnapshot) -> Option<T> + Send + 'static,
+) -> Landed<T> {
     Box::new(move |_, found| {
         let value = check(found);
         Box::pin(std::future::ready(Ok(value)))

@@ -16,7 +16,7 @@ use sqlx::postgres::{PgConnection, PgQueryResult, PgRow, PgStatement, PgTypeInfo
 use sqlx::{Connection as _, Describe, Either, Execute, Executor, SqlStr};
 use tokio::sync::OwnedSemaphorePermit;
 
-use super::lender::{AT_ONCE, Lender, return_to_pool};
+use super::connection_cache::{AT_ONCE, ConnectionCache, return_to_pool};
 
 /// What it may take beyond its own limit of a statement to say that this was over.
 const BEYOND: Duration = Duration::from_secs(3);
@@ -26,7 +26,7 @@ const BEYOND: Duration = Duration::from_secs(3);
 pub(crate) struct Connection {
     /// There until it is dropped.
     pooled: Option<PoolConnection<Postgres>>,
-    lender: Arc<Lender>,
+    cache: Arc<ConnectionCache>,
     _turn: OwnedSemaphorePermit,
     /// Its last statement succeeded, and was read to its end.
     succeeded: bool,
@@ -35,10 +35,10 @@ pub(crate) struct Connection {
 }
 
 impl Connection {
-    pub(super) async fn borrow(lender: Arc<Lender>, statement_timeout: Duration) -> Result<Self, sqlx::Error> {
-        let (pooled, turn) = lender.lend().await?;
+    pub(super) async fn borrow(cache: Arc<ConnectionCache>, statement_timeout: Duration) -> Result<Self, sqlx::Error> {
+        let (pooled, turn) = cache.lend().await?;
         let answers_within = statement_timeout.saturating_add(BEYOND);
-        Ok(Self { pooled: Some(pooled), lender, _turn: turn, succeeded: false, answers_within, in_transaction: false })
+        Ok(Self { pooled: Some(pooled), cache, _turn: turn, succeeded: false, answers_within, in_transaction: false })
     }
 
     async fn ask<'c, T>(
@@ -76,10 +76,10 @@ impl Drop for Connection {
     fn drop(&mut self) {
         match self.pooled.take() {
             Some(mut pooled) if self.in_transaction => pooled.close_on_drop(),
-            Some(pooled) if self.succeeded => self.lender.keep(pooled),
+            Some(pooled) if self.succeeded => self.cache.keep(pooled),
             Some(pooled) => {
                 // What ended this one may have ended the others.
-                self.lender.return_all();
+                self.cache.return_all();
                 return_to_pool(pooled);
             }
             None => {}

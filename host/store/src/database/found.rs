@@ -12,7 +12,7 @@ const ACT: &str = "found";
 /// What a row said at one moment.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[expect(clippy::struct_excessive_bools, reason = "independent facts of one row, every combination of which occurs")]
-pub struct Found {
+pub struct JobSnapshot {
     pub status: Status,
     pub version: i32,
     /// The attempt that owns the job, or that owned it last.
@@ -34,7 +34,7 @@ pub struct Found {
     pub original: Option<Status>,
 }
 
-impl Found {
+impl JobSnapshot {
     /// State and ownership together: this status, and this attempt's.
     pub fn is(&self, status: Status, attempt: Uuid) -> bool {
         self.status == status && self.attempt == Some(attempt)
@@ -42,7 +42,7 @@ impl Found {
 }
 
 /// Reads state and ownership of a job; `None` if there is no such job.
-pub async fn found(pool: &Pool, job: Uuid) -> Result<Option<Found>, StoreError> {
+pub async fn found(pool: &Pool, job: Uuid) -> Result<Option<JobSnapshot>, StoreError> {
     let mut connection = pool.acquire(ACT).await?;
     read(&mut connection, job, None).await
 }
@@ -52,13 +52,13 @@ pub(crate) async fn read(
     connection: &mut Connection,
     job: Uuid,
     tenant: Option<Uuid>,
-) -> Result<Option<Found>, StoreError> {
+) -> Result<Option<JobSnapshot>, StoreError> {
     let row = sqlx::query_file!("src/database/found.sql", job, tenant)
         .fetch_optional(connection)
         .await
         .map_err(|error| StoreError::sort(ACT, error))?;
     let Some(row) = row else { return Ok(None) };
-    Ok(Some(Found {
+    Ok(Some(JobSnapshot {
         status: stored(ACT, &row.status)?,
         version: row.version,
         attempt: row.attempt_id,

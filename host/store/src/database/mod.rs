@@ -3,10 +3,10 @@
 pub mod boundary;
 pub mod clock;
 pub mod connection;
+mod connection_cache;
 pub mod error;
 pub mod found;
 pub mod installation;
-mod lender;
 pub mod migrate;
 pub mod passwords;
 pub mod pooler;

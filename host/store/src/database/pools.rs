@@ -11,7 +11,7 @@ use sqlx::{Connection as _, Executor as _, PgConnection};
 use tokio_util::task::TaskTracker;
 use waybill_rules::job::status::Role;
 
-use super::lender::Lender;
+use super::connection_cache::ConnectionCache;
 use crate::database::connection::{self, Connection};
 use crate::database::error::StoreError;
 use crate::restores::witness::Witness;
@@ -62,7 +62,7 @@ impl ConnectOptions {
 pub struct Pool {
     role: Role,
     inner: PgPool,
-    lender: Arc<Lender>,
+    cache: Arc<ConnectionCache>,
     statement_timeout: Duration,
     writes: TaskTracker,
     witness: Arc<OnceLock<Witness>>,
@@ -114,7 +114,7 @@ async fn open(role: Role, options: &ConnectOptions) -> Result<Pool, StoreError> 
         }
         Err(error) => return Err(StoreError::never_sent(ACT, error)),
     };
-    Ok(Pool { role, lender: Lender::of(&inner), inner, statement_timeout, writes: TaskTracker::new(), witness })
+    Ok(Pool { role, cache: ConnectionCache::of(&inner), inner, statement_timeout, writes: TaskTracker::new(), witness })
 }
 
 /// What each connection does before its first statement.
@@ -188,7 +188,7 @@ impl Pool {
     pub async fn close(&self) {
         self.writes.close();
         self.writes.wait().await;
-        self.lender.close().await;
+        self.cache.close().await;
     }
 
     /// True while writes run whose callers may be gone.
@@ -207,16 +207,16 @@ impl Pool {
     /// A connection for one statement. That it was not to be had means that nothing was sent. In a box, as which a statement
     /// takes it like one of sqlx's own.
     pub(crate) async fn acquire(&self, act: &'static str) -> Result<Box<Connection>, StoreError> {
-        self.lend(Arc::clone(&self.lender)).await.map_err(|error| StoreError::never_sent(act, error))
+        self.lend(Arc::clone(&self.cache)).await.map_err(|error| StoreError::never_sent(act, error))
     }
 
     /// A connection outside the pool: after a lost answer, those inside may be lost too.
     pub(crate) async fn fresh(&self) -> Result<Box<Connection>, sqlx::Error> {
-        self.lend(Lender::of(&self.apart())).await
+        self.lend(ConnectionCache::of(&self.apart())).await
     }
 
     /// Boxed, or every statement's future would have room for a whole login, TLS included.
-    fn lend(&self, from: Arc<Lender>) -> BoxFuture<'_, Result<Box<Connection>, sqlx::Error>> {
+    fn lend(&self, from: Arc<ConnectionCache>) -> BoxFuture<'_, Result<Box<Connection>, sqlx::Error>> {
         Box::pin(async move { Ok(Box::new(Connection::borrow(from, self.statement_timeout).await?)) })
     }
 

@@ -1,6 +1,6 @@
 //! What became of a conditional write.
 
-use crate::database::found::Found;
+use crate::database::found::JobSnapshot;
 
 /// The answer to a conditional write. A refused write is a value, not an error.
 #[must_use = "a write that was refused changed nothing; its caller must look"]
@@ -10,7 +10,7 @@ pub enum Write<T> {
     Written(T),
     /// Its conditions did not hold, and nothing was written. What a second statement then found: a report, not a proof,
     /// since the row may have moved between the two.
-    Refused(Found),
+    Refused(JobSnapshot),
     /// There is no such row, or none that the caller may see.
     Absent,
 }

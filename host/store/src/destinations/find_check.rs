@@ -4,7 +4,7 @@ use uuid::Uuid;
 
 use crate::database::error::StoreError;
 use crate::database::pools::Pool;
-use crate::destinations::keep_check::Showed;
+use crate::destinations::keep_check::ServerFindings;
 
 /// What the latest check showed that met a server of this fingerprint, for the destination as this digest has it. `None` if
 /// there is none, or if the latest one could prove nothing: then the server has to be tried again.
@@ -13,7 +13,7 @@ pub async fn find_check(
     destination: Uuid,
     checked: &str,
     fingerprint: &str,
-) -> Result<Option<Showed>, StoreError> {
+) -> Result<Option<ServerFindings>, StoreError> {
     const ACT: &str = "find_check";
     let mut connection = pool.acquire(ACT).await?;
     let latest = sqlx::query!(
@@ -28,5 +28,5 @@ pub async fn find_check(
     .fetch_optional(&mut *connection)
     .await
     .map_err(|error| StoreError::sort(ACT, error))?;
-    Ok(latest.and_then(|latest| Some(Showed { proof: latest.proof?, seen: latest.seen? })))
+    Ok(latest.and_then(|latest| Some(ServerFindings { proof: latest.proof?, seen: latest.seen? })))
 }

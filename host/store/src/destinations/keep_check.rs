@@ -18,12 +18,12 @@ pub struct FinishedCheck {
     /// Banner and extensions of the server, with its fingerprint; `None` if there was no session.
     pub server: Option<CheckedServer>,
     /// What it showed, or why nothing could be proven, in a sentence.
-    pub result: Result<Showed, String>,
+    pub result: Result<ServerFindings, String>,
 }
 
 /// What a server showed.
 #[derive(Debug, Clone, PartialEq)]
-pub struct Showed {
+pub struct ServerFindings {
     /// How it publishes.
     pub proof: serde_json::Value,
     /// What it lets us see.
@@ -44,7 +44,7 @@ pub async fn keep_check(pool: &Pool, check: FinishedCheck) -> Result<bool, Store
     let FinishedCheck { destination, checked, requested_by, server, result } = check;
     let (facts, fingerprint) = server.map(|server| (server.facts, server.fingerprint)).unzip();
     let (proof, seen, problem) = match result {
-        Ok(Showed { proof, seen }) => (Some(storable::document(proof)), Some(storable::document(seen)), None),
+        Ok(ServerFindings { proof, seen }) => (Some(storable::document(proof)), Some(storable::document(seen)), None),
         Err(problem) => (None, None, Some(storable::text(&problem))),
     };
     let mut connection = pool.acquire(ACT).await?;

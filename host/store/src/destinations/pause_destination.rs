@@ -18,7 +18,7 @@ pub const PAUSE_CAP: Duration = Duration::from_mins(15);
 
 /// What a failure to reach the partner meant.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Pausing {
+pub enum PauseOutcome {
     /// The destination is paused from now on.
     Paused { failures: i32, delay: Duration },
     /// It was paused already, and this job was not the one that probes it: attempts that were under way when the partner
@@ -29,7 +29,7 @@ pub enum Pausing {
 }
 
 /// Records that this job could not reach the partner.
-pub async fn pause_destination(pool: &Pool, destination: Uuid, job: Uuid) -> Result<Pausing, StoreError> {
+pub async fn pause_destination(pool: &Pool, destination: Uuid, job: Uuid) -> Result<PauseOutcome, StoreError> {
     const ACT: &str = "pause_destination";
     let mut connection = pool.acquire(ACT).await?;
     let row = sqlx::query!(
@@ -55,7 +55,7 @@ pub async fn pause_destination(pool: &Pool, destination: Uuid, job: Uuid) -> Res
     .await
     .map_err(|error| StoreError::sort(ACT, error))?;
     if let Some(row) = row {
-        return Ok(Pausing::Paused { failures: row.pause_failures, delay: seconds(row.delay) });
+        return Ok(PauseOutcome::Paused { failures: row.pause_failures, delay: seconds(row.delay) });
     }
     let known = sqlx::query_scalar!(
         r#"-- store::pause_destination, after a refusal
@@ -65,5 +65,5 @@ pub async fn pause_destination(pool: &Pool, destination: Uuid, job: Uuid) -> Res
     .fetch_one(&mut *connection)
     .await
     .map_err(|error| StoreError::sort(ACT, error))?;
-    Ok(if known { Pausing::AlreadyPaused } else { Pausing::Absent })
+    Ok(if known { PauseOutcome::AlreadyPaused } else { PauseOutcome::Absent })
 }

@@ -20,7 +20,7 @@ pub struct Switch {
 /// What came of it.
 #[must_use = "only `Switched` was written"]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Switched {
+pub enum SwitchOutcome {
     /// Recorded; `before` is what it stood at.
     Switched { before: bool },
     /// The contract, or the latest check of the destination as it is, is not the one that was decided by. Nothing was written.
@@ -35,7 +35,7 @@ pub async fn enable_destination(
     switch: &Switch,
     contract: &serde_json::Value,
     check: Uuid,
-) -> Result<Switched, StoreError> {
+) -> Result<SwitchOutcome, StoreError> {
     const ACT: &str = "enable_destination";
     let mut connection = pool.acquire(ACT).await?;
     let before = sqlx::query_file_scalar!(
@@ -51,7 +51,7 @@ pub async fn enable_destination(
     .await
     .map_err(|error| StoreError::sort(ACT, error))?;
     if let Some(before) = before {
-        return Ok(Switched::Switched { before });
+        return Ok(SwitchOutcome::Switched { before });
     }
     let exists = sqlx::query_scalar!(
         r#"-- store::enable_destination, after a refusal
@@ -62,11 +62,11 @@ pub async fn enable_destination(
     .fetch_one(&mut *connection)
     .await
     .map_err(|error| StoreError::sort(ACT, error))?;
-    Ok(if exists { Switched::Changed } else { Switched::Absent })
+    Ok(if exists { SwitchOutcome::Changed } else { SwitchOutcome::Absent })
 }
 
 /// Switches a destination off: its jobs wait in the queue, and what is under way is finished.
-pub async fn disable_destination(pool: &Pool, switch: &Switch) -> Result<Switched, StoreError> {
+pub async fn disable_destination(pool: &Pool, switch: &Switch) -> Result<SwitchOutcome, StoreError> {
     const ACT: &str = "disable_destination";
     let mut connection = pool.acquire(ACT).await?;
     let before = sqlx::query_file_scalar!(
@@ -79,5 +79,5 @@ pub async fn disable_destination(pool: &Pool, switch: &Switch) -> Result<Switche
     .fetch_optional(&mut *connection)
     .await
     .map_err(|error| StoreError::sort(ACT, error))?;
-    Ok(before.map_or(Switched::Absent, |before| Switched::Switched { before }))
+    Ok(before.map_or(SwitchOutcome::Absent, |before| SwitchOutcome::Switched { before }))
 }

@@ -48,7 +48,7 @@ const SPELLINGS: &str = "manifest_spellings";
 /// What came of joining.
 #[must_use = "only `Joined` is in force"]
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Joining {
+pub enum JoinOutcome {
     Joined,
     /// Another host joined it from a newer manifest, which stays in force.
     Older {
@@ -70,7 +70,7 @@ pub enum Joining {
     },
 }
 
-impl Joining {
+impl JoinOutcome {
     /// True if it speaks against the bundle, so that nothing of it was written.
     pub fn refuses(&self) -> bool {
         !matches!(self, Self::Joined | Self::Older { .. })
@@ -80,7 +80,7 @@ impl Joining {
 const ACT: &str = "upsert_destinations";
 
 /// What a host says about a destination besides its row.
-pub struct Presented<'a> {
+pub struct PresentedVersion<'a> {
     pub host: &'a ServingHost,
     pub tenant_name: Option<&'a String>,
     pub version: ServedVersion<'a>,
@@ -94,8 +94,8 @@ pub struct Presented<'a> {
 pub async fn upsert_destinations(
     pool: &Pool,
     joined: &[JoinedDestination],
-    presented: &BTreeMap<Uuid, Presented<'_>>,
-) -> Result<(Vec<(Uuid, Joining)>, Vec<Change>), StoreError> {
+    presented: &BTreeMap<Uuid, PresentedVersion<'_>>,
+) -> Result<(Vec<(Uuid, JoinOutcome)>, Vec<Change>), StoreError> {
     let sort = |error| StoreError::sort(ACT, error);
     let mut in_order: Vec<&JoinedDestination> = joined.iter().collect();
     in_order.sort_by_key(|joined| joined.id);
@@ -114,7 +114,7 @@ pub async fn upsert_destinations(
     for one in in_order {
         let presented = presented.get(&one.id);
         let takes_effect = match presented {
-            Some(Presented { host, version, .. }) => {
+            Some(PresentedVersion { host, version, .. }) => {
                 versions::may_take_effect(&mut connection, host, version).await.map_err(sort)?
             }
             None => true,
@@ -130,7 +130,7 @@ pub async fn upsert_destinations(
             connection.rollback().await.map_err(sort)?;
             return Ok((answers, Vec::new()));
         }
-        if let Some(Presented { host, version, .. }) = presented {
+        if let Some(PresentedVersion { host, version, .. }) = presented {
             if takes_effect {
                 changes.push(versions::put_in_force(&mut connection, host, version).await.map_err(sort)?);
             }
@@ -140,7 +140,7 @@ pub async fn upsert_destinations(
     if let Some((id, by)) = taken_name(&mut connection, &answers).await? {
         connection.rollback().await.map_err(sort)?;
         answers.retain(|(before, _)| *before < id);
-        answers.push((id, Joining::NameTaken { by }));
+        answers.push((id, JoinOutcome::NameTaken { by }));
         return Ok((answers, Vec::new()));
     }
     connection.commit().await.map_err(sort)?;
@@ -150,7 +150,7 @@ pub async fn upsert_destinations(
 /// The first that was joined under a name that another keeps, and that one.
 async fn taken_name(
     connection: &mut Connection,
-    answers: &[(Uuid, Joining)],
+    answers: &[(Uuid, JoinOutcome)],
 ) -> Result<Option<(Uuid, Uuid)>, StoreError> {
     let sort = |error| StoreError::sort(ACT, error);
     let ids: Vec<Uuid> = answers.iter().map(|(id, _)| *id).collect();
@@ -185,7 +185,7 @@ async fn taken_name(
     .fetch_all(connection)
     .await
     .map_err(sort)?;
-    let is_joined = |id: Uuid| answers.contains(&(id, Joining::Joined));
+    let is_joined = |id: Uuid| answers.contains(&(id, JoinOutcome::Joined));
     Ok(taken.into_iter().find(|taken| is_joined(taken.id)).map(|taken| (taken.id, taken.by)))
 }
 
@@ -193,7 +193,7 @@ async fn upsert_destination(
     connection: &mut Connection,
     joined: &JoinedDestination,
     tenant_name: Option<&String>,
-) -> Result<Joining, StoreError> {
+) -> Result<JoinOutcome, StoreError> {
     let written = sqlx::query!(
         "-- store::upsert_destination
          INSERT INTO destinations AS destination
@@ -235,24 +235,24 @@ async fn upsert_destination(
     .await
     .map_err(|error| StoreError::sort(ACT, error));
     match written {
-        Ok(written) if written.rows_affected() == 1 => return Ok(Joining::Joined),
+        Ok(written) if written.rows_affected() == 1 => return Ok(JoinOutcome::Joined),
         Ok(_) => {}
         Err(error) => {
             return match error.code() {
-                Some(code) if is_of_the_values(code) => Ok(Joining::Unfit { why: in_words(&error, code) }),
+                Some(code) if is_of_the_values(code) => Ok(JoinOutcome::Unfit { why: in_words(&error, code) }),
                 _ => Err(error),
             };
         }
     }
     Ok(match compare_with_row(connection, joined).await? {
         // The statement above is stricter about the manifest's spellings than this comparison.
-        Joining::Joined => Joining::SameRevision { differ: Vec::new() },
+        JoinOutcome::Joined => JoinOutcome::SameRevision { differ: Vec::new() },
         refusal => refusal,
     })
 }
 
 /// What speaks against a destination whose row is not written.
-async fn compare_with_row(connection: &mut Connection, joined: &JoinedDestination) -> Result<Joining, StoreError> {
+async fn compare_with_row(connection: &mut Connection, joined: &JoinedDestination) -> Result<JoinOutcome, StoreError> {
     let row = sqlx::query!(
         r#"-- store::upsert_destination, after a refusal
            SELECT revision, digests, tenant_id = $2 AND partner = $3 AS "same!" FROM destinations WHERE id = $1"#,
@@ -264,12 +264,12 @@ async fn compare_with_row(connection: &mut Connection, joined: &JoinedDestinatio
     .await
     .map_err(|error| StoreError::sort(ACT, error))?;
     Ok(if !row.same {
-        Joining::Foreign
+        JoinOutcome::Foreign
     } else if row.revision == joined.revision {
         let differ = differing_digests(&row.digests, &joined.digests);
-        if differ.is_empty() { Joining::Joined } else { Joining::SameRevision { differ } }
+        if differ.is_empty() { JoinOutcome::Joined } else { JoinOutcome::SameRevision { differ } }
     } else {
-        Joining::Older { in_force: row.revision }
+        JoinOutcome::Older { in_force: row.revision }
     })
 }
 

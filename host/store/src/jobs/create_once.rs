@@ -41,7 +41,7 @@ pub struct KeyedCreation {
 
 /// The job that a request made, whichever of its submissions did.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Made {
+pub struct RecordedCreation {
     pub job: Uuid,
     pub delivery_key: String,
 }
@@ -51,9 +51,9 @@ pub struct Made {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum CreatedOnce {
     /// This submission made it.
-    Created(Made),
+    Created(RecordedCreation),
     /// An earlier submission of the same request made it.
-    Again(Made),
+    Again(RecordedCreation),
     /// The key was used for a request of other content. Nothing was written.
     OtherContent {
         /// Who used it.
@@ -76,7 +76,7 @@ pub async fn create_once(
     from: CreationDetails,
 ) -> Result<CreatedOnce, StoreError> {
     let asked = Asked::new(&request, &from, from.upload.as_ref().map(|upload| upload.sha256));
-    let made = Made { job: request.job.id, delivery_key: request.job.delivery_key.clone() };
+    let made = RecordedCreation { job: request.job.id, delivery_key: request.job.delivery_key.clone() };
     let key =
         RequestKey { key: request.idempotency_key, fingerprint: asked.fingerprint, lock_timeout: request.lock_timeout };
     let otherwise = match create::write(pool, request.job, from, Some(key)).await {
@@ -194,9 +194,9 @@ async fn kept(connection: &mut Connection, asked: &Asked) -> Result<Option<Creat
         .ok_or_else(|| sqlx::Error::Decode("the recorded answer names no job and no delivery key".into()))
 }
 
-fn read(answer: &Value) -> Option<Made> {
+fn read(answer: &Value) -> Option<RecordedCreation> {
     let text = |name| answer.get(name).and_then(Value::as_str);
-    Some(Made { job: text("job")?.parse().ok()?, delivery_key: text("delivery_key")?.to_owned() })
+    Some(RecordedCreation { job: text("job")?.parse().ok()?, delivery_key: text("delivery_key")?.to_owned() })
 }
 
 /// SHA-256 of what the client asked for. The tenant is the key's own.

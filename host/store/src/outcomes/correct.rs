@@ -9,7 +9,7 @@ use waybill_rules::job::status::{EventKind, FailureReason, Status};
 
 use crate::database::boundary::{AskTheRow, Boundary};
 use crate::database::error::{StoreError, sqlstate};
-use crate::database::found::Found;
+use crate::database::found::JobSnapshot;
 use crate::database::pools::Pool;
 use crate::database::write::Write;
 use crate::history::recorded::OwnEvent;
@@ -19,14 +19,14 @@ const ACT: &str = "correct";
 
 /// What should have been recorded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Corrected {
+pub enum CorrectedOutcome {
     /// Recorded as Failed, and the partner has the file.
     ToCompleted,
     /// Recorded as Completed, and the partner does not have the file.
     ToFailed(FailureReason),
 }
 
-impl Corrected {
+impl CorrectedOutcome {
     /// The state that the row must have.
     pub const fn recorded(self) -> Status {
         match self {
@@ -58,7 +58,7 @@ pub struct Correction {
     pub job: Uuid,
     /// The attempt whose record is wrong.
     pub attempt: Uuid,
-    pub corrected: Corrected,
+    pub corrected: CorrectedOutcome,
     pub decision: Decision,
 }
 
@@ -72,7 +72,7 @@ pub enum CorrectionRefused {
         "the job is now {}, or belongs to another attempt, so there is nothing to correct as stated; read the job again",
         .0.status
     )]
-    NotAsRecorded(Found),
+    NotAsRecorded(JobSnapshot),
     #[error(
         "this attempt was never authorized to deliver, so a file at the partner cannot be its own; it stays Failed"
     )]

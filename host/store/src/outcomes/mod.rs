@@ -2,6 +2,6 @@
 
 pub mod correct;
 pub mod decision;
-pub mod ground;
+pub mod evidence_kind;
 pub mod reconcile;
 pub mod reconcile_by_hand;

@@ -17,15 +17,15 @@ use crate::database::pools::Pool;
 use crate::database::storable;
 use crate::database::write::Write;
 use crate::history::recorded::OwnEvent;
-use crate::outcomes::ground::Ground;
+use crate::outcomes::evidence_kind::EvidenceKind;
 
 const ACT: &str = "reconcile";
 
 /// What the reconciler concluded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Conclusion {
+pub enum ReconciledOutcome {
     /// The evidence met the condition agreed with the partner.
-    Completed(Ground),
+    Completed(EvidenceKind),
     /// The evidence proves that nothing was published and nothing will be: this attempt's temporary file was removed,
     /// or never left its place, with all that the verdict asks beside it.
     NotDelivered,
@@ -34,7 +34,7 @@ pub enum Conclusion {
     NeverFenced,
 }
 
-impl Conclusion {
+impl ReconciledOutcome {
     /// The state that the row gets.
     pub const fn status(self) -> Status {
         match self {
@@ -53,7 +53,7 @@ impl Conclusion {
     /// The name under which the statement knows what it has to ask for.
     const fn rests_on(self) -> &'static str {
         match self {
-            Self::Completed(ground) => ground.as_str(),
+            Self::Completed(evidence) => evidence.as_str(),
             Self::NotDelivered => "evidence",
             Self::NeverFenced => "absent_fence",
         }
@@ -65,7 +65,7 @@ impl Conclusion {
 pub struct Reconciliation {
     pub job: Uuid,
     pub attempt: Uuid,
-    pub conclusion: Conclusion,
+    pub conclusion: ReconciledOutcome,
     /// What it rests on, for the event. A file that is somebody else's is named here.
     pub proof: serde_json::Value,
     /// The reconciler's run, for the event. Unique to a run, since it proves a write whose answer was lost.

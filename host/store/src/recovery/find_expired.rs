@@ -14,14 +14,14 @@ const ACT: &str = "find_expired";
 
 /// An attempt that went silent.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Expired {
+pub struct ExpiredAttempt {
     pub job: Uuid,
     pub attempt: Uuid,
     pub tenant: Uuid,
     pub destination: Uuid,
     /// The worker that went silent.
     pub worker: String,
-    pub standing: Standing,
+    pub standing: AttemptStage,
     /// False after a failover or restore that nobody accepted for this job: no takeover will match.
     pub history_known: bool,
     lease_expires_at: OffsetDateTime,
@@ -29,7 +29,7 @@ pub struct Expired {
 
 /// On which side of cutoff 2 the attempt went silent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Standing {
+pub enum AttemptStage {
     /// Before it: nothing has left for the partner.
     Running { stop_requested: bool, attempt_count: i32 },
     /// Past it: only evidence tells.
@@ -38,7 +38,7 @@ pub enum Standing {
 
 /// The takeover that fits what was found.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub enum Case {
+pub enum TakeOverKind {
     Requeue,
     Stop,
     Exhaust,
@@ -52,16 +52,16 @@ pub struct ExpiredAfter {
     job: Uuid,
 }
 
-impl Expired {
+impl ExpiredAttempt {
     /// Which takeover to try, with attempts capped at this number.
-    pub const fn case(&self, max_attempts: i32) -> Case {
+    pub const fn case(&self, max_attempts: i32) -> TakeOverKind {
         match self.standing {
-            Standing::Running { stop_requested: true, .. } => Case::Stop,
-            Standing::Running { stop_requested: false, attempt_count } if attempt_count >= max_attempts => {
-                Case::Exhaust
+            AttemptStage::Running { stop_requested: true, .. } => TakeOverKind::Stop,
+            AttemptStage::Running { stop_requested: false, attempt_count } if attempt_count >= max_attempts => {
+                TakeOverKind::Exhaust
             }
-            Standing::Running { stop_requested: false, .. } => Case::Requeue,
-            Standing::Delivering { .. } => Case::Resolve,
+            AttemptStage::Running { stop_requested: false, .. } => TakeOverKind::Requeue,
+            AttemptStage::Delivering { .. } => TakeOverKind::Resolve,
         }
     }
 
@@ -72,7 +72,11 @@ impl Expired {
 }
 
 /// The next `most` attempts with an expired lease, those first that expired first. An empty page ends the scan.
-pub async fn find_expired(pool: &Pool, after: Option<ExpiredAfter>, most: u16) -> Result<Vec<Expired>, StoreError> {
+pub async fn find_expired(
+    pool: &Pool,
+    after: Option<ExpiredAfter>,
+    most: u16,
+) -> Result<Vec<ExpiredAttempt>, StoreError> {
     let mut connection = pool.acquire(ACT).await?;
     let rows = sqlx::query!(
         r#"-- store::find_expired
@@ -103,7 +107,7 @@ pub async fn find_expired(pool: &Pool, after: Option<ExpiredAfter>, most: u16) -
     rows.into_iter()
         .map(|row| {
             let standing = match stored::<Status>(ACT, &row.status)? {
-                Status::Delivering => Standing::Delivering { publish_intended: row.publish_intended },
+                Status::Delivering => AttemptStage::Delivering { publish_intended: row.publish_intended },
                 // The WHERE leaves no other one.
                 Status::Running
                 | Status::Queued
@@ -113,10 +117,10 @@ pub async fn find_expired(pool: &Pool, after: Option<ExpiredAfter>, most: u16) -
                 | Status::Failed
                 | Status::Completed
                 | Status::OutcomeUnknown => {
-                    Standing::Running { stop_requested: row.stop_requested, attempt_count: row.attempt_count }
+                    AttemptStage::Running { stop_requested: row.stop_requested, attempt_count: row.attempt_count }
                 }
             };
-            Ok(Expired {
+            Ok(ExpiredAttempt {
                 job: row.id,
                 attempt: row.attempt_id,
                 tenant: row.tenant_id,
@@ -136,7 +140,7 @@ mod tests {
 
     #[test]
     fn a_stop_request_comes_before_the_cap_and_nothing_past_cutoff_2_runs_again() {
-        let expired = |standing| Expired {
+        let expired = |standing| ExpiredAttempt {
             job: Uuid::nil(),
             attempt: Uuid::nil(),
             tenant: Uuid::nil(),
@@ -146,12 +150,12 @@ mod tests {
             history_known: true,
             lease_expires_at: OffsetDateTime::UNIX_EPOCH,
         };
-        let running = |stop_requested, attempt_count| expired(Standing::Running { stop_requested, attempt_count });
-        assert_eq!(running(true, 5).case(5), Case::Stop);
-        assert_eq!(running(false, 5).case(5), Case::Exhaust);
-        assert_eq!(running(false, 4).case(5), Case::Requeue);
+        let running = |stop_requested, attempt_count| expired(AttemptStage::Running { stop_requested, attempt_count });
+        assert_eq!(running(true, 5).case(5), TakeOverKind::Stop);
+        assert_eq!(running(false, 5).case(5), TakeOverKind::Exhaust);
+        assert_eq!(running(false, 4).case(5), TakeOverKind::Requeue);
         for publish_intended in [false, true] {
-            assert_eq!(expired(Standing::Delivering { publish_intended }).case(5), Case::Resolve);
+            assert_eq!(expired(AttemptStage::Delivering { publish_intended }).case(5), TakeOverKind::Resolve);
         }
     }
 }

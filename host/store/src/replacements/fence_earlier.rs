@@ -19,7 +19,7 @@ const ACT: &str = "fence_earlier";
 
 /// What is fenced, and by whom.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Fencing {
+pub struct FenceRequest {
     /// The replacement and the attempt that delivers it.
     pub job: Uuid,
     pub attempt: Uuid,
@@ -35,7 +35,7 @@ pub struct Fencing {
 }
 
 /// Records the intention. Without `Written` nothing may be removed.
-pub async fn fence_earlier(pool: &Pool, fencing: Fencing) -> Result<Write<()>, StoreError> {
+pub async fn fence_earlier(pool: &Pool, fencing: FenceRequest) -> Result<Write<()>, StoreError> {
     let evidence = Evidence::RemovalIntended { temporary: fencing.temporary.clone() };
     let detail = serde_json::to_value(evidence).map_err(|error| StoreError::unreadable(ACT, error))?;
     let boundary = Boundary {
@@ -48,7 +48,8 @@ pub async fn fence_earlier(pool: &Pool, fencing: Fencing) -> Result<Write<()>, S
     };
     boundary
         .run(pool, async move |mut connection| {
-            let Fencing { job, attempt, earlier_job, earlier_attempt, temporary: _, worker, lease, token } = fencing;
+            let FenceRequest { job, attempt, earlier_job, earlier_attempt, temporary: _, worker, lease, token } =
+                fencing;
             let row = sqlx::query_file!(
                 "src/replacements/fence_earlier.sql",
                 job,

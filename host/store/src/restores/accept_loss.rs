@@ -23,7 +23,7 @@ pub enum LossOf {
 
 /// A person's words about a loss.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Acceptance {
+pub struct LossAcceptance {
     pub of: LossOf,
     /// No publish fence was lost, so that an absent fence proves again that nothing was published.
     pub fences_intact: bool,
@@ -36,7 +36,7 @@ pub struct Acceptance {
 /// What came of an acceptance.
 #[must_use = "only `Recorded` lets anything move"]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Accepted {
+pub enum LossAcceptanceOutcome {
     /// It stands, for this database as it is now.
     Recorded { system: i64, timeline: i64 },
     /// There is no such job. Nothing was written.
@@ -48,11 +48,11 @@ pub enum Accepted {
 }
 
 /// Records an acceptance. Repeating it after a lost answer is safe: a second row of the same words says no more.
-pub async fn accept_loss(pool: &Pool, acceptance: Acceptance) -> Result<Accepted, StoreError> {
+pub async fn accept_loss(pool: &Pool, acceptance: LossAcceptance) -> Result<LossAcceptanceOutcome, StoreError> {
     const ACT: &str = "accept_loss";
     let (statement, accepted_by) = (acceptance.statement.trim(), acceptance.accepted_by.trim());
     if statement.is_empty() || accepted_by.is_empty() {
-        return Ok(Accepted::WordsMissing);
+        return Ok(LossAcceptanceOutcome::WordsMissing);
     }
     let (job, standing) = match acceptance.of {
         LossOf::Job(job) => (Some(job), false),
@@ -81,9 +81,9 @@ pub async fn accept_loss(pool: &Pool, acceptance: Acceptance) -> Result<Accepted
     .await
     .map_err(|error| StoreError::sort(ACT, error))?;
     if let Some(row) = recorded {
-        return Ok(Accepted::Recorded { system: row.system, timeline: row.timeline });
+        return Ok(LossAcceptanceOutcome::Recorded { system: row.system, timeline: row.timeline });
     }
-    let Some(job) = job else { return Ok(Accepted::NothingLost) };
+    let Some(job) = job else { return Ok(LossAcceptanceOutcome::NothingLost) };
     let exists = sqlx::query_scalar!(
         r#"-- store::accept_loss, after a refusal
            SELECT EXISTS (SELECT FROM export_jobs WHERE id = $1) AS "exists!""#,
@@ -92,5 +92,5 @@ pub async fn accept_loss(pool: &Pool, acceptance: Acceptance) -> Result<Accepted
     .fetch_one(&mut *connection)
     .await
     .map_err(|error| StoreError::sort(ACT, error))?;
-    Ok(if exists { Accepted::NothingLost } else { Accepted::NoSuchJob })
+    Ok(if exists { LossAcceptanceOutcome::NothingLost } else { LossAcceptanceOutcome::NoSuchJob })
 }

@@ -4,7 +4,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use super::accept_loss::{Acceptance, LossOf};
+use super::accept_loss::{LossAcceptance, LossOf};
 use crate::database::connection::Connection;
 use crate::database::error::StoreError;
 use crate::database::pools::Pool;
@@ -69,7 +69,7 @@ pub async fn read_hold(pool: &Pool) -> Result<Hold, StoreError> {
 
 /// What would still be held after this acceptance. The acceptance is written and rolled back, so the answer comes from the
 /// rules that enforce the hold.
-pub async fn hold_after(pool: &Pool, acceptance: &Acceptance) -> Result<Hold, StoreError> {
+pub async fn hold_after(pool: &Pool, acceptance: &LossAcceptance) -> Result<Hold, StoreError> {
     const ACT: &str = "hold_after";
     let sort = |error| StoreError::sort(ACT, error);
     let (job, standing) = match acceptance.of {

@@ -13,7 +13,7 @@ const ACT: &str = "sweep";
 
 /// A job that was woken again.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Swept {
+pub struct SweptJob {
     pub job: Uuid,
     /// How often by now. A count that keeps rising needs a look.
     pub sweep_count: i32,
@@ -30,8 +30,11 @@ pub async fn sweep(
     older_than: Duration,
     most: u16,
     is_broker: bool,
-) -> Result<Vec<Option<Swept>>, StoreError> {
+) -> Result<Vec<Option<SweptJob>>, StoreError> {
     let query = sqlx::query_file!("src/wakeups/sweep.sql", older_than.as_secs_f64(), i64::from(most), is_broker);
     let rows = run!(pool, ACT, query.fetch_all)?;
-    Ok(rows.into_iter().map(|row| row.lost.then_some(Swept { job: row.job, sweep_count: row.sweep_count })).collect())
+    Ok(rows
+        .into_iter()
+        .map(|row| row.lost.then_some(SweptJob { job: row.job, sweep_count: row.sweep_count }))
+        .collect())
 }

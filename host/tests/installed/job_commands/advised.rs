@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 use uuid::Uuid;
 use waybill_rules::job::evidence::{Acknowledged, Answer, AuxiliaryPut, Evidence, Receipt};
 use waybill_rules::job::status::{FailureReason, Role};
-use waybill_rules::policy::{DestinationFacts, DestinationRules, Facts, Load, State};
+use waybill_rules::policy::{DestinationFacts, DestinationRules, Load, PolicyInput, State};
 use waybill_store::{self as store, DeliveryOutcome, Finish, Release};
 
 use super::stage::{Attempt, Ended, Stage};
@@ -91,7 +91,7 @@ fn in_order(told: &Ended, parts: &[&str]) {
 /// What policy itself says of the scope of [`Stage::queued`] where only `country` is allowed.
 fn rejection(tenant: Uuid) -> anyhow::Result<Value> {
     let rules = DestinationRules { scope: Some(["country".to_owned()].into()), ..DestinationRules::default() };
-    let facts = Facts {
+    let facts = PolicyInput {
         tenant,
         scope: &json!({ "region": "emea" }),
         new_key: None,

@@ -6,7 +6,7 @@ use uuid::Uuid;
 use waybill_bundle::{BundleFault, Manifest};
 use waybill_plugin::{Bundle, Destination};
 use waybill_rules::job::status::Role;
-use waybill_store::{JoinedDestination, Joining, Pool, Presented, StoreError};
+use waybill_store::{JoinOutcome, JoinedDestination, Pool, PresentedVersion, StoreError};
 
 /// Converts a destination into the values of its row.
 pub(super) fn destination_row(bundle: &Bundle, destination: &Destination) -> serde_json::Result<JoinedDestination> {
@@ -39,8 +39,8 @@ fn serial_digits(destination: &Destination) -> Option<u8> {
 pub(super) async fn join(
     pool: &Pool,
     all: &[JoinedDestination],
-    presented: &BTreeMap<Uuid, Presented<'_>>,
-) -> Result<Vec<(Uuid, Joining)>, StoreError> {
+    presented: &BTreeMap<Uuid, PresentedVersion<'_>>,
+) -> Result<Vec<(Uuid, JoinOutcome)>, StoreError> {
     if pool.role() != Role::Recovery {
         let (answers, changes) = waybill_store::upsert_destinations(pool, all, presented).await?;
         for change in changes {
@@ -60,47 +60,47 @@ pub(super) async fn join(
     }
     let known = waybill_store::all_destinations(pool).await?;
     let compare = |new: &JoinedDestination| {
-        let Some(old) = known.iter().find(|old| old.id == new.id) else { return Joining::Joined };
+        let Some(old) = known.iter().find(|old| old.id == new.id) else { return JoinOutcome::Joined };
         let differ = waybill_store::differing_digests(&old.digests, &new.digests);
         if old.tenant != new.tenant || old.partner != new.partner {
-            Joining::Foreign
+            JoinOutcome::Foreign
         } else if old.revision > new.revision {
-            Joining::Older { in_force: old.revision }
+            JoinOutcome::Older { in_force: old.revision }
         } else if old.revision == new.revision && !differ.is_empty() {
-            Joining::SameRevision { differ }
+            JoinOutcome::SameRevision { differ }
         } else {
-            Joining::Joined
+            JoinOutcome::Joined
         }
     };
     Ok(all.iter().map(|new| (new.id, compare(new))).collect())
 }
 
 /// Returns the bundle's fault if the database refused this destination.
-pub(super) fn refusal(bundle: &Bundle, id: Uuid, joining: &Joining) -> Option<BundleFault> {
+pub(super) fn refusal(bundle: &Bundle, id: Uuid, joining: &JoinOutcome) -> Option<BundleFault> {
     let what = registration_problem(&bundle.manifest, bundle.destination(id)?, joining)?;
     Some(match joining {
-        Joining::NameTaken { .. } => BundleFault::NameTaken { what },
+        JoinOutcome::NameTaken { .. } => BundleFault::NameTaken { what },
         _ => BundleFault::OnRecord { what },
     })
 }
 
 /// Returns the newest revision that the database has of the bundle's destinations, if that is newer than the bundle's
 /// own.
-pub(super) fn newer_in_database(bundle: &Bundle, answers: &[(Uuid, Joining)]) -> Option<u32> {
+pub(super) fn newer_in_database(bundle: &Bundle, answers: &[(Uuid, JoinOutcome)]) -> Option<u32> {
     let own = answers.iter().filter(|(id, _)| bundle.destination(*id).is_some());
     let newer = own.filter_map(|(_, joining)| match joining {
-        Joining::Older { in_force } => u32::try_from(*in_force).ok(),
+        JoinOutcome::Older { in_force } => u32::try_from(*in_force).ok(),
         _ => None,
     });
     newer.max()
 }
 
 /// Explains in one sentence why the database refused the destination, if it did.
-pub fn registration_problem(manifest: &Manifest, destination: &Destination, joining: &Joining) -> Option<String> {
+pub fn registration_problem(manifest: &Manifest, destination: &Destination, joining: &JoinOutcome) -> Option<String> {
     let (id, name) = (destination.id, &destination.name);
     match joining {
-        Joining::Joined | Joining::Older { .. } => None,
-        Joining::SameRevision { differ } => {
+        JoinOutcome::Joined | JoinOutcome::Older { .. } => None,
+        JoinOutcome::SameRevision { differ } => {
             let changed: Vec<&str> = differ.iter().map(|part| file_of(manifest, part)).collect();
             Some(format!(
                 "revision {} of {} is already in use with a different {}; raise `revision` in partner.toml (changes to destinations.toml do not need that)",
@@ -109,14 +109,14 @@ pub fn registration_problem(manifest: &Manifest, destination: &Destination, join
                 changed.join(" and a different ")
             ))
         }
-        Joining::Foreign => Some(format!(
+        JoinOutcome::Foreign => Some(format!(
             "the destination {id} ({name}) belongs to another tenant or partner in the database, and an id cannot be reused; give it a new one in destinations.toml"
         )),
-        Joining::NameTaken { by } => Some(format!(
+        JoinOutcome::NameTaken { by } => Some(format!(
             "the tenant {} already has a destination named {name:?}, {by}; choose another name in destinations.toml. If no bundle has that one any more, disable it (`waybill partner disable {by}`): once it has no open jobs, its name is free",
             destination.tenant
         )),
-        Joining::Unfit { why } => Some(format!(
+        JoinOutcome::Unfit { why } => Some(format!(
             "the database cannot store the settings of the destination {id} from partner.toml and destinations.toml ({why}); look for a very long value"
         )),
     }

@@ -34,7 +34,7 @@ use waybill_bundle::{BundleError, BundleFault};
 use waybill_plugin::{Bundle, BundleDigests, Destination, PluginError, Plugins, Registry, Scanner};
 use waybill_rules::job::facts::Sha256;
 use waybill_store::versions::Occasion;
-use waybill_store::{self as store, Joining, Pool, Presented, StoreError};
+use waybill_store::{self as store, JoinOutcome, Pool, PresentedVersion, StoreError};
 
 pub use self::changes::BundleChange;
 pub use self::joining::registration_problem;
@@ -58,7 +58,7 @@ pub struct Registrar {
 }
 
 /// The result for each destination, or the index and fault of the first bundle that the database refuses.
-type JoinResult = Result<Vec<(Uuid, Joining)>, (usize, BundleFault)>;
+type JoinResult = Result<Vec<(Uuid, JoinOutcome)>, (usize, BundleFault)>;
 
 /// The results of a run so far.
 #[derive(Default)]
@@ -373,7 +373,7 @@ impl Registrar {
             for destination in &bundle.destinations {
                 let version = comparison::served_version(bundle, destination, occasion(destination));
                 let tenant_name = destination.tenant_name.as_ref();
-                presented.insert(destination.id, Presented { host: &host, tenant_name, version });
+                presented.insert(destination.id, PresentedVersion { host: &host, tenant_name, version });
                 match destination_row(bundle, destination) {
                     Ok(joined) => all.push(joined),
                     Err(error) => {

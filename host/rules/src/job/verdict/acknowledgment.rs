@@ -37,14 +37,14 @@ pub struct File<'a> {
     pub name: &'a str,
     /// All of it, or more than [`MAX_BYTES`] of it.
     pub bytes: &'a [u8],
-    pub before: Before,
+    pub before: AcknowledgmentBaseline,
     /// One of the names that this or another attempt of ours wrote.
     pub written_by_us: bool,
 }
 
 /// What the host's look before sending showed under the file's name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Before {
+pub enum AcknowledgmentBaseline {
     Absent,
     There,
     /// That look was for other names, or for none.
@@ -116,7 +116,9 @@ impl Reader {
             });
         }
         match strictest.unwrap_or(Err(Disregarded::NoneAgreed)) {
-            Ok(said) if said.says == "accepted" && file.before != Before::Absent => Err(Disregarded::NotShownNew),
+            Ok(said) if said.says == "accepted" && file.before != AcknowledgmentBaseline::Absent => {
+                Err(Disregarded::NotShownNew)
+            }
             reading => reading,
         }
     }
@@ -174,7 +176,7 @@ impl Described {
         if file.written_by_us {
             return Err(Disregarded::WrittenByUs);
         }
-        if file.before == Before::There {
+        if file.before == AcknowledgmentBaseline::There {
             return Err(Disregarded::ThereBefore);
         }
         // No two patterns of one contract stand for one name, so a file is either.
@@ -280,7 +282,12 @@ mod tests {
     }
 
     fn read(contract: &Contract, bytes: &str) -> Result<Acknowledged, Disregarded> {
-        let file = File { name: "ack/k-1.txt", bytes: bytes.as_bytes(), before: Before::Absent, written_by_us: false };
+        let file = File {
+            name: "ack/k-1.txt",
+            bytes: bytes.as_bytes(),
+            before: AcknowledgmentBaseline::Absent,
+            written_by_us: false,
+        };
         Reader::new(contract, contract).unwrap().read(file, PARTS)
     }
 
@@ -341,7 +348,12 @@ mod tests {
             utf_16('\u{feff}', u16::to_le_bytes),
             utf_16('\u{feff}', u16::to_be_bytes),
         ] {
-            let file = File { name: "ack/k-1.txt", bytes: &bytes, before: Before::Absent, written_by_us: false };
+            let file = File {
+                name: "ack/k-1.txt",
+                bytes: &bytes,
+                before: AcknowledgmentBaseline::Absent,
+                written_by_us: false,
+            };
             let answer = Reader::new(&contract, &contract).unwrap().read(file, PARTS);
             assert_eq!(answer.map(|answer| answer.key), Ok(Some("k-1".to_owned())), "{bytes:?}");
         }
@@ -358,8 +370,12 @@ mod tests {
     fn under_a_reused_name_the_final_name_does_not_name_the_key() {
         let read = |names_reused| {
             let contract = Contract { names_reused, ..contract("{final}.ack", "^OK") };
-            let file =
-                File { name: "contacts-k-1.csv.ack", bytes: b"OK", before: Before::Absent, written_by_us: false };
+            let file = File {
+                name: "contacts-k-1.csv.ack",
+                bytes: b"OK",
+                before: AcknowledgmentBaseline::Absent,
+                written_by_us: false,
+            };
             Reader::new(&contract, &contract).unwrap().read(file, PARTS)
         };
         assert_eq!(read(false).unwrap().key.as_deref(), Some("k-1"));
@@ -370,12 +386,13 @@ mod tests {
     fn files_that_prove_nothing_are_named() {
         let contract = contract("ack/{key}.txt", "^OK");
         let reader = Reader::new(&contract, &contract).unwrap();
-        let file = File { name: "ack/k-1.txt", bytes: b"OK", before: Before::Absent, written_by_us: false };
+        let file =
+            File { name: "ack/k-1.txt", bytes: b"OK", before: AcknowledgmentBaseline::Absent, written_by_us: false };
         let long = vec![b'x'; MAX_BYTES + 1];
         assert!(reader.read(file, PARTS).is_ok());
         for (file, why) in [
             (File { name: "ack/k-2.txt", ..file }, Disregarded::OtherName),
-            (File { before: Before::There, ..file }, Disregarded::ThereBefore),
+            (File { before: AcknowledgmentBaseline::There, ..file }, Disregarded::ThereBefore),
             (File { written_by_us: true, ..file }, Disregarded::WrittenByUs),
             (File { bytes: &long, ..file }, Disregarded::TooLong),
         ] {
@@ -390,8 +407,12 @@ mod tests {
         let (then, now) = (contract("ack/{key}.txt", "^OK"), contract("ack/{key}.txt", "^(OK|FINE)"));
         let reader = Reader::new(&then, &now).unwrap();
         let read = |bytes: &'static str| {
-            let file =
-                File { name: "ack/k-1.txt", bytes: bytes.as_bytes(), before: Before::Absent, written_by_us: false };
+            let file = File {
+                name: "ack/k-1.txt",
+                bytes: bytes.as_bytes(),
+                before: AcknowledgmentBaseline::Absent,
+                written_by_us: false,
+            };
             reader.read(file, PARTS).map(|acknowledged| acknowledged.says)
         };
         assert_eq!(read("OK").as_deref(), Ok("accepted"));
@@ -405,8 +426,12 @@ mod tests {
         for (then, now) in [(&silent, &knows), (&knows, &silent)] {
             let reader = Reader::new(then, now).unwrap();
             let read = |bytes: &'static str| {
-                let file =
-                    File { name: "ack/k-1.txt", bytes: bytes.as_bytes(), before: Before::Absent, written_by_us: false };
+                let file = File {
+                    name: "ack/k-1.txt",
+                    bytes: bytes.as_bytes(),
+                    before: AcknowledgmentBaseline::Absent,
+                    written_by_us: false,
+                };
                 reader.read(file, PARTS).map(|acknowledged| acknowledged.says)
             };
             assert_eq!(read("OK"), Err(Disregarded::NoneAgreed));
@@ -431,18 +456,19 @@ mod tests {
         let long = vec![b'x'; MAX_BYTES + 1];
         for (name, says) in [("ack/contacts-k-1.csv.ok", "accepted"), ("ack/contacts-k-1.csv.err", "refused")] {
             for bytes in [b"".as_slice(), b"NO k-1", &long] {
-                let file = File { name, bytes, before: Before::Absent, written_by_us: false };
+                let file = File { name, bytes, before: AcknowledgmentBaseline::Absent, written_by_us: false };
                 let said = reader.read(file, PARTS).unwrap();
                 assert_eq!((said.says.as_str(), said.key.as_deref(), said.sha256), (says, Some("k-1"), None));
             }
-            let file = File { name, bytes: b"", before: Before::There, written_by_us: false };
+            let file = File { name, bytes: b"", before: AcknowledgmentBaseline::There, written_by_us: false };
             assert_eq!(reader.read(file, PARTS), Err(Disregarded::ThereBefore));
-            let file = File { name, bytes: b"", before: Before::Absent, written_by_us: true };
+            let file = File { name, bytes: b"", before: AcknowledgmentBaseline::Absent, written_by_us: true };
             assert_eq!(reader.read(file, PARTS), Err(Disregarded::WrittenByUs));
             assert!(!reader.reads(name, PARTS), "{name}");
         }
         assert!(reader.reads("ack/k-1.txt", PARTS));
-        let file = File { name: "ack/k-1.txt", bytes: b"OK", before: Before::Absent, written_by_us: false };
+        let file =
+            File { name: "ack/k-1.txt", bytes: b"OK", before: AcknowledgmentBaseline::Absent, written_by_us: false };
         assert_eq!(reader.read(file, PARTS).unwrap().says, "accepted", "and words beside the names still count");
         let other = File { name: "ack/contacts-k-2.csv.err", ..file };
         assert_eq!(reader.read(other, PARTS), Err(Disregarded::OtherName));
@@ -459,7 +485,7 @@ mod tests {
         for (then, now) in [(&then, &now), (&now, &then)] {
             let reader = Reader::new(then, now).unwrap();
             let read = |name| {
-                let file = File { name, bytes: b"", before: Before::Absent, written_by_us: false };
+                let file = File { name, bytes: b"", before: AcknowledgmentBaseline::Absent, written_by_us: false };
                 reader.read(file, PARTS).map(|acknowledged| acknowledged.says)
             };
             assert_eq!(read("ack/contacts-k-1.csv.ok"), Err(Disregarded::OtherName));

@@ -6,7 +6,7 @@ use crate::job::status::FailureReason;
 /// The answer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[must_use]
-pub enum Before {
+pub enum SendDecision {
     /// Send, and publish with a form that refuses an existing name.
     Go,
     /// Send, and publish with the overwriting form.
@@ -31,7 +31,7 @@ pub enum Intent {
 
 /// What the host's own look showed at the final name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub enum Standing {
+pub enum FinalNameState {
     Absent,
     Present,
     NotVisible,
@@ -49,7 +49,7 @@ pub struct Likeness {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[expect(clippy::struct_excessive_bools, reason = "each is one recorded fact or one word of a contract")]
 pub struct BeforeFacts {
-    pub standing: Standing,
+    pub standing: FinalNameState,
     pub intent: Intent,
     /// The partner accepted the original by an acknowledgment that is tied to it.
     pub original_acknowledged: bool,
@@ -82,37 +82,37 @@ impl Likeness {
 /// An acknowledgment tied to the original stops its replacement whatever stands under the name, and even where nothing
 /// does: the partner has the delivery, and a second one would be ours. A file that is like the original's and like
 /// the one delivered last is identified as neither.
-pub const fn before_sending(facts: &BeforeFacts) -> Before {
+pub const fn before_sending(facts: &BeforeFacts) -> SendDecision {
     if matches!(facts.intent, Intent::Replacement { .. }) && facts.original_acknowledged {
-        return Before::OriginalDelivered;
+        return SendDecision::OriginalDelivered;
     }
     match facts.standing {
-        Standing::Absent => Before::Go,
-        Standing::NotVisible if facts.listing_hidden => Before::Go,
-        Standing::NotVisible | Standing::Unknown => Before::CannotTell,
-        Standing::Present => occupied(facts),
+        FinalNameState::Absent => SendDecision::Go,
+        FinalNameState::NotVisible if facts.listing_hidden => SendDecision::Go,
+        FinalNameState::NotVisible | FinalNameState::Unknown => SendDecision::CannotTell,
+        FinalNameState::Present => occupied(facts),
     }
 }
 
-const fn occupied(facts: &BeforeFacts) -> Before {
+const fn occupied(facts: &BeforeFacts) -> SendDecision {
     let is_last = facts.like_last.identifies(facts.name_and_size_identify);
     match facts.intent {
-        Intent::Original if is_last && facts.overwrites_last => Before::GoOver,
-        Intent::Original => Before::FinalNameOccupied,
+        Intent::Original if is_last && facts.overwrites_last => SendDecision::GoOver,
+        Intent::Original => SendDecision::FinalNameOccupied,
         Intent::Replacement { overwrite_agreed } => {
             let is_originals = facts.like_original.identifies(facts.name_and_size_identify);
             if is_originals && !is_last {
-                Before::OriginalDelivered
+                SendDecision::OriginalDelivered
             } else if overwrite_agreed || (is_last && !is_originals && facts.overwrites_last) {
-                Before::GoOver
+                SendDecision::GoOver
             } else {
-                Before::FinalNameOccupied
+                SendDecision::FinalNameOccupied
             }
         }
     }
 }
 
-impl Before {
+impl SendDecision {
     /// The stable code.
     pub const fn as_str(self) -> &'static str {
         match self {

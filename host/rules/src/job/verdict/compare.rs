@@ -6,9 +6,10 @@
 
 use std::time::Duration;
 
-use super::before_sending::{BeforeFacts, Intent, Likeness, Standing};
+use super::before_sending::{BeforeFacts, FinalNameState, Intent, Likeness};
 use super::facts::{
-    Acceptance, Baseline, Compared, Facts, FinalName, Form, Others, Promises, Publish, Since, Temporary, Trigger,
+    Acceptance, Baseline, Compared, CompetingAttempts, FinalName, Form, Promises, Publish, SinceBaseline, Temporary,
+    Trigger, VerdictFacts,
 };
 use super::temporary_fence::Removal;
 use crate::job::contract::Contract;
@@ -46,7 +47,7 @@ pub struct OnRecord<'a> {
 }
 
 /// Compares everything that is on record.
-pub fn facts(record: &OnRecord<'_>) -> Facts {
+pub fn facts(record: &OnRecord<'_>) -> VerdictFacts {
     let receipts: Vec<&Receipt> = record.evidence.iter().filter_map(Evidence::look).collect();
     let recorded = record.evidence.iter().find_map(|evidence| match evidence {
         Evidence::Baseline { look, temporary, .. } => Some((look, temporary.as_deref())),
@@ -68,7 +69,7 @@ pub fn facts(record: &OnRecord<'_>) -> Facts {
     };
     let acknowledged: Vec<&Acknowledged> = receipts.iter().flat_map(|receipt| &receipt.acknowledgments).collect();
     let contract = record.contract;
-    Facts {
+    VerdictFacts {
         publish: record.publish,
         acceptance: acceptance(record, &acknowledged),
         final_name,
@@ -156,10 +157,10 @@ pub fn before(
 ) -> BeforeFacts {
     BeforeFacts {
         standing: match look.found {
-            Found::Absent => Standing::Absent,
-            Found::Present(_) => Standing::Present,
-            Found::NotVisible { .. } => Standing::NotVisible,
-            Found::Unknown { .. } => Standing::Unknown,
+            Found::Absent => FinalNameState::Absent,
+            Found::Present(_) => FinalNameState::Present,
+            Found::NotVisible { .. } => FinalNameState::NotVisible,
+            Found::Unknown { .. } => FinalNameState::Unknown,
         },
         intent,
         original_acknowledged: original_acknowledged.is_of_the_delivery(),
@@ -204,16 +205,16 @@ fn names(expected: &FileFacts, baseline: Option<&Listing>, looks: &[&Listing], s
     let baseline = baseline.filter(|look| look.at == expected.name);
     let changed = |look: &&&Listing| {
         matches!(look.found, Found::Present(_))
-            && baseline.is_none_or(|baseline| since(baseline, look) != Since::Unchanged)
+            && baseline.is_none_or(|baseline| since(baseline, look) != SinceBaseline::Unchanged)
     };
     let newest = looks.iter().rev().find(ours);
     let Some(look) = looks.iter().rev().filter(ours).find(changed).or(newest) else {
-        return (FinalName::Unknown, at_baseline(baseline, Since::NotShown));
+        return (FinalName::Unknown, at_baseline(baseline, SinceBaseline::NotShown));
     };
-    let since = baseline.map_or(Since::NotShown, |baseline| since(baseline, look));
+    let since = baseline.map_or(SinceBaseline::NotShown, |baseline| since(baseline, look));
     let final_name = match &look.found {
         Found::Absent if settled => FinalName::Absent,
-        Found::Present(_) if settled || since != Since::Unchanged => {
+        Found::Present(_) if settled || since != SinceBaseline::Unchanged => {
             let Likeness { size, checksum } = likeness(expected, look);
             FinalName::Present { size, checksum }
         }
@@ -223,7 +224,7 @@ fn names(expected: &FileFacts, baseline: Option<&Listing>, looks: &[&Listing], s
     (final_name, at_baseline(baseline, since))
 }
 
-fn at_baseline(baseline: Option<&Listing>, since: Since) -> Baseline {
+fn at_baseline(baseline: Option<&Listing>, since: SinceBaseline) -> Baseline {
     match baseline.map(|look| &look.found) {
         Some(Found::Absent) => Baseline::Absent,
         Some(Found::Present(_)) => Baseline::Present(since),
@@ -234,24 +235,24 @@ fn at_baseline(baseline: Option<&Listing>, since: Since) -> Baseline {
 
 /// What became of a file that the baseline showed. Unchanged needs its size and, beside it, its time or its checksum,
 /// shown both times; times are the partner's own, and only a strictly greater one is newer.
-pub fn since(baseline: &Listing, now: &Listing) -> Since {
+pub fn since(baseline: &Listing, now: &Listing) -> SinceBaseline {
     let (Found::Present(then), Found::Present(entry)) = (&baseline.found, &now.found) else {
         return match (&baseline.found, &now.found) {
-            (Found::Present(_), Found::Absent) => Since::Changed,
-            _ => Since::NotShown,
+            (Found::Present(_), Found::Absent) => SinceBaseline::Changed,
+            _ => SinceBaseline::NotShown,
         };
     };
     let size = then.bytes.zip(entry.bytes).map(|(then, now)| then == now);
     let time = then.modified.zip(entry.modified).map(|(then, now)| now.cmp(&then));
     let checksum = baseline.sha256.zip(now.sha256).map(|(then, now)| then == now);
     match (time, size, checksum) {
-        (Some(std::cmp::Ordering::Greater), ..) => Since::Newer,
-        (Some(std::cmp::Ordering::Less), ..) | (_, Some(false), _) | (.., Some(false)) => Since::Changed,
-        (Some(std::cmp::Ordering::Equal), Some(true), _) | (_, Some(true), Some(true)) => Since::Unchanged,
+        (Some(std::cmp::Ordering::Greater), ..) => SinceBaseline::Newer,
+        (Some(std::cmp::Ordering::Less), ..) | (_, Some(false), _) | (.., Some(false)) => SinceBaseline::Changed,
+        (Some(std::cmp::Ordering::Equal), Some(true), _) | (_, Some(true), Some(true)) => SinceBaseline::Unchanged,
         (Some(std::cmp::Ordering::Equal) | None, Some(true) | None, Some(true) | None) if then.kind != entry.kind => {
-            Since::Changed
+            SinceBaseline::Changed
         }
-        (Some(std::cmp::Ordering::Equal) | None, Some(true) | None, Some(true) | None) => Since::NotShown,
+        (Some(std::cmp::Ordering::Equal) | None, Some(true) | None, Some(true) | None) => SinceBaseline::NotShown,
     }
 }
 
@@ -319,14 +320,14 @@ fn trigger(record: &OnRecord<'_>, receipts: &[&Receipt]) -> Trigger {
 }
 
 /// Other authorized attempts, by whether a checksum tells them apart from this one.
-pub fn others(expected: &FileFacts, others: &[Option<FileFacts>]) -> Others {
+pub fn others(expected: &FileFacts, others: &[Option<FileFacts>]) -> CompetingAttempts {
     let same = |other: &Option<FileFacts>| other.as_ref().is_none_or(|other| other.sha256 == expected.sha256);
     if others.is_empty() {
-        Others::None
+        CompetingAttempts::None
     } else if others.iter().any(same) {
-        Others::SameContent
+        CompetingAttempts::SameContent
     } else {
-        Others::OtherContent
+        CompetingAttempts::OtherContent
     }
 }
 
@@ -364,7 +365,9 @@ fn said(record: &OnRecord<'_>, acknowledged: &Acknowledged) -> Acceptance {
         "duplicate" => Acceptance::Duplicate,
         "accepted" if ours == Some(false) => Acceptance::OtherContent,
         "accepted" if for_attempt.is_some() => Acceptance::Tied,
-        "accepted" if ours == Some(true) && others(record.expected, record.others) != Others::SameContent => {
+        "accepted"
+            if ours == Some(true) && others(record.expected, record.others) != CompetingAttempts::SameContent =>
+        {
             Acceptance::Tied
         }
         "accepted" if for_key.is_some() => Acceptance::KeyOnly { sole: record.attempts_past_the_fence == 1 },

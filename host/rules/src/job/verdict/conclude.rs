@@ -6,14 +6,15 @@
 use super::conclusion::Conclusion::{self, Completed, NotDelivered, Unknown};
 use super::conclusion::{NotDeliveredProof, Proof, WhyUnknown};
 use super::facts::{
-    Acceptance, Baseline, Compared, Facts, FinalName, Form, Others, Publish, Since, Temporary, Trigger,
+    Acceptance, Baseline, Compared, CompetingAttempts, FinalName, Form, Publish, SinceBaseline, Temporary, Trigger,
+    VerdictFacts,
 };
 
 /// Concludes what became of an attempt that passed the publish fence, or that still owns its job.
 ///
 /// For recovery and the reconciler at any look after its end; [`conclude_own`] for the worker at that end. Recovery's own
 /// takeover records only `Completed` or `OutcomeUnknown`, whatever this says.
-pub const fn conclude(facts: &Facts) -> Conclusion {
+pub const fn conclude(facts: &VerdictFacts) -> Conclusion {
     match facts.publish {
         Publish::NeverSent => never_sent(facts),
         Publish::Refused(form) => refused(form, facts),
@@ -28,7 +29,7 @@ pub const fn conclude(facts: &Facts) -> Conclusion {
 /// An interrupted delivery whose publish went out, or one whose publish was not answered, completes nothing by itself,
 /// whatever the worker saw then: recovery and the reconciler weigh the same facts at a look of their own. What proves
 /// that nothing was published proves it here too.
-pub const fn conclude_own(facts: &Facts, interrupted: bool) -> Conclusion {
+pub const fn conclude_own(facts: &VerdictFacts, interrupted: bool) -> Conclusion {
     match conclude(facts) {
         Completed(_) if interrupted || matches!(facts.publish, Publish::Unanswered(_)) => {
             Unknown(WhyUnknown::Interrupted)
@@ -39,7 +40,7 @@ pub const fn conclude_own(facts: &Facts, interrupted: bool) -> Conclusion {
 
 /// An attempt that has no publish fence on record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub struct Lost {
+pub struct UnfencedFacts {
     /// Its ownership ended: by a committed takeover, or by its own terminal write.
     pub lost: bool,
     /// `publish_intended_at` is set.
@@ -51,7 +52,7 @@ pub struct Lost {
 /// Concludes for an attempt that lost its job, from the absence of its publish fence alone.
 ///
 /// Whatever stands under the final name is somebody else's. The statement that records this reads the same facts again.
-pub const fn without_fence(facts: Lost) -> Conclusion {
+pub const fn without_fence(facts: UnfencedFacts) -> Conclusion {
     if facts.fenced {
         Unknown(WhyUnknown::Fenced)
     } else if !facts.lost {
@@ -65,7 +66,7 @@ pub const fn without_fence(facts: Lost) -> Conclusion {
 
 /// A file under the final name is somebody else's, so no listing matters. A partner that speaks of the delivery does:
 /// it may have taken what was not meant for it yet.
-const fn never_sent(facts: &Facts) -> Conclusion {
+const fn never_sent(facts: &VerdictFacts) -> Conclusion {
     match facts.acceptance {
         Acceptance::None | Acceptance::KeyOnly { sole: false } => NotDelivered(NotDeliveredProof::NeverSent),
         Acceptance::Tied
@@ -88,7 +89,7 @@ const fn contradicted(acceptance: Acceptance) -> Option<WhyUnknown> {
 
 /// A refusal never completes: the server itself said no. It proves the opposite only while everything is as before.
 /// Where a file was there before, that file is what stands there, so it is no contradiction that it is not ours.
-const fn refused(form: Form, facts: &Facts) -> Conclusion {
+const fn refused(form: Form, facts: &VerdictFacts) -> Conclusion {
     if let Some(why) = contradicted(facts.acceptance) {
         return Unknown(why);
     }
@@ -96,7 +97,8 @@ const fn refused(form: Form, facts: &Facts) -> Conclusion {
         return Unknown(WhyUnknown::AcceptedThoughRefused);
     }
     match (facts.final_name, facts.baseline) {
-        (FinalName::Absent, Baseline::Absent) | (FinalName::Present { .. }, Baseline::Present(Since::Unchanged)) => {}
+        (FinalName::Absent, Baseline::Absent)
+        | (FinalName::Present { .. }, Baseline::Present(SinceBaseline::Unchanged)) => {}
         (FinalName::Unknown, _) => return Unknown(WhyUnknown::LookFailed),
         (FinalName::NotVisible, _) => return Unknown(WhyUnknown::NotVisible),
         (FinalName::Absent | FinalName::Present { .. }, _) => return Unknown(WhyUnknown::NotAsBefore),
@@ -119,7 +121,7 @@ const fn refused(form: Form, facts: &Facts) -> Conclusion {
 }
 
 /// A publish that was acknowledged, or that may have taken effect.
-const fn sent(form: Form, acknowledged: bool, facts: &Facts) -> Conclusion {
+const fn sent(form: Form, acknowledged: bool, facts: &VerdictFacts) -> Conclusion {
     if let Some(why) = contradicted(facts.acceptance) {
         return Unknown(why);
     }
@@ -167,39 +169,49 @@ const fn sent(form: Form, acknowledged: bool, facts: &Facts) -> Conclusion {
 
 /// The file has the expected checksum. It proves this delivery unless it may have been there before, or may be the
 /// same content of another attempt. An acknowledged publish settles both doubts, except where nothing changed.
-const fn by_checksum(acknowledged: bool, facts: &Facts) -> Conclusion {
+const fn by_checksum(acknowledged: bool, facts: &VerdictFacts) -> Conclusion {
     match facts.baseline {
         Baseline::Unknown => return Unknown(WhyUnknown::BaselineNotKnown),
-        Baseline::Present(Since::Unchanged) => return Unknown(WhyUnknown::StillTheBaseline),
-        Baseline::Present(Since::NotShown) if !acknowledged => return Unknown(WhyUnknown::OverwriteNotProven),
-        Baseline::Present(Since::Newer | Since::Changed | Since::NotShown)
+        Baseline::Present(SinceBaseline::Unchanged) => return Unknown(WhyUnknown::StillTheBaseline),
+        Baseline::Present(SinceBaseline::NotShown) if !acknowledged => return Unknown(WhyUnknown::OverwriteNotProven),
+        Baseline::Present(SinceBaseline::Newer | SinceBaseline::Changed | SinceBaseline::NotShown)
         | Baseline::Absent
         | Baseline::NotVisible => {}
     }
     match facts.others {
-        Others::SameContent if !acknowledged => Unknown(WhyUnknown::AnotherAttempt),
-        Others::None | Others::OtherContent | Others::SameContent => Completed(Proof::Checksum),
+        CompetingAttempts::SameContent if !acknowledged => Unknown(WhyUnknown::AnotherAttempt),
+        CompetingAttempts::None | CompetingAttempts::OtherContent | CompetingAttempts::SameContent => {
+            Completed(Proof::Checksum)
+        }
     }
 }
 
 /// A file was there before: of what a listing shows, only a time that the contract accepts tells them apart. Beside
 /// another attempt it takes the server's answer too, which only this attempt got.
-const fn by_time(form: Form, acknowledged: bool, size: Compared, since: Since, facts: &Facts) -> Conclusion {
+const fn by_time(
+    form: Form,
+    acknowledged: bool,
+    size: Compared,
+    since: SinceBaseline,
+    facts: &VerdictFacts,
+) -> Conclusion {
     match since {
-        Since::Unchanged => Unknown(WhyUnknown::StillTheBaseline),
-        Since::Changed | Since::NotShown => Unknown(WhyUnknown::OverwriteNotProven),
-        Since::Newer if !form.overwrites() || !facts.promises.time_proves_overwrite => {
+        SinceBaseline::Unchanged => Unknown(WhyUnknown::StillTheBaseline),
+        SinceBaseline::Changed | SinceBaseline::NotShown => Unknown(WhyUnknown::OverwriteNotProven),
+        SinceBaseline::Newer if !form.overwrites() || !facts.promises.time_proves_overwrite => {
             Unknown(WhyUnknown::OverwriteNotProven)
         }
-        Since::Newer if !matches!(size, Compared::Same) => Unknown(WhyUnknown::SizeNotShown),
-        Since::Newer if !acknowledged && !matches!(facts.others, Others::None) => Unknown(WhyUnknown::AnotherAttempt),
-        Since::Newer => Completed(Proof::NewerTime),
+        SinceBaseline::Newer if !matches!(size, Compared::Same) => Unknown(WhyUnknown::SizeNotShown),
+        SinceBaseline::Newer if !acknowledged && !matches!(facts.others, CompetingAttempts::None) => {
+            Unknown(WhyUnknown::AnotherAttempt)
+        }
+        SinceBaseline::Newer => Completed(Proof::NewerTime),
     }
 }
 
 /// The name was absent, and a file that nothing contradicts is there now.
-const fn by_listing(form: Form, acknowledged: bool, size: Compared, facts: &Facts) -> Conclusion {
-    if !matches!(facts.others, Others::None) {
+const fn by_listing(form: Form, acknowledged: bool, size: Compared, facts: &VerdictFacts) -> Conclusion {
+    if !matches!(facts.others, CompetingAttempts::None) {
         if collected(form, acknowledged, facts) {
             return Completed(Proof::Collected);
         }
@@ -246,7 +258,7 @@ const fn by_listing(form: Form, acknowledged: bool, size: Compared, facts: &Fact
 /// The partner takes files at once, so that nothing has to be left under the final name. The server said yes: to the
 /// rename of a file that was read back whole and is gone from its temporary name, to a link that was then seen, or to a
 /// whole object.
-const fn collected(form: Form, acknowledged: bool, facts: &Facts) -> bool {
+const fn collected(form: Form, acknowledged: bool, facts: &VerdictFacts) -> bool {
     let whole = match form {
         Form::Rename { .. } => matches!(facts.temporary, Temporary::Gone { read_back: true }),
         Form::Link => matches!(facts.final_name, FinalName::Present { size: Compared::Same, .. }),
@@ -257,7 +269,7 @@ const fn collected(form: Form, acknowledged: bool, facts: &Facts) -> bool {
 }
 
 /// Nothing that the drop box did show speaks against its yes.
-const fn dropped(form: Form, facts: &Facts) -> bool {
+const fn dropped(form: Form, facts: &VerdictFacts) -> bool {
     matches!(
         (form, facts.baseline, facts.temporary),
         (Form::Dropped, Baseline::Absent | Baseline::NotVisible, Temporary::Gone { .. } | Temporary::NotShown)

@@ -2,17 +2,17 @@
 //!
 //! It changes no state: the record is one-shot, and only a named person corrects it. It is appended and alerts.
 
-use super::facts::{Acceptance, Baseline, Compared, Facts, FinalName, Others, Since};
+use super::facts::{Acceptance, Baseline, Compared, CompetingAttempts, FinalName, SinceBaseline, VerdictFacts};
 
 pub const ANOTHER_FILE: &str = "The file under the final name is not the one recorded as delivered.";
 pub const GONE_EARLY: &str = "The delivered file is gone, although the partner agreed to keep it for longer.";
 
 /// The contradiction of a Completed (`completed`) or Failed delivery, in words.
-pub const fn contradiction(completed: bool, facts: &Facts) -> Option<&'static str> {
+pub const fn contradiction(completed: bool, facts: &VerdictFacts) -> Option<&'static str> {
     if completed { of_completed(facts) } else { of_failed(facts) }
 }
 
-const fn of_completed(facts: &Facts) -> Option<&'static str> {
+const fn of_completed(facts: &VerdictFacts) -> Option<&'static str> {
     match facts.acceptance {
         Acceptance::Refused => {
             return Some("The partner refused a delivery that is recorded as Completed.");
@@ -27,12 +27,12 @@ const fn of_completed(facts: &Facts) -> Option<&'static str> {
     }
     match (facts.final_name, facts.others) {
         // Another attempt may have put its own file there since.
-        (FinalName::Present { .. }, Others::None) if facts.final_name.differs() => Some(ANOTHER_FILE),
+        (FinalName::Present { .. }, CompetingAttempts::None) if facts.final_name.differs() => Some(ANOTHER_FILE),
         _ => None,
     }
 }
 
-const fn of_failed(facts: &Facts) -> Option<&'static str> {
+const fn of_failed(facts: &VerdictFacts) -> Option<&'static str> {
     match facts.acceptance {
         Acceptance::Tied | Acceptance::KeyOnly { sole: true } => {
             return Some("The partner acknowledged a delivery that is recorded as Failed.");
@@ -45,8 +45,8 @@ const fn of_failed(facts: &Facts) -> Option<&'static str> {
     match (facts.final_name, facts.baseline, facts.others) {
         (
             FinalName::Present { checksum: Compared::Same, .. },
-            Baseline::Absent | Baseline::Present(Since::Newer | Since::Changed),
-            Others::None | Others::OtherContent,
+            Baseline::Absent | Baseline::Present(SinceBaseline::Newer | SinceBaseline::Changed),
+            CompetingAttempts::None | CompetingAttempts::OtherContent,
         ) => Some("The file of a delivery that is recorded as Failed is under its final name."),
         _ => None,
     }

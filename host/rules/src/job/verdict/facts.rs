@@ -79,7 +79,7 @@ pub enum FinalName {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Baseline {
     Absent,
-    Present(Since),
+    Present(SinceBaseline),
     NotVisible,
     /// None was recorded, or its look failed.
     Unknown,
@@ -87,7 +87,7 @@ pub enum Baseline {
 
 /// What happened to a file that the baseline showed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub enum Since {
+pub enum SinceBaseline {
     /// Everything that was shown then and now is the same, and it was enough to tell.
     Unchanged,
     /// Its modification time, by the partner's clock, is strictly newer than the baseline's.
@@ -122,7 +122,7 @@ pub enum Trigger {
 
 /// Whether another attempt of the key, or of a reused name, was ever authorized.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub enum Others {
+pub enum CompetingAttempts {
     None,
     /// Yes, each with other content.
     OtherContent,
@@ -148,13 +148,13 @@ pub struct Promises {
 
 /// Everything that a conclusion rests on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub struct Facts {
+pub struct VerdictFacts {
     pub publish: Publish,
     pub acceptance: Acceptance,
     pub final_name: FinalName,
     pub trigger: Trigger,
     pub baseline: Baseline,
-    pub others: Others,
+    pub others: CompetingAttempts,
     pub temporary: Temporary,
     pub promises: Promises,
 }
@@ -169,7 +169,7 @@ impl Form {
     }
 }
 
-impl Facts {
+impl VerdictFacts {
     /// True where the publish on record, whatever became of it, was one that replaces a file.
     pub const fn publish_overwrites(&self) -> bool {
         match self.publish {

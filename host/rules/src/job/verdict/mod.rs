@@ -29,11 +29,12 @@ mod temporary_fence;
 #[cfg(test)]
 mod tests;
 
-pub use before_sending::{Before, BeforeFacts, Intent, Likeness, Standing, before_sending};
-pub use conclude::{Lost, conclude, conclude_own, without_fence};
+pub use before_sending::{BeforeFacts, FinalNameState, Intent, Likeness, SendDecision, before_sending};
+pub use conclude::{UnfencedFacts, conclude, conclude_own, without_fence};
 pub use conclusion::{Conclusion, NotDeliveredProof, Proof, WhyUnknown};
 pub use contradiction::{ANOTHER_FILE, GONE_EARLY, contradiction};
 pub use facts::{
-    Acceptance, Baseline, Compared, Facts, FinalName, Form, Others, Promises, Publish, Since, Temporary, Trigger,
+    Acceptance, Baseline, Compared, CompetingAttempts, FinalName, Form, Promises, Publish, SinceBaseline, Temporary,
+    Trigger, VerdictFacts,
 };
-pub use temporary_fence::{Leave, Removal, after_removal, worth_removing};
+pub use temporary_fence::{Removal, RemovalPermission, after_removal, worth_removing};

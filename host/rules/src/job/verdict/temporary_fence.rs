@@ -10,7 +10,7 @@
 
 use super::conclude::conclude;
 use super::conclusion::{Conclusion, NotDeliveredProof};
-use super::facts::{Acceptance, Baseline, Facts, FinalName, Form, Publish, Since, Temporary};
+use super::facts::{Acceptance, Baseline, FinalName, Form, Publish, SinceBaseline, Temporary, VerdictFacts};
 
 /// What the record says of our own removal of the temporary file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -25,7 +25,7 @@ pub enum Removal {
 
 /// The contract's leave to remove.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub struct Leave {
+pub struct RemovalPermission {
     /// We may remove our own temporary files.
     pub may_remove_temporaries: bool,
     /// A publish stays in one name space: it never copies, so a removed temporary cannot be half read.
@@ -34,7 +34,7 @@ pub struct Leave {
 
 /// True if the temporary file of an attempt with an unknown outcome may be removed, and its removal can settle something.
 /// Never while the final name shows a file, but for an agreed overwrite in one step whose final name is the baseline's.
-pub const fn worth_removing(facts: &Facts, leave: Leave) -> bool {
+pub const fn worth_removing(facts: &VerdictFacts, leave: RemovalPermission) -> bool {
     let Publish::Unanswered(form) = facts.publish else { return false };
     leave.may_remove_temporaries
         && leave.one_name_space
@@ -43,13 +43,17 @@ pub const fn worth_removing(facts: &Facts, leave: Leave) -> bool {
         && matches!(
             (form, facts.baseline, facts.final_name),
             (Form::Link | Form::Rename { one_step: true }, Baseline::Absent, FinalName::Absent)
-                | (Form::Over { one_step: true }, Baseline::Present(Since::Unchanged), FinalName::Present { .. })
+                | (
+                    Form::Over { one_step: true },
+                    Baseline::Present(SinceBaseline::Unchanged),
+                    FinalName::Present { .. }
+                )
         )
 }
 
 /// Concludes at a look that came after our removal and after the contract's `settle` time (a look that came earlier
 /// shows neither absence nor sameness, and so proves nothing here).
-pub const fn after_removal(facts: &Facts, removal: Removal) -> Conclusion {
+pub const fn after_removal(facts: &VerdictFacts, removal: Removal) -> Conclusion {
     let Publish::Unanswered(form) = facts.publish else { return conclude(facts) };
     if !matches!(removal, Removal::Confirmed) || !matches!(facts.acceptance, Acceptance::None) {
         return conclude(facts);
@@ -60,7 +64,7 @@ pub const fn after_removal(facts: &Facts, removal: Removal) -> Conclusion {
         // Had the link been made, the final name would still be there.
         (Form::Link, Baseline::Absent, FinalName::Absent) => facts.promises.keeps_covers,
         // The file from before stands there, and it is not ours.
-        (Form::Over { one_step: true }, Baseline::Present(Since::Unchanged), FinalName::Present { .. }) => {
+        (Form::Over { one_step: true }, Baseline::Present(SinceBaseline::Unchanged), FinalName::Present { .. }) => {
             facts.final_name.differs()
         }
         _ => false,

@@ -52,10 +52,10 @@ const BASELINES: [Baseline; 7] = [
     Baseline::Absent,
     Baseline::NotVisible,
     Baseline::Unknown,
-    Baseline::Present(Since::Unchanged),
-    Baseline::Present(Since::Newer),
-    Baseline::Present(Since::Changed),
-    Baseline::Present(Since::NotShown),
+    Baseline::Present(SinceBaseline::Unchanged),
+    Baseline::Present(SinceBaseline::Newer),
+    Baseline::Present(SinceBaseline::Changed),
+    Baseline::Present(SinceBaseline::NotShown),
 ];
 
 const TEMPORARIES: [Temporary; 5] = [
@@ -69,33 +69,33 @@ const TEMPORARIES: [Temporary; 5] = [
 const YES_NO: [bool; 2] = [true, false];
 
 /// In the order of the golden table, chosen so that it collapses well.
-fn dimensions() -> Vec<Dimension<Facts>> {
+fn dimensions() -> Vec<Dimension<VerdictFacts>> {
     let triggers = [Trigger::NoneAgreed, Trigger::Confirmed, Trigger::NotConfirmed];
-    let others = [Others::None, Others::OtherContent, Others::SameContent];
+    let others = [CompetingAttempts::None, CompetingAttempts::OtherContent, CompetingAttempts::SameContent];
     vec![
-        dimension("publish", &publishes(), |facts: &mut Facts, value| facts.publish = value),
-        dimension("partner", &ACCEPTANCES, |facts: &mut Facts, value| facts.acceptance = value),
-        dimension("final", &final_names(), |facts: &mut Facts, value| facts.final_name = value),
-        dimension("trigger", &triggers, |facts: &mut Facts, value| facts.trigger = value),
-        dimension("baseline", &BASELINES, |facts: &mut Facts, value| facts.baseline = value),
-        dimension("others", &others, |facts: &mut Facts, value| facts.others = value),
-        dimension("whole", &YES_NO, |facts: &mut Facts, value| facts.promises.publishes_whole = value),
-        dimension("identify", &YES_NO, |facts: &mut Facts, value| facts.promises.name_and_size_identify = value),
-        dimension("time", &YES_NO, |facts: &mut Facts, value| facts.promises.time_proves_overwrite = value),
-        dimension("collects", &YES_NO, |facts: &mut Facts, value| facts.promises.collects = value),
-        dimension("keeps", &YES_NO, |facts: &mut Facts, value| facts.promises.keeps_covers = value),
-        dimension("temporary", &TEMPORARIES, |facts: &mut Facts, value| facts.temporary = value),
+        dimension("publish", &publishes(), |facts: &mut VerdictFacts, value| facts.publish = value),
+        dimension("partner", &ACCEPTANCES, |facts: &mut VerdictFacts, value| facts.acceptance = value),
+        dimension("final", &final_names(), |facts: &mut VerdictFacts, value| facts.final_name = value),
+        dimension("trigger", &triggers, |facts: &mut VerdictFacts, value| facts.trigger = value),
+        dimension("baseline", &BASELINES, |facts: &mut VerdictFacts, value| facts.baseline = value),
+        dimension("others", &others, |facts: &mut VerdictFacts, value| facts.others = value),
+        dimension("whole", &YES_NO, |facts: &mut VerdictFacts, value| facts.promises.publishes_whole = value),
+        dimension("identify", &YES_NO, |facts: &mut VerdictFacts, value| facts.promises.name_and_size_identify = value),
+        dimension("time", &YES_NO, |facts: &mut VerdictFacts, value| facts.promises.time_proves_overwrite = value),
+        dimension("collects", &YES_NO, |facts: &mut VerdictFacts, value| facts.promises.collects = value),
+        dimension("keeps", &YES_NO, |facts: &mut VerdictFacts, value| facts.promises.keeps_covers = value),
+        dimension("temporary", &TEMPORARIES, |facts: &mut VerdictFacts, value| facts.temporary = value),
     ]
 }
 
 /// Nothing is known and nothing is promised.
-const NOTHING: Facts = Facts {
+const NOTHING: VerdictFacts = VerdictFacts {
     publish: Publish::NeverSent,
     acceptance: Acceptance::None,
     final_name: FinalName::Unknown,
     trigger: Trigger::NoneAgreed,
     baseline: Baseline::Unknown,
-    others: Others::None,
+    others: CompetingAttempts::None,
     temporary: Temporary::NotShown,
     promises: Promises {
         publishes_whole: false,
@@ -107,7 +107,7 @@ const NOTHING: Facts = Facts {
 };
 
 /// Checks a rule on every combination of facts.
-fn everywhere(mut rule: impl FnMut(&Facts, Conclusion)) {
+fn everywhere(mut rule: impl FnMut(&VerdictFacts, Conclusion)) {
     let mut facts = NOTHING;
     for_all(&dimensions(), &mut facts, &mut |facts| rule(facts, conclude(facts)));
 }
@@ -123,11 +123,11 @@ const fn is_acknowledged(publish: Publish) -> bool {
     matches!(publish, Publish::Acknowledged(_))
 }
 
-const fn is_present(facts: &Facts) -> bool {
+const fn is_present(facts: &VerdictFacts) -> bool {
     matches!(facts.final_name, FinalName::Present { .. })
 }
 
-const fn size_is(facts: &Facts, expected: Compared) -> bool {
+const fn size_is(facts: &VerdictFacts, expected: Compared) -> bool {
     matches!((facts.final_name, expected), (FinalName::Present { size: Same, .. }, Same))
         || matches!((facts.final_name, expected), (FinalName::Present { size: NotShown, .. }, NotShown))
 }
@@ -143,14 +143,14 @@ fn vrd_01_every_combination_of_facts_has_the_conclusion_of_the_golden_table() {
 fn vrd_01_completed_never_stands_without_evidence_of_a_kind_named() {
     everywhere(|facts, conclusion| {
         let Conclusion::Completed(by) = conclusion else { return };
-        let none_but_us = facts.others == Others::None;
+        let none_but_us = facts.others == CompetingAttempts::None;
         let holds = match by {
             Proof::AcknowledgedAttempt => facts.acceptance == Acceptance::Tied,
             Proof::AcknowledgedKey => facts.acceptance == Acceptance::KeyOnly { sole: true },
             Proof::Checksum => {
                 matches!(facts.final_name, FinalName::Present { checksum: Same, .. })
-                    && !matches!(facts.baseline, Baseline::Unknown | Baseline::Present(Since::Unchanged))
-                    && (is_acknowledged(facts.publish) || facts.others != Others::SameContent)
+                    && !matches!(facts.baseline, Baseline::Unknown | Baseline::Present(SinceBaseline::Unchanged))
+                    && (is_acknowledged(facts.publish) || facts.others != CompetingAttempts::SameContent)
             }
             Proof::Listing => {
                 facts.baseline == Baseline::Absent
@@ -166,7 +166,7 @@ fn vrd_01_completed_never_stands_without_evidence_of_a_kind_named() {
                     && none_but_us
             }
             Proof::NewerTime => {
-                facts.baseline == Baseline::Present(Since::Newer)
+                facts.baseline == Baseline::Present(SinceBaseline::Newer)
                     && size_is(facts, Same)
                     && facts.promises.time_proves_overwrite
             }
@@ -197,7 +197,7 @@ fn vrd_01_not_delivered_never_stands_without_a_proof_named() {
             NotDeliveredProof::NeverSent => facts.publish == Publish::NeverSent,
             NotDeliveredProof::RefusedAndUnchanged => {
                 let as_before = (facts.final_name == FinalName::Absent && facts.baseline == Baseline::Absent)
-                    || (is_present(facts) && facts.baseline == Baseline::Present(Since::Unchanged));
+                    || (is_present(facts) && facts.baseline == Baseline::Present(SinceBaseline::Unchanged));
                 let one_step = match facts.publish {
                     Publish::Refused(Form::Rename { one_step } | Form::Over { one_step }) => one_step,
                     Publish::Refused(Form::Link) => false,
@@ -253,7 +253,7 @@ fn vrd_01_an_overwrite_completes_only_on_checksum_acknowledgment_or_an_accepted_
 #[test]
 fn vrd_01_beside_another_authorized_attempt_a_listing_is_no_evidence() {
     everywhere(|facts, conclusion| {
-        if facts.others != Others::None {
+        if facts.others != CompetingAttempts::None {
             let by_listing = Conclusion::Completed(Proof::Listing) == conclusion
                 || Conclusion::Completed(Proof::NameAndSize) == conclusion;
             assert!(!by_listing, "{conclusion} of {facts:?}");
@@ -266,7 +266,7 @@ fn vrd_01_beside_another_authorized_attempt_a_listing_is_no_evidence() {
 #[test]
 fn vrd_01_a_file_that_is_still_the_baselines_proves_nothing() {
     everywhere(|facts, conclusion| {
-        if facts.baseline == Baseline::Present(Since::Unchanged)
+        if facts.baseline == Baseline::Present(SinceBaseline::Unchanged)
             && let Conclusion::Completed(by) = conclusion
         {
             assert!(matches!(by, Proof::AcknowledgedAttempt | Proof::AcknowledgedKey), "{conclusion} of {facts:?}");
@@ -276,7 +276,7 @@ fn vrd_01_a_file_that_is_still_the_baselines_proves_nothing() {
 
 #[test]
 fn vrd_01_what_a_partner_may_collect_completes_only_on_an_acknowledged_rename() {
-    let renamed = Facts {
+    let renamed = VerdictFacts {
         publish: Publish::Acknowledged(Form::Rename { one_step: false }),
         final_name: FinalName::Absent,
         baseline: Baseline::Absent,
@@ -286,12 +286,12 @@ fn vrd_01_what_a_partner_may_collect_completes_only_on_an_acknowledged_rename() 
     };
     assert_eq!(conclude(&renamed), Conclusion::Completed(Proof::Collected));
     for other in [
-        Facts { publish: Publish::Acknowledged(Form::Link), ..renamed },
-        Facts { publish: Publish::Unanswered(Form::Rename { one_step: true }), ..renamed },
-        Facts { temporary: Temporary::Gone { read_back: false }, ..renamed },
-        Facts { temporary: Temporary::NotShown, ..renamed },
-        Facts { temporary: Temporary::Whole, ..renamed },
-        Facts { promises: NOTHING.promises, ..renamed },
+        VerdictFacts { publish: Publish::Acknowledged(Form::Link), ..renamed },
+        VerdictFacts { publish: Publish::Unanswered(Form::Rename { one_step: true }), ..renamed },
+        VerdictFacts { temporary: Temporary::Gone { read_back: false }, ..renamed },
+        VerdictFacts { temporary: Temporary::NotShown, ..renamed },
+        VerdictFacts { temporary: Temporary::Whole, ..renamed },
+        VerdictFacts { promises: NOTHING.promises, ..renamed },
     ] {
         assert!(matches!(conclude(&other), Conclusion::Unknown(_)), "{other:?}");
     }
@@ -301,7 +301,7 @@ fn vrd_01_what_a_partner_may_collect_completes_only_on_an_acknowledged_rename() 
 fn vrd_01_a_contract_that_promises_nothing_never_concludes_more() {
     everywhere(|facts, conclusion| {
         if matches!(conclusion, Conclusion::Unknown(_)) {
-            let silent = Facts { promises: NOTHING.promises, ..*facts };
+            let silent = VerdictFacts { promises: NOTHING.promises, ..*facts };
             assert!(matches!(conclude(&silent), Conclusion::Unknown(_)), "{facts:?}");
         }
     });
@@ -316,7 +316,7 @@ fn vrd_02_a_contradiction_is_unknown_whatever_a_listing_shows() {
         let file = facts.final_name.differs()
             && match facts.publish {
                 Publish::NeverSent => false,
-                Publish::Refused(_) => facts.baseline != Baseline::Present(Since::Unchanged),
+                Publish::Refused(_) => facts.baseline != Baseline::Present(SinceBaseline::Unchanged),
                 Publish::Acknowledged(_) | Publish::Unanswered(_) => true,
             };
         if partner || file {
@@ -360,11 +360,11 @@ fn vrd_02_not_visible_is_not_absent() {
 fn vrd_03_an_acknowledgment_of_the_key_counts_only_for_the_sole_attempt_past_the_fence() {
     everywhere(|facts, conclusion| match facts.acceptance {
         Acceptance::KeyOnly { sole: false } => {
-            let silent = Facts { acceptance: Acceptance::None, ..*facts };
+            let silent = VerdictFacts { acceptance: Acceptance::None, ..*facts };
             assert_eq!(conclusion, conclude(&silent), "{facts:?}");
         }
         Acceptance::KeyOnly { sole: true } => {
-            let tied = Facts { acceptance: Acceptance::Tied, ..*facts };
+            let tied = VerdictFacts { acceptance: Acceptance::Tied, ..*facts };
             assert_eq!(conclusion.status(), conclude(&tied).status(), "{facts:?}");
         }
         Acceptance::None
@@ -387,14 +387,14 @@ fn vrd_04_without_its_agreed_trigger_only_an_acceptance_completes() {
 
 #[test]
 fn vrd_01_the_ordinary_endings() {
-    let published = Facts {
+    let published = VerdictFacts {
         publish: Publish::Acknowledged(Form::Link),
         final_name: FinalName::Present { size: Same, checksum: NotShown },
         baseline: Baseline::Absent,
         promises: Promises { publishes_whole: true, ..NOTHING.promises },
         ..NOTHING
     };
-    let refused = Facts {
+    let refused = VerdictFacts {
         publish: Publish::Refused(Form::Rename { one_step: true }),
         final_name: FinalName::Absent,
         temporary: Temporary::Whole,
@@ -402,10 +402,10 @@ fn vrd_01_the_ordinary_endings() {
     };
     for (facts, expected) in [
         (published, (Status::Completed, None)),
-        (Facts { promises: NOTHING.promises, ..published }, (Status::OutcomeUnknown, None)),
-        (Facts { publish: Publish::Unanswered(Form::Link), ..published }, (Status::OutcomeUnknown, None)),
+        (VerdictFacts { promises: NOTHING.promises, ..published }, (Status::OutcomeUnknown, None)),
+        (VerdictFacts { publish: Publish::Unanswered(Form::Link), ..published }, (Status::OutcomeUnknown, None)),
         (
-            Facts {
+            VerdictFacts {
                 publish: Publish::Unanswered(Form::Link),
                 final_name: FinalName::Present { size: Same, checksum: Same },
                 ..published
@@ -413,15 +413,15 @@ fn vrd_01_the_ordinary_endings() {
             (Status::Completed, None),
         ),
         (refused, (Status::Failed, Some(FailureReason::NotDelivered))),
-        (Facts { publish: Publish::Refused(Form::Link), ..refused }, (Status::OutcomeUnknown, None)),
+        (VerdictFacts { publish: Publish::Refused(Form::Link), ..refused }, (Status::OutcomeUnknown, None)),
         // A file that appeared between listing and publish.
-        (Facts { final_name: published.final_name, ..refused }, (Status::OutcomeUnknown, None)),
+        (VerdictFacts { final_name: published.final_name, ..refused }, (Status::OutcomeUnknown, None)),
         // An overwrite that was refused leaves the file as it was.
         (
-            Facts {
+            VerdictFacts {
                 publish: Publish::Refused(Form::Over { one_step: true }),
                 final_name: FinalName::Present { size: Different, checksum: Different },
-                baseline: Baseline::Present(Since::Unchanged),
+                baseline: Baseline::Present(SinceBaseline::Unchanged),
                 ..refused
             },
             (Status::Failed, Some(FailureReason::NotDelivered)),
@@ -436,7 +436,7 @@ fn fen_03_a_lost_attempt_without_a_fence_is_not_delivered_only_in_an_unchanged_d
     for (lost, fenced, database_unchanged) in
         YES_NO.iter().flat_map(|a| YES_NO.iter().flat_map(move |b| YES_NO.iter().map(move |c| (*a, *b, *c))))
     {
-        let conclusion = without_fence(Lost { lost, fenced, database_unchanged });
+        let conclusion = without_fence(UnfencedFacts { lost, fenced, database_unchanged });
         let proven = lost && !fenced && database_unchanged;
         assert_eq!(proven, conclusion == Conclusion::NotDelivered(NotDeliveredProof::NoFence));
         assert!(!matches!(conclusion, Conclusion::Completed(_)));

@@ -91,7 +91,7 @@ fn dimensions() -> Vec<Dimension<Point>> {
 }
 
 /// Builds the facts of a point and hands them to `see`.
-fn with_facts<T>(point: Point, see: impl FnOnce(&Facts<'_>) -> T) -> T {
+fn with_facts<T>(point: Point, see: impl FnOnce(&PolicyInput<'_>) -> T) -> T {
     let rules: DestinationRules = toml::from_str(
         "scope = ['segment']\nrate = { jobs = 2, seconds = 60 }\n[[window]]\nfrom = '08:00'\nto = '18:00'",
     )
@@ -118,7 +118,7 @@ fn with_facts<T>(point: Point, see: impl FnOnce(&Facts<'_>) -> T) -> T {
         keys: Some(&KEYS),
         load: Load { started: if point.below_rate { 1 } else { 2 }, oldest: Duration::from_secs(50) },
     };
-    see(&Facts {
+    see(&PolicyInput {
         tenant: TENANT,
         scope: &scope,
         new_key: match point.key {
@@ -250,6 +250,6 @@ fn clm_06_a_paused_destination_is_probed_by_one_job_at_a_time() {
 #[test]
 fn clm_06_a_scheduled_job_comes_back_at_its_time_and_not_before() {
     let point = Point { due: false, ..BEST };
-    let decision = with_facts(point, |facts| evaluate(&Facts { jitter: 255, ..facts.clone() }));
+    let decision = with_facts(point, |facts| evaluate(&PolicyInput { jitter: 255, ..facts.clone() }));
     assert!(matches!(decision, Decision::Later { after, .. } if after == Duration::from_secs(90)), "{decision:?}");
 }

@@ -13,13 +13,13 @@ use crate::database::error::StoreError;
 use crate::database::pools::Pool;
 use crate::database::storable;
 use crate::database::write::Write;
-use crate::outcomes::ground::Ground;
+use crate::outcomes::evidence_kind::EvidenceKind;
 
 /// What the evidence says of a silent delivery.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Resolution {
     /// It met the condition agreed with the partner.
-    Completed(Ground),
+    Completed(EvidenceKind),
     /// It says nothing yet.
     OutcomeUnknown,
 }
@@ -33,9 +33,9 @@ impl Resolution {
         }
     }
 
-    const fn ground(self) -> Option<&'static str> {
+    const fn evidence_kind(self) -> Option<&'static str> {
         match self {
-            Self::Completed(ground) => Some(ground.as_str()),
+            Self::Completed(evidence) => Some(evidence.as_str()),
             Self::OutcomeUnknown => None,
         }
     }
@@ -55,12 +55,12 @@ pub struct Resolve {
 }
 
 /// Resolves a silent delivery. Refused: the lease was renewed, the attempt has ended, or Completed was asked for
-/// without a publish fence or on a ground that another attempt of the key has taken away; then `OutcomeUnknown` still
+/// without a publish fence or on evidence that another attempt of the key has taken away; then `OutcomeUnknown` still
 /// fits.
 pub async fn resolve(pool: &Pool, resolve: Resolve) -> Result<Write<()>, StoreError> {
     let Resolve { take_over, resolution, proof, look_after, acknowledgment_within } = resolve;
     let detail = storable::document(
-        serde_json::json!({ "outcome": resolution.status(), "ground": resolution.ground(), "proof": proof }),
+        serde_json::json!({ "outcome": resolution.status(), "ground": resolution.evidence_kind(), "proof": proof }),
     );
     let boundary = take_over.boundary("take_over::resolve", EventKind::ResolvedByRecovery, Some(detail.clone()));
     let TakeOver { job, attempt, run } = take_over;
@@ -71,7 +71,7 @@ pub async fn resolve(pool: &Pool, resolve: Resolve) -> Result<Write<()>, StoreEr
                 job,
                 attempt,
                 resolution.status().as_str(),
-                resolution.ground(),
+                resolution.evidence_kind(),
                 run,
                 detail,
                 look_after.as_secs_f64(),

@@ -269,20 +269,20 @@ fn vrd_02_unchanged_needs_enough_to_tell_and_newer_is_strict() {
     let at = |bytes, modified, sha256| look("contacts.csv", entry(bytes, modified), sha256);
     let then = at(Some(100), Some(50), None);
     for (now, told) in [
-        (at(Some(100), Some(50), None), Since::Unchanged),
-        (at(Some(100), Some(51), None), Since::Newer),
-        (at(Some(100), Some(49), None), Since::Changed),
-        (at(Some(99), Some(50), None), Since::Changed),
-        (at(Some(100), None, None), Since::NotShown),
-        (at(None, Some(50), None), Since::NotShown),
-        (absent(), Since::Changed),
-        (look("contacts.csv", Found::NotVisible { why: String::new() }, None), Since::NotShown),
+        (at(Some(100), Some(50), None), SinceBaseline::Unchanged),
+        (at(Some(100), Some(51), None), SinceBaseline::Newer),
+        (at(Some(100), Some(49), None), SinceBaseline::Changed),
+        (at(Some(99), Some(50), None), SinceBaseline::Changed),
+        (at(Some(100), None, None), SinceBaseline::NotShown),
+        (at(None, Some(50), None), SinceBaseline::NotShown),
+        (absent(), SinceBaseline::Changed),
+        (look("contacts.csv", Found::NotVisible { why: String::new() }, None), SinceBaseline::NotShown),
     ] {
         assert_eq!(since(&then, &now), told, "{now:?}");
     }
     let hashed = at(Some(100), None, Some(OURS));
-    assert_eq!(since(&hashed, &hashed), Since::Unchanged);
-    assert_eq!(since(&hashed, &at(Some(100), None, Some(ANOTHERS))), Since::Changed);
+    assert_eq!(since(&hashed, &hashed), SinceBaseline::Unchanged);
+    assert_eq!(since(&hashed, &at(Some(100), None, Some(ANOTHERS))), SinceBaseline::Changed);
 }
 
 #[test]

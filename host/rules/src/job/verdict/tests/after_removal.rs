@@ -6,7 +6,7 @@ use crate::job::verdict::contradiction;
 /// Facts, and what is on record of our removal.
 #[derive(Clone, Copy)]
 struct Weighed {
-    facts: Facts,
+    facts: VerdictFacts,
     removal: Removal,
 }
 
@@ -60,7 +60,7 @@ fn fen_06_a_removal_proves_only_what_could_no_longer_have_been_published() {
                 assert!(facts.promises.keeps_covers, "{facts:?}");
             }
             Publish::Unanswered(Form::Over { one_step: true }) => {
-                assert_eq!(facts.baseline, Baseline::Present(Since::Unchanged));
+                assert_eq!(facts.baseline, Baseline::Present(SinceBaseline::Unchanged));
                 assert!(facts.final_name.differs(), "{facts:?}");
             }
             Publish::Unanswered(
@@ -80,8 +80,9 @@ fn fen_06_a_removal_proves_only_what_could_no_longer_have_been_published() {
 
 #[test]
 fn fen_06_fen_08_nothing_is_removed_without_leave_or_beside_a_final_name() {
-    let leaves = YES_NO
-        .map(|may_remove_temporaries| YES_NO.map(|one_name_space| Leave { may_remove_temporaries, one_name_space }));
+    let leaves = YES_NO.map(|may_remove_temporaries| {
+        YES_NO.map(|one_name_space| RemovalPermission { may_remove_temporaries, one_name_space })
+    });
     let mut weighed = START;
     let mut removable = 0_u32;
     for_all(&fence_dimensions(), &mut weighed, &mut |Weighed { facts, .. }| {
@@ -96,7 +97,7 @@ fn fen_06_fen_08_nothing_is_removed_without_leave_or_beside_a_final_name() {
             // OpenSSH's RENAME undoes its link when its removal fails: FEN-07.
             assert_ne!(facts.publish, Publish::Unanswered(Form::Rename { one_step: false }));
             let overwrite = facts.publish == Publish::Unanswered(Form::Over { one_step: true })
-                && facts.baseline == Baseline::Present(Since::Unchanged);
+                && facts.baseline == Baseline::Present(SinceBaseline::Unchanged);
             assert!(facts.final_name == FinalName::Absent || overwrite, "{facts:?}");
         }
     });
@@ -105,7 +106,7 @@ fn fen_06_fen_08_nothing_is_removed_without_leave_or_beside_a_final_name() {
 
 #[test]
 fn rec_04_what_contradicts_a_record_is_named_and_nothing_else_is() {
-    let completed = Facts {
+    let completed = VerdictFacts {
         publish: Publish::Acknowledged(Form::Link),
         final_name: FinalName::Present { size: Same, checksum: Same },
         baseline: Baseline::Absent,
@@ -113,17 +114,17 @@ fn rec_04_what_contradicts_a_record_is_named_and_nothing_else_is() {
     };
     assert_eq!(contradiction(true, &completed), None);
     for acceptance in [Acceptance::Refused, Acceptance::Duplicate, Acceptance::OtherContent] {
-        assert!(contradiction(true, &Facts { acceptance, ..completed }).is_some(), "{acceptance:?}");
-        assert!(contradiction(false, &Facts { acceptance, ..NOTHING }).is_some(), "{acceptance:?}");
+        assert!(contradiction(true, &VerdictFacts { acceptance, ..completed }).is_some(), "{acceptance:?}");
+        assert!(contradiction(false, &VerdictFacts { acceptance, ..NOTHING }).is_some(), "{acceptance:?}");
     }
-    let other = Facts { final_name: FinalName::Present { size: Same, checksum: Different }, ..completed };
+    let other = VerdictFacts { final_name: FinalName::Present { size: Same, checksum: Different }, ..completed };
     assert!(contradiction(true, &other).is_some());
     // A replacement may have put its own file there.
-    assert_eq!(contradiction(true, &Facts { others: Others::OtherContent, ..other }), None);
+    assert_eq!(contradiction(true, &VerdictFacts { others: CompetingAttempts::OtherContent, ..other }), None);
     // Collected, or simply gone by now.
-    assert_eq!(contradiction(true, &Facts { final_name: FinalName::Absent, ..completed }), None);
-    assert!(contradiction(false, &Facts { acceptance: Acceptance::Tied, ..NOTHING }).is_some());
+    assert_eq!(contradiction(true, &VerdictFacts { final_name: FinalName::Absent, ..completed }), None);
+    assert!(contradiction(false, &VerdictFacts { acceptance: Acceptance::Tied, ..NOTHING }).is_some());
     assert!(contradiction(false, &completed).is_some());
-    assert_eq!(contradiction(false, &Facts { others: Others::SameContent, ..completed }), None);
+    assert_eq!(contradiction(false, &VerdictFacts { others: CompetingAttempts::SameContent, ..completed }), None);
     assert_eq!(contradiction(false, &NOTHING), None);
 }

@@ -8,7 +8,8 @@ fn before_dimensions() -> Vec<Dimension<BeforeFacts>> {
         Intent::Replacement { overwrite_agreed: false },
         Intent::Replacement { overwrite_agreed: true },
     ];
-    let standings = [Standing::Absent, Standing::NotVisible, Standing::Unknown, Standing::Present];
+    let standings =
+        [FinalNameState::Absent, FinalNameState::NotVisible, FinalNameState::Unknown, FinalNameState::Present];
     let likenesses: Vec<Likeness> =
         COMPARED.iter().flat_map(|checksum| COMPARED.map(|size| Likeness { size, checksum: *checksum })).collect();
     vec![
@@ -26,7 +27,7 @@ fn before_dimensions() -> Vec<Dimension<BeforeFacts>> {
 }
 
 const UNSEEN: BeforeFacts = BeforeFacts {
-    standing: Standing::Unknown,
+    standing: FinalNameState::Unknown,
     intent: Intent::Original,
     original_acknowledged: false,
     like_original: Likeness::NOTHING,
@@ -36,7 +37,7 @@ const UNSEEN: BeforeFacts = BeforeFacts {
     listing_hidden: false,
 };
 
-fn before_everywhere(mut rule: impl FnMut(&BeforeFacts, Before)) {
+fn before_everywhere(mut rule: impl FnMut(&BeforeFacts, SendDecision)) {
     let mut facts = UNSEEN;
     for_all(&before_dimensions(), &mut facts, &mut |facts| rule(facts, before_sending(facts)));
 }
@@ -49,7 +50,7 @@ fn vrd_01_before_sending_every_combination_has_the_answer_of_the_golden_table() 
 
 /// Prints an answer's code.
 #[derive(Clone, Copy, PartialEq)]
-struct Answered(Before);
+struct Answered(SendDecision);
 
 impl std::fmt::Display for Answered {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -60,10 +61,10 @@ impl std::fmt::Display for Answered {
 #[test]
 fn vrd_01_nothing_is_overwritten_without_an_agreement_and_a_file_that_was_seen() {
     before_everywhere(|facts, before| {
-        if before == Before::GoOver {
+        if before == SendDecision::GoOver {
             let last = facts.overwrites_last && facts.like_last.identifies(facts.name_and_size_identify);
             let agreed = facts.intent == Intent::Replacement { overwrite_agreed: true };
-            assert!(facts.standing == Standing::Present && (agreed || last), "{facts:?}");
+            assert!(facts.standing == FinalNameState::Present && (agreed || last), "{facts:?}");
         }
     });
 }
@@ -71,9 +72,9 @@ fn vrd_01_nothing_is_overwritten_without_an_agreement_and_a_file_that_was_seen()
 #[test]
 fn vrd_01_a_file_that_was_seen_is_never_sent_over_by_the_plain_form() {
     before_everywhere(|facts, before| {
-        if before == Before::Go {
-            let by_contract = facts.standing == Standing::NotVisible && facts.listing_hidden;
-            assert!(facts.standing == Standing::Absent || by_contract, "{facts:?}");
+        if before == SendDecision::Go {
+            let by_contract = facts.standing == FinalNameState::NotVisible && facts.listing_hidden;
+            assert!(facts.standing == FinalNameState::Absent || by_contract, "{facts:?}");
         }
     });
 }
@@ -81,9 +82,9 @@ fn vrd_01_a_file_that_was_seen_is_never_sent_over_by_the_plain_form() {
 #[test]
 fn vrd_01_an_original_is_never_taken_for_delivered_by_its_replacement_without_identification() {
     before_everywhere(|facts, before| {
-        if before == Before::OriginalDelivered {
-            let seen =
-                facts.standing == Standing::Present && facts.like_original.identifies(facts.name_and_size_identify);
+        if before == SendDecision::OriginalDelivered {
+            let seen = facts.standing == FinalNameState::Present
+                && facts.like_original.identifies(facts.name_and_size_identify);
             assert!(facts.intent != Intent::Original && (seen || facts.original_acknowledged), "{facts:?}");
         }
     });
@@ -92,8 +93,8 @@ fn vrd_01_an_original_is_never_taken_for_delivered_by_its_replacement_without_id
 #[test]
 fn vrd_02_a_look_that_failed_is_not_a_go() {
     before_everywhere(|facts, before| {
-        if facts.standing == Standing::Unknown {
-            assert!(matches!(before, Before::CannotTell | Before::OriginalDelivered), "{facts:?}");
+        if facts.standing == FinalNameState::Unknown {
+            assert!(matches!(before, SendDecision::CannotTell | SendDecision::OriginalDelivered), "{facts:?}");
         }
     });
 }

@@ -16,7 +16,7 @@ const KEPT_FOR: Duration = Duration::from_millis(200);
 pub(super) const AT_ONCE: Duration = Duration::from_secs(2);
 
 #[derive(Debug)]
-pub(super) struct Lender {
+pub(super) struct ConnectionCache {
     pool: PgPool,
     /// As many as the pool has connections. Callers queue here, because the pool does not see what is kept.
     turns: Arc<Semaphore>,
@@ -24,7 +24,7 @@ pub(super) struct Lender {
     kept: Mutex<Option<Vec<PoolConnection<Postgres>>>>,
 }
 
-impl Lender {
+impl ConnectionCache {
     pub fn of(pool: &PgPool) -> Arc<Self> {
         let turns = Arc::new(Semaphore::new(pool.options().get_max_connections() as usize));
         Arc::new(Self { pool: pool.clone(), turns, kept: Mutex::default() })
@@ -46,10 +46,10 @@ impl Lender {
             return return_to_pool(connection);
         }
         let start_timer = || {
-            let lender = Arc::downgrade(self);
+            let cache = Arc::downgrade(self);
             tokio::spawn(async move {
                 tokio::time::sleep(KEPT_FOR).await;
-                lender.upgrade().inspect(|lender| lender.return_all());
+                cache.upgrade().inspect(|cache| cache.return_all());
             });
             Vec::new()
         };
@@ -71,7 +71,7 @@ impl Lender {
     }
 }
 
-impl Drop for Lender {
+impl Drop for ConnectionCache {
     fn drop(&mut self) {
         // Returning one needs a runtime, which may be gone.
         self.kept().take().into_iter().flatten().for_each(|connection| drop(connection.detach()));

@@ -6,7 +6,7 @@
 /// the fence after the statement began publishes after the look that the evidence comes from, so it undoes nothing. A
 /// reused name cannot have gone to another key either: it is handed on only when its holder is settled.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub enum Ground {
+pub enum EvidenceKind {
     /// It names this attempt: an acknowledgment tied to it.
     Attempt,
     /// A checksum: no other attempt of the key may have arrived with the same content.
@@ -15,7 +15,7 @@ pub enum Ground {
     Listing,
 }
 
-impl Ground {
+impl EvidenceKind {
     /// The name that the statements compare with.
     pub(crate) const fn as_str(self) -> &'static str {
         match self {
