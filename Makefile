@@ -68,7 +68,7 @@ plugins: ## Builds the plugins into target/plugins.
 	@tests/setup.sh packages
 	@tests/setup.sh plugins
 
-prepare: ## Checks every SQL statement against the schema of migrations/ and writes .sqlx anew.
+prepare: ## Checks every SQL statement against the schema of migrations/ and writes .sqlx and schema.sql anew.
 	@tests/prepare.sh
 
 lint: ## Formatting, lints and rustdoc; nothing is changed.
@@ -82,7 +82,7 @@ lint: ## Formatting, lints and rustdoc; nothing is changed.
 	@tests/setup.sh tools
 	@target/tools/python/bin/ruff check --quiet --no-cache tests/bench tests/tools tests/servers tests/released plugins/python/*.py
 	@tests/setup.sh bench
-	@target/bench/python/bin/mypy --cache-dir target/bench/mypy --disallow-untyped-defs tests/bench tests/released
+	@target/bench/python/bin/mypy --cache-dir target/bench/mypy --disallow-untyped-defs tests/bench tests/released tests/tools/write_schema.py
 	@target/tools/node/node_modules/.bin/biome lint --error-on-warnings tests/bench tests/tools plugins/javascript/*.js
 	@target/tools/node/node_modules/.bin/biome check --error-on-warnings host/console/assets tests/tools/{browser,flows}.js
 	@target/tools/node/node_modules/.bin/tsc --noEmit --allowJs --checkJs --strict --target es2022 --module es2022 host/console/assets/*.{js,ts}

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# `make prepare`: writes .sqlx, the cache from which the build without a database checks every SQL statement.
-# The new cache takes the old one's place only when it is whole, so that an interrupted run changes nothing.
+# `make prepare`: writes schema.sql, and .sqlx, the cache from which the build without a database checks every SQL statement.
+# Each takes the old one's place only when it is whole, so that an interrupted run changes nothing.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
@@ -8,6 +8,8 @@ tests/setup.sh packages
 url=$(tests/setup.sh schema)
 new=$(mktemp -d)
 trap 'rm -rf "$new"' EXIT
+"${TEST_POSTGRES:+$TEST_POSTGRES/}pg_dump" --schema-only --no-owner "$url" | python3 tests/tools/write_schema.py >"$new/schema.sql"
+cp "$new/schema.sql" schema.sql
 mkdir -p .sqlx
 # The macros run when the crate is compiled, which a new SQLX_OFFLINE_DIR brings about. For mutants-sql, see check.sh.
 DATABASE_URL=$url SQLX_OFFLINE=false SQLX_OFFLINE_DIR=$new \

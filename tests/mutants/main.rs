@@ -119,15 +119,17 @@ async fn main() -> anyhow::Result<()> {
 }
 
 fn mutations(repository: &Path) -> anyhow::Result<Vec<Mutation>> {
+    let schema = std::fs::read_to_string(repository.join("schema.sql"))?;
     let mut mutations = Vec::new();
     for entry in std::fs::read_dir(repository.join(".sqlx"))? {
         let Prepared { query } = serde_json::from_str(&std::fs::read_to_string(entry?.path())?)?;
         let Some(statement) = query.lines().next().and_then(|line| line.trim().strip_prefix("-- store::")) else {
             continue;
         };
-        for range in predicates::predicates(&query) {
-            let mutated = predicates::without(&query, &range).context("a predicate lies in its text")?;
-            let words = query.get(range).unwrap_or_default().split_whitespace().collect::<Vec<_>>().join(" ");
+        let inlined = predicates::inline(&query, &schema)?;
+        for range in predicates::predicates(&inlined) {
+            let mutated = predicates::without(&inlined, &range).context("a predicate lies in its text")?;
+            let words = inlined.get(range).unwrap_or_default().split_whitespace().collect::<Vec<_>>().join(" ");
             mutations.push(Mutation {
                 statement: statement.trim().to_owned(),
                 predicate: words,

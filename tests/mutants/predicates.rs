@@ -3,6 +3,8 @@
 
 use std::ops::Range;
 
+use anyhow::Context;
+
 struct Token {
     /// Upper case for words; a single sign otherwise.
     text: String,
@@ -26,6 +28,18 @@ pub fn predicates(sql: &str) -> Vec<Range<usize>> {
     found.sort_by_key(|range| (range.start, range.end));
     found.dedup();
     found
+}
+
+/// Replaces a call of `evidence_is_unambiguous` by that function's expression in the schema. Only a statement's text can be
+/// rewritten, so this is how the function's predicates are mutated.
+pub fn inline(sql: &str, schema: &str) -> anyhow::Result<String> {
+    let Some((before, call)) = sql.split_once("evidence_is_unambiguous(job, ") else { return Ok(sql.to_owned()) };
+    let (argument, after) = call.split_once(')').context("the call does not end")?;
+    let (expression, _) = schema
+        .split_once("CREATE FUNCTION public.evidence_is_unambiguous(")
+        .and_then(|(_, function)| function.split_once("RETURN ")?.1.split_once(';'))
+        .context("schema.sql has no function evidence_is_unambiguous that returns one expression")?;
+    Ok(format!("{before}{}{after}", expression.replace("evidence_kind", argument)))
 }
 
 /// The statement without the force of this predicate. It stays in the text, so that parameters keep their types.
@@ -193,6 +207,12 @@ mod tests {
             texts("SELECT 1 WHERE CASE $1 WHEN 'x' THEN a AND (b AND c) ELSE false END AND d"),
             ["CASE $1 WHEN 'x' THEN a AND (b AND c) ELSE false END", "a", "(b AND c)", "b", "c", "d"]
         );
+    }
+
+    #[test]
+    fn the_predicates_of_the_shared_condition_are_found() {
+        let sql = inline("SELECT 1 WHERE evidence_is_unambiguous(job, $5)", include_str!("../../schema.sql")).unwrap();
+        assert!(sql.contains("CASE $5") && texts(&sql).contains(&"other.id <> job.id"), "{sql}");
     }
 
     #[test]

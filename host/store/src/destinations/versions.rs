@@ -1,6 +1,6 @@
 //! Which version of a destination each host serves, and which one is in force.
 //!
-//! The function `may_take_effect` of `migrations/0044_destination_versions.sql` decides between two versions.
+//! The SQL function `may_take_effect` decides between two versions.
 
 use std::collections::BTreeMap;
 

@@ -1,10 +1,10 @@
-//! What a Completed rests on, as far as other attempts of the key could undo it.
+//! The kinds of evidence from which a job is recorded as Completed.
 
-/// Evidence by what it can be mistaken for. The statement that records Completed asks for it again.
+/// A kind of evidence, by how easily it could be about another job of the same delivery key.
 ///
-/// Other attempts of the key are those of other jobs, since a job is never claimed again past cutoff 2. One that passes
-/// the fence after the statement began publishes after the look that the evidence comes from, so it undoes nothing. A
-/// reused name cannot have gone to another key either: it is handed on only when its holder is settled.
+/// The statement that records Completed rules that out itself, with the SQL function `evidence_is_unambiguous`. A job that
+/// passes the publish fence after that statement began does not matter, because the evidence is older than its publish.
+/// A reused name cannot have gone to another key either, because it is handed on only once its holder is settled.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum EvidenceKind {
     /// It names this attempt: an acknowledgment tied to it.

@@ -6,19 +6,7 @@ WITH reconciled AS (
       AND job.attempt_id = $2
       AND job.status = 'OutcomeUnknown'
       AND CASE $3
-          WHEN 'Completed' THEN
-              may_have_arrived(job)
-              AND CASE $5
-                  WHEN 'attempt' THEN true
-                  WHEN 'content' THEN NOT EXISTS (
-                      SELECT FROM export_jobs AS other
-                      WHERE other.tenant_id = job.tenant_id AND other.delivery_key = job.delivery_key AND other.id <> job.id
-                        AND other.expected_file_sha256 = job.expected_file_sha256 AND may_have_arrived(other))
-                  WHEN 'listing' THEN NOT EXISTS (
-                      SELECT FROM export_jobs AS other
-                      WHERE other.tenant_id = job.tenant_id AND other.delivery_key = job.delivery_key AND other.id <> job.id
-                        AND may_have_arrived(other))
-                  ELSE false END
+          WHEN 'Completed' THEN may_have_arrived(job) AND evidence_is_unambiguous(job, $5)
           WHEN 'Failed' THEN
               CASE $5
                   WHEN 'evidence' THEN true

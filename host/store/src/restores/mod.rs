@@ -1,6 +1,6 @@
 //! A database that may have lost commits.
 //!
-//! The hold is enforced by triggers (`migrations/0040_hold.sql`). To every statement of this crate, a held job looks like a
+//! The hold is enforced by triggers (`hold_job` in `schema.sql`). To every statement of this crate, a held job looks like a
 //! row that does not meet its conditions: the write is refused, and `Found::history_known` is false.
 
 pub mod accept_loss;

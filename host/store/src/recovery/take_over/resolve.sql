@@ -9,18 +9,7 @@ WITH resolved AS (
       AND history_is_known(job.id, job.known_system, job.known_timeline, false)
       AND CASE $3
           WHEN 'OutcomeUnknown' THEN true
-          WHEN 'Completed' THEN job.publish_intended_at IS NOT NULL
-              AND CASE $4
-                  WHEN 'attempt' THEN true
-                  WHEN 'content' THEN NOT EXISTS (
-                      SELECT FROM export_jobs AS other
-                      WHERE other.tenant_id = job.tenant_id AND other.delivery_key = job.delivery_key AND other.id <> job.id
-                        AND other.expected_file_sha256 = job.expected_file_sha256 AND may_have_arrived(other))
-                  WHEN 'listing' THEN NOT EXISTS (
-                      SELECT FROM export_jobs AS other
-                      WHERE other.tenant_id = job.tenant_id AND other.delivery_key = job.delivery_key AND other.id <> job.id
-                        AND may_have_arrived(other))
-                  ELSE false END
+          WHEN 'Completed' THEN job.publish_intended_at IS NOT NULL AND evidence_is_unambiguous(job, $4)
           ELSE false END
     RETURNING job.id, job.attempt_id, job.status),
 event AS (

@@ -1,0 +1,3302 @@
+-- The schema that the files in migrations/ lead to: first the tables, then the views, then the functions, each by name.
+--
+-- `make prepare` generates this file. To change the schema, add a migration and run that command.
+-- The file is for reading. Only `waybill migrate` sets a database up, and it also inserts the rows of the `allowed_*` tables.
+
+CREATE TABLE _sqlx_migrations (
+    version bigint NOT NULL,
+    description text NOT NULL,
+    installed_on timestamp with time zone DEFAULT now() NOT NULL,
+    success boolean NOT NULL,
+    checksum bytea NOT NULL,
+    execution_time bigint NOT NULL
+);
+ALTER TABLE _sqlx_migrations ADD CONSTRAINT _sqlx_migrations_pkey PRIMARY KEY (version);
+GRANT SELECT ON _sqlx_migrations TO waybill_api, waybill_corrector, waybill_dispatcher, waybill_reader,
+    waybill_reconciler, waybill_recovery, waybill_worker;
+
+-- What a person said was lost after a failover or restore, so that jobs known from before may move again. Append-only;
+-- written by waybill database accept.
+CREATE TABLE accepted_losses (
+    -- Order of insertion.
+    id bigint NOT NULL,
+    -- The one job it is about; null: all.
+    job_id uuid,
+    -- System identifier of the database in which it was accepted.
+    system bigint NOT NULL,
+    -- Its timeline. A later failover needs a new acceptance.
+    timeline bigint NOT NULL,
+    -- The standby is synchronous: later timelines of the same system are accepted too.
+    standing boolean DEFAULT false NOT NULL,
+    -- No publish fence was lost, so that an absent fence proves again that nothing was published. Said of all jobs, it
+    -- does not hold for those of which it was left open before.
+    fences_intact boolean NOT NULL,
+    -- What was lost, in the person's words.
+    statement text NOT NULL,
+    -- The person.
+    accepted_by text NOT NULL,
+    -- When.
+    recorded_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
+    CONSTRAINT ck_accepted_losses_standing CHECK (((NOT standing) OR (job_id IS NULL))),
+    CONSTRAINT ck_accepted_losses_words CHECK (((statement <> ''::text) AND (accepted_by <> ''::text)))
+);
+ALTER TABLE accepted_losses ALTER COLUMN id ADD GENERATED ALWAYS AS IDENTITY;
+ALTER TABLE accepted_losses ADD CONSTRAINT accepted_losses_pkey PRIMARY KEY (id);
+CREATE CONSTRAINT TRIGGER wake_released AFTER INSERT ON accepted_losses DEFERRABLE INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION wake_released();
+ALTER TABLE accepted_losses ADD CONSTRAINT accepted_losses_job_id_fkey FOREIGN KEY (job_id) REFERENCES export_jobs(id);
+GRANT INSERT (job_id, system, timeline, standing, fences_intact, statement, accepted_by) ON accepted_losses TO
+    waybill_corrector;
+GRANT SELECT ON accepted_losses TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
+    waybill_worker;
+
+-- Files at partners that a person has declared to be ours to replace. Append-only.
+CREATE TABLE adopted_files (
+    -- Order of insertion.
+    id bigint NOT NULL,
+    -- The destination whose jobs may replace the file.
+    destination_id uuid NOT NULL,
+    -- The final name, relative to the destination's directory.
+    name text NOT NULL,
+    -- As in final_names.
+    folded_name text NOT NULL,
+    -- The size that a host saw.
+    bytes bigint NOT NULL,
+    -- The digest that a host read. Null if it could not read the file.
+    sha256 bytea,
+    -- When the host saw the file. A later delivery under the name ends the adoption.
+    seen_at timestamp with time zone NOT NULL,
+    -- Why, in the person's words.
+    reason text NOT NULL,
+    -- The person.
+    adopted_by text NOT NULL,
+    -- When the file was adopted.
+    recorded_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
+    CONSTRAINT adopted_files_adopted_by_check CHECK ((adopted_by <> ''::text)),
+    CONSTRAINT adopted_files_reason_check CHECK ((reason <> ''::text)),
+    CONSTRAINT adopted_files_sha256_check CHECK ((octet_length(sha256) = 32))
+);
+ALTER TABLE adopted_files ALTER COLUMN id ADD GENERATED ALWAYS AS IDENTITY;
+ALTER TABLE adopted_files ADD CONSTRAINT adopted_files_pkey PRIMARY KEY (id);
+CREATE INDEX ix_adopted_files_destination ON adopted_files USING btree (destination_id, folded_name);
+ALTER TABLE adopted_files ADD CONSTRAINT adopted_files_destination_id_fkey FOREIGN KEY (destination_id) REFERENCES destinations(id);
+GRANT INSERT (destination_id, name, folded_name, bytes, sha256, seen_at, reason, adopted_by) ON adopted_files TO
+    waybill_api;
+GRANT SELECT ON adopted_files TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
+    waybill_worker;
+
+-- Which login may record which kind of event. A trigger refuses every other one.
+CREATE TABLE allowed_event_kinds (
+    -- The login.
+    role text NOT NULL,
+    -- The kind of export_attempt_events.
+    kind text NOT NULL
+);
+ALTER TABLE allowed_event_kinds ADD CONSTRAINT pk_allowed_event_kinds PRIMARY KEY (role, kind);
+GRANT SELECT ON allowed_event_kinds TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
+    waybill_recovery, waybill_worker;
+
+-- Which login may write a job of one status so that it has another, also the same. A trigger refuses every other write.
+CREATE TABLE allowed_transitions (
+    -- The login.
+    role text NOT NULL,
+    -- The status before; null: the job is created.
+    from_status text,
+    -- The status after.
+    to_status text NOT NULL
+);
+ALTER TABLE allowed_transitions ADD CONSTRAINT uq_allowed_transitions UNIQUE NULLS NOT DISTINCT (role, from_status, to_status);
+GRANT SELECT ON allowed_transitions TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
+    waybill_recovery, waybill_worker;
+
+-- Bearer tokens. Only their digests are stored.
+CREATE TABLE api_tokens (
+    -- The token's id, which may be shown.
+    id uuid NOT NULL,
+    -- What or who it is for; it appears as the actor.
+    name text NOT NULL,
+    -- SHA-256 of the token.
+    sha256 bytea NOT NULL,
+    -- Not used: a token may have several tenants, in grants.
+    tenant_id uuid,
+    -- Not used; see grants.
+    roles text[] DEFAULT '{}'::text[] NOT NULL,
+    -- Who made it.
+    created_by text NOT NULL,
+    -- When.
+    created_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
+    -- When it ends by itself.
+    expires_at timestamp with time zone,
+    -- When it was ended by a person.
+    revoked_at timestamp with time zone,
+    -- About when it was used last.
+    last_used_at timestamp with time zone,
+    -- Its roles, each for one tenant or, where that is null, for all.
+    grants jsonb DEFAULT '[]'::jsonb NOT NULL,
+    -- token: made by an admin; session: made by a sign-in; link: can be exchanged for a session, once.
+    kind text DEFAULT 'token'::text NOT NULL,
+    CONSTRAINT api_tokens_kind_check CHECK ((kind = ANY (ARRAY['token'::text, 'session'::text, 'link'::text]))),
+    CONSTRAINT ck_api_tokens_sha256 CHECK ((octet_length(sha256) = 32))
+);
+ALTER TABLE api_tokens ADD CONSTRAINT api_tokens_pkey PRIMARY KEY (id);
+ALTER TABLE api_tokens ADD CONSTRAINT api_tokens_sha256_key UNIQUE (sha256);
+GRANT INSERT (id, name, sha256, tenant_id, roles, created_by, expires_at, grants, kind) ON api_tokens TO waybill_api;
+GRANT SELECT ON api_tokens TO waybill_api;
+GRANT UPDATE (revoked_at, last_used_at) ON api_tokens TO waybill_api;
+
+-- What people and clients did that no other history tells. Append-only.
+CREATE TABLE audit (
+    -- Order of insertion.
+    id bigint NOT NULL,
+    -- The tenant it concerns; null: the installation.
+    tenant_id uuid,
+    -- Who did it.
+    actor text NOT NULL,
+    -- What was done, in the API's verb.
+    action text NOT NULL,
+    -- What it was done to: an id.
+    target text NOT NULL,
+    -- What changed. Never personal data, never secrets.
+    detail jsonb DEFAULT '{}'::jsonb NOT NULL,
+    -- When.
+    recorded_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
+    -- From where the request came. Null in the rows that a transition writes about itself, beside the row of its
+    -- request.
+    origin text,
+    -- Done, or the code of the answer. A request is recorded before its work, so null means that it is under way or was
+    -- interrupted.
+    outcome text,
+    -- The id under which the log has the request.
+    request_id text,
+    CONSTRAINT ck_audit_words CHECK (((actor <> ''::text) AND (action <> ''::text) AND (target <> ''::text)))
+);
+ALTER TABLE audit ALTER COLUMN id ADD GENERATED ALWAYS AS IDENTITY;
+ALTER TABLE audit ADD CONSTRAINT audit_pkey PRIMARY KEY (id);
+CREATE INDEX ix_audit_target ON audit USING btree (target, id);
+CREATE INDEX ix_audit_tenant ON audit USING btree (tenant_id, id);
+GRANT INSERT (tenant_id, actor, action, target, detail, origin, outcome, request_id) ON audit TO waybill_api,
+    waybill_corrector, waybill_worker;
+GRANT SELECT ON audit TO waybill_api, waybill_corrector, waybill_reader, waybill_worker;
+
+-- Every cancellation that was asked for, with what was found under the row's lock and what came of it. Append-only.
+CREATE TABLE cancellation_requests (
+    -- The tenant; request ids are unique in it.
+    tenant_id uuid NOT NULL,
+    -- Minted by the client, once a click. A repeated click gets the recorded answer.
+    id uuid NOT NULL,
+    -- The job that was to be canceled.
+    job_id uuid NOT NULL,
+    -- Who asked.
+    requested_by text NOT NULL,
+    -- Why, in their words. A repeated click does not change it.
+    reason text,
+    -- What came of it: CanceledWhileQueued, StopRequested, StopAlreadyRequested, AlreadyCanceled, AlreadyEnded or
+    -- TooLate.
+    outcome text NOT NULL,
+    -- The job's status under the lock, before this request changed anything.
+    found_status text NOT NULL,
+    -- The attempt that was found.
+    found_attempt_id uuid,
+    -- How often the job had been claimed.
+    found_attempt_count integer NOT NULL,
+    -- When cutoff 2 had been crossed, if it had.
+    found_delivery_authorized_at timestamp with time zone,
+    -- When the request was recorded.
+    recorded_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
+    CONSTRAINT ck_cancellation_requests_outcome CHECK (
+CASE outcome
+    WHEN 'CanceledWhileQueued'::text THEN (found_status = 'Queued'::text)
+    WHEN 'StopRequested'::text THEN (found_status = 'Running'::text)
+    WHEN 'StopAlreadyRequested'::text THEN (found_status = 'Running'::text)
+    WHEN 'AlreadyCanceled'::text THEN (found_status = 'Canceled'::text)
+    WHEN 'AlreadyEnded'::text THEN (found_status = ANY (ARRAY['Rejected'::text, 'Stopped'::text, 'Failed'::text]))
+    WHEN 'TooLate'::text THEN (found_status = ANY (ARRAY['Delivering'::text, 'Completed'::text, 'OutcomeUnknown'::text]))
+    ELSE false
+END)
+);
+ALTER TABLE cancellation_requests ADD CONSTRAINT pk_cancellation_requests PRIMARY KEY (tenant_id, id);
+CREATE INDEX ix_cancellation_requests_job ON cancellation_requests USING btree (tenant_id, job_id, recorded_at);
+ALTER TABLE cancellation_requests ADD CONSTRAINT fk_cancellation_requests_job FOREIGN KEY (tenant_id, job_id) REFERENCES export_jobs(tenant_id, id);
+GRANT INSERT (tenant_id, id, job_id, requested_by, reason, outcome, found_status, found_attempt_id, found_attempt_count,
+    found_delivery_authorized_at) ON cancellation_requests TO waybill_api;
+GRANT SELECT ON cancellation_requests TO waybill_api, waybill_corrector, waybill_reader;
+
+-- The one history that needs no acceptance. In any other, the installation is held until a person accepts it.
+CREATE TABLE database_origin (
+    -- Keeps the table to one row.
+    only_row boolean DEFAULT true NOT NULL,
+    -- The system of the newest job when this table was made, or else of the database.
+    system bigint NOT NULL,
+    -- Its timeline.
+    timeline bigint NOT NULL,
+    -- The object id that export_jobs had then. Loading a dump gives it another.
+    jobs_oid bigint NOT NULL,
+    CONSTRAINT database_origin_only_row_check CHECK (only_row)
+);
+ALTER TABLE database_origin ADD CONSTRAINT database_origin_pkey PRIMARY KEY (only_row);
+GRANT SELECT ON database_origin TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
+    waybill_worker;
+
+-- Each delivery key once, with the job that minted it. Append-only.
+CREATE TABLE deliveries (
+    -- The tenant; keys are unique in it.
+    tenant_id uuid NOT NULL,
+    -- What the partner knows the delivery by.
+    delivery_key text NOT NULL,
+    -- The original job of the key. Replacements name it.
+    original_job_id uuid NOT NULL,
+    -- The file that the original and its replacements deliver.
+    upload_id uuid,
+    -- No publish is cleared after it, except that of a replacement made by a person.
+    not_after timestamp with time zone,
+    -- When the file should be there.
+    deadline timestamp with time zone,
+    -- Set once the deadline has passed.
+    deadline_missed boolean,
+    CONSTRAINT ck_deliveries_key CHECK (((delivery_key <> ''::text) AND (octet_length(delivery_key) <= 200)))
+);
+ALTER TABLE deliveries ADD CONSTRAINT pk_deliveries PRIMARY KEY (tenant_id, delivery_key);
+ALTER TABLE deliveries ADD CONSTRAINT uq_deliveries_original UNIQUE (tenant_id, delivery_key, original_job_id);
+CREATE INDEX ix_deliveries_deadline ON deliveries USING btree (deadline) WHERE ((deadline IS NOT NULL) AND (deadline_missed IS NULL));
+CREATE INDEX ix_deliveries_missed ON deliveries USING btree (deadline) WHERE deadline_missed;
+CREATE UNIQUE INDEX uq_deliveries_upload ON deliveries USING btree (upload_id) WHERE (upload_id IS NOT NULL);
+CREATE TRIGGER guard_upload BEFORE INSERT ON deliveries FOR EACH ROW WHEN ((new.upload_id IS NOT NULL)) EXECUTE FUNCTION guard_upload();
+CREATE TRIGGER hold_update BEFORE UPDATE OF deadline_missed ON deliveries FOR EACH ROW WHEN (new.deadline_missed) EXECUTE FUNCTION hold_deadline();
+ALTER TABLE deliveries ADD CONSTRAINT deliveries_upload_id_fkey FOREIGN KEY (upload_id) REFERENCES uploads(id);
+ALTER TABLE deliveries ADD CONSTRAINT fk_deliveries_original FOREIGN KEY (tenant_id, original_job_id) REFERENCES export_jobs(tenant_id, id) DEFERRABLE INITIALLY DEFERRED;
+GRANT INSERT (tenant_id, delivery_key, original_job_id, upload_id, not_after, deadline) ON deliveries TO waybill_api;
+GRANT SELECT ON deliveries TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
+    waybill_worker;
+
+-- What a partner's server was shown to do on scratch names. Asked for as a row, done by a worker; a publish uses only a
+-- form proven here for the server that answers.
+CREATE TABLE destination_checks (
+    -- The check's own id.
+    id uuid NOT NULL,
+    -- The destination's tenant.
+    tenant_id uuid NOT NULL,
+    -- The destination that is checked.
+    destination_id uuid NOT NULL,
+    -- The person or host that asked for it.
+    requested_by text NOT NULL,
+    -- When it was asked for.
+    requested_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
+    -- The worker that is doing it.
+    taken_by text,
+    -- When another worker may take it over.
+    taken_until timestamp with time zone,
+    -- When its result was recorded; null: not done yet.
+    finished_at timestamp with time zone,
+    -- Banner and extensions that the server announced.
+    server jsonb,
+    -- Digest of banner and extensions. The proof holds only for a server with the same one.
+    server_fingerprint text,
+    -- What link and rename did on scratch names, with the server's reply codes.
+    proof jsonb,
+    -- Why nothing could be proven, in a sentence that says what to mend.
+    problem text,
+    -- What the server showed of a file that we wrote, and whether it could be listed and read back. Null: nothing was
+    -- proven, or an attempt of an earlier version proved how it publishes and looked at nothing else.
+    seen jsonb,
+    -- Digest of what was checked: the same that stands among the destination's digests. Null: from before there was
+    -- one; such a check is read by nobody.
+    checked text,
+    CONSTRAINT ck_destination_checks_looked CHECK (((checked IS NULL) OR (proof IS NULL) OR (seen IS NOT NULL))),
+    CONSTRAINT ck_destination_checks_proof CHECK (((proof IS NULL) OR ((server IS NOT NULL) AND (server_fingerprint IS NOT NULL)))),
+    CONSTRAINT ck_destination_checks_result CHECK ((((finished_at IS NULL) AND (proof IS NULL) AND (problem IS NULL)) OR ((finished_at IS NOT NULL) AND ((proof IS NULL) <> (problem IS NULL))))),
+    CONSTRAINT ck_destination_checks_seen CHECK (((seen IS NULL) OR (proof IS NOT NULL))),
+    CONSTRAINT ck_destination_checks_taken CHECK (((taken_by IS NULL) = (taken_until IS NULL)))
+);
+ALTER TABLE destination_checks ADD CONSTRAINT destination_checks_pkey PRIMARY KEY (id);
+CREATE INDEX ix_destination_checks_latest ON destination_checks USING btree (destination_id, finished_at DESC) WHERE (finished_at IS NOT NULL);
+CREATE INDEX ix_destination_checks_open ON destination_checks USING btree (requested_at) WHERE (finished_at IS NULL);
+ALTER TABLE destination_checks ADD CONSTRAINT fk_destination_checks_destination FOREIGN KEY (tenant_id, destination_id) REFERENCES destinations(tenant_id, id);
+GRANT INSERT (id, tenant_id, destination_id, requested_by) ON destination_checks TO waybill_api, waybill_worker;
+GRANT SELECT ON destination_checks TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
+    waybill_recovery, waybill_worker;
+GRANT UPDATE (taken_by, taken_until, finished_at, server, server_fingerprint, proof, problem, seen, checked) ON
+    destination_checks TO waybill_worker;
+
+-- Every version of a destination that a host has served. At most one of a destination is in force.
+CREATE TABLE destination_versions (
+    -- The destination.
+    destination_id uuid NOT NULL,
+    -- SHA-256 of the revision and of the entry in destinations.toml, without comments and layout.
+    digest text NOT NULL,
+    -- The revision of partner.toml.
+    revision integer NOT NULL,
+    -- SHA-256 of the queries, and of the settings that choose among them.
+    query_digest text NOT NULL,
+    -- The names of the parameters that the queries use.
+    parameters text[] NOT NULL,
+    -- Each key of both files with its value as text. A value that might hold a secret is replaced by a digest.
+    description jsonb NOT NULL,
+    -- When it first came into force, or a person last edited a file into it. Null: it was never in force.
+    chosen_at timestamp with time zone,
+    -- A directory was seen to change into this version. Only then is it known to be newer than the versions that were
+    -- chosen before it.
+    was_edited boolean DEFAULT false NOT NULL,
+    -- Null unless it is in force.
+    in_force_since timestamp with time zone
+);
+ALTER TABLE destination_versions ADD CONSTRAINT destination_versions_pkey PRIMARY KEY (destination_id, digest);
+CREATE UNIQUE INDEX uq_destination_versions_in_force ON destination_versions USING btree (destination_id) WHERE (in_force_since IS NOT NULL);
+ALTER TABLE destination_versions ADD CONSTRAINT destination_versions_destination_id_fkey FOREIGN KEY (destination_id) REFERENCES destinations(id);
+GRANT SELECT ON destination_versions TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
+    waybill_recovery, waybill_worker;
+
+-- One place at one partner to deliver to, joined from the partner's bundle and the operator's destinations.toml. A job
+-- is claimed only while its destination is here and enabled.
+CREATE TABLE destinations (
+    -- The destination's identity, from destinations.toml; it never changes.
+    id uuid NOT NULL,
+    -- The tenant whose data goes there. A job of another tenant cannot name this destination.
+    tenant_id uuid NOT NULL,
+    -- The operator's name for it, unique in the tenant.
+    name text NOT NULL,
+    -- The partner whose bundle serves it.
+    partner text NOT NULL,
+    -- Revision of the manifest that is in force. A higher revision replaces the row; a lower one does not.
+    revision integer NOT NULL,
+    -- The partner.toml of that revision, as JSON.
+    manifest jsonb NOT NULL,
+    -- The contract of that revision. Cutoff 2 reads here whether final names are reused.
+    contract jsonb NOT NULL,
+    -- What policy asks of jobs for this destination: rates, windows, scopes.
+    rules jsonb DEFAULT '{}'::jsonb NOT NULL,
+    -- SHA-256 of components, manifest, settings and contract of that revision, and of what a check of its server
+    -- depends on.
+    digests jsonb DEFAULT '{}'::jsonb NOT NULL,
+    -- user@host:port, or the server alone where its accounts share their names. Destinations with the same endpoint
+    -- share its limits.
+    endpoint text NOT NULL,
+    -- The operator's switch. Off: its jobs stay queued and none is claimed.
+    enabled boolean DEFAULT true NOT NULL,
+    -- Since when a person has to mend something, such as a refused key; null: nothing. Policy defers its jobs
+    -- meanwhile.
+    attention_since timestamp with time zone,
+    -- What has to be mended, in a sentence without secrets.
+    attention_why text,
+    -- When a job may try the partner again. The pause goes on until one reaches it.
+    paused_until timestamp with time zone,
+    -- Failed connections in a row; the pause grows with it.
+    pause_failures integer DEFAULT 0 NOT NULL,
+    -- The one job that may try the partner while it is paused.
+    probe_job_id uuid,
+    -- When a host last joined this row from its files.
+    updated_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
+    -- When the partner could not be reached last; null: it is not paused.
+    paused_at timestamp with time zone,
+    -- How long the probing job keeps its place even without a current attempt.
+    probe_until timestamp with time zone,
+    -- What people type in place of tenant_id, from destinations.toml. A name that two tenants have selects neither.
+    tenant_name text,
+    -- Its server refused a login while we had another session there. Until then, the endpoint gets one at a time.
+    one_session_until timestamp with time zone,
+    CONSTRAINT ck_destinations_attention CHECK (((attention_since IS NULL) = (attention_why IS NULL))),
+    CONSTRAINT ck_destinations_pause CHECK ((pause_failures >= 0)),
+    CONSTRAINT ck_destinations_paused CHECK ((num_nonnulls(paused_at, paused_until) =
+CASE
+    WHEN (pause_failures > 0) THEN 2
+    ELSE 0
+END)),
+    CONSTRAINT ck_destinations_probe CHECK ((((probe_job_id IS NULL) = (probe_until IS NULL)) AND ((probe_job_id IS NULL) OR (pause_failures > 0)))),
+    CONSTRAINT ck_destinations_revision CHECK ((revision >= 1))
+);
+ALTER TABLE destinations ADD CONSTRAINT destinations_pkey PRIMARY KEY (id);
+ALTER TABLE destinations ADD CONSTRAINT uq_destinations_name UNIQUE (tenant_id, name) DEFERRABLE INITIALLY DEFERRED;
+ALTER TABLE destinations ADD CONSTRAINT uq_destinations_tenant UNIQUE (tenant_id, id);
+CREATE INDEX ix_destinations_endpoint ON destinations USING btree (lower(endpoint));
+CREATE TRIGGER announce_update AFTER UPDATE OF attention_since ON destinations FOR EACH ROW WHEN (((old.attention_since IS NULL) AND (new.attention_since IS NOT NULL))) EXECUTE FUNCTION announce_attention();
+CREATE TRIGGER follow_rules AFTER INSERT OR UPDATE OF rules ON destinations FOR EACH ROW EXECUTE FUNCTION follow_rules();
+CREATE TRIGGER forget_refused_login AFTER UPDATE OF attention_since, one_session_until ON destinations FOR EACH ROW WHEN ((new.attention_since IS NULL)) EXECUTE FUNCTION forget_refused_login();
+GRANT INSERT (id, tenant_id, name, partner, revision, manifest, contract, rules, digests, endpoint, updated_at,
+    tenant_name) ON destinations TO waybill_worker;
+GRANT SELECT ON destinations TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
+    waybill_worker;
+GRANT UPDATE (attention_since, attention_why) ON destinations TO waybill_reconciler, waybill_recovery;
+GRANT UPDATE (enabled, attention_since, attention_why, paused_until, pause_failures, probe_job_id, paused_at,
+    probe_until, one_session_until) ON destinations TO waybill_api;
+GRANT UPDATE (name, revision, manifest, contract, rules, digests, endpoint, attention_since, attention_why,
+    paused_until, pause_failures, probe_job_id, updated_at, paused_at, probe_until, tenant_name) ON destinations TO
+    waybill_worker;
+
+-- Where the stream of events begins and ends.
+CREATE TABLE event_stream (
+    -- There is one row.
+    only_row boolean DEFAULT true NOT NULL,
+    -- The highest position given so far.
+    last_position bigint DEFAULT 0 NOT NULL,
+    -- A reader that is behind this position has missed events.
+    purged_through bigint DEFAULT 0 NOT NULL,
+    CONSTRAINT event_stream_only_row_check CHECK (only_row)
+);
+ALTER TABLE event_stream ADD CONSTRAINT event_stream_pkey PRIMARY KEY (only_row);
+GRANT SELECT ON event_stream TO waybill_api, waybill_dispatcher, waybill_reader;
+
+-- Place in the stream. It is given after the commit, so no event ever appears behind a reader.
+CREATE TABLE events (
+    -- Order of insertion, which is not the order of commits.
+    id bigint NOT NULL,
+    "position" bigint,
+    -- Such as job.ended.
+    type text NOT NULL,
+    -- Who may read it.
+    tenant_id uuid NOT NULL,
+    -- The destination that it is about, or the job's.
+    destination_id uuid NOT NULL,
+    -- The job, if it is about one.
+    job_id uuid,
+    -- The new state, or the reason. Never a scope or exported data.
+    detail jsonb NOT NULL,
+    -- When.
+    recorded_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL
+);
+ALTER TABLE events ALTER COLUMN id ADD GENERATED ALWAYS AS IDENTITY;
+ALTER TABLE events ADD CONSTRAINT events_pkey PRIMARY KEY (id);
+CREATE INDEX ix_events_contradicted ON events USING btree (job_id) WHERE (type = 'job.contradicted'::text);
+CREATE INDEX ix_events_position ON events USING btree ("position", id);
+GRANT SELECT ON events TO waybill_api, waybill_dispatcher, waybill_reader;
+
+-- What happened to each attempt, with its proof. Append-only: no login may update or delete.
+CREATE TABLE export_attempt_events (
+    -- Order of insertion; not the order of commits.
+    id bigint NOT NULL,
+    -- The job.
+    job_id uuid NOT NULL,
+    -- The attempt that it is about.
+    attempt_id uuid NOT NULL,
+    -- What happened. Who may record which kind is in allowed_event_kinds.
+    kind text NOT NULL,
+    -- Version of the terms that the claim checked.
+    version integer,
+    -- The worker that did it.
+    worker_id text,
+    -- Who saw it: a worker, a recovery or reconciler run, or a named person.
+    observed_by text,
+    -- The proof or the evidence: digests, publish form, listings, reasons. Never personal data.
+    detail jsonb,
+    -- When it was recorded, by the database's clock.
+    recorded_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL
+);
+ALTER TABLE export_attempt_events ALTER COLUMN id ADD GENERATED ALWAYS AS IDENTITY;
+ALTER TABLE export_attempt_events ADD CONSTRAINT ck_export_attempt_events CHECK (event_is_consistent(kind, version, worker_id, observed_by, detail)) NOT VALID;
+ALTER TABLE export_attempt_events ADD CONSTRAINT export_attempt_events_pkey PRIMARY KEY (id);
+CREATE INDEX ix_export_attempt_events_job ON export_attempt_events USING btree (job_id, id);
+CREATE INDEX ix_export_attempt_events_started ON export_attempt_events USING btree (((detail ->> 'destination_id'::text)), recorded_at) WHERE (kind = 'Claimed'::text);
+CREATE UNIQUE INDEX uq_attempt_claimed ON export_attempt_events USING btree (attempt_id) WHERE (kind = 'Claimed'::text);
+CREATE UNIQUE INDEX uq_attempt_transition ON export_attempt_events USING btree (job_id, attempt_id, kind) WHERE (kind <> 'DeliveryEvidence'::text);
+CREATE TRIGGER guard_insert BEFORE INSERT ON export_attempt_events FOR EACH ROW EXECUTE FUNCTION guard_export_attempt_events();
+ALTER TABLE export_attempt_events ADD CONSTRAINT export_attempt_events_job_id_fkey FOREIGN KEY (job_id) REFERENCES export_jobs(id);
+GRANT INSERT (job_id, attempt_id, kind, version, worker_id, observed_by, detail, recorded_at) ON export_attempt_events
+    TO waybill_corrector, waybill_reconciler, waybill_recovery, waybill_worker;
+GRANT SELECT ON export_attempt_events TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
+    waybill_recovery, waybill_worker;
+
+-- One export, one expected file, to be delivered once. The row carries the work; a message only wakes a worker.
+CREATE TABLE export_jobs (
+    -- The job's identity, unique everywhere.
+    id uuid NOT NULL,
+    -- The tenant whose export it is. It never changes.
+    tenant_id uuid NOT NULL,
+    -- Where the job stands. Who may move it from where to where is in allowed_transitions.
+    status text NOT NULL,
+    -- Version of the terms (destination, scope, not_before). Every edit raises it by one, and a claim asks for the
+    -- version that policy evaluated.
+    version integer NOT NULL,
+    -- A term: where the file goes.
+    destination_id uuid NOT NULL,
+    -- A term: what is exported, as the builder understands it.
+    scope jsonb DEFAULT '{}'::jsonb NOT NULL,
+    -- A term: the job is not claimed before this time of the database's clock.
+    not_before timestamp with time zone,
+    -- Higher is woken earlier.
+    priority smallint DEFAULT 0 NOT NULL,
+    -- The attempt that owns the job, or that owned it last when it ended; null while queued. Every later write of an
+    -- attempt asks for it.
+    attempt_id uuid,
+    -- How often the job was claimed.
+    attempt_count integer DEFAULT 0 NOT NULL,
+    -- The worker that claimed the current or last attempt.
+    claimed_by text,
+    -- When recovery may take the attempt over. Expiry alone ends nothing.
+    lease_expires_at timestamp with time zone,
+    -- The first cancellation request that found the job running. Once it is here, cutoff 2 refuses.
+    stop_request_id uuid,
+    -- The cancellation request that ended the job while it was queued.
+    cancellation_request_id uuid,
+    -- Recorded at cutoff 2: the final name, relative to the destination's directory.
+    expected_file_name text,
+    -- Recorded at cutoff 2: the file's size in bytes.
+    expected_file_bytes bigint,
+    -- Recorded at cutoff 2: the file's SHA-256.
+    expected_file_sha256 bytea,
+    -- About when cutoff 2 was crossed. The order of commits decides, not this time.
+    delivery_authorized_at timestamp with time zone,
+    -- Set by the publish fence before the first request that could create the final name. Null on an attempt that lost
+    -- the job: it did not write that name and never will.
+    publish_intended_at timestamp with time zone,
+    -- When the last wake-up for this job was written or becomes ready. The sweeper counts from here.
+    woken_at timestamp with time zone NOT NULL,
+    -- Why the job is Failed, as a code; null in every other state.
+    failure_reason text,
+    -- Why policy said no; null unless the job is Rejected.
+    rejection jsonb,
+    -- What the partner knows the delivery by. The final name is built from it; a replacement carries its original's.
+    delivery_key text NOT NULL,
+    -- On a replacement: the original. Never another replacement.
+    replaces_job_id uuid,
+    -- The person or client that created the job.
+    created_by text NOT NULL,
+    -- When the job was created.
+    created_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
+    -- On a replacement: why, in its creator's words.
+    replacement_reason text,
+    -- On a replacement: where the partner's agreement to an overwrite is recorded. Without it the replacement
+    -- overwrites nothing.
+    overwrite_agreement_ref text,
+    -- How often the sweeper had to wake the job again. A count that keeps rising needs a look.
+    sweep_count integer DEFAULT 0 NOT NULL,
+    -- System identifier of the database in which the job was created or last claimed.
+    known_system bigint NOT NULL,
+    -- Timeline of that database. After a failover or restore it differs, and the job waits until a person says what was
+    -- lost.
+    known_timeline bigint NOT NULL,
+    -- On a replacement: its creator's words that the earlier attempts of the key which were still open can no longer
+    -- upload. Demanded by creation only if one was open. Nobody may change it.
+    cannot_upload_statement text,
+    -- A person closed the job as delivered after a restore. No login can write it; close_held_job does.
+    delivery_forgotten boolean DEFAULT false NOT NULL,
+    -- The order that this replacement was created by. No login can write it; carry_out_standing_orders does.
+    standing_order_id bigint,
+    -- The W3C trace context of the request that created the job; its attempts continue that trace.
+    trace_parent text,
+    -- When its scope and history were removed. Only the owner can set it.
+    purged_at timestamp with time zone,
+    -- When it was due by its schedule. No login can set it.
+    occurrence timestamp with time zone,
+    -- The rows in the authorized file, as its builder counted them.
+    row_count bigint
+);
+ALTER TABLE export_jobs ADD CONSTRAINT ck_export_jobs CHECK (job_is_consistent(export_jobs.*)) NOT VALID;
+ALTER TABLE export_jobs ADD CONSTRAINT export_jobs_pkey PRIMARY KEY (id);
+ALTER TABLE export_jobs ADD CONSTRAINT uq_export_jobs_tenant UNIQUE (tenant_id, id);
+CREATE INDEX ix_export_jobs_destination ON export_jobs USING btree (destination_id, created_at DESC, id DESC);
+CREATE INDEX ix_export_jobs_failed ON export_jobs USING btree (destination_id) WHERE (status = 'Failed'::text);
+CREATE INDEX ix_export_jobs_key ON export_jobs USING btree (tenant_id, delivery_key);
+CREATE INDEX ix_export_jobs_lease ON export_jobs USING btree (lease_expires_at) WHERE (status = ANY (ARRAY['Running'::text, 'Delivering'::text]));
+CREATE INDEX ix_export_jobs_live ON export_jobs USING btree (destination_id, status, created_at, id) WHERE (status = ANY (ARRAY['Queued'::text, 'Running'::text, 'Delivering'::text, 'OutcomeUnknown'::text]));
+CREATE INDEX ix_export_jobs_newest ON export_jobs USING btree (tenant_id, created_at DESC, id DESC);
+CREATE INDEX ix_export_jobs_state ON export_jobs USING btree (tenant_id, status, created_at DESC, id DESC) WHERE (status <> 'Completed'::text);
+CREATE INDEX ix_export_jobs_stop ON export_jobs USING btree (attempt_id) WHERE ((status = 'Running'::text) AND (stop_request_id IS NOT NULL));
+CREATE INDEX ix_export_jobs_unknown ON export_jobs USING btree (id) WHERE (status = 'OutcomeUnknown'::text);
+CREATE INDEX ix_export_jobs_unpurged ON export_jobs USING btree (created_at, id) WHERE ((purged_at IS NULL) AND (replaces_job_id IS NULL) AND (status = ANY (ARRAY['Canceled'::text, 'Rejected'::text, 'Stopped'::text, 'Failed'::text, 'Completed'::text])));
+CREATE INDEX ix_export_jobs_woken ON export_jobs USING btree (woken_at) WHERE (status = 'Queued'::text);
+CREATE UNIQUE INDEX uq_export_jobs_none_after_found ON export_jobs USING btree (tenant_id, replaces_job_id) WHERE ((replaces_job_id IS NOT NULL) AND ((status <> ALL (ARRAY['Canceled'::text, 'Rejected'::text, 'Stopped'::text, 'Failed'::text, 'Completed'::text])) OR (failure_reason = 'OriginalDelivered'::text)));
+CREATE UNIQUE INDEX uq_export_jobs_one_replacement ON export_jobs USING btree (tenant_id, replaces_job_id) WHERE ((replaces_job_id IS NOT NULL) AND (status <> ALL (ARRAY['Canceled'::text, 'Rejected'::text, 'Stopped'::text, 'Failed'::text])));
+CREATE UNIQUE INDEX uq_export_jobs_original_key ON export_jobs USING btree (tenant_id, delivery_key) WHERE (replaces_job_id IS NULL);
+CREATE TRIGGER announce_insert AFTER INSERT ON export_jobs FOR EACH ROW EXECUTE FUNCTION announce_job();
+CREATE TRIGGER announce_update AFTER UPDATE OF status ON export_jobs FOR EACH ROW WHEN ((new.status <> old.status)) EXECUTE FUNCTION announce_job();
+CREATE TRIGGER bind_replacement_to_queries AFTER INSERT ON export_jobs FOR EACH ROW WHEN ((new.replaces_job_id IS NOT NULL)) EXECUTE FUNCTION bind_replacement_to_queries();
+CREATE TRIGGER guard_insert BEFORE INSERT ON export_jobs FOR EACH ROW WHEN (((new.standing_order_id IS NULL) AND (new.occurrence IS NULL))) EXECUTE FUNCTION guard_export_jobs_insert();
+CREATE TRIGGER guard_purged_insert BEFORE INSERT ON export_jobs FOR EACH ROW WHEN ((new.replaces_job_id IS NOT NULL)) EXECUTE FUNCTION guard_purged();
+CREATE TRIGGER guard_purged_update BEFORE UPDATE ON export_jobs FOR EACH ROW WHEN ((old.purged_at IS NOT NULL)) EXECUTE FUNCTION guard_purged();
+CREATE TRIGGER guard_replacement BEFORE INSERT ON export_jobs FOR EACH ROW WHEN ((new.replaces_job_id IS NOT NULL)) EXECUTE FUNCTION guard_replacement();
+CREATE TRIGGER guard_update BEFORE UPDATE ON export_jobs FOR EACH ROW WHEN (((new.delivery_forgotten = old.delivery_forgotten) AND (new.purged_at IS NULL))) EXECUTE FUNCTION guard_export_jobs_update();
+CREATE TRIGGER hold_insert BEFORE INSERT ON export_jobs FOR EACH ROW WHEN ((new.standing_order_id IS NOT NULL)) EXECUTE FUNCTION hold_standing_order();
+CREATE TRIGGER hold_update BEFORE UPDATE OF status, version, stop_request_id, publish_intended_at ON export_jobs FOR EACH ROW WHEN (((new.status <> 'Completed'::text) AND (new.purged_at IS NULL))) EXECUTE FUNCTION hold_job();
+CREATE TRIGGER keep_order AFTER UPDATE OF status, destination_id ON export_jobs FOR EACH ROW WHEN ((((new.status <> old.status) AND (new.status <> ALL (ARRAY['Queued'::text, 'Delivering'::text]))) OR (new.destination_id <> old.destination_id))) EXECUTE FUNCTION keep_order();
+ALTER TABLE export_jobs ADD CONSTRAINT export_jobs_standing_order_id_fkey FOREIGN KEY (standing_order_id) REFERENCES standing_orders(id);
+ALTER TABLE export_jobs ADD CONSTRAINT fk_export_jobs_cancellation_request FOREIGN KEY (tenant_id, cancellation_request_id) REFERENCES cancellation_requests(tenant_id, id) DEFERRABLE INITIALLY DEFERRED;
+ALTER TABLE export_jobs ADD CONSTRAINT fk_export_jobs_delivery FOREIGN KEY (tenant_id, delivery_key) REFERENCES deliveries(tenant_id, delivery_key);
+ALTER TABLE export_jobs ADD CONSTRAINT fk_export_jobs_destination FOREIGN KEY (tenant_id, destination_id) REFERENCES destinations(tenant_id, id);
+ALTER TABLE export_jobs ADD CONSTRAINT fk_export_jobs_replaces FOREIGN KEY (tenant_id, delivery_key, replaces_job_id) REFERENCES deliveries(tenant_id, delivery_key, original_job_id);
+ALTER TABLE export_jobs ADD CONSTRAINT fk_export_jobs_stop_request FOREIGN KEY (tenant_id, stop_request_id) REFERENCES cancellation_requests(tenant_id, id) DEFERRABLE INITIALLY DEFERRED;
+GRANT INSERT (id, tenant_id, status, version, destination_id, scope, not_before, priority, woken_at, delivery_key,
+    replaces_job_id, created_by, replacement_reason, overwrite_agreement_ref, known_system, known_timeline,
+    cannot_upload_statement, trace_parent) ON export_jobs TO waybill_api;
+GRANT SELECT ON export_jobs TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
+    waybill_worker;
+GRANT SELECT (id, tenant_id, status, destination_id, priority) ON export_jobs TO waybill_dispatcher;
+GRANT UPDATE (status, attempt_id, attempt_count, claimed_by, lease_expires_at, expected_file_name, expected_file_bytes,
+    expected_file_sha256, delivery_authorized_at, publish_intended_at, woken_at, failure_reason, rejection,
+    known_system, known_timeline, row_count) ON export_jobs TO waybill_worker;
+GRANT UPDATE (status, attempt_id, claimed_by, lease_expires_at, woken_at, failure_reason, sweep_count) ON export_jobs TO
+    waybill_recovery;
+GRANT UPDATE (status, failure_reason) ON export_jobs TO waybill_corrector, waybill_reconciler;
+GRANT UPDATE (status, version, destination_id, scope, not_before, priority, stop_request_id, cancellation_request_id,
+    woken_at) ON export_jobs TO waybill_api;
+
+-- Every job that was authorized under a final name; final_names has only the present holder. Append-only.
+CREATE TABLE final_name_uses (
+    -- The job. Cutoff 2 is crossed once a job.
+    job_id uuid NOT NULL,
+    -- As in final_names.
+    endpoint text NOT NULL,
+    -- As in final_names.
+    directory text NOT NULL,
+    -- As in final_names.
+    folded_name text NOT NULL,
+    -- When cutoff 2 gave the job the name.
+    used_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
+    -- The digest of the job's expected file.
+    sha256 bytea
+);
+ALTER TABLE final_name_uses ADD CONSTRAINT final_name_uses_pkey PRIMARY KEY (job_id);
+CREATE INDEX ix_final_name_uses_content ON final_name_uses USING btree (sha256, folded_name, directory, used_at DESC);
+CREATE INDEX ix_final_name_uses_latest ON final_name_uses USING btree (folded_name, directory, used_at DESC);
+ALTER TABLE final_name_uses ADD CONSTRAINT final_name_uses_job_id_fkey FOREIGN KEY (job_id) REFERENCES export_jobs(id);
+GRANT INSERT (job_id, endpoint, directory, folded_name, sha256) ON final_name_uses TO waybill_worker;
+GRANT SELECT ON final_name_uses TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
+    waybill_worker;
+
+-- Which delivery key holds which final name at a partner's server, across destinations and tenants. Written by cutoff
+-- 2; held for good unless the contract says that names are reused.
+CREATE TABLE final_names (
+    -- Host and port of the partner's server, lower case.
+    endpoint text NOT NULL,
+    -- The directory as the server resolves it, joined with the name's own folders, letter case folded.
+    directory text NOT NULL,
+    -- The name's last part, letter case folded.
+    folded_name text NOT NULL,
+    -- The holder's tenant.
+    tenant_id uuid NOT NULL,
+    -- The holder's delivery key.
+    delivery_key text NOT NULL,
+    -- The job that was authorized last under this name.
+    job_id uuid NOT NULL,
+    -- True if the holder's contract said so at its cutoff 2. Handed on once both contracts say so and every job of the
+    -- holder is settled.
+    reused boolean DEFAULT false NOT NULL,
+    -- Since when this key holds it.
+    held_since timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
+    CONSTRAINT ck_final_names_size CHECK (((octet_length(endpoint) <= 300) AND (octet_length(directory) <= 1024) AND (octet_length(folded_name) <= 800)))
+);
+ALTER TABLE final_names ADD CONSTRAINT pk_final_names PRIMARY KEY (endpoint, directory, folded_name);
+CREATE INDEX ix_final_names_key ON final_names USING btree (tenant_id, delivery_key);
+CREATE INDEX ix_final_names_name ON final_names USING btree (folded_name, directory);
+CREATE TRIGGER guard_insert BEFORE INSERT ON final_names FOR EACH ROW EXECUTE FUNCTION guard_final_names();
+CREATE TRIGGER guard_update BEFORE UPDATE ON final_names FOR EACH ROW EXECUTE FUNCTION guard_final_names();
+CREATE TRIGGER record_use AFTER INSERT OR UPDATE ON final_names FOR EACH ROW EXECUTE FUNCTION record_final_name_use();
+ALTER TABLE final_names ADD CONSTRAINT final_names_job_id_fkey FOREIGN KEY (job_id) REFERENCES export_jobs(id);
+ALTER TABLE final_names ADD CONSTRAINT fk_final_names_delivery FOREIGN KEY (tenant_id, delivery_key) REFERENCES deliveries(tenant_id, delivery_key);
+GRANT INSERT (endpoint, directory, folded_name, tenant_id, delivery_key, job_id, reused, held_since) ON final_names TO
+    waybill_worker;
+GRANT SELECT ON final_names TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
+    waybill_worker;
+GRANT UPDATE (tenant_id, delivery_key, job_id, reused, held_since) ON final_names TO waybill_worker;
+
+-- Processes of the installation, with their last sign of life.
+CREATE TABLE hosts (
+    -- Unique to a process: host name, process id and start.
+    id text NOT NULL,
+    -- Version of the program.
+    version text NOT NULL,
+    -- What the process does: api, worker, upkeep.
+    roles text[] NOT NULL,
+    -- The ids of the destinations that it serves.
+    serves jsonb DEFAULT '[]'::jsonb NOT NULL,
+    -- When it started.
+    started_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
+    -- Its last sign of life, also when there is nothing to do.
+    seen_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
+    -- When it stopped in good order.
+    stopped_at timestamp with time zone,
+    -- What only the host can know: its clock, disk, broker, outbox settings and certificates.
+    report jsonb DEFAULT '{}'::jsonb NOT NULL
+);
+ALTER TABLE hosts ADD CONSTRAINT hosts_pkey PRIMARY KEY (id);
+GRANT DELETE ON hosts TO waybill_api, waybill_recovery, waybill_worker;
+GRANT INSERT (id, version, roles, serves) ON hosts TO waybill_dispatcher, waybill_reconciler;
+GRANT INSERT (id, version, roles, serves, report) ON hosts TO waybill_api, waybill_recovery, waybill_worker;
+GRANT SELECT ON hosts TO waybill_api, waybill_corrector, waybill_dispatcher, waybill_reader, waybill_reconciler,
+    waybill_recovery, waybill_worker;
+GRANT UPDATE (roles, serves, seen_at, stopped_at) ON hosts TO waybill_dispatcher, waybill_reconciler;
+GRANT UPDATE (roles, serves, seen_at, stopped_at, report) ON hosts TO waybill_api, waybill_recovery, waybill_worker;
+
+-- Requests by the key that their client gave them, so that a repeated request gets the first one's answer. Written
+-- before the work.
+CREATE TABLE idempotency_keys (
+    -- The tenant; keys are unique in it.
+    tenant_id uuid NOT NULL,
+    -- The client's key.
+    key text NOT NULL,
+    -- What was asked for.
+    operation text NOT NULL,
+    -- SHA-256 of the request's content. The same key with other content is an error.
+    fingerprint bytea NOT NULL,
+    -- The principal that asked.
+    started_by text NOT NULL,
+    -- When work began.
+    started_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
+    -- When the answer was recorded; null: still in flight, or its process died.
+    answered_at timestamp with time zone,
+    -- The answer that is given again.
+    answer jsonb,
+    CONSTRAINT ck_idempotency_keys_answer CHECK (((answered_at IS NULL) = (answer IS NULL))),
+    CONSTRAINT ck_idempotency_keys_fingerprint CHECK ((octet_length(fingerprint) = 32))
+);
+ALTER TABLE idempotency_keys ADD CONSTRAINT pk_idempotency_keys PRIMARY KEY (tenant_id, key);
+CREATE INDEX ix_idempotency_keys_started ON idempotency_keys USING btree (started_at);
+GRANT DELETE ON idempotency_keys TO waybill_api;
+GRANT INSERT (tenant_id, key, operation, fingerprint, started_by, answered_at, answer) ON idempotency_keys TO
+    waybill_api;
+GRANT SELECT ON idempotency_keys TO waybill_api;
+GRANT UPDATE (answered_at, answer) ON idempotency_keys TO waybill_api;
+
+-- The login that is under way for an SFTP destination, and its latest refusal. Only the functions below use this table.
+CREATE TABLE logins (
+    -- The destination. Destinations with the same endpoint take turns with each other.
+    destination_id uuid NOT NULL,
+    -- The login that has the turn. It is null while nobody logs in.
+    holder uuid,
+    -- The holder renews this time, so the turn of a host that died becomes free.
+    expires_at timestamp with time zone,
+    -- A digest of the user and of where the refused secret is kept. It says nothing about the secret itself.
+    credentials bytea,
+    -- The error of the latest login, if the server refused it.
+    refusal jsonb,
+    -- When the server refused that login.
+    refused_at timestamp with time zone,
+    CONSTRAINT ck_logins_refusal CHECK ((num_nonnulls(credentials, refusal, refused_at) = ANY (ARRAY[0, 3]))),
+    CONSTRAINT ck_logins_turn CHECK (((holder IS NULL) = (expires_at IS NULL)))
+);
+ALTER TABLE logins ADD CONSTRAINT logins_pkey PRIMARY KEY (destination_id);
+ALTER TABLE logins ADD CONSTRAINT fk_logins_destination FOREIGN KEY (destination_id) REFERENCES destinations(id);
+
+-- When to look at the partner again: for an unknown outcome, or for an acknowledgment that may still come. One
+-- reconciler at a time works on an attempt.
+CREATE TABLE looks (
+    -- The job.
+    job_id uuid NOT NULL,
+    -- The attempt whose file is looked for.
+    attempt_id uuid NOT NULL,
+    -- outcome: until the outcome is settled. acknowledgment: until the contract's period ends.
+    purpose text NOT NULL,
+    -- When the next look is due; intervals grow.
+    next_at timestamp with time zone NOT NULL,
+    -- When looking for an acknowledgment ends.
+    until timestamp with time zone,
+    -- Looks so far.
+    looks integer DEFAULT 0 NOT NULL,
+    -- Who is looking, for people.
+    owner text,
+    -- New for each lease; its writes ask for it.
+    token uuid,
+    -- When another reconciler may take it over.
+    expires_at timestamp with time zone,
+    -- What the last look found; evidence is appended only when this changes.
+    last_found jsonb,
+    -- When looking ended; null: it goes on. A look that has ended may still be held by a replacement's worker that
+    -- fences the attempt.
+    ended_at timestamp with time zone,
+    -- The job's destination, which no longer changes; a trigger copies it.
+    destination_id uuid,
+    CONSTRAINT ck_looks_count CHECK ((looks >= 0)),
+    CONSTRAINT ck_looks_lease CHECK ((num_nonnulls(owner, token, expires_at) = ANY (ARRAY[0, 3]))),
+    CONSTRAINT ck_looks_purpose CHECK ((purpose = ANY (ARRAY['outcome'::text, 'acknowledgment'::text])))
+);
+ALTER TABLE looks ADD CONSTRAINT pk_looks PRIMARY KEY (job_id, attempt_id);
+CREATE INDEX ix_looks_next ON looks USING btree (destination_id, purpose, next_at) WHERE (ended_at IS NULL);
+CREATE INDEX ix_looks_outcome ON looks USING btree (next_at) WHERE ((ended_at IS NULL) AND (purpose = 'outcome'::text));
+CREATE INDEX ix_looks_unclear_answers ON looks USING btree (job_id) WHERE (last_found ? 'not_understood'::text);
+CREATE TRIGGER place BEFORE INSERT ON looks FOR EACH ROW EXECUTE FUNCTION place_look();
+ALTER TABLE looks ADD CONSTRAINT fk_looks_job FOREIGN KEY (job_id) REFERENCES export_jobs(id);
+GRANT INSERT (job_id, attempt_id, purpose, next_at, until) ON looks TO waybill_api, waybill_corrector,
+    waybill_reconciler, waybill_recovery;
+GRANT INSERT (job_id, attempt_id, purpose, next_at, until, owner, token, expires_at) ON looks TO waybill_worker;
+GRANT SELECT ON looks TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
+    waybill_worker;
+GRANT UPDATE (owner, token, expires_at) ON looks TO waybill_worker;
+GRANT UPDATE (purpose, next_at, until, ended_at) ON looks TO waybill_api, waybill_corrector;
+GRANT UPDATE (purpose, next_at, until, looks, owner, token, expires_at, last_found, ended_at) ON looks TO
+    waybill_reconciler;
+
+-- Periods whose run got no job, and what a person decided about them.
+CREATE TABLE open_periods (
+    -- Order of insertion.
+    id bigint NOT NULL,
+    -- The destination.
+    destination_id uuid NOT NULL,
+    -- The chain in schedules or removed_schedules.
+    chain uuid NOT NULL,
+    -- The first instant of the period.
+    period_start timestamp with time zone NOT NULL,
+    -- The scheduled time of the run, where the next period begins.
+    period_end timestamp with time zone NOT NULL,
+    -- The schedule's own parameters at that time.
+    scope jsonb NOT NULL,
+    -- The queries that were in force at that time; see scheduled_jobs.
+    query_digest text,
+    -- Why the run got no job.
+    why text NOT NULL,
+    -- When a person sent or skipped it; null while it is open.
+    closed_at timestamp with time zone,
+    -- That person. The audit has the reason.
+    closed_by text,
+    -- The job that the person created for it; null if it was skipped.
+    job_id uuid,
+    CONSTRAINT ck_open_periods_closed CHECK ((((closed_at IS NULL) = (closed_by IS NULL)) AND ((job_id IS NULL) OR (closed_at IS NOT NULL))))
+);
+ALTER TABLE open_periods ALTER COLUMN id ADD GENERATED ALWAYS AS IDENTITY;
+ALTER TABLE open_periods ADD CONSTRAINT open_periods_pkey PRIMARY KEY (id);
+CREATE INDEX ix_open_periods_chain ON open_periods USING btree (chain, period_start) WHERE (closed_at IS NULL);
+ALTER TABLE open_periods ADD CONSTRAINT open_periods_destination_id_fkey FOREIGN KEY (destination_id) REFERENCES destinations(id);
+ALTER TABLE open_periods ADD CONSTRAINT open_periods_job_id_fkey FOREIGN KEY (job_id) REFERENCES export_jobs(id);
+GRANT SELECT ON open_periods TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
+    waybill_worker;
+
+-- Wake-ups for the broker, and events for webhooks. Insert-only but for published_at.
+CREATE TABLE outbox (
+    -- The message's id at the broker: new for each row, reused only for this row's retry.
+    message_id uuid NOT NULL,
+    -- What the message says; ExportReady wakes a job.
+    kind text NOT NULL,
+    -- The job to look at.
+    job_id uuid,
+    -- When it was written.
+    created_at timestamp with time zone NOT NULL,
+    -- When the broker had acknowledged it.
+    published_at timestamp with time zone,
+    -- The event that a webhook is told.
+    event_id bigint,
+    CONSTRAINT ck_outbox_kind CHECK ((((kind = 'ExportReady'::text) AND (job_id IS NOT NULL)) OR ((kind = 'Webhook'::text) AND (event_id IS NOT NULL))))
+);
+ALTER TABLE outbox ADD CONSTRAINT outbox_pkey PRIMARY KEY (message_id);
+CREATE INDEX ix_outbox_event ON outbox USING btree (event_id) WHERE (event_id IS NOT NULL);
+CREATE INDEX ix_outbox_job ON outbox USING btree (job_id, created_at);
+ALTER TABLE outbox ADD CONSTRAINT outbox_event_id_fkey FOREIGN KEY (event_id) REFERENCES events(id);
+GRANT INSERT (message_id, kind, job_id, created_at) ON outbox TO waybill_api, waybill_recovery, waybill_worker;
+GRANT SELECT ON outbox TO waybill_api, waybill_dispatcher, waybill_reader;
+GRANT UPDATE (published_at) ON outbox TO waybill_dispatcher;
+
+-- Which dispatcher is publishing which outbox row, one row each, written with it. Completion updates; nothing is
+-- deleted.
+CREATE TABLE outbox_claims (
+    -- The outbox row.
+    message_id uuid NOT NULL,
+    -- The job's priority when the wake-up was written; higher is published earlier.
+    priority smallint DEFAULT 0 NOT NULL,
+    -- Not published before this time: a schedule, a backoff, or a retry.
+    ready_at timestamp with time zone NOT NULL,
+    -- The dispatcher that holds the claim, for people. The token proves it.
+    owner text,
+    -- New for each claim; completing, failing and releasing ask for it.
+    token uuid,
+    -- When the claim was taken.
+    claimed_at timestamp with time zone,
+    -- When another dispatcher may take it over.
+    expires_at timestamp with time zone,
+    -- Claims so far. It rises even when a dispatcher dies, and bounds such loops.
+    claims integer DEFAULT 0 NOT NULL,
+    -- Publishes that the broker refused or did not answer.
+    failures integer DEFAULT 0 NOT NULL,
+    -- Stable code of the last failure.
+    last_error_code text,
+    -- When the drain gave up; a person sends it again with waybill outbox replay.
+    dead_lettered_at timestamp with time zone,
+    -- Which limit was reached.
+    dead_reason_code text,
+    -- Set in the statement that sets outbox.published_at.
+    finished_at timestamp with time zone,
+    -- broker, or webhook: and a name. Each has a drain of its own, so that none waits for another.
+    channel text DEFAULT 'broker'::text NOT NULL,
+    CONSTRAINT ck_outbox_claims_claim CHECK ((num_nonnulls(owner, token, claimed_at, expires_at) = ANY (ARRAY[0, 4]))),
+    CONSTRAINT ck_outbox_claims_counts CHECK (((claims >= 0) AND (failures >= 0))),
+    CONSTRAINT ck_outbox_claims_dead CHECK (((dead_lettered_at IS NULL) = (dead_reason_code IS NULL))),
+    CONSTRAINT ck_outbox_claims_end CHECK ((num_nonnulls(dead_lettered_at, finished_at) <= 1)),
+    CONSTRAINT ck_outbox_claims_released CHECK (((num_nonnulls(dead_lettered_at, finished_at) = 0) OR (token IS NULL)))
+);
+ALTER TABLE outbox_claims ADD CONSTRAINT outbox_claims_pkey PRIMARY KEY (message_id);
+CREATE INDEX ix_outbox_claims_dead ON outbox_claims USING btree (dead_lettered_at) WHERE (dead_lettered_at IS NOT NULL);
+CREATE INDEX ix_outbox_claims_live ON outbox_claims USING btree (channel, priority DESC, ready_at, message_id) WHERE ((finished_at IS NULL) AND (dead_lettered_at IS NULL));
+CREATE INDEX ix_outbox_claims_reclaimed ON outbox_claims USING btree (ready_at) WHERE ((claims - failures) > 1);
+ALTER TABLE outbox_claims ADD CONSTRAINT outbox_claims_message_id_fkey FOREIGN KEY (message_id) REFERENCES outbox(message_id);
+GRANT INSERT (message_id, priority, ready_at) ON outbox_claims TO waybill_api, waybill_recovery, waybill_worker;
+GRANT SELECT ON outbox_claims TO waybill_api, waybill_dispatcher, waybill_reader;
+GRANT UPDATE (ready_at, claims, failures, dead_lettered_at, dead_reason_code) ON outbox_claims TO waybill_api;
+GRANT UPDATE (ready_at, owner, token, claimed_at, expires_at, claims, failures, last_error_code, dead_lettered_at,
+    dead_reason_code, finished_at) ON outbox_claims TO waybill_dispatcher;
+
+-- Dead letters that a person sent on again: who and why. Append-only.
+CREATE TABLE outbox_requeues (
+    -- Order of insertion.
+    id bigint NOT NULL,
+    -- The outbox row.
+    message_id uuid NOT NULL,
+    -- The person.
+    requeued_by text NOT NULL,
+    -- Why, in their words.
+    reason text NOT NULL,
+    -- Claims, failures, last error and time of death as they were found.
+    found jsonb NOT NULL,
+    -- When.
+    recorded_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
+    CONSTRAINT ck_outbox_requeues_words CHECK (((requeued_by <> ''::text) AND (reason <> ''::text)))
+);
+ALTER TABLE outbox_requeues ALTER COLUMN id ADD GENERATED ALWAYS AS IDENTITY;
+ALTER TABLE outbox_requeues ADD CONSTRAINT outbox_requeues_pkey PRIMARY KEY (id);
+CREATE INDEX ix_outbox_requeues_message ON outbox_requeues USING btree (message_id);
+ALTER TABLE outbox_requeues ADD CONSTRAINT outbox_requeues_message_id_fkey FOREIGN KEY (message_id) REFERENCES outbox(message_id);
+GRANT INSERT (message_id, requeued_by, reason, found) ON outbox_requeues TO waybill_api;
+GRANT SELECT ON outbox_requeues TO waybill_api, waybill_reader;
+
+-- The positions of schedules that are no longer in force, for the schedule that continues them.
+CREATE TABLE removed_schedules (
+    -- As in schedules.
+    chain uuid NOT NULL,
+    -- The destination.
+    destination_id uuid NOT NULL,
+    -- The name that it had last.
+    name text NOT NULL,
+    -- The definition that it had last.
+    definition jsonb NOT NULL,
+    -- As in schedules.
+    since timestamp with time zone NOT NULL,
+    -- Where its last period ended.
+    last_occurrence timestamp with time zone,
+    -- As in schedules.
+    began_at timestamp with time zone NOT NULL,
+    -- As in schedules.
+    earliest_start timestamp with time zone,
+    -- As in schedules.
+    first_start timestamp with time zone,
+    -- As in schedules.
+    known_system bigint NOT NULL,
+    -- As in schedules.
+    known_timeline bigint NOT NULL,
+    -- When it was removed.
+    removed_at timestamp with time zone DEFAULT transaction_timestamp() NOT NULL,
+    -- A person has stated that the time after its last period needs no file.
+    closed boolean DEFAULT false NOT NULL
+);
+ALTER TABLE removed_schedules ADD CONSTRAINT removed_schedules_pkey PRIMARY KEY (chain);
+CREATE INDEX ix_removed_schedules_destination ON removed_schedules USING btree (destination_id);
+ALTER TABLE removed_schedules ADD CONSTRAINT removed_schedules_destination_id_fkey FOREIGN KEY (destination_id) REFERENCES destinations(id);
+GRANT SELECT ON removed_schedules TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
+    waybill_recovery, waybill_worker;
+
+-- Restores that the database could not notice itself: declared by a person, or shown by a host's witness. Append-only.
+CREATE TABLE restores (
+    -- Their order.
+    id bigint NOT NULL,
+    -- Random, so that two restores of one backup begin different histories.
+    mark bigint DEFAULT (uuid_hash_extended(gen_random_uuid(), (0)::bigint) & '9223372036854775807'::bigint) NOT NULL,
+    -- What happened, or what was found.
+    statement text NOT NULL,
+    -- The person, or the login that brought the witness.
+    declared_by text NOT NULL,
+    -- When it was declared.
+    recorded_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
+    CONSTRAINT ck_restores_words CHECK (((statement <> ''::text) AND (declared_by <> ''::text)))
+);
+ALTER TABLE restores ALTER COLUMN id ADD GENERATED ALWAYS AS IDENTITY;
+ALTER TABLE restores ADD CONSTRAINT restores_pkey PRIMARY KEY (id);
+GRANT INSERT (statement, declared_by) ON restores TO waybill_corrector;
+GRANT SELECT ON restores TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
+    waybill_worker;
+
+-- The queries with which the job of a period, or its replacement, must be built.
+CREATE TABLE scheduled_jobs (
+    -- The job.
+    job_id uuid NOT NULL,
+    -- The schedule's destination. The row does not bind a job that a person moved to another one.
+    destination_id uuid NOT NULL,
+    -- The chain of its period; null if its schedule was removed before the upgrade.
+    chain uuid,
+    -- The parameters that the schedule gave the job. They stay allowed for it when the schedule changes or is removed.
+    scope_keys text[] NOT NULL,
+    -- As in destination_versions. After the upgrade it is null, and no host takes the job, until a host with
+    -- revision_at_upgrade fills it in, or a person approves the queries.
+    query_digest text,
+    -- For a job that is older than this table, the revision that its destination had when the table was made.
+    revision_at_upgrade integer
+);
+ALTER TABLE scheduled_jobs ADD CONSTRAINT scheduled_jobs_pkey PRIMARY KEY (job_id);
+CREATE INDEX ix_scheduled_jobs_unknown_query ON scheduled_jobs USING btree (destination_id) WHERE (query_digest IS NULL);
+ALTER TABLE scheduled_jobs ADD CONSTRAINT scheduled_jobs_destination_id_fkey FOREIGN KEY (destination_id) REFERENCES destinations(id);
+ALTER TABLE scheduled_jobs ADD CONSTRAINT scheduled_jobs_job_id_fkey FOREIGN KEY (job_id) REFERENCES export_jobs(id);
+GRANT SELECT ON scheduled_jobs TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
+    waybill_worker;
+
+-- How far each schedule in force has come.
+CREATE TABLE schedules (
+    -- The destination.
+    destination_id uuid NOT NULL,
+    -- As in destinations.toml.
+    name text NOT NULL,
+    -- As in the destination's rules.
+    definition jsonb NOT NULL,
+    -- When its times were last changed. Nothing before it is due.
+    since timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
+    -- The last one that was dealt with, where the next period begins.
+    last_occurrence timestamp with time zone,
+    -- Set while the chain has a row in open_periods that nobody has closed.
+    problem text,
+    -- The database in which last_occurrence is known to be true.
+    known_system bigint NOT NULL,
+    -- Its timeline.
+    known_timeline bigint NOT NULL,
+    -- Identifies its chain of periods, whatever the schedule is called.
+    chain uuid DEFAULT gen_random_uuid() NOT NULL,
+    -- When the chain was begun. Its first period starts at the last scheduled time before this.
+    began_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
+    -- The first period starts no earlier, because a person closed a former chain at this time.
+    earliest_start timestamp with time zone,
+    -- Where the chain's first period started. It is null before the first run, and -infinity if that run is not on
+    -- record.
+    first_start timestamp with time zone,
+    -- When the chain last came back from removed_schedules. A rename does not count.
+    returned_at timestamp with time zone
+);
+ALTER TABLE schedules ADD CONSTRAINT schedules_chain_key UNIQUE (chain);
+ALTER TABLE schedules ADD CONSTRAINT schedules_pkey PRIMARY KEY (destination_id, name);
+CREATE TRIGGER doubt_open_periods AFTER UPDATE OF known_system, known_timeline ON schedules FOR EACH ROW WHEN ((((new.known_system <> old.known_system) OR (new.known_timeline <> old.known_timeline)) AND (old.known_system <> 0) AND (new.known_system <> 0))) EXECUTE FUNCTION doubt_open_periods();
+ALTER TABLE schedules ADD CONSTRAINT schedules_destination_id_fkey FOREIGN KEY (destination_id) REFERENCES destinations(id);
+GRANT SELECT ON schedules TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
+    waybill_worker;
+GRANT UPDATE (since, last_occurrence, known_system, known_timeline) ON schedules TO waybill_api;
+
+-- A destination's counter.
+CREATE TABLE serial_numbers (
+    -- The destination.
+    destination_id uuid NOT NULL,
+    -- The number that was given last.
+    last bigint,
+    -- A person stated this one as the last; none up to it is given again.
+    spent_through bigint,
+    -- The database in which last is known to be true.
+    known_system bigint NOT NULL,
+    -- Its timeline.
+    known_timeline bigint NOT NULL
+);
+ALTER TABLE serial_numbers ADD CONSTRAINT serial_numbers_pkey PRIMARY KEY (destination_id);
+ALTER TABLE serial_numbers ADD CONSTRAINT serial_numbers_destination_id_fkey FOREIGN KEY (destination_id) REFERENCES destinations(id);
+GRANT SELECT ON serial_numbers TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
+    waybill_worker;
+
+-- The version of each destination that each host serves, or served when it stopped.
+CREATE TABLE served_versions (
+    -- The destination.
+    destination_id uuid NOT NULL,
+    -- As in hosts, where a host appears a moment later than here.
+    host_id text NOT NULL,
+    -- The version.
+    digest text NOT NULL,
+    -- Identifies the host's partners directory, so that a restarted host is known as the successor of the old process.
+    directory text NOT NULL,
+    -- Since when the host serves this version.
+    recorded_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL
+);
+ALTER TABLE served_versions ADD CONSTRAINT served_versions_pkey PRIMARY KEY (destination_id, host_id);
+ALTER TABLE served_versions ADD CONSTRAINT served_versions_destination_id_digest_fkey FOREIGN KEY (destination_id, digest) REFERENCES destination_versions(destination_id, digest);
+GRANT SELECT ON served_versions TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
+    waybill_worker;
+
+-- Who has, or waits for, a session with a server whose sessions are limited.
+CREATE TABLE session_slots (
+    -- An attempt, a look or a check.
+    holder uuid NOT NULL,
+    -- Lower ones come first.
+    turn bigint NOT NULL,
+    -- Where the session goes.
+    destination_id uuid NOT NULL,
+    -- Its holder renews it; the slot of one that died becomes free.
+    expires_at timestamp with time zone NOT NULL
+);
+ALTER TABLE session_slots ALTER COLUMN turn ADD GENERATED ALWAYS AS IDENTITY;
+ALTER TABLE session_slots ADD CONSTRAINT session_slots_pkey PRIMARY KEY (holder);
+GRANT DELETE ON session_slots TO waybill_reconciler, waybill_recovery, waybill_worker;
+GRANT SELECT ON session_slots TO waybill_reconciler, waybill_recovery, waybill_worker;
+
+-- A job's latest export that the contract kept from leaving.
+CREATE TABLE small_exports (
+    -- The job.
+    job_id uuid NOT NULL,
+    -- Of the job's terms. An edit makes the row void.
+    version integer NOT NULL,
+    -- Rows, or bytes of a finished file. An approval covers no smaller export.
+    size bigint NOT NULL,
+    -- The job is to end without a file, and not to wait.
+    skip boolean NOT NULL,
+    -- For people.
+    why text NOT NULL,
+    -- Who let it leave. The audit has the reason.
+    approved_by text
+);
+ALTER TABLE small_exports ADD CONSTRAINT small_exports_pkey PRIMARY KEY (job_id);
+ALTER TABLE small_exports ADD CONSTRAINT small_exports_job_id_fkey FOREIGN KEY (job_id) REFERENCES export_jobs(id);
+GRANT INSERT (job_id, version, size, skip, why) ON small_exports TO waybill_worker;
+GRANT SELECT ON small_exports TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
+    waybill_worker;
+GRANT UPDATE (approved_by) ON small_exports TO waybill_api;
+GRANT UPDATE (version, size, skip, why, approved_by) ON small_exports TO waybill_worker;
+
+-- A person's decision, made in advance, to replace unsent deliveries. Append-only: the newest of a destination is in
+-- force.
+CREATE TABLE standing_orders (
+    -- The number by which replacements name it.
+    id bigint NOT NULL,
+    -- Whose jobs it is about.
+    destination_id uuid NOT NULL,
+    -- Most replacements of one delivery by standing orders. 0 withdraws the order before.
+    times integer NOT NULL,
+    -- Why, in the person's words.
+    reason text NOT NULL,
+    -- The person, in whose name the replacements are created.
+    ordered_by text NOT NULL,
+    -- It covers jobs that fail after this.
+    recorded_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
+    -- The database in which the order was given. In another, the order may have been carried out or withdrawn already.
+    known_system bigint DEFAULT (database_history()).system NOT NULL,
+    -- The timeline of that database.
+    known_timeline bigint DEFAULT (database_history()).timeline NOT NULL,
+    CONSTRAINT standing_orders_ordered_by_check CHECK ((ordered_by <> ''::text)),
+    CONSTRAINT standing_orders_reason_check CHECK ((reason <> ''::text)),
+    CONSTRAINT standing_orders_times_check CHECK (((times >= 0) AND (times <= 10)))
+);
+ALTER TABLE standing_orders ALTER COLUMN id ADD GENERATED ALWAYS AS IDENTITY;
+ALTER TABLE standing_orders ADD CONSTRAINT standing_orders_pkey PRIMARY KEY (id);
+ALTER TABLE standing_orders ADD CONSTRAINT standing_orders_destination_id_fkey FOREIGN KEY (destination_id) REFERENCES destinations(id);
+GRANT INSERT (destination_id, times, reason, ordered_by) ON standing_orders TO waybill_api;
+GRANT SELECT ON standing_orders TO waybill_api, waybill_corrector, waybill_reader;
+
+-- Only a destination's latest turn can hold others up.
+CREATE TABLE turns (
+    -- Stands for the key.
+    original_job_id uuid NOT NULL,
+    "position" bigint NOT NULL,
+    -- The destination.
+    destination_id uuid NOT NULL,
+    -- Null without serial numbers, and once it was given back.
+    serial bigint,
+    -- Who let later jobs pass, and so barred a replacement. The audit has the reason.
+    released_by text
+);
+ALTER TABLE turns ALTER COLUMN "position" ADD GENERATED ALWAYS AS IDENTITY;
+ALTER TABLE turns ADD CONSTRAINT turns_pkey PRIMARY KEY (original_job_id);
+ALTER TABLE turns ADD CONSTRAINT uq_turns_serial UNIQUE (destination_id, serial);
+CREATE INDEX ix_turns_latest ON turns USING btree (destination_id, "position");
+ALTER TABLE turns ADD CONSTRAINT turns_destination_id_fkey FOREIGN KEY (destination_id) REFERENCES destinations(id);
+ALTER TABLE turns ADD CONSTRAINT turns_original_job_id_fkey FOREIGN KEY (original_job_id) REFERENCES export_jobs(id);
+GRANT SELECT ON turns TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
+    waybill_worker;
+
+-- The content of uploads. Only workers can read it.
+CREATE TABLE upload_chunks (
+    -- The upload.
+    upload_id uuid NOT NULL,
+    -- From 0.
+    number integer NOT NULL,
+    -- At most 4 MiB.
+    content bytea NOT NULL
+);
+ALTER TABLE ONLY upload_chunks ALTER COLUMN content SET STORAGE EXTERNAL;
+ALTER TABLE upload_chunks ADD CONSTRAINT upload_chunks_pkey PRIMARY KEY (upload_id, number);
+ALTER TABLE upload_chunks ADD CONSTRAINT upload_chunks_upload_id_fkey FOREIGN KEY (upload_id) REFERENCES uploads(id);
+GRANT INSERT (upload_id, number, content) ON upload_chunks TO waybill_api;
+GRANT SELECT ON upload_chunks TO waybill_worker;
+
+-- A file that is or was kept for a delivery key. The row outlives the content.
+CREATE TABLE uploads (
+    -- Also the folder of its chunks in a bucket.
+    id uuid NOT NULL,
+    -- Its chunks are in the configured bucket, and not in upload_chunks.
+    in_bucket boolean NOT NULL,
+    -- How many may exist. It is raised before a chunk is written.
+    chunks integer DEFAULT 0 NOT NULL,
+    -- Set once all chunks are durable.
+    bytes bigint,
+    -- Of the whole file; set with bytes.
+    sha256 bytea,
+    -- When to ask again whether it is needed. Null once its content is gone.
+    review_at timestamp with time zone,
+    -- Since when no job may rely on it.
+    removed_at timestamp with time zone
+);
+ALTER TABLE uploads ADD CONSTRAINT uploads_pkey PRIMARY KEY (id);
+CREATE INDEX ix_uploads_review ON uploads USING btree (review_at) WHERE (review_at IS NOT NULL);
+GRANT INSERT (id, in_bucket, review_at) ON uploads TO waybill_api;
+GRANT SELECT ON uploads TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
+    waybill_worker;
+GRANT UPDATE (chunks, bytes, sha256, review_at) ON uploads TO waybill_api;
+
+-- The queue of the PostgreSQL broker. A row is a hint; settling deletes it.
+CREATE TABLE wakeups (
+    -- The outbox row's id; a second publish of the same id changes nothing.
+    message_id uuid NOT NULL,
+    -- The job to look at.
+    job_id uuid NOT NULL,
+    -- The job's destination when it was published; a host receives only what it can serve.
+    destination_id uuid NOT NULL,
+    -- Higher is received earlier.
+    priority smallint DEFAULT 0 NOT NULL,
+    -- Not received before this time.
+    ready_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
+    -- The worker that received it, for people.
+    taken_by text,
+    -- New for each receipt; settling and handing back ask for it.
+    taken_token uuid,
+    -- When it is received again if it was not settled.
+    taken_until timestamp with time zone,
+    -- How often it was received.
+    deliveries integer DEFAULT 0 NOT NULL,
+    CONSTRAINT ck_wakeups_deliveries CHECK ((deliveries >= 0)),
+    CONSTRAINT ck_wakeups_taken CHECK ((num_nonnulls(taken_by, taken_token, taken_until) = ANY (ARRAY[0, 3])))
+);
+ALTER TABLE wakeups ADD CONSTRAINT wakeups_pkey PRIMARY KEY (message_id);
+CREATE INDEX ix_wakeups_job ON wakeups USING btree (job_id);
+CREATE INDEX ix_wakeups_ready ON wakeups USING btree (destination_id, priority DESC, ready_at);
+GRANT DELETE ON wakeups TO waybill_dispatcher, waybill_worker;
+GRANT INSERT (message_id, job_id, destination_id, priority, ready_at) ON wakeups TO waybill_dispatcher;
+GRANT SELECT ON wakeups TO waybill_dispatcher, waybill_reader, waybill_recovery, waybill_worker;
+GRANT UPDATE (ready_at, taken_by, taken_token, taken_until, deliveries) ON wakeups TO waybill_worker;
+
+-- Which events are kept for which receiver, also while no host runs. Addresses and secrets stay in the hosts'
+-- configuration.
+CREATE TABLE webhooks (
+    -- As in the configuration.
+    name text NOT NULL,
+    -- The types of events that it gets.
+    types text[] NOT NULL,
+    -- Only this tenant's; null: all.
+    tenant_id uuid
+);
+ALTER TABLE webhooks ADD CONSTRAINT webhooks_pkey PRIMARY KEY (name);
+GRANT INSERT (name, types, tenant_id) ON webhooks TO waybill_dispatcher;
+GRANT SELECT ON webhooks TO waybill_api, waybill_dispatcher, waybill_reader;
+GRANT UPDATE (types, tenant_id) ON webhooks TO waybill_dispatcher;
+
+-- Requests to the API that need a bundle or a partner's secrets, on their way to a worker and back. A row is deleted
+-- when its answer is read.
+CREATE UNLOGGED TABLE worker_requests (
+    -- Chosen by the host that asks.
+    id uuid NOT NULL,
+    -- The operation, its input and its caller.
+    request jsonb NOT NULL,
+    -- The name or id of the destination; a worker that serves it comes first.
+    subject text,
+    -- When it was asked.
+    created_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
+    -- A worker has begun.
+    taken boolean DEFAULT false NOT NULL,
+    -- The worker's answer or refusal.
+    answer jsonb
+);
+ALTER TABLE worker_requests ADD CONSTRAINT worker_requests_pkey PRIMARY KEY (id);
+GRANT DELETE ON worker_requests TO waybill_api, waybill_worker;
+GRANT INSERT (id, request, subject) ON worker_requests TO waybill_api;
+GRANT SELECT ON worker_requests TO waybill_api, waybill_worker;
+GRANT UPDATE (taken, answer) ON worker_requests TO waybill_worker;
+
+-- Standing orders that must be given again after a restore, and files that block a destination until they are adopted
+-- or removed. Its columns are those of the view concerns.
+CREATE VIEW awaited_statements AS
+ SELECT 'standing_order_held'::text AS kind,
+    destinations.id AS destination_id,
+    NULL::uuid AS job_id,
+    'standing order'::text AS subject
+   FROM destinations
+  WHERE ((destinations.id IN ( SELECT standing_orders.destination_id
+           FROM standing_orders)) AND standing_order_is_held(destinations.id))
+UNION ALL
+ SELECT 'unknown_file'::text AS kind,
+    job.destination_id,
+    job.id AS job_id,
+    file.name AS subject
+   FROM ((destinations destination
+     JOIN export_jobs job ON (((job.destination_id = destination.id) AND (job.status = 'Failed'::text) AND (job.failure_reason = 'FinalNameOccupied'::text))))
+     CROSS JOIN LATERAL blocking_file(job.*) file(name, bytes, sha256, seen_at, adopted_by, overtaken))
+  WHERE (((destination.contract ->> 'overwrites_last'::text) IS NOT NULL) AND (file.adopted_by IS NULL) AND (NOT file.overtaken));
+GRANT SELECT ON awaited_statements TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
+    waybill_recovery, waybill_worker;
+
+-- What waits for people, with unknown outcomes, broken destinations and recent contradictions.
+CREATE VIEW concerns AS
+ SELECT waiting_for_people.kind,
+    waiting_for_people.destination_id,
+    waiting_for_people.job_id,
+    waiting_for_people.subject
+   FROM waiting_for_people
+UNION ALL
+ SELECT 'unknown_outcomes'::text AS kind,
+    export_jobs.destination_id,
+    export_jobs.id AS job_id,
+    export_jobs.delivery_key AS subject
+   FROM export_jobs
+  WHERE (export_jobs.status = 'OutcomeUnknown'::text)
+UNION ALL
+ SELECT 'needs_attention'::text AS kind,
+    destinations.id AS destination_id,
+    NULL::uuid AS job_id,
+    destinations.name AS subject
+   FROM destinations
+  WHERE (destinations.enabled AND (destinations.attention_since IS NOT NULL))
+UNION ALL
+ SELECT 'contradiction'::text AS kind,
+    job.destination_id,
+    job.id AS job_id,
+    job.delivery_key AS subject
+   FROM export_jobs job
+  WHERE (EXISTS ( SELECT
+           FROM events
+          WHERE ((events.job_id = job.id) AND (events.type = 'job.contradicted'::text) AND ((events.detail ->> 'status'::text) = job.status) AND (events.recorded_at > (statement_timestamp() - '30 days'::interval)))));
+GRANT SELECT ON concerns TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
+    waybill_worker;
+
+-- Each limit that applies to a destination, with the destinations that count against it.
+CREATE VIEW destination_limits AS
+ SELECT own.id AS destination_id,
+    ARRAY[own.id] AS members,
+    ((own.rules ->> 'sessions'::text))::bigint AS sessions,
+    (own.rules -> 'rate'::text) AS rate
+   FROM destinations own
+  WHERE (own.rules ?| '{sessions,rate}'::text[])
+UNION ALL
+ SELECT own.id AS destination_id,
+    ARRAY( SELECT destinations.id
+           FROM destinations
+          WHERE (lower(destinations.endpoint) = lower(own.endpoint))) AS members,
+        CASE
+            WHEN (ruling.one_session_until > statement_timestamp()) THEN (1)::bigint
+            ELSE ((ruling.rules ->> 'endpoint_sessions'::text))::bigint
+        END AS sessions,
+    (ruling.rules -> 'endpoint_rate'::text) AS rate
+   FROM (destinations own
+     JOIN destinations ruling ON ((lower(ruling.endpoint) = lower(own.endpoint))))
+  WHERE ((ruling.rules ?| '{endpoint_sessions,endpoint_rate}'::text[]) OR (ruling.one_session_until > statement_timestamp()));
+GRANT SELECT ON destination_limits TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
+    waybill_recovery, waybill_worker;
+
+-- Files that fit the pattern of the partner's answers and count for no delivery, each once, with the newest job whose
+-- latest look saw it. A file leaves the view when the looks no longer find it, or a week after the last look.
+CREATE VIEW unclear_answers AS
+ SELECT DISTINCT ON (look.destination_id, subject.value) 'unclear_answer'::text AS kind,
+    look.destination_id,
+    look.job_id,
+    subject.value AS subject
+   FROM looks look,
+    LATERAL jsonb_array_elements_text((look.last_found -> 'not_understood'::text)) subject(value)
+  WHERE ((look.last_found ? 'not_understood'::text) AND ((look.ended_at IS NULL) OR (look.ended_at > (statement_timestamp() - '7 days'::interval))))
+  ORDER BY look.destination_id, subject.value, look.job_id DESC;
+GRANT SELECT ON unclear_answers TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
+    waybill_worker;
+
+-- What does not go on, or is overdue, until a person acts.
+CREATE VIEW waiting_for_people AS
+ SELECT 'small_export'::text AS kind,
+    job.destination_id,
+    job.id AS job_id,
+    job.delivery_key AS subject
+   FROM (small_exports small
+     JOIN export_jobs job ON (((job.id = small.job_id) AND (job.version = small.version))))
+  WHERE ((job.status = 'Queued'::text) AND (NOT small.skip) AND (small.approved_by IS NULL))
+UNION ALL
+ SELECT 'order_blocked'::text AS kind,
+    job.destination_id,
+    job.id AS job_id,
+    job.delivery_key AS subject
+   FROM export_jobs job
+  WHERE ((job.id = ANY (ARRAY( SELECT turn_holder(destinations.id) AS turn_holder
+           FROM destinations
+          WHERE (destinations.rules ? 'in_order'::text)))) AND (job.status <> ALL (ARRAY['Queued'::text, 'Running'::text, 'Delivering'::text])))
+UNION ALL
+ SELECT 'deadline_missed'::text AS kind,
+    job.destination_id,
+    job.id AS job_id,
+    job.delivery_key AS subject
+   FROM (deliveries key
+     JOIN export_jobs job ON ((job.id = key.original_job_id)))
+  WHERE (key.deadline_missed AND is_owed(key.*) AND ((key.deadline > (statement_timestamp() - '3 days'::interval)) OR (job.status <> ALL (ARRAY['Failed'::text, 'Rejected'::text]))))
+UNION ALL
+ SELECT 'serial_held'::text AS kind,
+    serial_numbers.destination_id,
+    NULL::uuid AS job_id,
+    'serial numbers'::text AS subject
+   FROM serial_numbers
+  WHERE serial_is_held(serial_numbers.destination_id)
+UNION ALL
+ SELECT 'schedule_stuck'::text AS kind,
+    schedules.destination_id,
+    NULL::uuid AS job_id,
+    schedules.name AS subject
+   FROM schedules
+  WHERE ((schedules.problem IS NOT NULL) OR (NOT history_is_known(NULL::uuid, schedules.known_system, schedules.known_timeline, true)));
+GRANT SELECT ON waiting_for_people TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
+    waybill_recovery, waybill_worker;
+
+-- Records a version unless it is known, and returns its row.
+CREATE FUNCTION public.add_version(version jsonb) RETURNS public.destination_versions
+    LANGUAGE sql
+    BEGIN ATOMIC
+ INSERT INTO public.destination_versions (destination_id, digest, revision, query_digest, parameters, description)  SELECT jsonb_populate_record.destination_id,
+             jsonb_populate_record.digest,
+             jsonb_populate_record.revision,
+             jsonb_populate_record.query_digest,
+             jsonb_populate_record.parameters,
+             jsonb_populate_record.description
+            FROM jsonb_populate_record(NULL::public.destination_versions, add_version.version) jsonb_populate_record(destination_id, digest, revision, query_digest, parameters, description, chosen_at, was_edited, in_force_since) ON CONFLICT DO NOTHING;
+ SELECT destination_versions.destination_id,
+     destination_versions.digest,
+     destination_versions.revision,
+     destination_versions.query_digest,
+     destination_versions.parameters,
+     destination_versions.description,
+     destination_versions.chosen_at,
+     destination_versions.was_edited,
+     destination_versions.in_force_since
+    FROM public.destination_versions
+   WHERE ((destination_versions.destination_id = ((add_version.version ->> 'destination_id'::text))::uuid) AND (destination_versions.digest = (add_version.version ->> 'digest'::text)));
+END;
+REVOKE ALL ON FUNCTION add_version(version jsonb) FROM PUBLIC;
+
+-- True if rates and sessions leave room for a claim. Claims at a limited endpoint take turns until they commit.
+CREATE FUNCTION public.admit_claim(destination uuid, attempt uuid, seconds double precision) RETURNS boolean
+    LANGUAGE plpgsql
+    AS $$
+BEGIN
+    IF NOT EXISTS (SELECT FROM public.destination_limits WHERE destination_id = destination) THEN
+        RETURN true;
+    END IF;
+    PERFORM pg_advisory_xact_lock(hashtextextended(lower(endpoint), 1)) FROM public.destinations WHERE id = destination;
+    IF EXISTS (
+        SELECT FROM public.destination_limits AS bound
+        WHERE bound.destination_id = destination
+          AND (bound.rate ->> 'jobs')::bigint <= (
+              SELECT count(*) FROM public.export_attempt_events AS claimed
+              WHERE claimed.kind = 'Claimed'
+                AND claimed.detail ->> 'destination_id' = ANY (bound.members::text[])
+                AND claimed.recorded_at > (SELECT clock_timestamp()) - make_interval(secs => (bound.rate ->> 'seconds')::float8))) THEN
+        RETURN false;
+    END IF;
+    RETURN coalesce(public.take_session_slot(destination, attempt, seconds, false), true);
+END $$;
+
+-- True if it is this job's turn. Claims of its destination wait until the caller commits.
+CREATE FUNCTION public.admit_in_order(job public.export_jobs) RETURNS boolean
+    LANGUAGE plpgsql
+    AS $$
+BEGIN
+    PERFORM pg_advisory_xact_lock(hashtextextended(job.destination_id::text, 2));
+    RETURN (SELECT public.job_ahead(job) IS NULL AND NOT public.serial_is_held(job.destination_id));
+END $$;
+
+-- Writes an event, and an outbox row for each webhook that gets it.
+CREATE FUNCTION public.announce(what text, tenant uuid, destination uuid, job uuid, about jsonb) RETURNS void
+    LANGUAGE plpgsql
+    AS $$
+DECLARE
+    event bigint;
+    receiver text;
+    message uuid;
+BEGIN
+    INSERT INTO events (type, tenant_id, destination_id, job_id, detail)
+    VALUES (what, tenant, destination, job, about) RETURNING id INTO event;
+    FOR receiver IN SELECT name FROM webhooks WHERE what = ANY (types) AND coalesce(tenant_id, tenant) = tenant LOOP
+        message := gen_random_uuid();
+        INSERT INTO outbox (message_id, kind, event_id, created_at) VALUES (message, 'Webhook', event, clock_timestamp());
+        INSERT INTO outbox_claims (message_id, channel, ready_at) VALUES (message, 'webhook:' || receiver, clock_timestamp());
+    END LOOP;
+END $$;
+REVOKE ALL ON FUNCTION announce(what text, tenant uuid, destination uuid, job uuid, about jsonb) FROM PUBLIC;
+
+-- Announces that a destination waits for a person.
+CREATE FUNCTION public.announce_attention() RETURNS trigger
+    LANGUAGE plpgsql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+BEGIN
+    PERFORM announce('destination.needs_attention', NEW.tenant_id, NEW.id, NULL, jsonb_build_object('why', NEW.attention_why));
+    RETURN NULL;
+END $$;
+
+-- Announces that evidence speaks against a recorded outcome.
+CREATE FUNCTION public.announce_contradiction(job uuid, why text) RETURNS boolean
+    LANGUAGE plpgsql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+BEGIN
+    PERFORM announce('job.contradicted', tenant_id, destination_id, id,
+                     jsonb_build_object('status', status, 'delivery_key', delivery_key, 'why', why))
+    FROM export_jobs WHERE id = job;
+    RETURN FOUND;
+END $$;
+REVOKE ALL ON FUNCTION announce_contradiction(job uuid, why text) FROM PUBLIC;
+GRANT ALL ON FUNCTION announce_contradiction TO waybill_reconciler;
+
+-- Announces the new state of a job.
+CREATE FUNCTION public.announce_job() RETURNS trigger
+    LANGUAGE plpgsql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+BEGIN
+    PERFORM announce(
+        CASE WHEN NEW.status IN ('Queued', 'Running', 'Delivering') THEN 'job.' || lower(NEW.status)
+             WHEN NEW.status = 'OutcomeUnknown' THEN 'job.outcome_unknown'
+             ELSE 'job.ended' END,
+        NEW.tenant_id, NEW.destination_id, NEW.id,
+        jsonb_strip_nulls(jsonb_build_object(
+            'status', NEW.status, 'failure_reason', NEW.failure_reason, 'delivery_key', NEW.delivery_key,
+            'awaits_standing_order', CASE WHEN NEW.status = 'Failed' THEN awaits_standing_order(NEW) END)));
+    RETURN NULL;
+END $$;
+
+-- Lets those of these jobs that wait for it run with the queries in force, and returns them.
+CREATE FUNCTION public.approve_queries(jobs uuid[]) RETURNS SETOF uuid
+    LANGUAGE plpgsql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+DECLARE
+    job uuid;
+BEGIN
+    FOR job IN
+        UPDATE scheduled_jobs AS bound SET query_digest = in_force.query_digest
+        FROM destination_versions AS in_force
+        WHERE bound.job_id = ANY (jobs) AND awaits_query_approval(bound)
+          AND in_force.destination_id = bound.destination_id AND in_force.in_force_since IS NOT NULL
+        RETURNING bound.job_id
+    LOOP
+        PERFORM wake_job(job);
+        RETURN NEXT job;
+    END LOOP;
+END $$;
+REVOKE ALL ON FUNCTION approve_queries(jobs uuid[]) FROM PUBLIC;
+GRANT ALL ON FUNCTION approve_queries TO waybill_api;
+
+-- Writes an entry of the audit about a change in a host's partners directory.
+CREATE FUNCTION public.audit_version(own_host text, destination uuid, what text, reason text) RETURNS void
+    LANGUAGE sql
+    BEGIN ATOMIC
+ INSERT INTO public.audit (tenant_id, actor, action, target, detail, origin, outcome)  SELECT destinations.tenant_id,
+             ('host '::text || audit_version.own_host),
+             audit_version.what AS what,
+             (destinations.id)::text AS id,
+             jsonb_build_object('reason', audit_version.reason) AS jsonb_build_object,
+             format('%s, login %s'::text, COALESCE(host(inet_client_addr()), 'local socket'::text), SESSION_USER) AS format,
+             'Done'
+            FROM public.destinations
+           WHERE (destinations.id = audit_version.destination);
+END;
+REVOKE ALL ON FUNCTION audit_version(own_host text, destination uuid, what text, reason text) FROM PUBLIC;
+
+-- True if a scheduled job is queued, and was created for other queries than those in force.
+CREATE FUNCTION public.awaits_query_approval(bound public.scheduled_jobs) RETURNS boolean
+    LANGUAGE sql STABLE
+    RETURN ((EXISTS (SELECT FROM public.export_jobs WHERE ((export_jobs.id = (awaits_query_approval.bound).job_id) AND (export_jobs.destination_id = (awaits_query_approval.bound).destination_id) AND (export_jobs.status = 'Queued'::text)))) AND (EXISTS (SELECT FROM public.destination_versions WHERE ((destination_versions.destination_id = (awaits_query_approval.bound).destination_id) AND (destination_versions.in_force_since IS NOT NULL) AND (destination_versions.query_digest IS DISTINCT FROM (awaits_query_approval.bound).query_digest)))));
+
+-- The standing order that will replace this job or may still do so, and otherwise null.
+CREATE FUNCTION public.awaits_standing_order(job public.export_jobs) RETURNS bigint
+    LANGUAGE plpgsql STABLE
+    AS $$
+BEGIN
+    RETURN (SELECT standing_order FROM public.standing_order_outlook(job) WHERE verdict IN ('due', 'held', 'waits_for_newer'));
+END $$;
+
+-- Gives the replacement of a scheduled job its queries. A standing order repeats those of the job before it.
+CREATE FUNCTION public.bind_replacement_to_queries() RETURNS trigger
+    LANGUAGE plpgsql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+BEGIN
+    INSERT INTO scheduled_jobs (job_id, destination_id, chain, scope_keys, query_digest)
+    SELECT NEW.id, earlier.destination_id, earlier.chain, earlier.scope_keys,
+           coalesce(CASE WHEN NEW.standing_order_id IS NULL THEN corrected_queries(earlier.chain) END, earlier.query_digest)
+    FROM export_jobs AS job JOIN scheduled_jobs AS earlier ON earlier.job_id = job.id
+    WHERE job.tenant_id = NEW.tenant_id AND job.delivery_key = NEW.delivery_key
+    ORDER BY job.created_at DESC LIMIT 1;
+    RETURN NULL;
+END $$;
+
+-- After a refused login: true if that account had just let another of our attempts in, which limits it to one session.
+-- Null: others are still trying.
+CREATE FUNCTION public.blame_other_session(destination uuid, asking uuid, worker text, login_seconds double precision, idle_seconds double precision) RETURNS boolean
+    LANGUAGE plpgsql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+DECLARE
+    was_open boolean;
+    may_be_open boolean;
+BEGIN
+    SELECT bool_or(job.delivery_authorized_at IS NOT NULL
+                   AND (job.lease_expires_at > clock_timestamp()
+                        -- A worker uses its own idle session of a destination again; any other one is in the way.
+                        OR finished.recorded_at > clock_timestamp() - make_interval(secs =>
+                            CASE WHEN job.claimed_by = worker AND job.destination_id = destination THEN login_seconds
+                                 ELSE login_seconds + idle_seconds END))),
+           bool_or(job.status = 'Running' AND job.id IS DISTINCT FROM asking)
+    INTO was_open, may_be_open
+    FROM destinations AS own
+    JOIN destinations AS member ON lower(member.endpoint) = lower(own.endpoint)
+    CROSS JOIN LATERAL (SELECT job_id FROM export_attempt_events
+                        WHERE kind = 'Claimed' AND detail ->> 'destination_id' = member.id::text
+                        ORDER BY recorded_at DESC LIMIT 1000) AS claimed
+    JOIN export_jobs AS job ON job.id = claimed.job_id
+    LEFT JOIN export_attempt_events AS finished
+           ON finished.job_id = job.id AND finished.attempt_id = job.attempt_id AND finished.kind = 'Finished'
+    WHERE own.id = destination;
+    IF was_open THEN
+        UPDATE destinations SET one_session_until = clock_timestamp() + interval '1 day' WHERE id = destination;
+        RETURN true;
+    END IF;
+    RETURN CASE WHEN may_be_open THEN NULL ELSE false END;
+END $$;
+REVOKE ALL ON FUNCTION blame_other_session(destination uuid, asking uuid, worker text, login_seconds double precision, idle_seconds double precision) FROM PUBLIC;
+GRANT ALL ON FUNCTION blame_other_session TO waybill_reconciler, waybill_recovery, waybill_worker;
+
+-- The file under a reused name that made a job fail as FinalNameOccupied, and who has adopted it since. overtaken: a
+-- later job has been delivered under that name.
+CREATE FUNCTION public.blocking_file(job public.export_jobs) RETURNS TABLE(name text, bytes bigint, sha256 bytea, seen_at timestamp with time zone, adopted_by text, overtaken boolean)
+    LANGUAGE sql STABLE
+    AS $$
+    SELECT seen.*,
+           (SELECT adopted.adopted_by FROM public.adopted_files AS adopted
+            WHERE adopted.destination_id = job.destination_id AND adopted.recorded_at > seen.seen_at
+              AND (adopted.name, adopted.bytes, adopted.sha256) IS NOT DISTINCT FROM (seen.name, seen.bytes, seen.sha256)
+            ORDER BY adopted.id LIMIT 1),
+           EXISTS (SELECT FROM public.export_jobs AS later
+                   WHERE later.destination_id = job.destination_id AND later.created_at > job.created_at
+                     AND later.status = 'Completed' AND later.expected_file_name = seen.name
+                     AND later.delivery_authorized_at > seen.seen_at)
+    FROM (SELECT detail #>> '{look,at}' AS name, (detail #>> '{look,bytes}')::bigint AS bytes,
+                 decode(detail #>> '{look,sha256}', 'hex') AS sha256, recorded_at AS seen_at
+          FROM public.export_attempt_events
+          WHERE job.failure_reason = 'FinalNameOccupied' AND job_id = job.id AND attempt_id = job.attempt_id
+            AND detail #>> '{look,kind}' IN ('file', 'unknown') AND detail #>> '{look,bytes}' IS NOT NULL
+          ORDER BY id LIMIT 1) AS seen
+    WHERE EXISTS (SELECT FROM public.destinations WHERE id = job.destination_id AND contract @> '{"names_reused": true}')
+$$;
+
+-- Creates the replacements that standing orders ask for. A host's logins can create no other job.
+CREATE FUNCTION public.carry_out_standing_orders(most integer) RETURNS TABLE(job uuid, replaces uuid, standing_order bigint)
+    LANGUAGE plpgsql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+DECLARE
+    candidate export_jobs;
+BEGIN
+    -- One host at a time, so that each counts what the others created.
+    PERFORM pg_advisory_xact_lock(hashtextextended('standing orders', 0));
+    FOR candidate IN
+        SELECT failed.*
+        FROM (SELECT DISTINCT ON (destination_id) destination_id, times FROM standing_orders ORDER BY destination_id, id DESC) AS in_force
+        JOIN export_jobs AS failed USING (destination_id)
+        CROSS JOIN standing_order_outlook(failed) AS outlook
+        WHERE in_force.times > 0 AND failed.status = 'Failed' AND outlook.verdict = 'due'
+        ORDER BY failed.created_at LIMIT most
+    LOOP
+        -- A cancellation locks its job's row. If it has that lock now, this sweep leaves the key alone. Otherwise it has
+        -- committed, and the next statement sees it; or it waits for this sweep, and then finds the replacement.
+        CONTINUE WHEN (SELECT count(*) FROM (SELECT FROM export_jobs
+                                             WHERE tenant_id = candidate.tenant_id AND delivery_key = candidate.delivery_key
+                                             FOR SHARE SKIP LOCKED) AS locked)
+                    < (SELECT count(*) FROM export_jobs WHERE tenant_id = candidate.tenant_id AND delivery_key = candidate.delivery_key);
+        RETURN QUERY
+        WITH created AS (
+            INSERT INTO export_jobs (id, tenant_id, status, version, destination_id, scope, priority, delivery_key,
+                                     replaces_job_id, created_by, replacement_reason, standing_order_id, woken_at,
+                                     known_system, known_timeline)
+            SELECT gen_random_uuid(), failed.tenant_id, 'Queued', 1, failed.destination_id, failed.scope, failed.priority,
+                   failed.delivery_key, coalesce(failed.replaces_job_id, failed.id), in_force.ordered_by,
+                   format('standing order %s: %s', in_force.id, in_force.reason), in_force.id, clock_timestamp(),
+                   here.system, here.timeline
+            FROM export_jobs AS failed
+            CROSS JOIN standing_order_outlook(failed) AS outlook
+            JOIN standing_orders AS in_force ON in_force.id = outlook.standing_order
+            CROSS JOIN database_history() AS here
+            WHERE failed.id = candidate.id AND outlook.verdict = 'due'
+            ON CONFLICT DO NOTHING
+            RETURNING id, replaces_job_id, standing_order_id, priority, woken_at, gen_random_uuid() AS message_id),
+        wake AS (
+            INSERT INTO outbox (message_id, kind, job_id, created_at)
+            SELECT message_id, 'ExportReady', id, clock_timestamp() FROM created),
+        ready AS (
+            INSERT INTO outbox_claims (message_id, priority, ready_at) SELECT message_id, priority, woken_at FROM created)
+        SELECT id, replaces_job_id, standing_order_id FROM created;
+    END LOOP;
+END $$;
+REVOKE ALL ON FUNCTION carry_out_standing_orders(most integer) FROM PUBLIC;
+GRANT ALL ON FUNCTION carry_out_standing_orders TO waybill_recovery;
+
+-- The one change of state outside allowed_transitions, possible only for a job that a restore affected.
+CREATE FUNCTION public.close_held_job(tenant uuid, job uuid) RETURNS boolean
+    LANGUAGE plpgsql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'pg_temp'
+    AS $$
+BEGIN
+    UPDATE public.export_jobs AS closed
+    SET status = 'Completed', delivery_forgotten = true, lease_expires_at = NULL, failure_reason = NULL
+    WHERE tenant_id = tenant AND id = job AND NOT delivery_forgotten
+      AND ((status IN ('Queued', 'Running', 'Delivering') AND public.job_is_held(closed))
+           -- A replacement that the database has forgotten delivered its key.
+           OR (status = 'Failed' AND replaces_job_id IS NULL AND public.job_is_held(closed)
+               AND NOT EXISTS (SELECT FROM public.export_jobs AS other
+                               WHERE other.tenant_id = tenant AND other.delivery_key = closed.delivery_key
+                                 AND other.status IN ('Queued', 'Running', 'Delivering', 'Completed')))
+           -- It was released, and may have met its own file.
+           OR (failure_reason = 'FinalNameOccupied' AND delivery_authorized_at IS NULL
+               AND EXISTS (SELECT FROM public.accepted_losses AS accepted
+                           WHERE coalesce(accepted.job_id, job) = job AND accepted.recorded_at > created_at)));
+    RETURN FOUND;
+END $$;
+REVOKE ALL ON FUNCTION close_held_job(tenant uuid, job uuid) FROM PUBLIC;
+GRANT ALL ON FUNCTION close_held_job TO waybill_corrector;
+
+-- Records a person's decision about an open period: it gets this job, or none if the job is null.
+CREATE FUNCTION public.close_period(period bigint, person text, job uuid, key text, parameters jsonb) RETURNS text
+    LANGUAGE plpgsql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+DECLARE
+    left_open open_periods;
+BEGIN
+    PERFORM FROM destinations WHERE id = (SELECT destination_id FROM open_periods WHERE id = period) FOR KEY SHARE;
+    SELECT * INTO left_open FROM open_periods WHERE id = period AND closed_at IS NULL FOR UPDATE;
+    IF NOT FOUND THEN
+        RETURN 'NotOpen';
+    END IF;
+    IF job IS NOT NULL THEN
+        -- The period may have been sent in the time that a restore has lost.
+        IF installation_is_held() OR EXISTS (
+                SELECT FROM schedules WHERE chain = left_open.chain AND NOT history_is_known(NULL, known_system, known_timeline, true)) THEN
+            RETURN 'Held';
+        END IF;
+        IF NOT create_period_job(left_open.destination_id, left_open.chain,
+                                 coalesce(corrected_queries(left_open.chain), left_open.query_digest),
+                                 left_open.period_end, person, job, key, parameters, NULL, NULL) THEN
+            RETURN 'KeyTaken';
+        END IF;
+    END IF;
+    UPDATE open_periods SET closed_at = clock_timestamp(), closed_by = person, job_id = job WHERE id = period;
+    PERFORM flag_open_periods(left_open.destination_id);
+    RETURN 'Closed';
+END $$;
+REVOKE ALL ON FUNCTION close_period(period bigint, person text, job uuid, key text, parameters jsonb) FROM PUBLIC;
+GRANT ALL ON FUNCTION close_period TO waybill_api;
+
+-- Records that the time since the last period of a removed schedule needs no file.
+CREATE FUNCTION public.close_removed_schedule(of_chain uuid) RETURNS boolean
+    LANGUAGE plpgsql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+BEGIN
+    UPDATE removed_schedules SET closed = true, last_occurrence = NULL, first_start = NULL,
+                                 earliest_start = date_trunc('second', clock_timestamp())
+    WHERE chain = of_chain AND NOT closed;
+    RETURN FOUND;
+END $$;
+REVOKE ALL ON FUNCTION close_removed_schedule(of_chain uuid) FROM PUBLIC;
+GRANT ALL ON FUNCTION close_removed_schedule TO waybill_api;
+
+-- The queries for a job that a person creates for an earlier period: those in force, or null if the schedule was
+-- removed or the revision rolled back.
+CREATE FUNCTION public.corrected_queries(of_chain uuid) RETURNS text
+    LANGUAGE sql STABLE
+    RETURN (SELECT in_force.query_digest FROM ((public.schedules schedule JOIN public.destinations destination ON ((destination.id = schedule.destination_id))) JOIN public.destination_versions in_force ON (((in_force.destination_id = destination.id) AND (in_force.in_force_since IS NOT NULL)))) WHERE ((schedule.chain = corrected_queries.of_chain) AND (in_force.revision = destination.revision)));
+
+-- Moves a schedule on by one run, which gets either its job or a row in open_periods.
+CREATE FUNCTION public.create_occurrence(destination uuid, own_definition jsonb, own_queries text, previous timestamp with time zone, due timestamp with time zone, job uuid, key text, unusable_key text, parameters jsonb, expected_by timestamp with time zone, latest timestamp with time zone, OUT moved_on boolean, OUT left_open text) RETURNS record
+    LANGUAGE plpgsql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+DECLARE
+    tenant uuid;
+    schedule schedules;
+BEGIN
+    -- A change of the destination locks its row and then its schedules, so the same order is kept here.
+    SELECT tenant_id INTO tenant FROM destinations WHERE id = destination FOR KEY SHARE;
+    -- Of all hosts that found it due, and whose bundle has this schedule and the queries in force, one moves it on.
+    UPDATE schedules
+    SET last_occurrence = due,
+        first_start = coalesce(first_start, CASE WHEN previous IS NULL THEN (parameters ->> 'period_start')::timestamptz END, '-infinity')
+    WHERE destination_id = destination AND name = own_definition ->> 'name' AND definition = own_definition
+      AND last_occurrence IS NOT DISTINCT FROM previous AND due > greatest(since, last_occurrence) AND due <= clock_timestamp()
+      AND EXISTS (SELECT FROM destination_versions
+                  WHERE destination_id = destination AND in_force_since IS NOT NULL AND query_digest = own_queries)
+      AND history_is_known(NULL, known_system, known_timeline, true)
+    RETURNING * INTO schedule;
+    moved_on := FOUND;
+    IF NOT moved_on THEN
+        RETURN;
+    END IF;
+    IF unusable_key IS NULL THEN
+        IF create_period_job(destination, schedule.chain, own_queries, due, 'schedule ' || schedule.name,
+                             job, key, parameters, expected_by, latest) THEN
+            RETURN;
+        END IF;
+    END IF;
+    -- The job that has the key may have carried these rows, so only a person can say whether they are still to be sent.
+    left_open := coalesce(unusable_key, format('the delivery key %s was taken', key));
+    INSERT INTO open_periods (destination_id, chain, period_start, period_end, scope, query_digest, why)
+    VALUES (destination, schedule.chain, (parameters ->> 'period_start')::timestamptz, due,
+            own_definition -> 'scope', own_queries, left_open);
+    PERFORM flag_open_periods(destination);
+    PERFORM announce('schedule.period_open', tenant, destination, NULL, jsonb_build_object(
+        'why', format('The schedule %s made no job for the period from %s to %s, because %s.',
+                      schedule.name, parameters ->> 'period_start', parameters ->> 'period_end', left_open)));
+END $$;
+REVOKE ALL ON FUNCTION create_occurrence(destination uuid, own_definition jsonb, own_queries text, previous timestamp with time zone, due timestamp with time zone, job uuid, key text, unusable_key text, parameters jsonb, expected_by timestamp with time zone, latest timestamp with time zone, OUT moved_on boolean, OUT left_open text) FROM PUBLIC;
+GRANT ALL ON FUNCTION create_occurrence TO waybill_recovery;
+
+-- Creates the job of a period. False if its delivery key is taken.
+CREATE FUNCTION public.create_period_job(destination uuid, of_chain uuid, queries text, due timestamp with time zone, creator text, job uuid, key text, parameters jsonb, expected_by timestamp with time zone, latest timestamp with time zone) RETURNS boolean
+    LANGUAGE plpgsql
+    AS $$
+DECLARE
+    tenant uuid := (SELECT tenant_id FROM destinations WHERE id = destination);
+BEGIN
+    INSERT INTO deliveries (tenant_id, delivery_key, original_job_id, deadline, not_after)
+    VALUES (tenant, key, job, expected_by, latest) ON CONFLICT DO NOTHING;
+    IF NOT FOUND THEN
+        RETURN false;
+    END IF;
+    INSERT INTO export_jobs (id, tenant_id, status, version, destination_id, scope, delivery_key, created_by, occurrence,
+                             woken_at, known_system, known_timeline)
+    SELECT job, tenant, 'Queued', 1, destination, parameters, key, creator, due, clock_timestamp(), system, timeline
+    FROM database_history();
+    INSERT INTO scheduled_jobs (job_id, destination_id, chain, scope_keys, query_digest)
+    VALUES (job, destination, of_chain, ARRAY(SELECT jsonb_object_keys(parameters)), queries);
+    PERFORM wake_job(job);
+    RETURN true;
+END $$;
+REVOKE ALL ON FUNCTION create_period_job(destination uuid, of_chain uuid, queries text, due timestamp with time zone, creator text, job uuid, key text, parameters jsonb, expected_by timestamp with time zone, latest timestamp with time zone) FROM PUBLIC;
+
+-- System identifier and timeline of this database. They change when commits may have been lost.
+CREATE FUNCTION public.database_history(OUT system bigint, OUT timeline bigint) RETURNS record
+    LANGUAGE plpgsql STABLE
+    AS $$
+BEGIN
+    SELECT control.system_identifier
+               # (origin.jobs_oid # 'public.export_jobs'::regclass::oid::bigint)
+               # coalesce((SELECT mark FROM public.restores ORDER BY id DESC LIMIT 1), 0),
+           ('x' || lpad(substr(pg_walfile_name(pg_current_wal_lsn()), 1, 8), 16, '0'))::bit(64)::bigint
+    INTO STRICT system, timeline
+    FROM pg_control_system() AS control, public.database_origin AS origin;
+END $$;
+
+-- Says in words how the descriptions of two versions differ.
+CREATE FUNCTION public.describe_changes(before jsonb, after jsonb) RETURNS text
+    LANGUAGE sql IMMUTABLE
+    RETURN (SELECT string_agg(CASE WHEN (earlier.value IS NULL) THEN format('%s added: %s'::text, key, later.value) WHEN (later.value IS NULL) THEN format('%s removed (it was %s)'::text, key, earlier.value) ELSE format('%s changed from %s to %s'::text, key, earlier.value, later.value) END, '; '::text ORDER BY key) AS string_agg FROM (jsonb_each_text(describe_changes.before) earlier(key, value) FULL JOIN jsonb_each_text(describe_changes.after) later(key, value) USING (key)) WHERE (earlier.value IS DISTINCT FROM later.value));
+
+-- When a schedule is resumed after a restore, adds to its open periods that they may have been sent.
+CREATE FUNCTION public.doubt_open_periods() RETURNS trigger
+    LANGUAGE plpgsql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+DECLARE
+    doubt text := '; a person may have sent it in the time that a restore has lost, so ask the partner';
+BEGIN
+    UPDATE open_periods SET why = replace(why, doubt, '') || doubt WHERE chain = NEW.chain AND closed_at IS NULL;
+    RETURN NULL;
+END $$;
+
+-- Gives the turn back, and records the refusal if the server refused the login.
+CREATE FUNCTION public.end_login_turn(destination uuid, who uuid, presented bytea, refused jsonb) RETURNS void
+    LANGUAGE plpgsql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+BEGIN
+    -- With this lock, nobody sees the turn free without also seeing the refusal.
+    PERFORM pg_advisory_xact_lock(hashtextextended(lower(endpoint), 2)) FROM destinations WHERE id = destination;
+    UPDATE logins
+    SET holder = NULL, expires_at = NULL, refusal = refused,
+        credentials = CASE WHEN refused IS NOT NULL THEN presented END,
+        refused_at = CASE WHEN refused IS NOT NULL THEN clock_timestamp() END
+    WHERE destination_id = destination AND holder = who;
+END $$;
+REVOKE ALL ON FUNCTION end_login_turn(destination uuid, who uuid, presented bytea, refused jsonb) FROM PUBLIC;
+GRANT ALL ON FUNCTION end_login_turn TO waybill_recovery, waybill_worker;
+
+-- Removes the content of a retired upload.
+CREATE FUNCTION public.erase_upload(upload uuid) RETURNS boolean
+    LANGUAGE plpgsql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+BEGIN
+    UPDATE uploads SET review_at = NULL WHERE id = upload AND removed_at IS NOT NULL;
+    IF FOUND THEN
+        DELETE FROM upload_chunks WHERE upload_id = upload;
+    END IF;
+    RETURN FOUND;
+END $$;
+REVOKE ALL ON FUNCTION erase_upload(upload uuid) FROM PUBLIC;
+GRANT ALL ON FUNCTION erase_upload TO waybill_recovery;
+
+-- The kinds of export_attempt_events, and what each must record.
+CREATE FUNCTION public.event_is_consistent(kind text, version integer, worker_id text, observed_by text, detail jsonb) RETURNS boolean
+    LANGUAGE plpgsql IMMUTABLE
+    AS $$
+BEGIN
+    RETURN CASE
+        WHEN kind = 'Claimed' THEN num_nulls(version, worker_id, detail) = 0
+        WHEN kind IN ('DeliveryEvidence', 'ResolvedByRecovery', 'Reconciled', 'Corrected') THEN num_nulls(observed_by, detail) = 0
+        WHEN kind IN ('PublishIntended', 'Finished') THEN detail IS NOT NULL
+        WHEN kind IN ('StoppedByRecovery', 'RequeuedByRecovery') THEN observed_by IS NOT NULL
+        ELSE kind IN ('DeliveryAuthorized', 'Stopped', 'Failed', 'ReleasedByWorker', 'AttemptsExhausted') END;
+END $$;
+
+-- True if evidence of this kind cannot be about another job of the delivery key. Evidence that names the attempt
+-- (attempt) never can. A checksum (content) can if another job may have arrived with the same content, and a listing
+-- (listing) can if any other job may have arrived.
+CREATE FUNCTION public.evidence_is_unambiguous(job public.export_jobs, evidence_kind text) RETURNS boolean
+    LANGUAGE plpgsql STABLE
+    AS $$
+BEGIN
+    RETURN CASE evidence_kind
+        WHEN 'attempt' THEN true
+        WHEN 'content' THEN NOT EXISTS (
+            SELECT FROM public.export_jobs AS other
+            WHERE other.tenant_id = job.tenant_id AND other.delivery_key = job.delivery_key AND other.id <> job.id
+              AND other.expected_file_sha256 = job.expected_file_sha256 AND public.may_have_arrived(other))
+        WHEN 'listing' THEN NOT EXISTS (
+            SELECT FROM public.export_jobs AS other
+            WHERE other.tenant_id = job.tenant_id AND other.delivery_key = job.delivery_key AND other.id <> job.id
+              AND public.may_have_arrived(other))
+        ELSE false END;
+END $$;
+
+-- Adds the outcome to a request's entry, once. No login can change an entry otherwise.
+CREATE FUNCTION public.finish_audit(entry bigint, result text) RETURNS boolean
+    LANGUAGE plpgsql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+BEGIN
+    UPDATE audit SET outcome = result WHERE id = entry AND origin IS NOT NULL AND outcome IS NULL;
+    RETURN FOUND;
+END $$;
+REVOKE ALL ON FUNCTION finish_audit(entry bigint, result text) FROM PUBLIC;
+GRANT ALL ON FUNCTION finish_audit TO waybill_api, waybill_corrector, waybill_worker;
+
+-- When the original of this job's key could start. Of two deliveries, the one with the later time is the newer.
+CREATE FUNCTION public.first_due(job public.export_jobs) RETURNS timestamp with time zone
+    LANGUAGE plpgsql STABLE
+    AS $$
+BEGIN
+    RETURN (SELECT greatest(created_at, not_before) FROM public.export_jobs WHERE id = coalesce(job.replaces_job_id, job.id));
+END $$;
+
+-- Sets or clears schedules.problem, by which a schedule appears among the things that wait for a person.
+CREATE FUNCTION public.flag_open_periods(destination uuid) RETURNS void
+    LANGUAGE sql
+    BEGIN ATOMIC
+ UPDATE public.schedules SET problem =
+         CASE
+             WHEN (schedules.problem IS NULL) THEN 'a run got no job, and its period is open'::text
+             ELSE NULL::text
+         END
+   WHERE ((schedules.destination_id = flag_open_periods.destination) AND ((schedules.problem IS NOT NULL) <> (EXISTS ( SELECT
+            FROM public.open_periods
+           WHERE ((open_periods.chain = schedules.chain) AND (open_periods.closed_at IS NULL))))));
+END;
+REVOKE ALL ON FUNCTION flag_open_periods(destination uuid) FROM PUBLIC;
+
+-- Keeps a row for each schedule and counter that a destination's rules have.
+CREATE FUNCTION public.follow_rules() RETURNS trigger
+    LANGUAGE plpgsql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+BEGIN
+    -- The backup may be older than the rule, so a counter that appears during a hold is not known either.
+    INSERT INTO serial_numbers (destination_id, known_system, known_timeline)
+    SELECT NEW.id, CASE WHEN may_have_forgotten_rules(NEW.id) THEN 0 ELSE system END, timeline FROM database_history()
+    WHERE NEW.rules ? 'serial' ON CONFLICT DO NOTHING;
+    PERFORM follow_schedules(NEW.id, NEW.rules -> 'schedules');
+    IF OLD.rules ? 'in_order' AND NOT NEW.rules ? 'in_order' THEN
+        PERFORM wake_next(NEW.id);
+    END IF;
+    RETURN NULL;
+END $$;
+
+-- Makes these the schedules of a destination. Each continues the chain of periods that it has or inherits.
+CREATE FUNCTION public.follow_schedules(destination uuid, definitions jsonb) RETURNS void
+    LANGUAGE plpgsql
+    AS $$
+DECLARE
+    wanted record;
+    former removed_schedules;
+BEGIN
+    -- A schedule that has lost its name or its scope counts as removed, until another one continues it below.
+    WITH gone AS (
+        DELETE FROM schedules AS known
+        WHERE destination_id = destination
+          AND NOT EXISTS (SELECT FROM jsonb_array_elements(definitions) AS one
+                          WHERE one ->> 'name' = known.name AND one -> 'scope' IS NOT DISTINCT FROM known.definition -> 'scope')
+        RETURNING *)
+    INSERT INTO removed_schedules (chain, destination_id, name, definition, since, last_occurrence, began_at, earliest_start,
+                                   known_system, known_timeline, first_start)
+    SELECT chain, destination_id, name, definition, since, last_occurrence, began_at, earliest_start, known_system, known_timeline,
+           first_start
+    FROM gone;
+
+    FOR wanted IN
+        WITH listed AS (
+            SELECT one, one ->> 'name' AS name, known.chain IS NULL AS is_new,
+                   known.last_occurrence IS NULL OR NOT has_same_times(known.definition, one) AS may_absorb
+            FROM jsonb_array_elements(definitions) AS one
+            LEFT JOIN schedules AS known ON known.destination_id = destination AND known.name = one ->> 'name'),
+        -- The scope says which data a chain is about, so it counts before the name. A schedule that stays absorbs a
+        -- chain only if it has not run yet, or if its times change in the same edit, as when two are joined into one.
+        heirs AS (
+            SELECT DISTINCT ON (removed.chain) removed.chain, listed.name, same_scope
+            FROM removed_schedules AS removed, listed,
+                 LATERAL (SELECT one -> 'scope' IS NOT DISTINCT FROM removed.definition -> 'scope' AS same_scope) AS compared
+            WHERE removed.destination_id = destination
+              AND CASE WHEN is_new THEN same_scope OR listed.name = removed.name
+                       ELSE same_scope AND may_absorb AND removed.removed_at = transaction_timestamp() END
+            ORDER BY removed.chain, same_scope DESC, listed.name = removed.name DESC,
+                     has_same_times(removed.definition, one) DESC, is_new DESC, listed.name)
+        SELECT one, name, is_new,
+               coalesce((SELECT array_agg(chain) FROM heirs WHERE heirs.name = listed.name AND same_scope),
+                        (SELECT array_agg(chain) FROM heirs WHERE heirs.name = listed.name)) AS continues
+        FROM listed
+    LOOP
+        -- The backup may be older than the schedule, so what appears during a hold is not known either.
+        INSERT INTO schedules AS known (destination_id, name, definition, known_system, known_timeline)
+        SELECT destination, wanted.name, wanted.one, CASE WHEN may_have_forgotten_rules(destination) THEN 0 ELSE system END, timeline
+        FROM database_history()
+        ON CONFLICT (destination_id, name) DO UPDATE
+        SET definition = excluded.definition,
+            since = CASE WHEN has_same_times(known.definition, excluded.definition) THEN known.since ELSE excluded.since END;
+
+        -- The chain that has come farthest is the last in this loop, and gives a new schedule its identity.
+        FOR former IN
+            SELECT * FROM removed_schedules WHERE chain = ANY (wanted.continues) ORDER BY last_occurrence NULLS FIRST
+        LOOP
+            -- Two chains that become one need not have touched. The time between them is in no file.
+            INSERT INTO open_periods (destination_id, chain, period_start, period_end, scope, query_digest, why)
+            SELECT destination, former.chain, gap.period_start, gap.period_end, coalesce(wanted.one -> 'scope', '{}'),
+                   (SELECT query_digest FROM destination_versions WHERE destination_id = destination AND in_force_since IS NOT NULL),
+                   format('it lies between the periods of the schedule %s and those of a schedule that was joined with it', former.name)
+            FROM schedules AS heir,
+                 LATERAL (VALUES (former.last_occurrence, heir.first_start), (heir.last_occurrence, former.first_start))
+                     AS gap (period_start, period_end)
+            WHERE heir.destination_id = destination AND heir.name = wanted.name AND gap.period_start < gap.period_end;
+            UPDATE schedules AS heir
+            SET first_start = least(heir.first_start, former.first_start),
+                returned_at = CASE WHEN former.removed_at < transaction_timestamp() THEN transaction_timestamp() ELSE heir.returned_at END,
+                chain = CASE WHEN wanted.is_new THEN former.chain ELSE heir.chain END,
+                last_occurrence = greatest(heir.last_occurrence, former.last_occurrence),
+                earliest_start = greatest(heir.earliest_start, former.earliest_start),
+                began_at = CASE WHEN former.closed THEN heir.began_at ELSE least(heir.began_at, former.began_at) END,
+                -- A schedule that is only renamed still makes up for each run that is due.
+                since = CASE WHEN former.removed_at = transaction_timestamp() AND has_same_times(former.definition, wanted.one)
+                             THEN former.since ELSE heir.since END
+            WHERE destination_id = destination AND name = wanted.name;
+            -- A position that a restore has put in doubt stays in doubt.
+            UPDATE schedules SET known_system = former.known_system, known_timeline = former.known_timeline
+            WHERE destination_id = destination AND name = wanted.name AND NOT former.closed
+              AND NOT history_is_known(NULL, former.known_system, former.known_timeline, true);
+        END LOOP;
+        IF wanted.continues IS NOT NULL THEN
+            DELETE FROM removed_schedules WHERE chain = ANY (wanted.continues);
+            UPDATE open_periods SET chain = heir.chain FROM schedules AS heir
+            WHERE open_periods.chain = ANY (wanted.continues) AND heir.destination_id = destination AND heir.name = wanted.name;
+            PERFORM flag_open_periods(destination);
+        END IF;
+    END LOOP;
+END $$;
+REVOKE ALL ON FUNCTION follow_schedules(destination uuid, definitions jsonb) FROM PUBLIC;
+
+-- Allows a new login when a person resumes the destination, or when another of our sessions turns out to have caused
+-- the refusal.
+CREATE FUNCTION public.forget_refused_login() RETURNS trigger
+    LANGUAGE plpgsql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+BEGIN
+    UPDATE logins SET credentials = NULL, refusal = NULL, refused_at = NULL WHERE destination_id = NEW.id AND refusal IS NOT NULL;
+    RETURN NULL;
+END $$;
+REVOKE ALL ON FUNCTION forget_refused_login() FROM PUBLIC;
+
+-- Lets the next job have a turn's number, unless a file with it may have arrived.
+CREATE FUNCTION public.give_back_serial(turn public.turns) RETURNS boolean
+    LANGUAGE plpgsql
+    AS $_$
+BEGIN
+    UPDATE serial_numbers SET last = last - 1
+    WHERE destination_id = turn.destination_id AND last = turn.serial AND coalesce(spent_through < last, true)
+      AND NOT EXISTS (SELECT FROM export_jobs AS original JOIN export_jobs AS job USING (tenant_id, delivery_key)
+                      WHERE original.id = turn.original_job_id
+                        AND (may_have_arrived(job) OR job.status = 'OutcomeUnknown'
+                             OR job.failure_reason IN ('FinalNameOccupied', 'OriginalDelivered')
+                             OR EXISTS (SELECT FROM export_attempt_events WHERE job_id = job.id AND detail @? '$.acknowledgments[*].says')));
+    RETURN FOUND;
+END $_$;
+REVOKE ALL ON FUNCTION give_back_serial(turn turns) FROM PUBLIC;
+
+-- Refuses event kinds that the login may not record.
+CREATE FUNCTION public.guard_export_attempt_events() RETURNS trigger
+    LANGUAGE plpgsql
+    AS $$
+BEGIN
+    IF NOT EXISTS (SELECT FROM public.allowed_event_kinds AS allowed
+                   WHERE allowed.role = current_user AND allowed.kind = NEW.kind) THEN
+        RAISE EXCEPTION '% may not record %', current_user, NEW.kind USING ERRCODE = 'WB005';
+    END IF;
+    RETURN NEW;
+END $$;
+
+-- Refuses a new job that the login may not create.
+CREATE FUNCTION public.guard_export_jobs_insert() RETURNS trigger
+    LANGUAGE plpgsql
+    AS $$
+BEGIN
+    IF NOT EXISTS (SELECT FROM public.allowed_transitions AS allowed
+                   WHERE allowed.role = current_user AND allowed.from_status IS NULL AND allowed.to_status = NEW.status) THEN
+        RAISE EXCEPTION '% may not create a job as %', current_user, NEW.status USING ERRCODE = 'WB001';
+    END IF;
+    IF NEW.version <> 1 OR NEW.attempt_count <> 0 OR NEW.sweep_count <> 0 THEN
+        RAISE EXCEPTION 'a new job has version 1, no attempt and no sweep' USING ERRCODE = 'WB003';
+    END IF;
+    RETURN NEW;
+END $$;
+
+-- Refuses edges that the login may not take, and changes of what never changes.
+CREATE FUNCTION public.guard_export_jobs_update() RETURNS trigger
+    LANGUAGE plpgsql
+    AS $$
+BEGIN
+    IF NOT EXISTS (SELECT FROM public.allowed_transitions AS allowed
+                   WHERE allowed.role = current_user AND allowed.from_status = OLD.status AND allowed.to_status = NEW.status) THEN
+        RAISE EXCEPTION '% may not move a job from % to %', current_user, OLD.status, NEW.status USING ERRCODE = 'WB001';
+    END IF;
+
+    IF (NEW.id, NEW.tenant_id, NEW.delivery_key, NEW.replaces_job_id, NEW.created_by, NEW.created_at, NEW.replacement_reason,
+        NEW.overwrite_agreement_ref)
+       IS DISTINCT FROM
+       (OLD.id, OLD.tenant_id, OLD.delivery_key, OLD.replaces_job_id, OLD.created_by, OLD.created_at, OLD.replacement_reason,
+        OLD.overwrite_agreement_ref) THEN
+        RAISE EXCEPTION 'the identity of job % never changes', OLD.id USING ERRCODE = 'WB002';
+    END IF;
+
+    -- Terms change only while queued, and then the version rises by one.
+    IF (NEW.destination_id, NEW.scope, NEW.not_before) IS DISTINCT FROM (OLD.destination_id, OLD.scope, OLD.not_before)
+       AND NEW.version <> OLD.version + 1 THEN
+        RAISE EXCEPTION 'the terms of job % change only together with their version', OLD.id USING ERRCODE = 'WB004';
+    END IF;
+    IF NEW.version <> OLD.version AND (NEW.version <> OLD.version + 1 OR OLD.status <> 'Queued' OR NEW.status <> 'Queued') THEN
+        RAISE EXCEPTION 'the version of job % rises by one, and only while it is queued', OLD.id USING ERRCODE = 'WB004';
+    END IF;
+    IF OLD.replaces_job_id IS NOT NULL AND NEW.destination_id <> OLD.destination_id THEN
+        RAISE EXCEPTION 'replacement % keeps the destination of its original', OLD.id USING ERRCODE = 'WB004';
+    END IF;
+
+    -- An attempt begins with a claim, and its id leaves the row only with a requeue.
+    IF NEW.attempt_id IS DISTINCT FROM OLD.attempt_id
+       AND NOT (OLD.status = 'Queued' AND NEW.status = 'Running')
+       AND NOT (OLD.status = 'Running' AND NEW.status = 'Queued') THEN
+        RAISE EXCEPTION 'the attempt of job % changes only with a claim or a requeue', OLD.id USING ERRCODE = 'WB003';
+    END IF;
+    IF NEW.attempt_count <> OLD.attempt_count + (OLD.status = 'Queued' AND NEW.status = 'Running')::integer THEN
+        RAISE EXCEPTION 'a claim, and nothing else, raises the attempt count of job %', OLD.id USING ERRCODE = 'WB003';
+    END IF;
+    IF (NEW.known_system, NEW.known_timeline) IS DISTINCT FROM (OLD.known_system, OLD.known_timeline)
+       AND NOT (OLD.status = 'Queued' AND NEW.status = 'Running') THEN
+        RAISE EXCEPTION 'only a claim records the database of job % anew', OLD.id USING ERRCODE = 'WB003';
+    END IF;
+
+    -- The first stop request stands.
+    IF NEW.stop_request_id IS DISTINCT FROM OLD.stop_request_id
+       AND NOT (OLD.stop_request_id IS NULL AND OLD.status = 'Running' AND NEW.status = 'Running' AND current_user = 'waybill_api') THEN
+        RAISE EXCEPTION 'the stop request of job % is set once, by a cancellation that found it running', OLD.id USING ERRCODE = 'WB003';
+    END IF;
+    IF NEW.cancellation_request_id IS DISTINCT FROM OLD.cancellation_request_id
+       AND NOT (OLD.status = 'Queued' AND NEW.status = 'Canceled') THEN
+        RAISE EXCEPTION 'the cancellation request of job % is set with Queued to Canceled', OLD.id USING ERRCODE = 'WB003';
+    END IF;
+
+    IF (NEW.expected_file_name, NEW.expected_file_bytes, NEW.expected_file_sha256, NEW.delivery_authorized_at)
+       IS DISTINCT FROM
+       (OLD.expected_file_name, OLD.expected_file_bytes, OLD.expected_file_sha256, OLD.delivery_authorized_at)
+       AND NOT (OLD.status = 'Running' AND NEW.status = 'Delivering') THEN
+        RAISE EXCEPTION 'the expected file of job % is recorded with Running to Delivering only', OLD.id USING ERRCODE = 'WB003';
+    END IF;
+    IF NEW.publish_intended_at IS DISTINCT FROM OLD.publish_intended_at
+       AND NOT (OLD.publish_intended_at IS NULL AND OLD.status = 'Delivering' AND NEW.status = 'Delivering'
+                AND current_user = 'waybill_worker') THEN
+        RAISE EXCEPTION 'the publish fence of job % is set once, by the worker that is delivering it', OLD.id USING ERRCODE = 'WB003';
+    END IF;
+    RETURN NEW;
+END $$;
+
+-- Hands a final name to another delivery key only where both contracts say that names are reused, and every job of its
+-- holder is settled.
+CREATE FUNCTION public.guard_final_names() RETURNS trigger
+    LANGUAGE plpgsql
+    AS $$
+BEGIN
+    -- Overlapping name spaces have a row each, so no row's lock puts their writers in order.
+    PERFORM pg_advisory_xact_lock(hashtext(NEW.directory), hashtext(NEW.folded_name));
+    IF EXISTS (SELECT FROM public.final_names AS held
+               WHERE held.folded_name = NEW.folded_name AND held.directory = NEW.directory
+                 AND public.name_spaces_overlap(held.endpoint, NEW.endpoint)
+                 AND (held.tenant_id, held.delivery_key) <> (NEW.tenant_id, NEW.delivery_key)
+                 AND (NOT NEW.reused OR NOT public.name_is_handed_on(held) OR public.name_is_busy(held))) THEN
+        RAISE EXCEPTION 'the final name is held by another delivery' USING ERRCODE = 'WB006';
+    END IF;
+    RETURN NEW;
+END $$;
+
+-- Refuses to change or replace a purged job: its scope, and the evidence for a decision, are gone.
+CREATE FUNCTION public.guard_purged() RETURNS trigger
+    LANGUAGE plpgsql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+BEGIN
+    -- A person's replacement has locked its original, so it and a purge take turns.
+    IF TG_OP = 'UPDATE' OR (SELECT purged_at FROM export_jobs WHERE id = NEW.replaces_job_id) IS NOT NULL THEN
+        RAISE EXCEPTION 'the history of this delivery was purged' USING ERRCODE = 'WB007';
+    END IF;
+    RETURN NEW;
+END $$;
+
+-- No replacement is created of a key that was released, or whose uploaded file is gone.
+CREATE FUNCTION public.guard_replacement() RETURNS trigger
+    LANGUAGE plpgsql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+BEGIN
+    IF (SELECT released_by FROM turns WHERE original_job_id = NEW.replaces_job_id FOR SHARE) IS NULL
+       AND (SELECT removed_at FROM uploads
+            WHERE id = (SELECT upload_id FROM deliveries WHERE tenant_id = NEW.tenant_id AND delivery_key = NEW.delivery_key)
+            FOR SHARE) IS NULL THEN
+        RETURN NEW;
+    END IF;
+    RETURN NULL;
+END $$;
+
+-- No job is accepted without its content.
+CREATE FUNCTION public.guard_upload() RETURNS trigger
+    LANGUAGE plpgsql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+BEGIN
+    PERFORM FROM uploads WHERE id = NEW.upload_id AND removed_at IS NULL AND bytes IS NOT NULL FOR SHARE;
+    IF NOT FOUND THEN
+        RAISE EXCEPTION 'the uploaded file is not complete, or no longer kept' USING ERRCODE = 'WB008';
+    END IF;
+    RETURN NEW;
+END $$;
+
+-- True if the second definition of a schedule has no run that the first one lacks.
+CREATE FUNCTION public.has_same_times(before jsonb, after jsonb) RETURNS boolean
+    LANGUAGE sql IMMUTABLE
+    RETURN COALESCE(((((before -> 'cron'::text) = (after -> 'cron'::text)) AND ((before -> 'time_zone'::text) = (after -> 'time_zone'::text))) AND ((after -> 'days_off'::text) @> (before -> 'days_off'::text))), false);
+
+-- True if a row was written in this database's own history, or a person has accepted the loss. For a job, as_proof asks
+-- for an acceptance that says that no publish fence was lost. Without a job, the row is a schedule, a counter or a
+-- standing order, which only a standing acceptance of lossless failovers covers.
+CREATE FUNCTION public.history_is_known(job uuid, known_system bigint, known_timeline bigint, as_proof boolean) RETURNS boolean
+    LANGUAGE plpgsql STABLE
+    AS $$
+DECLARE
+    here record := public.database_history();
+BEGIN
+    IF here.system = known_system AND here.timeline = known_timeline THEN
+        -- The usual case. Otherwise the installation is free only by an acceptance, which the last statement finds.
+        IF as_proof OR job IS NULL
+           OR EXISTS (SELECT FROM public.database_origin WHERE system = here.system AND timeline = here.timeline) THEN
+            RETURN true;
+        END IF;
+    END IF;
+    IF job IS NULL THEN
+        -- Only failovers that lose nothing are covered: no restore, and no loss that was accepted before the standing acceptance.
+        RETURN here.system = known_system AND EXISTS (
+            SELECT FROM public.accepted_losses AS accepted
+            WHERE accepted.standing AND accepted.fences_intact AND accepted.system = here.system
+              AND NOT EXISTS (SELECT FROM public.accepted_losses AS lost
+                              WHERE lost.id < accepted.id AND lost.job_id IS NULL AND lost.system = here.system
+                                AND NOT (lost.standing AND lost.fences_intact) AND lost.timeline > known_timeline));
+    END IF;
+    RETURN EXISTS (SELECT FROM public.accepted_losses AS accepted
+                   WHERE (accepted.job_id IS NULL OR accepted.job_id = job)
+                     AND accepted.system = here.system
+                     AND (accepted.timeline = here.timeline OR accepted.standing)
+                     AND (NOT as_proof
+                          OR (accepted.fences_intact
+                              AND (accepted.job_id IS NOT NULL
+                                   -- Lost since the job was written last: on a later timeline, or in another system.
+                                   OR NOT EXISTS (SELECT FROM public.accepted_losses AS lost
+                                                  WHERE NOT lost.fences_intact
+                                                    AND (lost.job_id IS NULL OR lost.job_id = job)
+                                                    AND (lost.system <> known_system OR lost.timeline > known_timeline))))));
+END $$;
+
+-- Leaves the deadline of a held delivery to be judged after its release: the file may have arrived in time.
+CREATE FUNCTION public.hold_deadline() RETURNS trigger
+    LANGUAGE plpgsql
+    AS $$
+BEGIN
+    IF EXISTS (SELECT FROM public.export_jobs AS job
+               WHERE job.tenant_id = NEW.tenant_id AND job.delivery_key = NEW.delivery_key AND public.job_is_held(job)) THEN
+        RETURN NULL;
+    END IF;
+    RETURN NEW;
+END $$;
+
+-- Skips every change of a held job, except that it is recorded as delivered or settled by a named person. The writer
+-- sees a statement that met no row.
+CREATE FUNCTION public.hold_job() RETURNS trigger
+    LANGUAGE plpgsql
+    AS $$
+BEGIN
+    -- The corrector's login writes only what a named person has learned from the partner.
+    IF public.job_is_held(OLD) AND current_user <> 'waybill_corrector' THEN
+        RETURN NULL;
+    END IF;
+    RETURN NEW;
+END $$;
+
+-- Skips the replacement that a held standing order would create.
+CREATE FUNCTION public.hold_standing_order() RETURNS trigger
+    LANGUAGE plpgsql
+    AS $$
+BEGIN
+    RETURN CASE WHEN public.standing_order_is_held(NEW.destination_id) THEN NULL ELSE NEW END;
+END $$;
+
+-- Counts of what is under way or stuck. It reads nothing that has ended well.
+CREATE FUNCTION public.installation_health() RETURNS jsonb
+    LANGUAGE plpgsql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $_$
+DECLARE
+    moment timestamptz := clock_timestamp();
+BEGIN
+    RETURN jsonb_build_object(
+        'held', installation_is_held(),
+        'unsafe_settings', ARRAY(SELECT name FROM unnest('{fsync,full_page_writes,autovacuum}'::text[]) AS name
+                                 WHERE NOT current_setting(name)::boolean),
+        'expiring_tokens', ARRAY(SELECT name FROM api_tokens
+                                 WHERE kind = 'token' AND revoked_at IS NULL AND last_used_at IS NOT NULL
+                                   AND expires_at BETWEEN moment AND moment + interval '14 days'),
+        'destinations', ARRAY(
+            SELECT to_jsonb(jobs) || jsonb_build_object(
+                       'id', id, 'name', name, 'tenant', coalesce(tenant_name, tenant_id::text), 'enabled', enabled,
+                       'needs_attention', attention_since IS NOT NULL, 'paused', pause_failures > 0,
+                       'has_windows', rules @? '$.window[0]')
+            FROM destinations, LATERAL (
+                SELECT count(*) FILTER (WHERE status = 'Queued') AS queued,
+                       count(*) FILTER (WHERE status = 'Running') AS running,
+                       count(*) FILTER (WHERE status = 'Delivering') AS delivering,
+                       count(*) FILTER (WHERE status = 'OutcomeUnknown') AS unknown,
+                       count(*) FILTER (WHERE status = 'Queued' AND sweep_count >= 3) AS swept_often,
+                       greatest(0, extract(epoch FROM moment - min(greatest(created_at, not_before))
+                                                               FILTER (WHERE status = 'Queued')))::integer AS oldest_queued_seconds
+                FROM export_jobs
+                WHERE destination_id = destinations.id AND status IN ('Queued', 'Running', 'Delivering', 'OutcomeUnknown')) AS jobs
+            ORDER BY name),
+        'channels', ARRAY(
+            SELECT to_jsonb(live) || jsonb_build_object(
+                       'name', known.name,
+                       'dead', (SELECT count(*) FROM outbox_claims WHERE channel = known.name AND dead_lettered_at IS NOT NULL),
+                       'reclaimed', (SELECT count(*) FROM outbox_claims
+                                     WHERE channel = known.name AND claims - failures > 1 AND ready_at > moment - interval '1 hour'))
+            FROM (SELECT 'broker' AS name UNION ALL SELECT 'webhook:' || name FROM webhooks WHERE types <> '{}') AS known, LATERAL (
+                SELECT count(*) FILTER (WHERE ready_at <= moment) AS ready,
+                       count(*) FILTER (WHERE failures > 0) AS retrying,
+                       count(*) FILTER (WHERE expires_at < moment) AS expired,
+                       greatest(0, extract(epoch FROM moment - min(ready_at)))::integer AS oldest_ready_seconds
+                FROM outbox_claims WHERE channel = known.name AND finished_at IS NULL AND dead_lettered_at IS NULL) AS live));
+END $_$;
+REVOKE ALL ON FUNCTION installation_health() FROM PUBLIC;
+GRANT ALL ON FUNCTION installation_health TO waybill_api, waybill_reader, waybill_recovery, waybill_worker;
+
+-- True from a restore or failover until a person accepts it for all jobs. New jobs wait too, because their keys may
+-- have been used and forgotten.
+CREATE FUNCTION public.installation_is_held() RETURNS boolean
+    LANGUAGE plpgsql STABLE
+    AS $$
+BEGIN
+    RETURN (SELECT (here.system, here.timeline) <> (origin.system, origin.timeline)
+               AND NOT EXISTS (SELECT FROM public.accepted_losses AS accepted
+                               WHERE accepted.job_id IS NULL AND accepted.system = here.system
+                                 AND (accepted.timeline = here.timeline OR accepted.standing))
+            FROM public.database_history() AS here, public.database_origin AS origin);
+END $$;
+
+-- True if this replacement must not be published, because a newer file may have arrived under its name. Policy asks
+-- before the claim, and the publish fence asks again while the job holds the name.
+CREATE FUNCTION public.is_overtaken(replacement public.export_jobs) RETURNS boolean
+    LANGUAGE plpgsql STABLE
+    AS $$
+BEGIN
+    RETURN replacement.replaces_job_id IS NOT NULL AND EXISTS (
+        SELECT FROM public.newer_delivery(replacement) AS newer JOIN public.export_jobs AS job ON job.id = newer.newer_job
+        WHERE newer.arrived
+          AND (replacement.standing_order_id IS NOT NULL
+               -- A person may put an older file back, but has not decided that about a file that left after the decision.
+               OR (job.publish_intended_at > replacement.created_at
+                   AND EXISTS (SELECT FROM public.destinations
+                               WHERE id = replacement.destination_id AND contract ->> 'overwrites_last' IS NOT NULL))));
+END $$;
+
+-- False once a key is delivered, had nothing to send, or has ended after a person canceled one of its jobs.
+CREATE FUNCTION public.is_owed(key public.deliveries) RETURNS boolean
+    LANGUAGE plpgsql STABLE SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+BEGIN
+    RETURN (SELECT CASE
+                WHEN bool_or(job.status = 'Completed' OR job.rejection ->> 'code' = 'nothing_to_send') THEN false
+                WHEN bool_or(job.status IN ('Queued', 'Running', 'Delivering', 'OutcomeUnknown')) THEN true
+                -- A person's last word counts: a cancellation, or a job that was created after it.
+                ELSE coalesce(max(request.recorded_at) < max(job.created_at) FILTER (WHERE job.standing_order_id IS NULL), true) END
+            FROM export_jobs AS job
+            LEFT JOIN cancellation_requests AS request ON request.tenant_id = job.tenant_id AND request.job_id = job.id
+            WHERE job.tenant_id = key.tenant_id AND job.delivery_key = key.delivery_key);
+END $$;
+REVOKE ALL ON FUNCTION is_owed(key deliveries) FROM PUBLIC;
+GRANT ALL ON FUNCTION is_owed TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
+    waybill_worker;
+
+-- True if the host has not stopped, and gave a sign of life in the last 30 seconds.
+CREATE FUNCTION public.is_still_served(served public.served_versions) RETURNS boolean
+    LANGUAGE sql STABLE
+    RETURN COALESCE((SELECT ((hosts.stopped_at IS NULL) AND (hosts.seen_at > (statement_timestamp() - '00:00:30'::interval))) FROM public.hosts WHERE (hosts.id = (is_still_served.served).host_id)), ((served).recorded_at > (statement_timestamp() - '00:00:30'::interval)));
+
+-- True if this is the latest job of its key and has failed, no file of the key may have arrived, and the partner has
+-- said nothing about it.
+CREATE FUNCTION public.is_unsent(failed public.export_jobs) RETURNS boolean
+    LANGUAGE plpgsql STABLE
+    AS $_$
+BEGIN
+    RETURN failed.status = 'Failed'
+       AND failed.failure_reason IN ('BuildFailed', 'AttemptsExhausted', 'NotDelivered')
+       AND NOT EXISTS (SELECT FROM public.turns
+                       WHERE original_job_id = coalesce(failed.replaces_job_id, failed.id) AND released_by IS NOT NULL)
+       AND NOT EXISTS (
+           SELECT FROM public.export_jobs AS job
+           WHERE job.tenant_id = failed.tenant_id AND job.delivery_key = failed.delivery_key
+             AND (job.created_at > failed.created_at
+                  OR job.status IN ('Completed', 'OutcomeUnknown')
+                  OR public.may_have_arrived(job)
+                  OR EXISTS (SELECT FROM public.export_attempt_events AS event
+                             WHERE event.job_id = job.id AND event.detail @? '$.acknowledgments[*].says')));
+END $_$;
+
+-- The job that a queued one waits for, where order is kept.
+CREATE FUNCTION public.job_ahead(job public.export_jobs) RETURNS uuid
+    LANGUAGE plpgsql STABLE
+    AS $$
+DECLARE
+    working uuid := (SELECT id FROM public.export_jobs
+                     WHERE destination_id = job.destination_id AND status IN ('Running', 'Delivering') LIMIT 1);
+BEGIN
+    IF EXISTS (SELECT FROM public.turns WHERE original_job_id = coalesce(job.replaces_job_id, job.id)) THEN
+        RETURN working;
+    END IF;
+    RETURN coalesce((SELECT id FROM public.export_jobs
+                     WHERE destination_id = job.destination_id AND status = 'Queued' AND (created_at, id) < (job.created_at, job.id)
+                     ORDER BY created_at DESC, id DESC LIMIT 1),
+                    working, public.turn_holder(job.destination_id));
+END $$;
+
+-- What applies to a job besides the terms in its row.
+CREATE FUNCTION public.job_conditions(job public.export_jobs) RETURNS jsonb
+    LANGUAGE plpgsql STABLE
+    AS $$
+BEGIN
+    RETURN (
+        SELECT jsonb_strip_nulls(jsonb_build_object(
+            'now', clock_timestamp(),
+            'not_after', CASE WHEN job.replaces_job_id IS NULL OR job.standing_order_id IS NOT NULL THEN key.not_after END,
+            'deadline', key.deadline,
+            'deadline_missed', key.deadline_missed,
+            'rows', job.row_count,
+            'upload', CASE WHEN key.upload_id IS NOT NULL THEN (
+                SELECT to_jsonb(upload) || jsonb_build_object('sha256', encode(sha256, 'hex'), 'removed', removed_at IS NOT NULL)
+                FROM public.uploads AS upload WHERE id = key.upload_id) END,
+            'small', (SELECT to_jsonb(small) FROM public.small_exports AS small WHERE job_id = job.id AND version = job.version),
+            'serial', turn.serial,
+            'released_by', turn.released_by,
+            'order', CASE WHEN destination.rules ? 'in_order' THEN jsonb_build_object(
+                'serial_held', public.serial_is_held(destination.id),
+                'holds_up', EXISTS (SELECT FROM public.export_jobs
+                                    WHERE id = public.turn_holder(destination.id) AND delivery_key = job.delivery_key
+                                      AND status NOT IN ('Queued', 'Running', 'Delivering')),
+                'ahead', (SELECT jsonb_build_object('job', id, 'delivery_key', delivery_key, 'status', status)
+                          FROM public.export_jobs WHERE job.status = 'Queued' AND id = public.job_ahead(job))) END))
+        FROM public.deliveries AS key
+        JOIN public.destinations AS destination ON destination.id = job.destination_id
+        LEFT JOIN public.turns AS turn USING (original_job_id)
+        WHERE key.tenant_id = job.tenant_id AND key.delivery_key = job.delivery_key);
+END $$;
+
+-- What holds for every row of export_jobs. Raises check_violation with the name of the broken rule.
+CREATE FUNCTION public.job_is_consistent(job public.export_jobs) RETURNS boolean
+    LANGUAGE plpgsql IMMUTABLE
+    AS $$
+DECLARE
+    broken text := CASE
+        WHEN job.status <> ALL ('{Queued,Running,Delivering,Canceled,Rejected,Stopped,Failed,Completed,OutcomeUnknown}') THEN 'status'
+        WHEN job.failure_reason <> ALL ('{BuildFailed,AttemptsExhausted,NotDelivered,FinalNameOccupied,OriginalDelivered}') THEN 'failure_code'
+        WHEN (job.status = 'Failed') <> (job.failure_reason IS NOT NULL) THEN 'failure'
+        WHEN (job.status = 'Rejected') <> (job.rejection IS NOT NULL) THEN 'rejection'
+        WHEN (job.replaces_job_id IS NULL) <> (job.replacement_reason IS NULL) THEN 'replacement'
+        WHEN job.overwrite_agreement_ref IS NOT NULL AND job.replaces_job_id IS NULL THEN 'overwrite'
+        WHEN job.cannot_upload_statement IS NOT NULL AND (job.replaces_job_id IS NULL OR job.cannot_upload_statement = '') THEN 'cannot_upload'
+        WHEN job.version < 1 OR job.attempt_count < 0 OR job.sweep_count < 0 OR job.row_count < 0 THEN 'counts'
+        -- An attempt owns the row exactly while it works; a terminal state keeps its id for audit.
+        WHEN (job.status IN ('Running', 'Delivering')) <> (job.lease_expires_at IS NOT NULL) THEN 'lease'
+        WHEN CASE WHEN job.status IN ('Queued', 'Canceled', 'Rejected') THEN job.attempt_id IS NOT NULL OR job.claimed_by IS NOT NULL
+                  ELSE NOT job.delivery_forgotten AND (job.attempt_id IS NULL OR job.claimed_by IS NULL OR job.attempt_count < 1) END THEN 'attempt'
+        WHEN (job.status = 'Canceled') <> (job.cancellation_request_id IS NOT NULL) THEN 'canceled'
+        WHEN job.status = 'Stopped' AND job.stop_request_id IS NULL THEN 'stopped'
+        WHEN job.stop_request_id IS NOT NULL AND job.status IN ('Queued', 'Canceled', 'Rejected', 'Delivering') THEN 'stop_queued'
+        -- Cutoff 2 records all expected facts at once; nothing past it exists without them.
+        WHEN num_nonnulls(job.expected_file_name, job.expected_file_bytes, job.expected_file_sha256, job.delivery_authorized_at)
+             NOT IN (0, 4) THEN 'expected'
+        WHEN job.expected_file_bytes < 0 OR octet_length(job.expected_file_sha256) <> 32 OR job.expected_file_name = '' THEN 'expected_values'
+        WHEN CASE WHEN job.status IN ('Delivering', 'Completed', 'OutcomeUnknown') THEN NOT job.delivery_forgotten AND job.delivery_authorized_at IS NULL
+                  ELSE job.status <> 'Failed' AND job.delivery_authorized_at IS NOT NULL END THEN 'authorized'
+        WHEN job.publish_intended_at IS NOT NULL AND job.delivery_authorized_at IS NULL THEN 'intended' END;
+BEGIN
+    IF broken IS NOT NULL THEN
+        RAISE check_violation USING CONSTRAINT = 'ck_export_jobs_' || broken, MESSAGE = format('job %s violates ck_export_jobs_%s', job.id, broken);
+    END IF;
+    RETURN true;
+END $$;
+
+-- True from a restore or failover until a person releases the job. Its key may have been delivered in the time that was
+-- lost.
+CREATE FUNCTION public.job_is_held(job public.export_jobs) RETURNS boolean
+    LANGUAGE plpgsql STABLE
+    AS $$
+BEGIN
+    RETURN NOT public.history_is_known(job.id, job.known_system, job.known_timeline, false);
+END $$;
+
+-- Announces each missed deadline once, and returns those jobs.
+CREATE FUNCTION public.judge_deadlines() RETURNS SETOF uuid
+    LANGUAGE plpgsql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+DECLARE
+    job record;
+BEGIN
+    FOR job IN
+        UPDATE deliveries AS key
+        SET deadline_missed = is_owed(key) OR EXISTS (
+            SELECT FROM export_jobs WHERE tenant_id = key.tenant_id AND delivery_key = key.delivery_key AND publish_intended_at > key.deadline)
+        FROM export_jobs AS original
+        WHERE original.id = key.original_job_id AND (key.tenant_id, key.delivery_key) IN (
+            SELECT tenant_id, delivery_key FROM deliveries WHERE deadline <= statement_timestamp() AND deadline_missed IS NULL
+            LIMIT 500 FOR NO KEY UPDATE SKIP LOCKED)
+        RETURNING original.*, key.deadline_missed
+    LOOP
+        CONTINUE WHEN NOT job.deadline_missed;
+        PERFORM announce('job.deadline_missed', job.tenant_id, job.destination_id, job.id,
+                         jsonb_build_object('status', job.status, 'delivery_key', job.delivery_key));
+        RETURN NEXT job.id;
+    END LOOP;
+END $$;
+REVOKE ALL ON FUNCTION judge_deadlines() FROM PUBLIC;
+GRANT ALL ON FUNCTION judge_deadlines TO waybill_recovery;
+
+-- A claim takes a turn and a number; an end wakes the next job.
+CREATE FUNCTION public.keep_order() RETURNS trigger
+    LANGUAGE plpgsql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+DECLARE
+    ruled jsonb := (SELECT rules FROM destinations WHERE id = OLD.destination_id AND rules ? 'in_order');
+    turn turns;
+BEGIN
+    -- It sent nothing there, and cannot be replaced.
+    IF NEW.status IN ('Canceled', 'Rejected', 'Stopped') OR NEW.destination_id <> OLD.destination_id THEN
+        DELETE FROM turns WHERE original_job_id = NEW.id RETURNING * INTO turn;
+        IF FOUND THEN
+            PERFORM give_back_serial(turn);
+        END IF;
+    END IF;
+    IF ruled IS NULL THEN
+        RETURN NULL;
+    ELSIF NEW.status <> 'Running' THEN
+        PERFORM wake_next(OLD.destination_id);
+    ELSIF NOT EXISTS (SELECT FROM turns
+                      WHERE original_job_id = coalesce(NEW.replaces_job_id, NEW.id) AND (serial IS NOT NULL OR NOT ruled ? 'serial')) THEN
+        UPDATE serial_numbers SET last = greatest(last + 1, (ruled #>> '{serial,first}')::bigint)
+        WHERE destination_id = NEW.destination_id AND ruled ? 'serial' RETURNING last INTO turn.serial;
+        INSERT INTO turns (original_job_id, destination_id, serial)
+        VALUES (coalesce(NEW.replaces_job_id, NEW.id), NEW.destination_id, turn.serial)
+        ON CONFLICT (original_job_id) DO UPDATE SET serial = excluded.serial;
+    END IF;
+    RETURN NULL;
+END $$;
+
+-- True if the partner may have this job's file: it passed the publish fence, somebody took its temporary file, or a
+-- restore hides its history. Files and answers are weighed against these attempts, and no others.
+CREATE FUNCTION public.may_have_arrived(job public.export_jobs) RETURNS boolean
+    LANGUAGE plpgsql STABLE
+    AS $$
+BEGIN
+    RETURN job.publish_intended_at IS NOT NULL
+        OR job.purged_at IS NOT NULL
+        OR EXISTS (SELECT FROM public.export_attempt_events AS event
+                   WHERE event.job_id = job.id AND event.attempt_id = job.attempt_id
+                     AND (event.detail @> '{"conclusion": "temporary_taken"}'
+                          OR event.detail @> '{"proof": {"code": "temporary_taken"}}'))
+        OR NOT public.history_is_known(job.id, job.known_system, job.known_timeline, true);
+END $$;
+
+-- True during a hold, and after it until a host has served the destination. A schedule or counter that appears then may
+-- have run in the time that was lost.
+CREATE FUNCTION public.may_have_forgotten_rules(destination uuid) RETURNS boolean
+    LANGUAGE sql STABLE
+    RETURN (public.installation_is_held() OR ((EXISTS (SELECT FROM public.destination_versions WHERE ((destination_versions.destination_id = may_have_forgotten_rules.destination) AND (destination_versions.in_force_since IS NOT NULL)))) AND (EXISTS (SELECT FROM (SELECT accepted_losses.id, accepted_losses.job_id, accepted_losses.system, accepted_losses.timeline, accepted_losses.standing, accepted_losses.fences_intact, accepted_losses.statement, accepted_losses.accepted_by, accepted_losses.recorded_at FROM public.accepted_losses WHERE (accepted_losses.job_id IS NULL) ORDER BY accepted_losses.id DESC LIMIT 1) accepted WHERE ((NOT (accepted.standing AND accepted.fences_intact)) AND (NOT (EXISTS (SELECT FROM (public.served_versions served LEFT JOIN public.hosts process ON ((process.id = served.host_id))) WHERE ((served.destination_id = may_have_forgotten_rules.destination) AND ((served.recorded_at > accepted.recorded_at) OR (process.stopped_at > accepted.recorded_at) OR ((process.stopped_at IS NULL) AND (process.seen_at > (accepted.recorded_at - '00:00:30'::interval)))))))))))));
+REVOKE ALL ON FUNCTION may_have_forgotten_rules(destination uuid) FROM PUBLIC;
+
+-- Decides whether a host's version of a destination replaces the one in force. The occasion is start, edit, comparison
+-- or reconnected.
+CREATE FUNCTION public.may_take_effect(own_host text, own_directory text, occasion text, destination uuid, own_revision integer, own_digest text) RETURNS boolean
+    LANGUAGE plpgsql STABLE
+    AS $$
+DECLARE
+    in_force public.destination_versions;
+BEGIN
+    SELECT * INTO in_force FROM public.destination_versions WHERE destination_id = destination AND in_force_since IS NOT NULL;
+    IF NOT FOUND OR in_force.digest = own_digest OR own_revision > in_force.revision THEN
+        RETURN true;
+    END IF;
+    IF own_revision = in_force.revision AND (occasion = 'edit' OR in_force.chosen_at < (
+            SELECT chosen_at FROM public.destination_versions WHERE destination_id = destination AND digest = own_digest AND was_edited)) THEN
+        RETURN true;
+    END IF;
+    -- This version may be an outdated one, so it takes effect only if it takes nothing away from another host.
+    RETURN NOT EXISTS (
+        SELECT FROM public.served_versions AS other LEFT JOIN public.hosts AS process ON process.id = other.host_id
+        WHERE other.destination_id = destination AND other.digest = in_force.digest AND other.host_id <> own_host
+          AND CASE occasion
+                  -- A process that read the same directory was killed, or is about to see the same edit.
+                  WHEN 'start' THEN public.is_still_served(other) AND other.directory <> own_directory
+                  WHEN 'edit' THEN public.is_still_served(other)
+                  -- A host that has just stopped may be restarting. After an outage, a silent one has had no time to report.
+                  ELSE public.is_still_served(other) OR process.stopped_at > statement_timestamp() - interval '30 seconds'
+                       OR (occasion = 'reconnected' AND process.stopped_at IS NULL) END);
+END $$;
+
+-- True while a job of the key that holds this name is not settled.
+CREATE FUNCTION public.name_is_busy(held public.final_names) RETURNS boolean
+    LANGUAGE sql STABLE
+    RETURN (EXISTS (SELECT FROM public.export_jobs holder WHERE ((holder.tenant_id = (name_is_busy.held).tenant_id) AND (holder.delivery_key = (name_is_busy.held).delivery_key) AND (holder.status = ANY (ARRAY['Queued'::text, 'Running'::text, 'Delivering'::text, 'OutcomeUnknown'::text])))));
+
+-- True if the contract of its holder lets another key use this name afterwards.
+CREATE FUNCTION public.name_is_handed_on(held public.final_names) RETURNS boolean
+    LANGUAGE sql STABLE
+    RETURN (EXISTS (SELECT FROM (public.export_jobs holder JOIN public.destinations destination ON ((destination.id = holder.destination_id))) WHERE ((holder.id = (name_is_handed_on.held).job_id) AND (destination.contract @> '{"names_reused": true}'::jsonb))));
+
+-- True if one path under these two endpoints may be one file.
+CREATE FUNCTION public.name_spaces_overlap(one text, other text) RETURNS boolean
+    LANGUAGE sql IMMUTABLE
+    RETURN ((one = other) OR (one = split_part(other, '@'::text, '-1'::integer)) OR (other = split_part(one, '@'::text, '-1'::integer)));
+
+-- The latest job of a newer delivery under the same file name as this job's, if its file may have arrived or is on its
+-- way.
+CREATE FUNCTION public.newer_delivery(own public.export_jobs) RETURNS TABLE(newer_job uuid, arrived boolean)
+    LANGUAGE plpgsql STABLE
+    AS $$
+DECLARE
+    due timestamptz := public.first_due(own);
+    place public.final_name_uses;
+    -- A job's name is recorded only at cutoff 2. Before that it is known if the destination has just one name.
+    has_one_name boolean := EXISTS (
+        SELECT FROM public.destinations
+        WHERE id = own.destination_id AND contract @> '{"names_reused": true}' AND manifest #>> '{names,final}' !~ '[{*?]');
+BEGIN
+    SELECT used.* INTO place
+    FROM public.export_jobs AS job JOIN public.final_name_uses AS used ON used.job_id = job.id
+    WHERE job.tenant_id = own.tenant_id AND job.delivery_key = own.delivery_key
+    ORDER BY used.used_at DESC LIMIT 1;
+
+    -- A file that may have arrived counts for more than one that is still on its way. A queued job does not count: it
+    -- waits for the name, and so comes after the older file.
+    FOREACH arrived IN ARRAY ARRAY[true, false] LOOP
+        SELECT job.id INTO newer_job
+        FROM public.final_name_uses AS used JOIN public.export_jobs AS job ON job.id = used.job_id
+        WHERE used.folded_name = place.folded_name AND used.directory = place.directory AND used.used_at > due
+          AND public.name_spaces_overlap(used.endpoint, place.endpoint) AND public.first_due(job) > due
+          AND CASE WHEN arrived THEN job.status = 'Completed' OR public.may_have_arrived(job)
+                   ELSE job.status IN ('Delivering', 'OutcomeUnknown') END
+        ORDER BY used.used_at DESC LIMIT 1;
+        IF newer_job IS NULL AND has_one_name THEN
+            SELECT job.id INTO newer_job
+            FROM public.export_jobs AS job
+            WHERE job.destination_id = own.destination_id AND job.created_at > due AND public.first_due(job) > due
+              AND CASE WHEN arrived THEN job.status = 'Completed' OR public.may_have_arrived(job)
+                       ELSE job.status IN ('Running', 'Delivering', 'OutcomeUnknown') END
+            ORDER BY job.created_at DESC LIMIT 1;
+        END IF;
+        IF newer_job IS NOT NULL THEN
+            RETURN NEXT;
+            RETURN;
+        END IF;
+    END LOOP;
+END $$;
+
+-- Gives committed events their positions, and answers with the highest.
+CREATE FUNCTION public.number_events(most integer) RETURNS bigint
+    LANGUAGE plpgsql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+DECLARE
+    last bigint;
+    numbered bigint;
+BEGIN
+    IF NOT EXISTS (SELECT FROM events WHERE position IS NULL) THEN
+        RETURN (SELECT last_position FROM event_stream);
+    END IF;
+    -- One host at a time, so that positions become visible in their order.
+    SELECT last_position INTO last FROM event_stream FOR UPDATE;
+    UPDATE events SET position = last + next.number
+    FROM (SELECT id, row_number() OVER (ORDER BY id) AS number
+          FROM (SELECT id FROM events WHERE position IS NULL ORDER BY position, id LIMIT most) AS page) AS next
+    WHERE events.id = next.id;
+    GET DIAGNOSTICS numbered = ROW_COUNT;
+    UPDATE event_stream SET last_position = last + numbered;
+    RETURN last + numbered;
+END $$;
+REVOKE ALL ON FUNCTION number_events(most integer) FROM PUBLIC;
+GRANT ALL ON FUNCTION number_events TO waybill_api;
+
+-- The deliveries that have a serial number, each by its original job. is_open: it may still be sent. is_fixed: it
+-- cannot get another number, because a file with this one is being built or was cleared for delivery. in_doubt: it got
+-- the number before a restore, so another file may have had it since.
+CREATE FUNCTION public.numbered_deliveries(destination uuid) RETURNS TABLE(job uuid, delivery_key text, serial bigint, is_open boolean, is_fixed boolean, in_doubt boolean)
+    LANGUAGE sql STABLE
+    AS $$
+    SELECT original.id, original.delivery_key, turn.serial,
+           turn.released_by IS NULL AND original.purged_at IS NULL AND NOT key.delivered,
+           key.delivered OR key.named,
+           NOT public.history_is_known(NULL, original.known_system, original.known_timeline, true)
+    FROM public.turns AS turn
+    JOIN public.export_jobs AS original ON original.id = turn.original_job_id
+    CROSS JOIN LATERAL (
+        SELECT bool_or(status = 'Completed') AS delivered, bool_or(status = 'Running' OR expected_file_name IS NOT NULL) AS named
+        FROM public.export_jobs WHERE tenant_id = original.tenant_id AND delivery_key = original.delivery_key) AS key
+    WHERE turn.destination_id = destination AND turn.serial IS NOT NULL
+$$;
+
+-- Attempts of a delivery key that may still bring its file to the partner: they have not ended, or they passed the
+-- publish fence (or may have, in a database that lost commits) and the removal of their temporary file is not
+-- confirmed.
+CREATE FUNCTION public.open_attempts(tenant uuid, key text) RETURNS TABLE(job_id uuid, attempt_id uuid, status text, publish_intended_at timestamp with time zone)
+    LANGUAGE sql STABLE
+    BEGIN ATOMIC
+ SELECT job.id,
+     job.attempt_id,
+     job.status,
+     job.publish_intended_at
+    FROM public.export_jobs job
+   WHERE ((job.tenant_id = open_attempts.tenant) AND (job.delivery_key = open_attempts.key) AND ((job.status = ANY (ARRAY['Queued'::text, 'Running'::text, 'Delivering'::text])) OR ((job.attempt_id IS NOT NULL) AND ((job.publish_intended_at IS NOT NULL) OR (NOT public.history_is_known(job.id, job.known_system, job.known_timeline, true))) AND (NOT (EXISTS ( SELECT
+            FROM public.export_attempt_events event
+           WHERE ((event.job_id = job.id) AND (event.attempt_id = job.attempt_id) AND (event.kind = 'DeliveryEvidence'::text) AND ((event.detail @> '{"temporary_removed": true}'::jsonb) OR (event.detail @> '{"answer": "acknowledged", "evidence": "removal_answered"}'::jsonb)))))))));
+END;
+
+-- Copies the job's destination into a new look.
+CREATE FUNCTION public.place_look() RETURNS trigger
+    LANGUAGE plpgsql
+    AS $$
+BEGIN
+    NEW.destination_id := (SELECT destination_id FROM public.export_jobs WHERE id = NEW.job_id);
+    RETURN NEW;
+END $$;
+
+-- Takes a publish fence that a host saw committed. If the database has forgotten it, records a restore and answers
+-- true.
+CREATE FUNCTION public.present_witness(job uuid, attempt uuid, fenced_at timestamp with time zone) RETURNS boolean
+    LANGUAGE plpgsql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'pg_temp'
+    AS $$
+BEGIN
+    IF EXISTS (SELECT FROM public.export_jobs WHERE id = job AND attempt_id = attempt AND publish_intended_at IS NOT NULL)
+       -- A person has spoken of the loss since, or is about to.
+       OR EXISTS (SELECT FROM public.accepted_losses WHERE job_id IS NULL AND recorded_at > fenced_at)
+       OR public.installation_is_held() THEN
+        RETURN false;
+    END IF;
+    INSERT INTO public.restores (statement, declared_by)
+    VALUES (format('job %s was cleared to publish at %s, and the database has no record of it', job, fenced_at), session_user);
+    RETURN true;
+END $$;
+REVOKE ALL ON FUNCTION present_witness(job uuid, attempt uuid, fenced_at timestamp with time zone) FROM PUBLIC;
+GRANT ALL ON FUNCTION present_witness TO waybill_api, waybill_corrector, waybill_reconciler, waybill_recovery,
+    waybill_worker;
+
+-- Makes a version the one in force, and writes what changed to the audit. It returns that text and the schedules that
+-- were removed.
+CREATE FUNCTION public.put_version_in_force(own_host text, own_directory text, occasion text, version jsonb, OUT changes text, OUT removed text[]) RETURNS record
+    LANGUAGE plpgsql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+DECLARE
+    own destination_versions := add_version(version);
+    former destination_versions;
+    -- The files changed under this host, or since the last process that read its directory.
+    is_edit boolean := occasion = 'edit' OR (occasion = 'start' AND EXISTS (
+        SELECT FROM served_versions WHERE destination_id = own.destination_id AND directory = own_directory AND digest <> own.digest));
+BEGIN
+    removed := '{}';
+    IF own.in_force_since IS NOT NULL THEN
+        RETURN;
+    END IF;
+    UPDATE destination_versions SET in_force_since = NULL
+    WHERE destination_id = own.destination_id AND in_force_since IS NOT NULL RETURNING * INTO former;
+    -- An older version that only fills in for absent hosts stays older, so that they take over again when they return.
+    UPDATE destination_versions
+    SET in_force_since = clock_timestamp(), was_edited = was_edited OR is_edit,
+        chosen_at = CASE WHEN chosen_at IS NULL OR is_edit THEN clock_timestamp() ELSE chosen_at END
+    WHERE destination_id = own.destination_id AND digest = own.digest;
+
+    -- The row in destinations keeps the highest revision, so its trigger does not see the schedules of a lower one.
+    PERFORM follow_schedules(own.destination_id, version -> 'schedules');
+    -- A schedule that a newer version had removed must not come back merely because that version's hosts are away. Other
+    -- schedules may have exported its rows since, so it waits for a person, as it does after a restore.
+    UPDATE schedules SET known_system = 0
+    WHERE destination_id = own.destination_id AND returned_at = transaction_timestamp()
+      AND (SELECT chosen_at FROM destination_versions WHERE destination_id = own.destination_id AND digest = own.digest) < former.chosen_at;
+    removed := ARRAY(SELECT name FROM removed_schedules
+                     WHERE destination_id = own.destination_id AND removed_at = transaction_timestamp() ORDER BY name);
+
+    -- Jobs and open periods from before the upgrade belong to the revision that the database had then.
+    IF own.revision = (SELECT revision FROM destinations WHERE id = own.destination_id) THEN
+        UPDATE scheduled_jobs SET query_digest = own.query_digest
+        WHERE destination_id = own.destination_id AND query_digest IS NULL AND coalesce(revision_at_upgrade = own.revision, true);
+        UPDATE open_periods SET query_digest = own.query_digest WHERE destination_id = own.destination_id AND query_digest IS NULL;
+    END IF;
+
+    IF former.digest IS NULL THEN
+        PERFORM audit_version(own_host, own.destination_id, 'destination.register', describe_changes('{}', (
+            SELECT jsonb_object_agg(key, value) FROM jsonb_each(own.description)
+            WHERE key NOT LIKE 'partner.toml.%' OR key = 'partner.toml.revision')));
+    ELSE
+        changes := coalesce(describe_changes(former.description, own.description), 'the files were rearranged');
+        PERFORM audit_version(own_host, own.destination_id, 'destination.change', changes);
+    END IF;
+END $$;
+REVOKE ALL ON FUNCTION put_version_in_force(own_host text, own_directory text, occasion text, version jsonb, OUT changes text, OUT removed text[]) FROM PUBLIC;
+GRANT ALL ON FUNCTION put_version_in_force TO waybill_worker;
+
+-- Keeps a final name's earlier users, which the update of its holder overwrites.
+CREATE FUNCTION public.record_final_name_use() RETURNS trigger
+    LANGUAGE plpgsql
+    AS $$
+BEGIN
+    INSERT INTO public.final_name_uses (job_id, endpoint, directory, folded_name, sha256)
+    SELECT id, NEW.endpoint, NEW.directory, NEW.folded_name, expected_file_sha256 FROM public.export_jobs WHERE id = NEW.job_id
+    ON CONFLICT (job_id) DO NOTHING;
+    RETURN NULL;
+END $$;
+
+-- Records which version a host serves, and forgets hosts that have ended. False if the destination is not registered.
+CREATE FUNCTION public.record_served_version(own_host text, own_directory text, version jsonb) RETURNS boolean
+    LANGUAGE plpgsql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+DECLARE
+    own destination_versions;
+BEGIN
+    -- A host without a worker cannot register a destination, and may see it first.
+    IF NOT EXISTS (SELECT FROM destinations WHERE id = (version ->> 'destination_id')::uuid) THEN
+        RETURN false;
+    END IF;
+    own := add_version(version);
+    INSERT INTO served_versions AS served (destination_id, host_id, digest, directory)
+    VALUES (own.destination_id, own_host, own.digest, own_directory)
+    ON CONFLICT (destination_id, host_id) DO UPDATE
+    SET digest = excluded.digest, directory = excluded.directory, recorded_at = excluded.recorded_at
+    WHERE served.digest <> excluded.digest;
+    -- A worker delivers with what it serves, even if that is not in force.
+    IF FOUND AND own.in_force_since IS NULL AND session_user = 'waybill_worker' THEN
+        PERFORM audit_version(own_host, own.destination_id, 'destination.serve_other_version',
+                              describe_changes(description, own.description))
+        FROM destination_versions WHERE destination_id = own.destination_id AND in_force_since IS NOT NULL;
+    END IF;
+    DELETE FROM served_versions WHERE (destination_id, host_id) IN (
+        SELECT destination_id, host_id FROM served_versions AS ended
+        WHERE destination_id = own.destination_id AND host_id <> own_host AND NOT is_still_served(ended)
+          AND (directory = own_directory
+               OR coalesce((SELECT seen_at FROM hosts WHERE id = host_id), recorded_at) < clock_timestamp() - interval '1 day')
+        FOR UPDATE SKIP LOCKED);
+    RETURN true;
+END $$;
+REVOKE ALL ON FUNCTION record_served_version(own_host text, own_directory text, version jsonb) FROM PUBLIC;
+GRANT ALL ON FUNCTION record_served_version TO waybill_recovery, waybill_worker;
+
+-- Lets later jobs pass a key that has ended without being delivered.
+CREATE FUNCTION public.release_turn(job uuid, who text, OUT released boolean, OUT number bigint, OUT given_back boolean) RETURNS record
+    LANGUAGE plpgsql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+DECLARE
+    turn turns;
+BEGIN
+    SELECT * INTO turn FROM turns
+    WHERE original_job_id = (SELECT coalesce(replaces_job_id, id) FROM export_jobs WHERE id = job) FOR UPDATE;
+    released := EXISTS (SELECT FROM export_jobs AS holder
+                        WHERE id = turn_holder(turn.destination_id) AND coalesce(replaces_job_id, id) = turn.original_job_id
+                          AND status NOT IN ('Queued', 'Running', 'Delivering') AND NOT job_is_held(holder));
+    number := turn.serial;
+    given_back := CASE WHEN released THEN give_back_serial(turn) ELSE false END;
+    IF released THEN
+        UPDATE turns SET released_by = who, serial = CASE WHEN NOT given_back THEN serial END WHERE original_job_id = turn.original_job_id;
+        -- The next job's name has the same number in it.
+        DELETE FROM final_names
+        WHERE given_back AND NOT reused AND (tenant_id, delivery_key) = (SELECT tenant_id, delivery_key FROM export_jobs WHERE id = job);
+        PERFORM wake_next(turn.destination_id);
+    END IF;
+END $$;
+REVOKE ALL ON FUNCTION release_turn(job uuid, who text, OUT released boolean, OUT number bigint, OUT given_back boolean) FROM PUBLIC;
+GRANT ALL ON FUNCTION release_turn TO waybill_api;
+
+-- Marks and returns the uploads that nothing can need any more.
+CREATE FUNCTION public.retire_uploads(keep interval, with_bucket boolean) RETURNS SETOF public.uploads
+    LANGUAGE plpgsql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+DECLARE
+    due uuid[];
+BEGIN
+    -- A statement of its own, so that the next one sees every job that was created before the locks.
+    due := ARRAY(SELECT id FROM uploads
+                 WHERE review_at <= statement_timestamp() AND (with_bucket OR NOT in_bucket) AND NOT (SELECT installation_is_held())
+                 ORDER BY review_at LIMIT 1000 FOR UPDATE SKIP LOCKED);
+    UPDATE uploads
+    SET review_at = clock_timestamp() + least(keep, '1 hour'),
+        removed_at = coalesce(removed_at, CASE WHEN NOT coalesce((
+            SELECT CASE
+                WHEN bool_or(job.purged_at IS NOT NULL) THEN false
+                WHEN bool_or(job.status IN ('Queued', 'Running', 'Delivering', 'OutcomeUnknown')
+                             OR EXISTS (SELECT FROM looks WHERE job_id = job.id AND ended_at IS NULL)) THEN true
+                -- A person may yet correct it, and replace it.
+                WHEN bool_or(job.status = 'Completed')
+                    THEN max(coalesce(job.publish_intended_at, job.created_at)) + keep > clock_timestamp()
+                ELSE bool_or(job.id = key.original_job_id
+                             AND (job.failure_reason <> 'FinalNameOccupied' OR EXISTS (SELECT FROM blocking_file(job)))) END
+            FROM deliveries AS key JOIN export_jobs AS job USING (tenant_id, delivery_key)
+            WHERE key.upload_id = uploads.id), false) THEN clock_timestamp() END)
+    WHERE id = ANY (due);
+    RETURN QUERY SELECT * FROM uploads WHERE id = ANY (due) AND removed_at IS NOT NULL;
+END $$;
+REVOKE ALL ON FUNCTION retire_uploads(keep interval, with_bucket boolean) FROM PUBLIC;
+GRANT ALL ON FUNCTION retire_uploads TO waybill_recovery;
+
+-- True after a restore, until a person has stated the last number.
+CREATE FUNCTION public.serial_is_held(destination uuid) RETURNS boolean
+    LANGUAGE plpgsql STABLE
+    AS $$
+BEGIN
+    RETURN EXISTS (SELECT FROM public.serial_numbers JOIN public.destinations ON id = destination_id
+                   WHERE id = destination AND rules ? 'serial' AND NOT public.history_is_known(NULL, known_system, known_timeline, true));
+END $$;
+
+-- The claims of a job that count against max_attempts: all but those that a host gave back for a reason of its own.
+CREATE FUNCTION public.spent_attempts(job uuid, attempt_count integer) RETURNS integer
+    LANGUAGE sql STABLE
+    BEGIN ATOMIC
+ SELECT (spent_attempts.attempt_count - (count(*))::integer)
+    FROM public.export_attempt_events event
+   WHERE ((event.job_id = spent_attempts.job) AND (event.kind = 'ReleasedByWorker'::text) AND (event.detail @> '{"uncounted": true}'::jsonb));
+END;
+
+-- True if the destination's standing order is from before a restore or failover. It replaces nothing until a person
+-- gives it again.
+CREATE FUNCTION public.standing_order_is_held(destination uuid) RETURNS boolean
+    LANGUAGE plpgsql STABLE SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+BEGIN
+    RETURN coalesce((SELECT times > 0 AND NOT history_is_known(NULL, known_system, known_timeline, true)
+                     FROM standing_orders WHERE destination_id = destination ORDER BY id DESC LIMIT 1), false);
+END $$;
+
+-- What the standing order in force does about a failed job that is the latest of its key. The verdict due means that
+-- the next sweep replaces it; held and waits_for_newer mean that the order may still do so; every other verdict names
+-- why it never will. No row: there is no order, or no such job.
+CREATE FUNCTION public.standing_order_outlook(failed public.export_jobs) RETURNS TABLE(standing_order bigint, verdict text)
+    LANGUAGE plpgsql STABLE SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+DECLARE
+    in_force standing_orders;
+BEGIN
+    IF failed.status <> 'Failed' OR failed.purged_at IS NOT NULL THEN
+        RETURN;
+    END IF;
+    SELECT * INTO in_force FROM standing_orders WHERE destination_id = failed.destination_id ORDER BY id DESC LIMIT 1;
+    IF coalesce(in_force.times, 0) = 0
+       OR EXISTS (SELECT FROM export_jobs
+                  WHERE tenant_id = failed.tenant_id AND delivery_key = failed.delivery_key AND created_at > failed.created_at) THEN
+        RETURN;
+    END IF;
+    standing_order := in_force.id;
+    -- An order that is changed keeps what the orders before it had promised, unless a withdrawal or a restore lies between.
+    IF NOT EXISTS (
+        SELECT FROM standing_orders AS given
+        JOIN export_attempt_events AS event
+            ON event.job_id = failed.id AND event.kind <> 'DeliveryEvidence' AND event.recorded_at > given.recorded_at
+        WHERE given.destination_id = failed.destination_id
+          AND (given.id = in_force.id
+               OR NOT EXISTS (SELECT FROM standing_orders AS later
+                              WHERE later.destination_id = given.destination_id AND later.id >= given.id
+                                AND ((later.known_system, later.known_timeline) <> (in_force.known_system, in_force.known_timeline)
+                                     OR later.times <= (SELECT count(standing_order_id) FROM export_jobs
+                                                        WHERE tenant_id = failed.tenant_id AND delivery_key = failed.delivery_key))))) THEN
+        verdict := 'failed_before';
+    ELSIF was_canceled(failed) THEN
+        verdict := 'canceled';
+    ELSIF failed.failure_reason = 'BuildFailed' THEN
+        -- A build that failed would fail again.
+        verdict := 'build_failed';
+    ELSIF in_force.times <= (SELECT count(standing_order_id) FROM export_jobs
+                             WHERE tenant_id = failed.tenant_id AND delivery_key = failed.delivery_key) THEN
+        verdict := 'used_up';
+    ELSIF EXISTS (SELECT FROM deliveries
+                  WHERE tenant_id = failed.tenant_id AND delivery_key = failed.delivery_key AND not_after < statement_timestamp()) THEN
+        verdict := 'too_late';
+    ELSIF EXISTS (SELECT FROM deliveries AS key JOIN uploads ON uploads.id = key.upload_id
+                  WHERE key.tenant_id = failed.tenant_id AND key.delivery_key = failed.delivery_key AND removed_at IS NOT NULL)
+          OR EXISTS (SELECT FROM turns
+                     WHERE original_job_id = coalesce(failed.replaces_job_id, failed.id) AND released_by IS NOT NULL) THEN
+        verdict := 'not_replaceable';
+    ELSIF failed.publish_intended_at IS NOT NULL OR failed.failure_reason NOT IN ('AttemptsExhausted', 'NotDelivered') THEN
+        verdict := 'may_have_arrived';
+    ELSIF installation_is_held() THEN
+        verdict := 'held';
+    ELSIF standing_order_is_held(failed.destination_id) THEN
+        verdict := 'not_renewed';
+    ELSIF NOT is_unsent(failed) THEN
+        verdict := 'may_have_arrived';
+    ELSE
+        verdict := coalesce((SELECT CASE WHEN arrived THEN 'overtaken' ELSE 'waits_for_newer' END FROM newer_delivery(failed)), 'due');
+    END IF;
+    RETURN NEXT;
+END $$;
+REVOKE ALL ON FUNCTION standing_order_outlook(failed export_jobs) FROM PUBLIC;
+GRANT ALL ON FUNCTION standing_order_outlook TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
+    waybill_recovery, waybill_worker;
+
+-- Records a person's statement of the last number that was used, and returns the deliveries that lose their number by
+-- it. If it returns rows with an obstacle instead, nothing was written: too_low names a file with a higher number, and
+-- undecided each open delivery that must first be listed in keep or renumber.
+CREATE FUNCTION public.state_last_serial(destination uuid, number bigint, keep uuid[], renumber uuid[]) RETURNS TABLE(obstacle text, job uuid, delivery_key text, serial bigint, is_fixed boolean)
+    LANGUAGE plpgsql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+BEGIN
+    -- The lock of claims, so that no job takes a number meanwhile.
+    PERFORM pg_advisory_xact_lock(hashtextextended(destination::text, 2));
+    RETURN QUERY
+    SELECT 'too_low', one.job, one.delivery_key, one.serial, one.is_fixed FROM numbered_deliveries(destination) AS one
+    WHERE one.serial > number AND (one.is_fixed OR NOT one.is_open) ORDER BY one.serial DESC LIMIT 1;
+    IF FOUND THEN
+        RETURN;
+    END IF;
+    RETURN QUERY
+    SELECT 'undecided', one.job, one.delivery_key, one.serial, one.is_fixed FROM numbered_deliveries(destination) AS one
+    WHERE one.serial <= number AND one.is_open
+      AND CASE WHEN one.job = ANY (renumber) THEN one.is_fixed ELSE one.in_doubt AND one.job <> ALL (keep) END
+    ORDER BY one.serial;
+    IF FOUND THEN
+        RETURN;
+    END IF;
+    -- These deliveries take a new number with their next claim.
+    RETURN QUERY
+    UPDATE turns SET serial = NULL FROM numbered_deliveries(destination) AS one
+    WHERE original_job_id = one.job AND one.is_open AND (one.serial > number OR one.job = ANY (renumber))
+    RETURNING NULL::text, one.job, one.delivery_key, one.serial, one.is_fixed;
+    UPDATE serial_numbers SET last = number, spent_through = number, known_system = here.system, known_timeline = here.timeline
+    FROM database_history() AS here WHERE destination_id = destination;
+    PERFORM wake_next(destination);
+END $$;
+REVOKE ALL ON FUNCTION state_last_serial(destination uuid, number bigint, keep uuid[], renumber uuid[]) FROM PUBLIC;
+GRANT ALL ON FUNCTION state_last_serial TO waybill_api;
+
+-- Takes or renews the turn to log in. If the login is known to be refused, it answers with that refusal instead, and
+-- with the other destination that must be resumed first, if there is one.
+CREATE FUNCTION public.take_login_turn(destination uuid, who uuid, presented bytea, seconds double precision, OUT admitted boolean, OUT refused jsonb, OUT refused_for text) RETURNS record
+    LANGUAGE plpgsql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+DECLARE
+    account text := (SELECT lower(endpoint) FROM destinations WHERE id = destination);
+BEGIN
+    PERFORM pg_advisory_xact_lock(hashtextextended(account, 2));
+    -- A refusal stands while its destination needs attention. Whoever was refused needs a few seconds to record that.
+    SELECT login.refusal, CASE WHEN member.id <> destination AND member.attention_since IS NOT NULL THEN member.id::text END
+    INTO refused, refused_for
+    FROM destinations AS member
+    JOIN logins AS login ON login.destination_id = member.id
+    WHERE lower(member.endpoint) = account AND login.refusal IS NOT NULL
+      AND (member.id = destination OR login.credentials = presented)
+      AND (member.attention_since IS NOT NULL OR login.refused_at > clock_timestamp() - interval '15 seconds')
+    ORDER BY member.id = destination DESC
+    LIMIT 1;
+    admitted := refused IS NULL AND NOT EXISTS (
+        SELECT FROM destinations AS member
+        JOIN logins AS login ON login.destination_id = member.id
+        WHERE lower(member.endpoint) = account AND login.holder <> who AND login.expires_at > clock_timestamp());
+    IF admitted THEN
+        INSERT INTO logins (destination_id, holder, expires_at)
+        VALUES (destination, who, clock_timestamp() + make_interval(secs => seconds))
+        ON CONFLICT (destination_id) DO UPDATE SET holder = who, expires_at = excluded.expires_at;
+    END IF;
+END $$;
+REVOKE ALL ON FUNCTION take_login_turn(destination uuid, who uuid, presented bytea, seconds double precision, OUT admitted boolean, OUT refused jsonb, OUT refused_for text) FROM PUBLIC;
+GRANT ALL ON FUNCTION take_login_turn TO waybill_recovery, waybill_worker;
+
+-- Takes or renews a slot. Null: sessions are not limited. False: it is not this holder's turn; one that waits keeps its
+-- place.
+CREATE FUNCTION public.take_session_slot(destination uuid, who uuid, seconds double precision, waits boolean) RETURNS boolean
+    LANGUAGE plpgsql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+DECLARE
+    admitted boolean;
+BEGIN
+    IF NOT EXISTS (SELECT FROM destination_limits WHERE destination_id = destination AND sessions IS NOT NULL) THEN
+        RETURN NULL;
+    END IF;
+    PERFORM pg_advisory_xact_lock(hashtextextended(lower(endpoint), 1)) FROM destinations WHERE id = destination;
+    DELETE FROM session_slots WHERE destination_id = destination AND expires_at < clock_timestamp();
+    admitted := NOT EXISTS (
+        SELECT FROM destination_limits AS bound
+        WHERE bound.destination_id = destination
+          AND bound.sessions <= (SELECT count(*) FROM session_slots AS slot
+                                 WHERE slot.destination_id = ANY (bound.members) AND slot.expires_at >= clock_timestamp()
+                                   AND slot.turn < ALL (SELECT turn FROM session_slots WHERE holder = who)));
+    IF admitted OR waits THEN
+        INSERT INTO session_slots (holder, destination_id, expires_at)
+        VALUES (who, destination, clock_timestamp() + make_interval(secs => seconds))
+        ON CONFLICT (holder) DO UPDATE SET expires_at = excluded.expires_at;
+    END IF;
+    RETURN admitted;
+END $$;
+REVOKE ALL ON FUNCTION take_session_slot(destination uuid, who uuid, seconds double precision, waits boolean) FROM PUBLIC;
+GRANT ALL ON FUNCTION take_session_slot TO waybill_reconciler, waybill_recovery, waybill_worker;
+
+-- The newest job of the key whose turn it is, unless that key is delivered or released.
+CREATE FUNCTION public.turn_holder(destination uuid) RETURNS uuid
+    LANGUAGE plpgsql STABLE
+    AS $$
+BEGIN
+    RETURN (SELECT (array_agg(job.id ORDER BY job.created_at DESC))[1]
+            FROM (SELECT * FROM public.turns WHERE destination_id = destination ORDER BY position DESC LIMIT 1) AS turn
+            JOIN public.export_jobs AS original ON original.id = turn.original_job_id
+            JOIN public.export_jobs AS job USING (tenant_id, delivery_key)
+            WHERE turn.released_by IS NULL AND EXISTS (SELECT FROM public.destinations WHERE id = destination AND rules ? 'in_order')
+            HAVING NOT bool_or(job.status = 'Completed'));
+END $$;
+
+-- The keys of a destination whose latest job failed, of which nothing may have arrived, and of which the partner has
+-- said nothing.
+CREATE FUNCTION public.unsent_deliveries(destination uuid) RETURNS TABLE(original uuid, delivery_key text, latest uuid, failure_reason text)
+    LANGUAGE sql STABLE
+    BEGIN ATOMIC
+ SELECT COALESCE(failed.replaces_job_id, failed.id) AS "coalesce",
+     failed.delivery_key,
+     failed.id,
+     failed.failure_reason
+    FROM public.export_jobs failed
+   WHERE ((failed.destination_id = unsent_deliveries.destination) AND (failed.status = 'Failed'::text) AND public.is_unsent(failed.*));
+END;
+
+-- Says whose token this is, and notes its use once a minute. Hosts without the API need it to guard their metrics.
+CREATE FUNCTION public.use_token(digest bytea) RETURNS TABLE(id uuid, name text, grants jsonb, valid boolean)
+    LANGUAGE plpgsql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+DECLARE
+    token api_tokens;
+BEGIN
+    SELECT * INTO token FROM api_tokens WHERE sha256 = digest AND kind <> 'link';
+    IF NOT FOUND THEN
+        RETURN;
+    END IF;
+    id := token.id;
+    name := token.name;
+    grants := token.grants;
+    valid := token.revoked_at IS NULL AND coalesce(token.expires_at > clock_timestamp(), true);
+    IF valid AND coalesce(token.last_used_at < clock_timestamp() - interval '1 minute', true) THEN
+        UPDATE api_tokens SET last_used_at = clock_timestamp() WHERE sha256 = digest;
+    END IF;
+    RETURN NEXT;
+END $$;
+REVOKE ALL ON FUNCTION use_token(digest bytea) FROM PUBLIC;
+GRANT ALL ON FUNCTION use_token TO waybill_api, waybill_recovery, waybill_worker;
+
+-- Adds a wake-up for a job to the outbox.
+CREATE FUNCTION public.wake_job(job uuid) RETURNS void
+    LANGUAGE plpgsql
+    AS $$
+DECLARE
+    message uuid := gen_random_uuid();
+BEGIN
+    INSERT INTO outbox (message_id, kind, job_id, created_at) VALUES (message, 'ExportReady', job, clock_timestamp());
+    INSERT INTO outbox_claims (message_id, ready_at) VALUES (message, clock_timestamp());
+END $$;
+REVOKE ALL ON FUNCTION wake_job(job uuid) FROM PUBLIC;
+
+-- Wakes the job that may be next.
+CREATE FUNCTION public.wake_next(destination uuid) RETURNS void
+    LANGUAGE plpgsql
+    AS $$
+BEGIN
+    WITH queued AS NOT MATERIALIZED (SELECT * FROM export_jobs WHERE destination_id = destination AND status = 'Queued'),
+    message AS (
+        SELECT gen_random_uuid() AS message_id, id, priority FROM queued
+        WHERE id IN ((SELECT id FROM queued ORDER BY created_at, id LIMIT 1), turn_holder(destination))),
+    wake AS (
+        INSERT INTO outbox (message_id, kind, job_id, created_at) SELECT message_id, 'ExportReady', id, clock_timestamp() FROM message)
+    INSERT INTO outbox_claims (message_id, priority, ready_at) SELECT message_id, priority, clock_timestamp() FROM message;
+END $$;
+REVOKE ALL ON FUNCTION wake_next(destination uuid) FROM PUBLIC;
+
+-- Wakes the jobs that an acceptance releases. A broker outside the database may have used up their wake-ups in the time
+-- that was lost.
+CREATE FUNCTION public.wake_released() RETURNS trigger
+    LANGUAGE plpgsql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+BEGIN
+    WITH message AS (
+        SELECT gen_random_uuid() AS message_id, id, priority, greatest(clock_timestamp(), not_before) AS ready_at
+        FROM export_jobs WHERE status = 'Queued' AND id = coalesce(NEW.job_id, id)),
+    wake AS (
+        INSERT INTO outbox (message_id, kind, job_id, created_at) SELECT message_id, 'ExportReady', id, clock_timestamp() FROM message)
+    INSERT INTO outbox_claims (message_id, priority, ready_at) SELECT message_id, priority, ready_at FROM message;
+    UPDATE looks SET next_at = least(next_at, clock_timestamp())
+    WHERE purpose = 'outcome' AND ended_at IS NULL AND job_id = coalesce(NEW.job_id, job_id);
+    RETURN NULL;
+END $$;
+
+-- True if a cancellation is recorded for any job of this job's key, whatever the answer to it was.
+CREATE FUNCTION public.was_canceled(job public.export_jobs) RETURNS boolean
+    LANGUAGE plpgsql STABLE SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+BEGIN
+    RETURN EXISTS (SELECT FROM export_jobs AS other
+                   JOIN cancellation_requests AS request ON request.tenant_id = other.tenant_id AND request.job_id = other.id
+                   WHERE other.tenant_id = job.tenant_id AND other.delivery_key = job.delivery_key);
+END $$;
+REVOKE ALL ON FUNCTION was_canceled(job export_jobs) FROM PUBLIC;
+GRANT ALL ON FUNCTION was_canceled TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
+    waybill_recovery, waybill_worker;
+
+-- Records that a running host no longer serves these destinations.
+CREATE FUNCTION public.withdraw_served_versions(own_host text, withdrawn uuid[]) RETURNS void
+    LANGUAGE plpgsql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+DECLARE
+    destination uuid;
+BEGIN
+    FOR destination IN
+        DELETE FROM served_versions WHERE host_id = own_host AND destination_id = ANY (withdrawn) RETURNING destination_id
+    LOOP
+        PERFORM audit_version(own_host, destination, 'destination.withdraw', 'this host no longer has a bundle that serves the destination');
+    END LOOP;
+END $$;
+REVOKE ALL ON FUNCTION withdraw_served_versions(own_host text, withdrawn uuid[]) FROM PUBLIC;
+GRANT ALL ON FUNCTION withdraw_served_versions TO waybill_recovery, waybill_worker;
