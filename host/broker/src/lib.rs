@@ -1,16 +1,15 @@
-//! Wake-ups on their way from the outbox to a worker.
+//! Carries wake-ups from the outbox to workers.
 //!
-//! A wake-up is a hint: it names a job to look at, and everything starts from the job's row. Neighbours: the dispatcher
-//! publishes what the outbox holds, workers receive, and the store keeps the rows of the broker that is the database.
+//! A wake-up is only a hint. It names a job, and the worker reads everything else from the job's row. The dispatcher
+//! publishes what the outbox holds, and workers receive it. The broker is either the database or NATS.
 //!
-//! Rules kept here:
-//! - A message's id is its outbox row's, so that publishing again after a lost answer makes no second wake-up while the
-//!   first is unsettled.
-//! - A worker receives only for the destinations that it serves.
-//! - What is neither settled nor handed back comes again when the worker's hold ends, however often.
-//! - Notifications only shorten the wait; polling finds everything without them.
+//! - A message has the id of its outbox row, so publishing it again makes no second wake-up while the first is
+//!   unsettled.
+//! - A worker receives wake-ups only for the destinations that it serves.
+//! - A wake-up that is neither settled nor handed back is delivered again when the worker's hold on it ends.
+//! - Notifications only shorten the wait. Polling finds everything without them.
 //!
-//! Not promised: that a wake-up is received only once, or that it still means anything when it is.
+//! A wake-up may be received more than once, and its job may no longer be queued by then.
 
 mod nats;
 mod publisher;

@@ -24,11 +24,11 @@ use crate::wakeup::{BrokerError, Hold, Published, Wakeup};
 
 const STREAM: &str = "WAYBILL";
 const SUBJECTS: &str = "waybill.wake.*";
-/// Outside the stream: it only shortens the workers' wait.
+/// A subject outside the stream. Its messages only shorten the workers' wait.
 const HINT: &str = "waybill.hint";
 const ANSWER_WITHIN: Duration = Duration::from_secs(4);
 
-/// A connection that comes back by itself. Cheap to clone.
+/// A connection to NATS that reconnects by itself. It is cheap to clone.
 #[derive(Debug, Clone)]
 pub struct Nats(Arc<Connection>);
 
@@ -255,7 +255,7 @@ fn subject(destination: Uuid) -> String {
     format!("waybill.wake.{destination}")
 }
 
-/// A wake-up may be put off any number of times, and any number of them at once.
+/// The consumer has no limit on how often a wake-up is deferred, or on how many are deferred at once.
 fn consumer_config(destination: Uuid, hold: Duration) -> pull::Config {
     pull::Config {
         durable_name: Some(destination.to_string()),
@@ -268,7 +268,7 @@ fn consumer_config(destination: Uuid, hold: Duration) -> pull::Config {
     }
 }
 
-/// None if somebody else published it.
+/// Returns `None` for a message that Waybill did not publish.
 fn wakeup(message: &jetstream::Message, destination: Uuid) -> Option<Wakeup> {
     Some(Wakeup {
         message: message.headers.as_ref()?.get(async_nats::header::NATS_MESSAGE_ID)?.as_str().parse().ok()?,

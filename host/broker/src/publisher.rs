@@ -6,7 +6,7 @@ use waybill_store::{self as store, Pool, PublishedWakeup};
 use crate::nats::Nats;
 use crate::wakeup::{BrokerError, Published};
 
-/// The dispatcher's side.
+/// Publishes wake-ups to the broker.
 #[derive(Debug, Clone)]
 pub struct Publisher {
     pool: Pool,

@@ -13,7 +13,7 @@ use waybill_store::{self as store, Pool, WakeupHint, WakeupHints};
 use crate::nats::Nats;
 use crate::wakeup::{BrokerError, Hold, Wakeup};
 
-/// A worker's side.
+/// Receives wake-ups from the broker for one worker.
 #[derive(Debug, Clone)]
 pub struct Receiver {
     pool: Pool,
@@ -23,7 +23,8 @@ pub struct Receiver {
 }
 
 impl Receiver {
-    /// Over the worker's pool. `hold`: how long a received wake-up is kept from others; policy and claim must fit in it.
+    /// Creates a receiver on the worker's pool. A received wake-up is kept from other workers for `hold`, which must be
+    /// long enough to evaluate the policy and claim the job.
     pub fn new(pool: Pool, worker: impl Into<String>, hold: Duration) -> Self {
         Self { pool, worker: worker.into(), hold, nats: None }
     }
@@ -34,8 +35,9 @@ impl Receiver {
         Self { nats, ..self }
     }
 
-    /// Receives what is ready for these destinations, without waiting: the highest priority first, and then one of each in this
-    /// order. If the future is dropped, what it had taken comes again when the hold ends.
+    /// Receives the wake-ups that are ready for these destinations, without waiting. The highest priority comes first,
+    /// and then the destinations take turns in the given order. If the future is dropped, the wake-ups that it took are
+    /// delivered again when the hold ends.
     pub async fn receive(&self, served: &[Uuid], most: u32) -> Result<Vec<Wakeup>, BrokerError> {
         if let Some(nats) = &self.nats {
             return nats.receive(served, most as usize, self.hold).await;
@@ -53,12 +55,12 @@ impl Receiver {
         Ok(wakeups.collect())
     }
 
-    /// Ends a wake-up. False: it was no longer ours, which needs nothing done.
+    /// Removes a wake-up from the broker. Returns false if this worker no longer held it, which needs no action.
     pub async fn settle(&self, wakeup: &Wakeup) -> Result<bool, BrokerError> {
         self.answer(wakeup, None).await
     }
 
-    /// Lets a wake-up come again after a delay, to whoever serves it then. False: it was no longer ours.
+    /// Has a wake-up delivered again after a delay, to any worker. Returns false if this worker no longer held it.
     pub async fn hand_back(&self, wakeup: &Wakeup, delay: Duration) -> Result<bool, BrokerError> {
         self.answer(wakeup, Some(delay)).await
     }
@@ -76,38 +78,41 @@ impl Receiver {
         }
     }
 
-    /// Receives and waits. `poll`: how often it looks without a hint, which also bounds how late a delayed wake-up is.
+    /// Turns the receiver into one that waits. Without a hint it asks the broker every `poll`, which also bounds how
+    /// late a delayed wake-up is received.
     pub fn subscribe(self, poll: Duration) -> Subscription {
         let again = self.nats.as_ref().map(Nats::hinted).unwrap_or_default();
         Subscription { receiver: self, poll, hints: None, again, last_received: HashMap::new() }
     }
 }
 
-/// A receiver that waits for hints between its looks.
+/// A receiver that waits for hints between its polls.
 pub struct Subscription {
     receiver: Receiver,
     poll: Duration,
     hints: Option<WakeupHints>,
     again: Arc<Notify>,
-    /// By destination: whoever waited longest is next, so that a long backlog of one keeps no other waiting.
+    /// When each destination last had a wake-up. The one that waited longest is next, so that a backlog delays no
+    /// other.
     last_received: HashMap<Uuid, Instant>,
 }
 
 impl Subscription {
-    /// For who knows that more is served now than at the last look: notified, it looks again at once.
+    /// Returns a signal that makes the subscription poll at once. Notify it when the host serves more destinations.
     pub fn again(&self) -> Arc<Notify> {
         Arc::clone(&self.again)
     }
 
-    /// Waits until something is ready for what is served. It listens before it looks, so that nothing published in
-    /// between waits for the next poll. What is served is asked before each look. May be dropped, as
-    /// [`Receiver::receive`] may.
+    /// Waits until wake-ups are ready for the `served` destinations, which are read again before each poll.
+    ///
+    /// It listens before it polls, so that nothing published in between has to wait for the next poll. The future may
+    /// be dropped, like that of [`Receiver::receive`].
     pub async fn next(&mut self, served: impl Fn() -> Vec<Uuid>, most: u32) -> Result<Vec<Wakeup>, BrokerError> {
         loop {
             self.listen().await;
             let mut served = served();
             served.sort_by_key(|destination| self.last_received.get(destination).copied());
-            // Whoever listens on a line that went silent hears nothing of it: after a failure it listens anew.
+            // A listener does not notice that its connection went silent, so it is replaced after a failure.
             let received = self.receiver.receive(&served, most).await.inspect_err(|_| self.hints = None)?;
             if !received.is_empty() {
                 let now = Instant::now();
@@ -130,7 +135,7 @@ impl Subscription {
                 Err(error) => tracing::debug!(%error, "not listening for wake-ups; polling for them"),
             }
         }
-        // What was hinted so far, the look that follows will find.
+        // Pending hints are dropped, because the poll that follows finds their wake-ups.
         while let Some(hints) = &mut self.hints {
             match hints.wait().now_or_never() {
                 Some(Ok(_)) => {}
@@ -140,7 +145,7 @@ impl Subscription {
         }
     }
 
-    /// Returns when a look may find something; never, if nobody listens.
+    /// Returns when a poll may find something. Without a listener it never returns.
     async fn hint(&mut self, served: &[Uuid]) {
         loop {
             let Some(hints) = &mut self.hints else { return std::future::pending().await };

@@ -1,4 +1,4 @@
-//! What both brokers answer with.
+//! The values and errors that both brokers return.
 
 use std::error::Error;
 
@@ -12,7 +12,7 @@ pub struct Wakeup {
     pub job: Uuid,
     /// The job's destination when it was published. The row tells the present one.
     pub destination: Uuid,
-    /// Receipts so far, this one included.
+    /// How often it has been received, this time included.
     pub deliveries: i32,
     pub(crate) hold: Hold,
 }

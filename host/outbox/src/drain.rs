@@ -1,6 +1,6 @@
-//! Claims a page under one lease, emits it, records the answers, and goes on while pages are full.
+//! Claims a page of entries under one lease, emits it, records the results, and goes on while pages are full.
 //!
-//! Any number of drains share the work. Only a write that answered `applied` counts as this drain's.
+//! Any number of drains share the work. Only a write that returned `Applied` counts as this drain's.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -25,7 +25,7 @@ pub struct Drain {
     pub emitter: Arc<dyn Emitter>,
     pub settings: DispatcherSettings,
     pub policy: DrainPolicy,
-    /// A run ends after the page in hand.
+    /// When this is canceled, a run ends after its current page.
     pub stop: CancellationToken,
 }
 
@@ -37,9 +37,9 @@ pub struct Drained {
     pub completed: BTreeMap<Published, u32>,
     /// Entries that this dispatcher failed, by the error's code.
     pub failed: BTreeMap<&'static str, u32>,
-    /// Writes that were another's work, or nobody's.
+    /// Writes that had no effect, because this dispatcher no longer held the entry.
     pub not_ours: BTreeMap<OutboxAnswer, u32>,
-    /// Entries that were let go of uncounted: deferred, or the lease was ending.
+    /// Entries that were given back without counting, because they were deferred or the lease was ending.
     pub released: u64,
 }
 
@@ -139,7 +139,7 @@ impl Drain {
     /// An emission that timed out may have happened.
     async fn emit(&self, entries: &[ClaimedEntry], claimed_at: Instant) -> Vec<Emission> {
         let DispatcherSettings { publish_timeout, lease, .. } = self.settings;
-        // A slow database may have eaten the lease; this emission would then race another drain's.
+        // A slow database may have used up the lease. This emission would then race with another drain's.
         if entries.is_empty() || claimed_at.elapsed() + publish_timeout >= lease {
             return vec![Emission::Deferred { code: "lease_ending", after: Duration::ZERO }; entries.len()];
         }

@@ -1,4 +1,4 @@
-//! Where a drain hands its entries, and the emitter that is the broker.
+//! The trait through which a drain sends its entries, and its implementation for the broker.
 
 use std::time::Duration;
 

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::job::contract::{Contract, SmallExportRule};
 
-/// An export that does not leave by itself.
+/// An export that is empty or too small, and so is not sent automatically.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SmallExport {
     pub size: u64,
@@ -16,7 +16,7 @@ pub struct SmallExport {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Size {
-    /// None of a finished file, and of what earlier releases delivered.
+    /// `None` for a finished file, and for files that earlier releases delivered.
     pub rows: Option<u64>,
     /// Of the content, before the host compresses or encrypts it.
     pub bytes: u64,
@@ -28,7 +28,8 @@ impl Size {
     }
 }
 
-/// None if it may leave. `last` is the destination's latest delivery; `overwrites` says that this one may replace a file.
+/// Returns `None` if the export may be sent. `last` is the size of the destination's latest delivery, and `overwrites`
+/// says that this one may replace a file.
 pub fn judge(contract: &Contract, size: Size, last: Option<Size>, overwrites: bool) -> Option<SmallExport> {
     let (amount, unit) = (size.amount(), if size.rows.is_some() { "rows" } else { "bytes" });
     let before =
@@ -57,7 +58,7 @@ pub fn judge(contract: &Contract, size: Size, last: Option<Size>, overwrites: bo
     })
 }
 
-/// A term that cannot be meant, and why.
+/// Returns a term of the contract that contradicts the others, and the reason.
 pub fn contradiction(contract: &Contract) -> Option<(&'static str, &'static str)> {
     if contract.min_percent > Some(100) {
         return Some(("min_percent", "min_percent must be from 0 to 100"));

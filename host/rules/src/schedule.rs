@@ -292,7 +292,7 @@ mod tests {
         toml::from_str(&format!("name = 'a'\ntime_zone = 'Europe/Berlin'\n{text}")).unwrap()
     }
 
-    /// The periods of the jobs that a host creates which looks at these times.
+    /// Returns the periods of the jobs that a host creates if it polls at these times.
     fn periods(schedule: &Schedule, since: OffsetDateTime, minutes: impl Iterator<Item = i64>) -> Vec<String> {
         let (mut last, mut all) = (None, Vec::new());
         for now in minutes.map(|minutes| since + Duration::minutes(minutes)) {

@@ -20,7 +20,7 @@ pub fn visible(text: &str) -> Cow<'_, str> {
     replaced(text, "[U+", "]")
 }
 
-/// The same for a JSON document, whose meaning it does not change: the characters are written as escapes.
+/// Makes those characters visible in a JSON document by writing them as escapes, which does not change its meaning.
 pub fn visible_json(document: &str) -> Cow<'_, str> {
     replaced(document, "\\u", "")
 }

@@ -1,17 +1,16 @@
-//! All SQL of the host. A file is a transition, not a table: one public function, its statement, and what a refusal means.
+//! All SQL of the host. A file holds one transition: its public function, its statement, and what a refusal means.
 //!
-//! Neighbours: the actors above call these functions and never see a connection; `job` below holds the words and the
-//! edges, which the schema repeats as constraints and triggers. sqlx stays inside this crate.
+//! Other crates call these functions and never see a connection or sqlx. `waybill_rules::job` defines the states and
+//! edges, which the schema (`schema.sql`) repeats as constraints and triggers.
 //!
-//! Rules kept here:
-//! - Every write is conditional on what its caller checked, in its own WHERE, and says what became of it
-//!   ([`Write`]). What a refused write reports was found by a second statement: a report, not a proof.
+//! - Every write repeats in its own WHERE what its caller checked, and returns what became of it ([`Write`]). The
+//!   snapshot in a refusal comes from a second statement, so it explains the refusal but proves nothing.
 //! - A transition and the event that proves it are one statement.
-//! - A write whose answer was lost is settled by reading state and ownership together, on a fresh connection and within
-//!   [`REREAD_WITHIN`]. If that fails too, the answer is [`StoreError::MaybeCommitted`], and nobody guesses.
+//! - If the reply to a write is lost, the job's state and owner are read on a fresh connection, within
+//!   [`REREAD_WITHIN`]. If that fails too, the result is [`StoreError::MaybeCommitted`].
 //! - Only the database's clock is written or compared.
 //!
-//! Not promised: that a function whose future is dropped did nothing. Writes run in tasks of their own, and finish.
+//! A function whose future is dropped may still write, because writes run to their end in tasks of their own.
 
 mod access;
 pub mod adopted_files;

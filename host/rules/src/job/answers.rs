@@ -1,5 +1,5 @@
-//! Rules for the partner's answers that several parts share: when a file's name ties it to a delivery, and what follows from a
-//! refusal that only a plugin has read.
+//! Rules about acknowledgments that several crates share: when a file's name ties it to a delivery, and what follows
+//! from a refusal that only a plugin has read.
 
 use serde::Deserialize;
 

@@ -44,7 +44,8 @@ pub struct Contract {
     /// The server takes names that Windows does not, such as one with a colon.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub any_names: bool,
-    /// Where it is agreed that only we write the final names, so that a look can stand in for the server's refusal.
+    /// The reference of the agreement that only we write the final names. An observation can then replace the server's
+    /// refusal of an existing name.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub sole_writer: Option<String>,
     /// Where it is agreed that the partner gets a file only once it is closed.
@@ -86,14 +87,14 @@ pub struct Acknowledgment {
     /// Regular expression over its bytes that means accepted. Named groups `key`, `attempt`, `sha256` capture what it names.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub accept: Option<String>,
-    /// The same for refused.
+    /// Like `accept`, for a file that means refused.
     pub refuse: Option<String>,
-    /// The same for "we had this before".
+    /// Like `accept`, for a file that means that the partner had this delivery before.
     pub duplicate: Option<String>,
     /// Name pattern of a file that means accepted by being there.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub accept_name: Option<NamePattern>,
-    /// The same for refused.
+    /// Name pattern of a file that means refused by being there.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub refuse_name: Option<NamePattern>,
     /// How long after a delivery an acknowledgment may come.
@@ -118,7 +119,7 @@ pub enum PublishBy {
     Rename,
 }
 
-/// A term under which the partner's word stands in for something that the server cannot do.
+/// A term under which the partner's assurance replaces something that the server cannot do.
 pub struct Concession<'a> {
     pub term: &'static str,
     pub agreement: &'a str,
@@ -172,7 +173,7 @@ impl Contract {
 }
 
 impl Acknowledgment {
-    /// The patterns of all files that answer, each with its key in the manifest.
+    /// The name patterns of all acknowledgments, each with its key in the manifest.
     pub fn names(&self) -> impl Iterator<Item = (&'static str, &NamePattern)> {
         [("name", &self.name), ("accept_name", &self.accept_name), ("refuse_name", &self.refuse_name)]
             .into_iter()

@@ -1,7 +1,7 @@
-//! The documents in `export_attempt_events.detail`: what was recorded about an attempt, by whom it was seen.
+//! The documents in `export_attempt_events.detail`, which record what was done and seen for an attempt.
 //!
-//! Append-only and read for years: fields are only added, each new one optional. A guest's words stand in fields
-//! named `reported`; everything else is what the host itself did or saw.
+//! They are read for years, so fields are only added, and each new one is optional. Fields named `reported` hold a
+//! plugin's report. Everything else is what the host itself did or saw. Fields named `look` hold an observation.
 
 use serde::{Deserialize, Serialize};
 
@@ -26,9 +26,10 @@ pub enum PublishForm {
     RenameOver,
     /// The kernel's rename that refuses an existing name, in a directory: one step.
     LocalRename,
-    /// A look at the final name, then a RENAME that would replace; under `sole_writer`.
+    /// An observation of the final name, then a RENAME that would replace a file. It needs `sole_writer`.
     LookThenRename,
-    /// A look at the final name, then an upload under it that appears whole; under `whole_at_close` or `sole_writer`.
+    /// An observation of the final name, then an upload under it that appears whole. It needs `whole_at_close` or
+    /// `sole_writer`.
     LookThenCreate,
 }
 
@@ -61,10 +62,10 @@ impl PublishForm {
     }
 }
 
-/// What stands in the place of data in a guest's words.
+/// The text that replaces the tenant's data in a plugin's report.
 pub const A_VALUE: &str = "(a value)";
 
-/// What became of a request whose effect matters.
+/// The server's reply to a request that changes something, or the lack of one.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", tag = "answer")]
 pub enum Answer {
@@ -119,7 +120,7 @@ pub enum Evidence {
 }
 
 impl Evidence {
-    /// The look in it, at the end of an attempt or after it.
+    /// Returns the receipt that this evidence holds, if it has one.
     pub const fn look(&self) -> Option<&Receipt> {
         match self {
             Self::Receipt(receipt) | Self::Observation(receipt) => Some(receipt),
@@ -131,7 +132,7 @@ impl Evidence {
     }
 }
 
-/// A look at the end of an attempt or after it.
+/// What the host observed at the end of an attempt, or at a later look.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Receipt {
     /// The final name, as the host saw it.
@@ -174,7 +175,7 @@ pub struct Receipt {
     /// What the plugin reported, bounded.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub reported: Option<serde_json::Value>,
-    /// Where report and look differ, in words; each alerts.
+    /// Where the plugin's report and the host's observation differ, in words. Each difference raises an alert.
     #[serde(skip_serializing_if = "Vec::is_empty", default)]
     pub differences: Vec<String>,
     /// What the host concluded and why.

@@ -2,9 +2,11 @@
 
 use regex::bytes::{Regex, RegexBuilder};
 
-/// An expression for an answer's bytes. What partner.toml may say is held against this, and each look uses the same, so that none
-/// is accepted that cannot be used. The crate's limit of 10 MiB keeps a manifest from exhausting the host, and leaves room for
-/// `\w{64}`, which takes 4. A line also ends before a carriage return, as on Windows.
+/// Compiles an expression for the content of an acknowledgment. Loading a bundle and reading an acknowledgment both use
+/// this, so no expression is accepted that cannot be used.
+///
+/// The regex crate's limit of 10 MiB keeps a manifest from exhausting the host, and leaves room for `\w{64}`, which
+/// takes 4. A line also ends before a carriage return, as on Windows.
 pub fn compile(expression: &str) -> Result<Regex, regex::Error> {
     RegexBuilder::new(expression).crlf(true).build()
 }

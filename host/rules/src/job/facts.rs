@@ -1,8 +1,8 @@
-//! What can be compared about a file, and what a look at the partner found.
+//! What can be compared about a file, and what an observation at the partner's server found.
 
 use serde::{Deserialize, Serialize};
 
-/// A file by what can be compared.
+/// The name, size and checksum of a file.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FileFacts {
     /// The final name, relative to the destination's directory.
@@ -65,7 +65,7 @@ pub struct Entry {
     pub modified: Option<u64>,
 }
 
-/// What one look at one name found.
+/// What one observation of one name found.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", tag = "found")]
 pub enum Found {
@@ -75,16 +75,16 @@ pub enum Found {
     NotVisible {
         why: String,
     },
-    /// The look itself failed; nothing is known.
+    /// The observation itself failed, so nothing is known.
     Unknown {
         why: String,
     },
 }
 
-/// A look at one name, with the content's digest where it could be had.
+/// An observation of one name, with the content's checksum if that was available.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Listing {
-    /// The name that was looked at.
+    /// The name that was observed.
     pub at: String,
     #[serde(flatten)]
     pub found: Found,
@@ -96,7 +96,7 @@ pub struct Listing {
 }
 
 impl Listing {
-    /// A look that failed: nothing is known of the name.
+    /// Makes the listing of an observation that failed.
     pub fn unknown(at: &str, why: &str) -> Self {
         Self { at: at.to_owned(), found: Found::Unknown { why: why.to_owned() }, sha256: None, hashed_by: None }
     }

@@ -69,16 +69,17 @@ pub struct Replacement {
 pub struct Digests {
     /// SHA-256 in lower-case hex of the builder component's bytes.
     pub builder: String,
-    /// The same of the destination component's.
+    /// The digest of the destination plugin's bytes.
     pub destination: String,
-    /// The same of `partner.toml`.
+    /// The digest of `partner.toml`.
     pub manifest: String,
-    /// The same of this destination's settings, names and queries (secrets are references, and so not in it).
+    /// The digest of this destination's settings, names and queries. Secrets are references, so their values are not in
+    /// it.
     pub settings: String,
-    /// The same of the contract in canonical JSON.
+    /// The digest of the contract in canonical JSON.
     pub contract: String,
-    /// The same of what a check of its server depends on: where it is, and where names lie. A claim from before there was one
-    /// does not say it.
+    /// The digest of what a server check depends on: the server's address and the folders of the names. It is empty in
+    /// old claims.
     #[serde(default)]
     pub checked: String,
 }

@@ -196,7 +196,7 @@ impl NamePattern {
 }
 
 impl Piece {
-    /// The same with the text that it stands for.
+    /// Returns this piece, with a placeholder replaced by its text.
     fn filled(&self, parts: Parts<'_>) -> Self {
         match self {
             Self::Any => Self::Any,
@@ -214,7 +214,7 @@ impl Piece {
 }
 
 impl Placeholder {
-    /// The one that is written so between braces.
+    /// Returns the placeholder that is written as this word between braces.
     pub fn named(word: &str) -> Option<Self> {
         match word {
             "key" => Some(Self::Key),
@@ -368,7 +368,7 @@ mod tests {
         // With every star tried at every place this would take longer than anybody waits.
         let long = format!("ack/{}", "_".repeat(250));
         assert!(!many.matches(&long, PARTS) && many.matches(&format!("{long}.xml"), PARTS));
-        // What no file may be called is no answer of a partner's, and is not even looked through.
+        // A name that no file may have cannot be an acknowledgment, and is not even compared.
         for name in [format!("ack/{}.xml", "_".repeat(1 << 20)), "ack/_______\0.xml".to_owned()] {
             assert!(!many.matches(&name, PARTS), "{} bytes", name.len());
         }

@@ -1,5 +1,5 @@
-//! What is on record about one attempt, and the contract under which it counts: for looks at its end by somebody else
-//! than its worker.
+//! What is recorded about one attempt, and the contract by which it is judged. Recovery and the reconciler use this at
+//! a look.
 
 use std::time::Duration;
 
@@ -82,7 +82,7 @@ impl KeyHistory {
 pub struct Recorded {
     /// The stricter of the contract that the attempt worked under and the one of now.
     pub contract: Contract,
-    /// These two: the partner's answers are read by both.
+    /// The contracts of the claim and of now. Acknowledgments are read by both.
     pub then: Contract,
     pub now: Contract,
     pub baseline: Option<Listing>,

@@ -1,14 +1,15 @@
-//! What it means that reading a file back can change the partner's server.
+//! Rules for servers on which a read-back changes the file.
 //!
-//! Some servers remove or move a file once it has been downloaded, and they count our read as that download. So the host looks
-//! at the name again after each read, and the [`Listing`] keeps what that last look found. A file that was not seen after our
-//! read proves nothing: no promise of the contract explains its absence, because we may have caused it.
+//! Some servers remove or move a file once it has been downloaded, and they count our read as that download. So the
+//! host observes the name again after each read, and the [`Listing`] keeps that last observation. A file that was not
+//! seen after our read proves nothing. No term of the contract explains its absence, because we may have caused it.
 
 use super::contract::Contract;
 use super::evidence::{Evidence, PublishForm};
 use super::facts::{Found, Listing};
 
-/// Stands in [`Listing::hashed_by`], without a checksum, where the file was read and the next look did not show it.
+/// The value of [`Listing::hashed_by`], without a checksum, if the file was read and the next observation did not show
+/// it.
 pub const NOT_SEEN_AFTER_READ: &str = "not_seen_after_read";
 
 /// Begins the reason for which a destination needs attention after such a file.
@@ -29,7 +30,8 @@ impl Listing {
     }
 }
 
-/// The look at which we last read the file, unless a look since has shown it. `looks` are in the order of their recording.
+/// Returns the observation at which the host last read the file, unless a later one has shown the file. The
+/// observations must be in the order of their recording.
 pub fn unconfirmed_read<'a>(looks: impl DoubleEndedIterator<Item = &'a Listing>) -> Option<&'a Listing> {
     let mut latest_first = looks.rev();
     let decisive = latest_first.find(|look| look.not_seen_after_read() || matches!(look.found, Found::Present(_)));

@@ -1,10 +1,11 @@
-//! What a fault that is not the job's own asks for before another attempt can do better.
+//! What must happen before another attempt can succeed, after a fault that is not the job's own.
 
-/// A fault of the host, or of what it stands on. What the job, its query, its data or its plugin did wrong is none: that fails
-/// the same way every time.
+/// The remedy for a fault of the host or of its surroundings. A fault of the job, its query, its data or its plugin has
+/// none, because it repeats every time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Remedy {
-    /// Another attempt, and nothing of the destination's: a full spool, a query that the database broke off.
+    /// Another attempt is enough, and the destination is not affected. Examples are a full spool and a query that the
+    /// database aborted.
     AnotherAttempt,
     /// The tenant's database must be reached again. Until then every job of the destination would fail so.
     Reachable,

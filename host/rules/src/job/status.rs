@@ -165,7 +165,7 @@ pub enum Role {
     Reconciler,
     /// Named persons: corrections, and reconciliation by hand.
     Corrector,
-    /// Looks only.
+    /// Only reads.
     Reader,
 }
 

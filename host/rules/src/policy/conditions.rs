@@ -12,7 +12,7 @@ use crate::job::facts::Sha256;
 use crate::job::status::Status;
 use crate::zone::Zone;
 
-/// Whatever ends such a wait wakes the job, so these only back that up.
+/// Whatever ends such a wait also wakes the job, so these delays are only a fallback.
 const NEXT_IN_LINE: Duration = Duration::from_secs(30);
 const UNTIL_WOKEN: Duration = Duration::from_mins(10);
 

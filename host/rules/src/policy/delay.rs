@@ -1,4 +1,4 @@
-//! Delays that grow, without a clock and without chance of their own.
+//! Growing delays. The caller supplies the time and the randomness.
 
 use std::time::Duration;
 

@@ -55,7 +55,7 @@ pub struct DestinationFacts<'a> {
     pub name: &'a str,
     /// This host has the bundle that serves it.
     pub served: bool,
-    /// The operator's own switch.
+    /// False if a person has disabled the destination.
     pub enabled: bool,
     pub state: State<'a>,
     pub rules: &'a DestinationRules,
@@ -72,11 +72,11 @@ pub enum State<'a> {
     NeedsAttention {
         why: &'a str,
     },
-    /// Its partner, or a database of its queries, could not be reached.
+    /// The destination is unreachable: its partner, or a database of its queries, could not be reached.
     Paused(Pause),
 }
 
-/// One job at a time probes a paused destination, once its delay is over.
+/// The backoff of an unreachable destination. Once its delay is over, one job at a time probes the destination.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Pause {
     /// What is left of its delay.
@@ -101,17 +101,19 @@ pub struct Clock {
     pub second: u32,
 }
 
-/// How often a person's repair is looked for.
+/// How often a job asks again whether a person has repaired its destination.
 const MENDED: Duration = Duration::from_mins(5);
-/// How often a job looks whether another one's probe has ended.
+/// How often a job asks again whether another job's probe has ended.
 const PROBE: Duration = Duration::from_secs(15);
 /// The most that is added to a wait where the destination has windows.
 const WINDOW_JITTER: Duration = Duration::from_secs(2);
 /// The least delay, so that a limit at its edge does not make a worker spin.
 const LEAST: Duration = Duration::from_secs(1);
 
-/// Decides. What comes first in this order is what is said: nothing is judged before its time, terms are judged before
-/// circumstances, and what a person has to mend before what passes by itself.
+/// Decides by the job's terms and its destination. [`decide`](super::decide) adds the job's other conditions.
+///
+/// The first reason in this order is the one that is given: the job's start time, then its terms, then what a person
+/// has to repair, and last what passes by itself.
 pub fn evaluate(facts: &PolicyInput<'_>) -> Decision {
     if !facts.starts_in.is_zero() {
         return Decision::Later {
@@ -191,7 +193,8 @@ pub fn evaluate(facts: &PolicyInput<'_>) -> Decision {
     }
 }
 
-/// True where an allowed job is the one that probes a paused destination: the caller takes the probe's place first.
+/// True if the job is allowed only as the probe of an unreachable destination. The caller must make it the probe before
+/// the claim.
 pub fn is_probe(facts: &PolicyInput<'_>) -> bool {
     facts.destination.as_ref().is_some_and(|destination| matches!(destination.state, State::Paused(_)))
         && evaluate(facts) == Decision::Allow

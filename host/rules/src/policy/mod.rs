@@ -1,12 +1,12 @@
 //! Policy: may this queued job be claimed now, later, or never on its present terms?
 //!
-//! One pure function over facts that the caller read together with the row: [`evaluate`]. It reads and decides, and does
-//! nothing, so that a duplicate wake-up may repeat it any number of times. It holds for the version of the terms that
-//! it saw: the claim and the rejection check that version again, and what lives outside the row (an address that broke a
-//! moment later) is found out by the attempt.
+//! [`decide`] is a pure function over facts that the caller read together with the job's row, so a duplicate wake-up
+//! may repeat it any number of times. Its decision holds for the version of the terms that it saw, which the claim and
+//! the rejection check again. The attempt finds out what has changed outside the row, such as an address that broke a
+//! moment later.
 //!
-//! It rejects only what no waiting can mend on these terms. A missing plugin, a disabled destination or a partner that
-//! does not answer is always `Later`.
+//! It rejects only what waiting cannot repair. A missing plugin, or a disabled or unreachable destination, always gives
+//! `Later`.
 
 mod conditions;
 mod delay;

@@ -15,13 +15,13 @@ pub struct DestinationRules {
     /// How many deliveries may start in a period.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rate: Option<Rate>,
-    /// The same for all destinations of its endpoint together.
+    /// How many deliveries may start in a period, at all destinations of its endpoint together.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub endpoint_rate: Option<Rate>,
     /// How many sessions all hosts together may have with it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub sessions: Option<std::num::NonZeroU32>,
-    /// The same for all destinations of its endpoint together.
+    /// How many sessions all hosts together may have with all destinations of its endpoint.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub endpoint_sessions: Option<std::num::NonZeroU32>,
     /// The keys that a job's scope may have. None: any.

@@ -15,7 +15,7 @@ use crate::database::write::Write;
 const ACT: &str = "append_evidence";
 
 /// Appends evidence to an attempt that was claimed. `Written` with the event's id; `Refused` if this job never had such
-/// an attempt. Appended again after a lost answer it may stand there twice, which changes no verdict.
+/// an attempt. Appended again after a lost reply it may stand there twice, which changes no verdict.
 pub async fn append_evidence(
     pool: &Pool,
     job: Uuid,
@@ -31,7 +31,7 @@ pub async fn append_evidence(
         job,
         tenant: None,
         ask: AskTheRow::AfterALostAnswer,
-        // The job's row cannot tell whether evidence was appended, so a lost answer stays one.
+        // The job's row cannot tell whether evidence was appended, so a lost reply stays one.
         landed: Box::new(|_, _| {
             let source = "the job's row does not tell".into();
             Box::pin(ready(Err(StoreError::MaybeCommitted { act: ACT, source })))

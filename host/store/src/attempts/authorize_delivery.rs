@@ -145,7 +145,7 @@ async fn refusal(pool: &Pool, delivery: &Delivery, found: JobSnapshot) -> Result
     {
         return Ok(Authorization::DiffersFromEarlier { destination, name });
     }
-    // Also when a renewal landed between the refusal and this look: its one retry will get through.
+    // A renewal may have committed between the refusal and this read. The caller's one retry then succeeds.
     Ok(Authorization::LeaseLapsed)
 }
 

@@ -23,7 +23,7 @@ pub struct Claim {
     pub job: Uuid,
     /// The version of the terms that policy evaluated.
     pub version: i32,
-    /// Minted before the claim, so that the worker recognises it after a lost answer. Never reused.
+    /// Minted before the claim, so that the worker recognises it after a lost reply. Never reused.
     pub attempt: Uuid,
     pub worker: String,
     pub lease: Duration,

@@ -53,7 +53,8 @@ pub struct Finish {
     pub proof: serde_json::Value,
     /// When the reconciler looks for the first time.
     pub look_after: Duration,
-    /// How long an acknowledgment may still come, where the contract has one. It is looked for in every state.
+    /// How long an acknowledgment may still come, if the contract has one. Looks for it are scheduled whatever the
+    /// outcome is.
     pub acknowledgment_within: Option<Duration>,
 }
 

@@ -1,8 +1,11 @@
 //! The publish fence: the last write before the first request that could create the final name.
 //!
-//! It is an update of the row, so that a takeover that waited for it looks again; a mere lock would let both commit.
-//! `Written` is the leave to send one publish. Refused: a takeover came first, the job is held back after a restore, its
-//! key is known to be delivered by now, a newer file has its name, or the fence was passed already; nothing may be sent.
+//! The fence updates the job's row, so that a takeover that waited for the row evaluates its conditions again. A mere
+//! lock would let both commit.
+//!
+//! `Written` permits one publish. Nothing may be sent if the write is refused, which happens if a takeover came first,
+//! the job is held after a restore, its key is known to be delivered, a newer file has its name, or the fence was
+//! passed already.
 
 use uuid::Uuid;
 use waybill_rules::job::evidence::PublishForm;
@@ -15,7 +18,7 @@ use crate::database::pools::Pool;
 use crate::database::write::Write;
 use crate::restores::witness::CommittedFence;
 
-/// Commits that this attempt is about to publish in this form. After a lost answer the row tells: only this attempt could
+/// Commits that this attempt is about to publish in this form. After a lost reply the row tells: only this attempt could
 /// have set it, and only once.
 pub async fn intend_publish(pool: &Pool, job: Uuid, attempt: Uuid, form: PublishForm) -> Result<Write<()>, StoreError> {
     let detail = serde_json::json!({ "form": form });
@@ -23,7 +26,7 @@ pub async fn intend_publish(pool: &Pool, job: Uuid, attempt: Uuid, form: Publish
         act: "intend_publish",
         job,
         tenant: None,
-        // Not `Always`: a second call of the same attempt must not get a second leave.
+        // Not `Always`, because an attempt that calls this twice must not be permitted to publish twice.
         ask: AskTheRow::AfterALostAnswer,
         landed: Box::new({
             let pool = pool.clone();
@@ -79,7 +82,7 @@ pub async fn intend_publish(pool: &Pool, job: Uuid, attempt: Uuid, form: Publish
         .await
 }
 
-/// Tells the witness of a fence that the row shows, and whose own answer was lost.
+/// Records in the witness file a fence that has committed, although its reply was lost.
 pub async fn witness_fence(pool: &Pool, job: Uuid, attempt: Uuid) -> Result<(), StoreError> {
     remember(pool, &mut *pool.acquire("witness_fence").await?, job, attempt).await
 }

@@ -127,7 +127,7 @@ pub async fn policy_facts(
     }))
 }
 
-/// Of a job that exists.
+/// Reads the conditions of a job, which must exist.
 pub async fn job_conditions(pool: &Pool, job: Uuid) -> Result<Conditions, StoreError> {
     let query = sqlx::query_scalar!(
         r#"-- store::job_conditions

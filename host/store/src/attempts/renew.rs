@@ -14,7 +14,7 @@ const ACT: &str = "renew";
 /// Renews the lease of an attempt that still owns its job, from now on by the database's clock.
 ///
 /// `Refused` or `Absent`: ownership is lost, or the attempt has ended. An error means neither; try again at the next
-/// interval. A lost answer needs no settling, since renewing twice does no harm.
+/// interval. A lost reply needs no settling, since renewing twice does no harm.
 pub async fn renew(pool: &Pool, job: Uuid, attempt: Uuid, lease: Duration) -> Result<Write<()>, StoreError> {
     let mut connection = pool.acquire(ACT).await?;
     let renewed = sqlx::query!(

@@ -1,11 +1,11 @@
-//! The stop watcher's look: which attempts were asked to stop. It only makes a stop fast; cutoff 2 makes it certain.
+//! The stop watcher's poll for attempts that were asked to stop. It only makes a stop fast. Cutoff 2 makes it certain.
 
 use uuid::Uuid;
 
 use crate::database::error::StoreError;
 use crate::database::pools::Pool;
 
-/// Those of the attempts that run and were asked to stop.
+/// Returns those of the attempts that are running and were asked to stop.
 pub async fn watch_stop(pool: &Pool, attempts: &[Uuid]) -> Result<Vec<Uuid>, StoreError> {
     const ACT: &str = "watch_stop";
     if attempts.is_empty() {

@@ -1,4 +1,4 @@
-//! How a write at a boundary is run: in a task of its own, and settled by the row if its answer is lost.
+//! How a write at a boundary is run: in a task of its own, and settled by the row if its reply is lost.
 //!
 //! Dropping an sqlx future may still commit, so a caller that gives up must not take the answer with it. The task goes
 //! on, settles, and is waited for when the pool closes.
@@ -15,26 +15,26 @@ use crate::database::found::{self, JobSnapshot};
 use crate::database::pools::Pool;
 use crate::database::write::Write;
 
-/// How long the re-read after a lost answer may take, its connection included.
+/// How long the re-read after a lost reply may take, its connection included.
 pub const REREAD_WITHIN: Duration = Duration::from_secs(5);
 
-/// When the row itself may say that the write took effect.
+/// When the job's row is read to find out whether the write took effect.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum AskTheRow {
-    /// Only after a lost answer.
+    /// Only after a lost reply.
     AfterALostAnswer,
-    /// The same, but a row without the effect settles nothing: the statement may still be running. For what people ask
-    /// for, who would act on "nothing was written".
+    /// Only after a lost reply, and a row without the effect proves nothing, because the statement may still be
+    /// running. This is for requests by people, who would act on "nothing was written".
     OnlyForSuccess,
     /// Also when the statement matched nothing: an earlier call of this very attempt may have committed late.
     Always,
 }
 
-/// What the row proves: given state and ownership, the value of the write if it took effect.
+/// Decides from the job's state and owner whether the write took effect, and returns its value if it did.
 pub(crate) type Landed<T> =
     Box<dyn for<'c> FnOnce(&'c mut Connection, &'c JobSnapshot) -> BoxFuture<'c, Result<Option<T>, StoreError>> + Send>;
 
-/// A boundary write.
+/// A write that moves a job to another state, with the means to find out whether it committed.
 pub(crate) struct Boundary<T> {
     /// The transition's name, for errors.
     pub act: &'static str,
@@ -45,7 +45,7 @@ pub(crate) struct Boundary<T> {
     pub landed: Landed<T>,
 }
 
-/// A check of the row that needs nothing but what was found.
+/// Makes a check that needs only the job's snapshot, and no further statement.
 pub(crate) fn landed_if<T: Send + 'static>(
     check: impl FnOnce(&JobSnapshot) -> Option<T> + Send + 'static,
 ) -> Landed<T> {
@@ -56,7 +56,7 @@ pub(crate) fn landed_if<T: Send + 'static>(
 }
 
 impl<T: Send + 'static> Boundary<T> {
-    /// Runs the statement in a tracked task. It answers the written value, or `None` if it matched nothing.
+    /// Runs the statement in a tracked task. It returns the written value, or `None` if it matched nothing.
     pub async fn run<S, F>(self, pool: &Pool, statement: S) -> Result<Write<T>, StoreError>
     where
         S: FnOnce(Box<Connection>) -> F + Send + 'static,

@@ -5,7 +5,7 @@ use time::OffsetDateTime;
 use crate::database::error::StoreError;
 use crate::database::pools::Pool;
 
-/// The time of now.
+/// Returns the database's current time.
 pub async fn clock(pool: &Pool) -> Result<OffsetDateTime, StoreError> {
     const ACT: &str = "clock";
     let mut connection = pool.acquire(ACT).await?;

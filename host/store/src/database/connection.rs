@@ -1,8 +1,8 @@
-//! A connection on which nothing is waited for without an end.
+//! A connection on which every wait has a time limit.
 //!
-//! A database that loses its power answers no more, and its connections stay open on our side: sqlx sets no keepalive, and
-//! waits for ever. So each answer has its time here, a little more than the database itself gives a statement. One that does
-//! not come is an I/O error, which [`StoreError::sort`](crate::database::error::StoreError::sort) takes for a lost answer.
+//! When a database loses power, its connections stay open on our side, because sqlx sets no keepalive and waits for
+//! ever. So each reply gets a little more time than the database gives a statement. A reply that does not come is an
+//! I/O error, which [`StoreError::sort`](crate::database::error::StoreError::sort) treats as a lost reply.
 
 use std::future::Future;
 use std::io;
@@ -18,13 +18,13 @@ use tokio::sync::OwnedSemaphorePermit;
 
 use super::connection_cache::{AT_ONCE, ConnectionCache, return_to_pool};
 
-/// What it may take beyond its own limit of a statement to say that this was over.
+/// The time that the database gets, beyond its statement timeout, to report that timeout.
 const BEYOND: Duration = Duration::from_secs(3);
 
 /// A connection of a pool, to which it returns.
 #[derive(Debug)]
 pub(crate) struct Connection {
-    /// There until it is dropped.
+    /// `None` only while the connection is being dropped.
     pooled: Option<PoolConnection<Postgres>>,
     cache: Arc<ConnectionCache>,
     _turn: OwnedSemaphorePermit,
@@ -78,7 +78,7 @@ impl Drop for Connection {
             Some(mut pooled) if self.in_transaction => pooled.close_on_drop(),
             Some(pooled) if self.succeeded => self.cache.keep(pooled),
             Some(pooled) => {
-                // What ended this one may have ended the others.
+                // Whatever broke this connection may have broken the cached ones too.
                 self.cache.return_all();
                 return_to_pool(pooled);
             }

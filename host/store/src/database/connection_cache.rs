@@ -1,7 +1,7 @@
 //! Passes a connection straight from one statement to the next.
 //!
-//! sqlx asks the server for a sign of life whenever a connection returns to its pool, which doubles the round trips of a
-//! busy host. One whose statement has just succeeded needs none, so it waits here for a moment.
+//! sqlx pings the server whenever a connection returns to its pool, which doubles the round trips of a busy host. A
+//! connection whose statement has just succeeded needs no ping, so it is kept here for a moment.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -12,15 +12,16 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// After this at the latest, an unused connection returns to the pool.
 const KEPT_FOR: Duration = Duration::from_millis(200);
-/// For a sign of life.
+/// The longest wait for the reply to a ping.
 pub(super) const AT_ONCE: Duration = Duration::from_secs(2);
 
 #[derive(Debug)]
 pub(super) struct ConnectionCache {
     pool: PgPool,
-    /// As many as the pool has connections. Callers queue here, because the pool does not see what is kept.
+    /// One permit for each connection of the pool. Callers queue here, because the pool does not see cached
+    /// connections.
     turns: Arc<Semaphore>,
-    /// `Some` while a task is due to return them.
+    /// The cached connections. It is `Some` while a timer is running that will return them to the pool.
     kept: Mutex<Option<Vec<PoolConnection<Postgres>>>>,
 }
 
@@ -73,12 +74,12 @@ impl ConnectionCache {
 
 impl Drop for ConnectionCache {
     fn drop(&mut self) {
-        // Returning one needs a runtime, which may be gone.
+        // Returning a connection needs a runtime, which may be gone.
         self.kept().take().into_iter().flatten().for_each(|connection| drop(connection.detach()));
     }
 }
 
-/// One that gives no sign of life is closed.
+/// Returns a connection to its pool. It is closed if the server does not reply to the ping.
 pub(super) fn return_to_pool(mut connection: PoolConnection<Postgres>) {
     tokio::spawn(tokio::time::timeout(AT_ONCE, connection.return_to_pool()));
 }

@@ -4,7 +4,7 @@ use std::error::Error;
 
 use waybill_rules::job::status::UnknownName;
 
-/// Why the database gave no answer that counts.
+/// Why a statement gave no usable result.
 #[derive(Debug, thiserror::Error)]
 pub enum StoreError {
     /// The statement never reached the database, so nothing was written.
@@ -12,7 +12,7 @@ pub enum StoreError {
         "{act}: the database could not be reached, and nothing was sent; check that it is running and accepts this login"
     )]
     NeverSent { act: &'static str, source: Box<dyn Error + Send + Sync> },
-    /// The answer was lost. Only the row can tell.
+    /// The reply was lost. Only the row can tell.
     #[error("{act}: the database's answer was lost, and reading the row again failed too; it may have been written")]
     MaybeCommitted { act: &'static str, source: Box<dyn Error + Send + Sync> },
     /// The database said no, and wrote nothing.
@@ -52,8 +52,8 @@ impl StoreError {
                     source: error.into(),
                 }
             }
-            // What is left reached the database: lost lines, shutdowns, answers that could not be read. The kinds that
-            // sqlx may add later are sorted here too, which is the cautious side.
+            // Every other error may have come after the statement reached the database: a lost connection, a shutdown,
+            // an unreadable reply. Kinds that sqlx adds later belong here too, which is the cautious choice.
             _ => Self::MaybeCommitted { act, source: error.into() },
         }
     }

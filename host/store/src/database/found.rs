@@ -1,4 +1,4 @@
-//! State and ownership of a job, read together: after a refused write, and after a lost answer.
+//! State and ownership of a job, read together: after a refused write, and after a lost reply.
 
 use uuid::Uuid;
 use waybill_rules::job::status::{FailureReason, Status};
@@ -9,7 +9,7 @@ use crate::database::pools::Pool;
 
 const ACT: &str = "found";
 
-/// What a row said at one moment.
+/// The state and owner of a job at one moment.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[expect(clippy::struct_excessive_bools, reason = "independent facts of one row, every combination of which occurs")]
 pub struct JobSnapshot {
@@ -35,7 +35,7 @@ pub struct JobSnapshot {
 }
 
 impl JobSnapshot {
-    /// State and ownership together: this status, and this attempt's.
+    /// True if the job has this status and belongs to this attempt.
     pub fn is(&self, status: Status, attempt: Uuid) -> bool {
         self.status == status && self.attempt == Some(attempt)
     }
@@ -47,7 +47,7 @@ pub async fn found(pool: &Pool, job: Uuid) -> Result<Option<JobSnapshot>, StoreE
     read(&mut connection, job, None).await
 }
 
-/// The same on a connection at hand, and, for a tenant's request, only if the job is that tenant's.
+/// Reads a job's snapshot on the given connection. With a `tenant`, another tenant's job counts as missing.
 pub(crate) async fn read(
     connection: &mut Connection,
     job: Uuid,

@@ -73,7 +73,7 @@ pub async fn connect(role: Role, options: &ConnectOptions) -> Result<Pool, Store
     boxed(role, options).await
 }
 
-/// The same, after making sure that no pooler shares the database's sessions.
+/// Opens a pool like [`connect`], after making sure that no pooler shares the database's sessions between clients.
 pub fn connect_with_own_sessions(role: Role, options: &ConnectOptions) -> BoxFuture<'_, Result<Pool, StoreError>> {
     Box::pin(async move {
         let never_sent = |error| StoreError::never_sent("connect", error);
@@ -83,7 +83,7 @@ pub fn connect_with_own_sessions(role: Role, options: &ConnectOptions) -> BoxFut
     })
 }
 
-/// The login is compiled once, here, and is no part of each caller's future.
+/// Boxes the login, so that it is compiled once and does not enlarge each caller's future.
 fn boxed(role: Role, options: &ConnectOptions) -> BoxFuture<'_, Result<Pool, StoreError>> {
     Box::pin(open(role, options))
 }
@@ -147,7 +147,7 @@ async fn prepare_session(
     }
 }
 
-/// The pool tries until its time is over, and then tells only that. One more try tells why.
+/// Connects once more to learn why the pool timed out, because the pool's own error gives no cause.
 async fn why_none(settings: &PgConnectOptions, within: Duration) -> sqlx::Error {
     match tokio::time::timeout(within, PgConnection::connect_with(settings)).await {
         Ok(Err(error)) => error,
@@ -204,13 +204,13 @@ impl Pool {
         &self.writes
     }
 
-    /// A connection for one statement. That it was not to be had means that nothing was sent. In a box, as which a statement
-    /// takes it like one of sqlx's own.
+    /// Returns a connection for one statement. After an error, nothing was sent. The box lets statements borrow it in
+    /// the same way as a connection of sqlx.
     pub(crate) async fn acquire(&self, act: &'static str) -> Result<Box<Connection>, StoreError> {
         self.lend(Arc::clone(&self.cache)).await.map_err(|error| StoreError::never_sent(act, error))
     }
 
-    /// A connection outside the pool: after a lost answer, those inside may be lost too.
+    /// A connection outside the pool: after a lost reply, those inside may be lost too.
     pub(crate) async fn fresh(&self) -> Result<Box<Connection>, sqlx::Error> {
         self.lend(ConnectionCache::of(&self.apart())).await
     }

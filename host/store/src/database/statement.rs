@@ -1,4 +1,4 @@
-//! A statement whose lost answer needs no settling, because it only reads or can be repeated.
+//! A statement whose lost reply needs no settling, because it only reads or can be repeated.
 
 /// Runs a query of sqlx on a connection of the pool, by the method that is named, and sorts its error.
 macro_rules! run {

@@ -2,14 +2,14 @@
 
 use crate::database::found::JobSnapshot;
 
-/// The answer to a conditional write. A refused write is a value, not an error.
+/// The result of a conditional write. A refused write is a value, not an error.
 #[must_use = "a write that was refused changed nothing; its caller must look"]
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Write<T> {
     /// It committed.
     Written(T),
-    /// Its conditions did not hold, and nothing was written. What a second statement then found: a report, not a proof,
-    /// since the row may have moved between the two.
+    /// Its conditions did not hold, and nothing was written. The snapshot comes from a second statement, so the row may
+    /// have changed in between.
     Refused(JobSnapshot),
     /// There is no such row, or none that the caller may see.
     Absent,
@@ -29,7 +29,7 @@ impl<T> Write<T> {
         matches!(self, Self::Written(_))
     }
 
-    /// The same answer about another value.
+    /// Converts the value of a committed write.
     pub fn map<U>(self, convert: impl FnOnce(T) -> U) -> Write<U> {
         match self {
             Self::Written(value) => Write::Written(convert(value)),

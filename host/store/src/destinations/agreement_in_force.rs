@@ -11,11 +11,12 @@ use crate::database::statement::run;
 pub struct AgreementInForce {
     pub manifest: serde_json::Value,
     pub contract: serde_json::Value,
-    /// What a check of the destination as it is now is kept with; `None` until a host of this version has joined it.
+    /// The digest under which checks of the destination's server are kept. `None` until a host of this version has
+    /// registered the destination.
     pub checked: Option<String>,
 }
 
-/// Reads it; `None` if the tenant has no such destination.
+/// Reads a destination's agreement. Returns `None` if the tenant has no such destination.
 pub async fn agreement_in_force(
     pool: &Pool,
     tenant: Uuid,
@@ -47,7 +48,7 @@ pub struct NamingTerms {
     pub output_mib: i64,
 }
 
-/// Reads them for a tenant's destination, given by name or id.
+/// Reads the naming terms of a tenant's destination, which is given by name or id.
 pub async fn naming_terms(pool: &Pool, tenant: Uuid, typed: &str) -> Result<Option<NamingTerms>, StoreError> {
     let query = sqlx::query_as!(
         NamingTerms,

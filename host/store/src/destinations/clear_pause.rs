@@ -1,11 +1,12 @@
-//! The partner was reached: the pause of its destination is over.
+//! Records that an unreachable destination was reached again.
 
 use uuid::Uuid;
 
 use crate::database::error::StoreError;
 use crate::database::pools::Pool;
 
-/// Ends a pause and forgets its failures. False: the destination was not paused, and nothing was written.
+/// Ends the backoff and forgets its failures. Returns false, and writes nothing, if the destination was not
+/// unreachable.
 pub async fn clear_pause(pool: &Pool, destination: Uuid) -> Result<bool, StoreError> {
     const ACT: &str = "clear_pause";
     let mut connection = pool.acquire(ACT).await?;

@@ -1,4 +1,4 @@
-//! What is known of a destination: the operator's switch, and what deliveries found of it lately.
+//! The state of a destination: whether it is disabled, is unreachable or needs attention.
 
 use std::time::Duration;
 
@@ -21,7 +21,7 @@ pub struct DestinationState {
     pub revision: i32,
     /// Of what is in force: manifest, components, settings, contract.
     pub digests: serde_json::Value,
-    /// The operator's switch.
+    /// False if a person has disabled the destination.
     pub enabled: bool,
     /// Set while a person has to mend something.
     pub attention: Option<Attention>,
@@ -36,7 +36,7 @@ pub struct Attention {
     pub why: String,
 }
 
-/// A partner that did not answer. The pause goes on until a job reaches it again.
+/// The backoff of an unreachable destination. It lasts until a job reaches the partner again.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DestinationPause {
     /// Failures to reach it in a row.
@@ -115,7 +115,7 @@ pub(crate) fn pause(failures: i32, since: f64, left: f64, probing: Option<Uuid>)
     Some(DestinationPause { failures, since: seconds(since), left: seconds(left), probing })
 }
 
-/// An interval of the database. One that lies behind, or that no duration holds, is none.
+/// Converts an interval of the database. A negative or overlong interval becomes zero.
 pub(crate) fn seconds(seconds: f64) -> Duration {
     Duration::try_from_secs_f64(seconds.max(0.0)).unwrap_or(Duration::ZERO)
 }

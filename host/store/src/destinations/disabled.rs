@@ -6,7 +6,7 @@ use uuid::Uuid;
 use crate::database::error::StoreError;
 use crate::database::pools::Pool;
 
-/// A person's switch, as it was recorded.
+/// Who disabled a destination, when and why.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Disabled {
     pub by: String,
@@ -14,7 +14,7 @@ pub struct Disabled {
     pub at: OffsetDateTime,
 }
 
-/// Reads it; `None` if nobody ever did. Whether the destination is disabled now is in its state.
+/// Reads who disabled the destination last, if anybody did. It may have been enabled again since.
 pub async fn disabled(pool: &Pool, destination: Uuid) -> Result<Option<Disabled>, StoreError> {
     const ACT: &str = "disabled";
     let mut connection = pool.acquire(ACT).await?;

@@ -1,4 +1,4 @@
-//! What a destination's server was shown to do, if it was.
+//! Finds the server check on which an attempt can rely.
 
 use uuid::Uuid;
 
@@ -6,8 +6,8 @@ use crate::database::error::StoreError;
 use crate::database::pools::Pool;
 use crate::destinations::keep_check::ServerFindings;
 
-/// What the latest check showed that met a server of this fingerprint, for the destination as this digest has it. `None` if
-/// there is none, or if the latest one could prove nothing: then the server has to be tried again.
+/// Returns the findings of the latest check with this server fingerprint and this digest of the destination. Returns
+/// `None` if there is no such check or it proved nothing. The server must then be checked again.
 pub async fn find_check(
     pool: &Pool,
     destination: Uuid,

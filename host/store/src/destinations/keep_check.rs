@@ -1,5 +1,4 @@
-//! What a check of a partner's server showed is kept: for the next attempts, for people, and for whoever enables the
-//! destination.
+//! Stores the result of a server check, for later attempts, for people, and for the decision to enable the destination.
 
 use uuid::Uuid;
 
@@ -21,7 +20,7 @@ pub struct FinishedCheck {
     pub result: Result<ServerFindings, String>,
 }
 
-/// What a server showed.
+/// What a successful check found out about a server.
 #[derive(Debug, Clone, PartialEq)]
 pub struct ServerFindings {
     /// How it publishes.
@@ -37,8 +36,7 @@ pub struct CheckedServer {
     pub fingerprint: String,
 }
 
-/// Keeps a check. False: there is no such destination, and nothing was written. Kept twice after a lost answer it stands
-/// there twice, and says the same.
+/// Stores a check. Returns false, and writes nothing, if there is no such destination. Storing it twice does no harm.
 pub async fn keep_check(pool: &Pool, check: FinishedCheck) -> Result<bool, StoreError> {
     const ACT: &str = "keep_check";
     let FinishedCheck { destination, checked, requested_by, server, result } = check;
@@ -49,7 +47,7 @@ pub async fn keep_check(pool: &Pool, check: FinishedCheck) -> Result<bool, Store
     };
     let mut connection = pool.acquire(ACT).await?;
     let sort = |error| StoreError::sort(ACT, error);
-    // A row is asked for first and finished then, as every check is: the login may not insert a finished one.
+    // The row is inserted first and finished afterwards, because the login may not insert a finished check.
     connection.begin().await.map_err(sort)?;
     let id = Uuid::new_v4();
     let asked = sqlx::query!(

@@ -1,4 +1,4 @@
-//! What the latest check of a destination's server showed, of those that were made of the destination as it is.
+//! Reads the latest server check of a destination in its current configuration.
 
 use time::OffsetDateTime;
 use uuid::Uuid;
@@ -19,7 +19,7 @@ pub struct RecordedCheck {
     pub problem: Option<String>,
 }
 
-/// The check that finished last, whatever came of it, of those that were made of what this digest stands for.
+/// Returns the check with this digest that finished last, whatever its result was.
 pub async fn latest_check(pool: &Pool, destination: Uuid, checked: &str) -> Result<Option<RecordedCheck>, StoreError> {
     const ACT: &str = "latest_check";
     let mut connection = pool.acquire(ACT).await?;

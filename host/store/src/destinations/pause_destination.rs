@@ -1,7 +1,8 @@
-//! A partner that cannot be reached: its destination is paused, and the pause grows with each failure in a row.
+//! Records that a destination is unreachable. The backoff, which the database calls a pause, grows with each failure in
+//! a row.
 //!
-//! Once the delay is over one job at a time may try ([`take_probe`](crate::destinations::take_probe)); the pause itself ends only when
-//! a job reaches the partner ([`clear_pause`](crate::destinations::clear_pause)).
+//! Once the delay is over, one job at a time may probe the partner ([`take_probe`](crate::destinations::take_probe)).
+//! The backoff ends only when a job reaches the partner ([`clear_pause`](crate::destinations::clear_pause)).
 
 use std::time::Duration;
 
@@ -19,10 +20,10 @@ pub const PAUSE_CAP: Duration = Duration::from_mins(15);
 /// What a failure to reach the partner meant.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum PauseOutcome {
-    /// The destination is paused from now on.
+    /// A new delay begins now.
     Paused { failures: i32, delay: Duration },
-    /// It was paused already, and this job was not the one that probes it: attempts that were under way when the partner
-    /// went away count as one failure.
+    /// The destination was unreachable already, and this job was not its probe. So all attempts that were under way
+    /// when the partner went away count as one failure.
     AlreadyPaused,
     /// There is no such destination.
     Absent,

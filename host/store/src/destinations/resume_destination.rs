@@ -10,7 +10,7 @@ use crate::database::pools::Pool;
 pub struct Resumed {
     /// What had needed attention.
     pub attention_why: Option<String>,
-    /// It had been paused, because the partner could not be reached.
+    /// True if the destination was unreachable.
     pub was_paused: bool,
 }
 

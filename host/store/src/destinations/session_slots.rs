@@ -1,4 +1,5 @@
-//! Turns at a server whose sessions are limited. A claim takes its attempt's slot; looks and checks queue for one.
+//! Slots at a server that limits its sessions. A claim takes the slot for its attempt. Looks and server checks queue
+//! for one.
 
 use std::time::Duration;
 
@@ -53,7 +54,7 @@ impl SessionSlot {
         Ok(admitted.then_some(slot))
     }
 
-    /// Gives it back, and waits until that is done.
+    /// Gives the slot back, and waits until that has committed.
     pub async fn release(mut self) {
         if self.renewals.take().is_some() {
             release(self.pool.clone(), self.holder).await;

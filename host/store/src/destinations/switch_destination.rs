@@ -1,14 +1,13 @@
-//! The operator's switch of a destination, recorded with who and why in the statement that sets it.
+//! Enables or disables a destination, and records who did it and why in the same statement.
 //!
-//! Switching on asks again for what it was decided by: the contract in force, and the latest check of the destination as
-//! it is joined now.
+//! Enabling succeeds only if the contract and the latest server check are still those on which the decision was based.
 
 use uuid::Uuid;
 
 use crate::database::error::StoreError;
 use crate::database::pools::Pool;
 
-/// Who switches, and why.
+/// A person's request to enable or disable a destination.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Switch {
     pub tenant: Uuid,
@@ -17,13 +16,13 @@ pub struct Switch {
     pub reason: String,
 }
 
-/// What came of it.
+/// The result of enabling or disabling a destination.
 #[must_use = "only `Switched` was written"]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SwitchOutcome {
-    /// Recorded; `before` is what it stood at.
+    /// The switch was recorded. `before` says whether the destination was enabled until then.
     Switched { before: bool },
-    /// The contract, or the latest check of the destination as it is, is not the one that was decided by. Nothing was written.
+    /// The contract or the latest server check has changed since the decision. Nothing was written.
     Changed,
     /// The tenant has no such destination. Nothing was written.
     Absent,

@@ -1,4 +1,4 @@
-//! One job at a time tries a paused partner again.
+//! Lets one job at a time probe an unreachable destination.
 
 use std::time::Duration;
 
@@ -7,12 +7,13 @@ use uuid::Uuid;
 use crate::database::error::StoreError;
 use crate::database::pools::Pool;
 
-/// Takes the probe's place for a job, before it is claimed. False: the destination is not paused, its delay is not over,
-/// or another job is trying.
+/// Makes a job the destination's probe, before the job is claimed. Returns false if the destination is not unreachable,
+/// its delay is not over, or another job is probing it.
 ///
-/// The place is kept for `hold`, which must last until the claim, and after that while the job runs with a current
-/// lease. It ends with [`pause_destination`](crate::destinations::pause_destination) or [`clear_pause`](crate::destinations::clear_pause); if the
-/// attempt ends otherwise, or its worker dies, another job may take it.
+/// The job stays the probe for `hold`, which must last until the claim, and then for as long as it runs with a current
+/// lease. [`pause_destination`](crate::destinations::pause_destination) and
+/// [`clear_pause`](crate::destinations::clear_pause) end the probe. If the attempt ends in another way, another job may
+/// become the probe.
 pub async fn take_probe(pool: &Pool, destination: Uuid, job: Uuid, hold: Duration) -> Result<bool, StoreError> {
     const ACT: &str = "take_probe";
     let mut connection = pool.acquire(ACT).await?;

@@ -1,16 +1,15 @@
-//! A destination is joined from its partner's bundle and the operator's file.
+//! Writes the row of a destination, which is joined from its bundle's `partner.toml` and `destinations.toml`.
 //!
-//! Every host that serves it joins it when it loads the bundle. The higher revision of the manifest stands. Under an equal
-//! one the operator's part replaces (address, settings, queries, rules), if `versions` lets it take effect; the
-//! partner's part (manifest, components, contract) must be what it was, or one revision would mean two things. What
-//! deliveries and operators recorded is not touched: `enabled`, attention, and pause.
+//! Every host that serves a destination does this when it loads the bundle. The higher revision of the manifest wins.
+//! Under an equal revision, the operator's part (address, settings, queries, rules) is replaced if `versions` lets it
+//! take effect. The partner's part (manifest, components, contract) must then be unchanged, or one revision would mean
+//! two things. Whether the destination is disabled, is unreachable or needs attention is not touched.
 //!
-//! Names may change hands among the destinations that are joined together. One outside them that is disabled and has no open job gives
-//! its name up, and is then called by its old name and its id: a bundle that is gone keeps no successor from its name, and no job
-//! that waits is lost sight of.
+//! Destinations that are written together may swap names. Another destination gives its name up if it is disabled and
+//! has no open job, and is then called by its old name and its id. So a removed bundle does not block its successor's
+//! name, and no waiting job becomes hard to find.
 //!
-//! The destinations of a bundle are joined together or not at all: a row under a revision that nobody serves would be a
-//! contract that nobody keeps.
+//! The destinations of a bundle are written together or not at all, so that no row has a revision that no host serves.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -45,7 +44,7 @@ pub struct JoinedDestination {
 const FREE: [&str; 4] = ["settings", "contract", "checked", SPELLINGS];
 const SPELLINGS: &str = "manifest_spellings";
 
-/// What came of joining.
+/// The result of writing one destination's row.
 #[must_use = "only `Joined` is in force"]
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum JoinOutcome {
@@ -64,14 +63,14 @@ pub enum JoinOutcome {
     NameTaken {
         by: Uuid,
     },
-    /// The database cannot hold one of its values; in its words.
+    /// The database cannot store one of its values. `why` is the database's message.
     Unfit {
         why: String,
     },
 }
 
 impl JoinOutcome {
-    /// True if it speaks against the bundle, so that nothing of it was written.
+    /// True if the bundle was refused, so that nothing of it was written.
     pub fn refuses(&self) -> bool {
         !matches!(self, Self::Joined | Self::Older { .. })
     }
@@ -147,7 +146,7 @@ pub async fn upsert_destinations(
     Ok((answers, changes))
 }
 
-/// The first that was joined under a name that another keeps, and that one.
+/// Returns the first written destination whose name another destination keeps, and that other destination.
 async fn taken_name(
     connection: &mut Connection,
     answers: &[(Uuid, JoinOutcome)],
@@ -251,7 +250,7 @@ async fn upsert_destination(
     })
 }
 
-/// What speaks against a destination whose row is not written.
+/// Compares a destination with its row, without writing it.
 async fn compare_with_row(connection: &mut Connection, joined: &JoinedDestination) -> Result<JoinOutcome, StoreError> {
     let row = sqlx::query!(
         r#"-- store::upsert_destination, after a refusal
@@ -284,7 +283,7 @@ fn in_words(error: &StoreError, code: &str) -> String {
     format!("{}, SQLSTATE {code}", cause.lines().next().unwrap_or_default())
 }
 
-/// The names under which two sets of digests differ that may not under one revision.
+/// Returns the names of the digests that differ, of those that must be equal under one revision.
 pub fn differing_digests(one: &serde_json::Value, other: &serde_json::Value) -> Vec<String> {
     let names: BTreeSet<&String> =
         [one, other].into_iter().filter_map(|digests| digests.as_object()).flat_map(|digests| digests.keys()).collect();

@@ -32,7 +32,7 @@ pub enum Occasion {
     Edit,
     /// The host compares what it has been serving.
     Comparison,
-    /// The same so soon after a start or an outage that other hosts may not have reported yet.
+    /// The host compares so soon after a start or an outage that other hosts may not have reported yet.
     Reconnected,
 }
 

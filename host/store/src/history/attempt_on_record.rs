@@ -1,5 +1,5 @@
-//! Everything that is on record about one attempt, for a look at its end by somebody else: recovery before a takeover,
-//! the reconciler after it.
+//! Reads everything that is recorded about one attempt, for a look by recovery before a takeover or by the reconciler
+//! after it.
 
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ use crate::history::events_of::events_of;
 
 const ACT: &str = "attempt_on_record";
 
-/// Reads it; `None` if the job has no such attempt as its current or last one.
+/// Returns `None` unless this is the job's current or last attempt.
 pub async fn attempt_on_record(pool: &Pool, job: Uuid, attempt: Uuid) -> Result<Option<AttemptOnRecord>, StoreError> {
     // The times are read first, so that they never outlast what the events show.
     let Some(row) = read(pool, job, attempt).await? else { return Ok(None) };

@@ -1,8 +1,8 @@
 //! What is recorded about the other attempts that could have written the same final name.
 //!
-//! Cutoff 2 is crossed once a job: an attempt that recovery or its own worker sent back to the queue was never
-//! authorized, and every authorized one has its expected file in its job's row. What a database lost, nobody can read:
-//! a job whose history is not known counts as one that may have been authorized and may have passed the fence.
+//! A job crosses cutoff 2 at most once. An attempt that went back to the queue was never authorized, and the expected
+//! file of every authorized attempt is in its job's row. A job whose history a restore may have lost counts as one that
+//! may have been authorized and may have passed the publish fence.
 
 use uuid::Uuid;
 use waybill_rules::job::names::fold_name;
@@ -25,14 +25,12 @@ pub struct FinalPlace<'a> {
     pub last_part: &'a str,
 }
 
-/// Reads the history for a job's attempt. Under a reused name it needs cutoff 2, which records where the final name
-/// lies; before it, [`key_history_at`] is told. Since a job is authorized once, its other attempts add nothing, whichever
-/// of them asks.
+/// Reads the history for an attempt that has crossed cutoff 2, which recorded where its final name lies.
 pub async fn key_history(pool: &Pool, job: Uuid, attempt: Uuid) -> Result<KeyHistory, StoreError> {
     read(pool, job, attempt, None).await
 }
 
-/// The same for a final name that the attempt is about to ask for.
+/// Reads the history for an attempt that is about to ask for this final name at cutoff 2.
 pub async fn key_history_at(
     pool: &Pool,
     job: Uuid,

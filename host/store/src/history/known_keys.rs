@@ -1,4 +1,4 @@
-//! Tells the delivery keys in a partner's answers from words that only look like one.
+//! Finds out which words in a partner's acknowledgments are delivery keys.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! Who had a reused final name last.
+//! Finds the delivery that last held a reused final name.
 
 use uuid::Uuid;
 use waybill_rules::job::names::fold_name;
@@ -8,7 +8,7 @@ use super::key_history::FinalPlace;
 use crate::database::error::StoreError;
 use crate::database::pools::Pool;
 
-/// None if nobody had it, this job's own key has it, or its holder never hands it on.
+/// Returns `None` if no delivery held the name, this job's own key holds it, or its holder does not allow reuse.
 pub async fn name_holder(pool: &Pool, job: Uuid, place: FinalPlace<'_>) -> Result<Option<NameHolder>, StoreError> {
     const ACT: &str = "name_holder";
     let mut connection = pool.acquire(ACT).await?;

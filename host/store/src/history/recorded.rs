@@ -1,4 +1,5 @@
-//! What proves a transition after a lost answer where the row alone cannot tell who made it: the event that it wrote.
+//! Proves a transition after a lost reply by the event that it wrote, for cases in which the row does not show who made
+//! it.
 
 use uuid::Uuid;
 use waybill_rules::job::status::EventKind;
@@ -17,8 +18,7 @@ pub(crate) struct OwnEvent {
 }
 
 impl OwnEvent {
-    /// The transition took effect if its event stands. It stands with the write or not at all, since both are one
-    /// statement.
+    /// The transition took effect exactly if its event exists, because one statement writes both.
     pub fn landed(self) -> Landed<()> {
         Box::new(move |connection, _| {
             Box::pin(async move {

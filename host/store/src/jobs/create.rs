@@ -81,7 +81,7 @@ pub(crate) async fn write(
         .await;
     match answer {
         Ok(Write::Written(())) => Ok(Creation::Created),
-        // The statement inserts or fails, so it is only after a lost answer that the row can be missing; the insert
+        // The statement inserts or fails, so it is only after a lost reply that the row can be missing; the insert
         // may still be on its way.
         Ok(Write::Refused(_) | Write::Absent) => {
             Err(StoreError::MaybeCommitted { act: "create", source: "the row is not there (yet)".into() })

@@ -30,7 +30,7 @@ const OPERATION: &str = "create";
 /// A creation that its client may send again.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct KeyedCreation {
-    /// The client's key, once a job that it wants.
+    /// The idempotency key, which the client chooses anew for each job that it wants.
     pub idempotency_key: String,
     pub job: NewJob,
     /// True if the client named the delivery key. One that was minted for this call differs from call to call.
@@ -69,7 +69,7 @@ pub enum CreatedOnce {
 
 /// Creates a job unless this request has made it already.
 ///
-/// A lost answer is settled by the key: the answer that stands there is this request's, whichever submission wrote it.
+/// A lost reply is settled by the key: the answer that stands there is this request's, whichever submission wrote it.
 pub async fn create_once(
     pool: &Pool,
     request: KeyedCreation,

@@ -24,7 +24,7 @@ const ACT: &str = "request_cancellation";
 pub struct CancellationRequest {
     pub tenant: Uuid,
     pub job: Uuid,
-    /// Minted by the client, once a click; the same after `Busy`.
+    /// The client makes a new id for each cancellation, and repeats it when it tries again after `Busy`.
     pub id: Uuid,
     pub requested_by: String,
     pub reason: Option<String>,
@@ -36,7 +36,7 @@ pub struct CancellationRequest {
 #[must_use = "only the recorded outcome tells whether anything was canceled"]
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Cancellation {
-    /// Recorded now, or by an earlier submission of the same click.
+    /// The cancellation was recorded now, or by an earlier submission with this id.
     Recorded(RecordedCancellation),
     /// The request's id was used for another job or by another operator. Nothing was recorded.
     RequestIdReused,
@@ -80,11 +80,11 @@ pub async fn request_cancellation(pool: &Pool, request: CancellationRequest) -> 
         Ok(Write::Written(Decided::Row(row))) => bound(row, &asked),
         Ok(Write::Written(Decided::Nothing) | Write::Absent) => Ok(Cancellation::NotFound),
         Ok(Write::Written(Decided::HistoryUnknown)) => Ok(Cancellation::HistoryUnknown),
-        // After a lost answer there is no record (yet), or the row changed under its lock.
+        // After a lost reply there is no record (yet), or the row changed under its lock.
         Ok(Write::Written(Decided::Impossible) | Write::Refused(_)) => Ok(Cancellation::Busy),
         Err(error) => match (error.code(), error.constraint()) {
             (Some(sqlstate::LOCK_NOT_AVAILABLE), _) => Ok(Cancellation::Busy),
-            // The same id was recorded meanwhile under another job's lock.
+            // Another request recorded this id meanwhile, under the lock of another job.
             (Some(sqlstate::UNIQUE_VIOLATION), Some("pk_cancellation_requests")) => {
                 let mut connection = pool.acquire(ACT).await?;
                 let row = recorded(&mut connection, tenant, id).await.map_err(|error| StoreError::sort(ACT, error))?;

@@ -1,4 +1,4 @@
-//! Leases on `looks`: one reconciler at a time works on an attempt.
+//! Takes reconciliation leases, so that one reconciler at a time works on an attempt.
 
 use std::time::Duration;
 
@@ -33,7 +33,7 @@ pub struct DueLook {
     pub last_found: Option<serde_json::Value>,
     /// The time until which an acknowledgment is looked for has passed: this look is the last for it.
     pub last: bool,
-    /// This lease's own; every write under it asks for it.
+    /// The token of this reconciliation lease. Every write under the lease must present it.
     pub token: Uuid,
 }
 

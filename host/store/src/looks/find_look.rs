@@ -23,13 +23,13 @@ pub enum ComingLook {
     At(OffsetDateTime),
     /// It waits for a host that can do it.
     Due,
-    /// A host is at it.
+    /// A host is doing the look now.
     UnderWay,
-    /// There is none any more.
+    /// No further look is planned.
     Never,
 }
 
-/// Reads it. The caller has looked the job up in its tenant before.
+/// Reads the looks of an attempt. The caller must have checked that the job belongs to its tenant.
 pub async fn find_look(pool: &Pool, job: Uuid, attempt: Uuid) -> Result<LaterLooks, StoreError> {
     const ACT: &str = "find_look";
     let mut connection = pool.acquire(ACT).await?;

@@ -1,8 +1,7 @@
-//! The first half of the temporary-name fence: "removal intended" is committed before the file is removed.
+//! Commits the intention to remove an attempt's temporary file, before the file is removed.
 //!
-//! Refused: the outcome was settled meanwhile, the look's lease is another's or has run out, or the attempt never passed
-//! the publish fence (then nothing has to be removed to know that it did not publish). Its lease is extended, so that the
-//! removal and its answer fit into it.
+//! It extends the reconciliation lease, so that the removal and its reply fit into it. It is refused if the outcome was
+//! settled meanwhile, the lease was lost, or the attempt never passed the publish fence and so cannot have published.
 
 use std::future::ready;
 use std::time::Duration;
@@ -33,7 +32,7 @@ pub async fn intend_removal(
         job,
         tenant: None,
         ask: AskTheRow::AfterALostAnswer,
-        // The row does not tell. Not removing after a lost answer is the safe side: the next look starts anew.
+        // The row does not tell. Not removing after a lost reply is the safe side: the next look starts anew.
         landed: Box::new(|_, _| Box::pin(ready(Ok(None)))),
     };
     boundary

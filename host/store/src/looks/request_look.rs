@@ -1,13 +1,15 @@
-//! A person asks for the next look at a partner now. It makes that look due and looks at nothing: a reconciler does.
+//! Records a person's request for a look. It only makes the look due, and a reconciler then does it.
 
 use uuid::Uuid;
 
 use crate::database::error::StoreError;
 use crate::database::pools::Pool;
 
-/// Makes a look at an attempt due, one more where looking has ended, and records who asked. The pool logs in as `waybill_corrector`.
-/// False if nothing was sent or the job has not ended, or if a look is under way; nothing was written then. Repeating it after a
-/// lost answer is safe.
+/// Makes a look at an attempt due now, even if its looks had ended, and records who asked. The pool must log in as
+/// `waybill_corrector`.
+///
+/// Returns false, and writes nothing, if nothing was sent, the job has not ended, or a look is under way. Repeating the
+/// call after a lost reply is safe.
 pub async fn request_look(
     pool: &Pool,
     tenant: Uuid,

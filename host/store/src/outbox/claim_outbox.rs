@@ -14,12 +14,12 @@ use crate::database::statement::run;
 /// An entry that this dispatcher holds until the lease ends.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClaimedEntry {
-    /// The message's id at the broker: one an entry, the same for each of its retries.
+    /// The message's id at the broker. It stays the same when the entry is tried again.
     pub message: Uuid,
     pub job: Uuid,
-    /// Completing, failing and releasing ask for it.
+    /// The token of this claim, which every later write to the entry must present.
     pub token: Uuid,
-    /// Claims so far, this one included. It also rises when a dispatcher dies, and so tells what retries cannot.
+    /// The number of claims so far, this one included. Unlike `failures`, it also rises when a dispatcher dies.
     pub claims: i32,
     /// Publishes that failed so far.
     pub failures: i32,

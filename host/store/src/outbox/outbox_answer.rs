@@ -14,7 +14,7 @@ pub enum OutboxAnswer {
     Applied,
     /// The lease ran out, and another dispatcher holds the entry, held it since, or may claim it.
     StaleClaim,
-    /// The entry had ended: published, or dead-lettered. Also what a caller is told that asks again after a lost answer.
+    /// The entry had ended: published, or dead-lettered. Also what a caller is told that asks again after a lost reply.
     Terminal,
     /// The write matched nothing, and yet the row then showed this claim: it was being written at that moment.
     ConcurrencyLost,
@@ -38,7 +38,7 @@ impl OutboxAnswer {
     }
 }
 
-/// Why a write matched nothing. A second statement, and so a report.
+/// Finds out why a write matched nothing. This is a second statement, so the row may have changed in between.
 pub(crate) async fn refused(pool: &Pool, message: Uuid, token: Option<Uuid>) -> Result<OutboxAnswer, StoreError> {
     let query = sqlx::query!(
         r#"-- store::outbox_answer

@@ -1,4 +1,5 @@
-//! A publish failed, or was not tried: the entry is let go of and comes again.
+//! Gives up the claim on an entry whose publish failed or was not tried, so that it is tried again or becomes a dead
+//! letter.
 
 use std::time::Duration;
 
@@ -21,7 +22,7 @@ pub struct Setback {
     pub dead_reason: Option<&'static str>,
 }
 
-/// Lets go of an entry. A drain without claim leases has no token.
+/// Gives up the claim on an entry. A drain without claim leases has no token.
 pub async fn set_back_outbox(
     pool: &Pool,
     message: Uuid,

@@ -1,8 +1,8 @@
-//! Completed ↔ Failed, once an attempt, by a named person. It mends a record that later evidence contradicts; it moves
-//! no file and starts no work.
+//! Changes Completed to Failed or back, at most once for an attempt, by a named person's decision. It corrects a record
+//! that later evidence contradicts. It moves no file and starts no work.
 //!
-//! It updates the row of a possible original, so a replacement's creation and its cutoff 2, which lock that row, wait
-//! for it or make it wait; whichever is second looks again.
+//! The creation of a replacement and its cutoff 2 lock the original's row, which a correction updates. So one waits for
+//! the other, and the second evaluates its conditions again.
 
 use uuid::Uuid;
 use waybill_rules::job::status::{EventKind, FailureReason, Status};
@@ -89,7 +89,7 @@ pub enum CorrectionRefused {
     SlotTaken,
 }
 
-/// Corrects a recorded outcome. Unless it answers `Ok`, nothing was written.
+/// Corrects a recorded outcome. Unless it returns `Ok`, nothing was written.
 pub async fn correct(pool: &Pool, correction: Correction) -> Result<Result<(), CorrectionRefused>, StoreError> {
     let Correction { tenant, job, attempt, corrected, decision } = correction;
     let (recorded, status, reason) = (corrected.recorded(), corrected.status(), corrected.failure_reason());

@@ -1,6 +1,6 @@
 //! What a named person answers for: who, why, and where the evidence is.
 
-/// A person's decision about a job's outcome. None of its words is empty.
+/// A person's decision about a job's outcome. None of its fields is empty.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Decision {
     by: String,
@@ -8,7 +8,7 @@ pub struct Decision {
     evidence_ref: String,
 }
 
-/// A decision without all of its words.
+/// The error for a decision with an empty field.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("a decision about an outcome needs your name, a reason and a reference to the evidence; {missing} is empty")]
 pub struct WordsMissing {
@@ -16,7 +16,7 @@ pub struct WordsMissing {
 }
 
 impl Decision {
-    /// A decision; words are trimmed, and none may be empty.
+    /// Trims the three texts, and fails if one is empty.
     pub fn new(by: &str, reason: &str, evidence_ref: &str) -> Result<Self, WordsMissing> {
         let words = |text: &str, missing| match text.trim() {
             "" => Err(WordsMissing { missing }),

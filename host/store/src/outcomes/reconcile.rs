@@ -68,7 +68,7 @@ pub struct Reconciliation {
     pub conclusion: ReconciledOutcome,
     /// What it rests on, for the event. A file that is somebody else's is named here.
     pub proof: serde_json::Value,
-    /// The reconciler's run, for the event. Unique to a run, since it proves a write whose answer was lost.
+    /// The reconciler's run, for the event. Unique to a run, since it proves a write whose reply was lost.
     pub run: String,
     /// When to look again, where an acknowledgment may still come.
     pub look_after: Duration,
@@ -76,8 +76,8 @@ pub struct Reconciliation {
     pub acknowledgment_within: Option<Duration>,
 }
 
-/// Records what the reconciler concluded. Refused: somebody settled it first, or what it rests on does not hold; look
-/// again before concluding anew.
+/// Records what the reconciler concluded. It is refused if somebody else settled the outcome first, or if the
+/// conclusion's conditions no longer hold. A new conclusion then needs a new look.
 pub async fn reconcile(pool: &Pool, reconciliation: Reconciliation) -> Result<Write<()>, StoreError> {
     let Reconciliation { job, attempt, conclusion, proof, run, look_after, acknowledgment_within } = reconciliation;
     let (status, rests_on) = (conclusion.status(), conclusion.rests_on());

@@ -12,14 +12,14 @@ use crate::database::pools::Pool;
 
 const ACT: &str = "find_expired";
 
-/// An attempt that went silent.
+/// An attempt whose lease has expired.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ExpiredAttempt {
     pub job: Uuid,
     pub attempt: Uuid,
     pub tenant: Uuid,
     pub destination: Uuid,
-    /// The worker that went silent.
+    /// The worker that stopped renewing the lease.
     pub worker: String,
     pub standing: AttemptStage,
     /// False after a failover or restore that nobody accepted for this job: no takeover will match.
@@ -27,7 +27,7 @@ pub struct ExpiredAttempt {
     lease_expires_at: OffsetDateTime,
 }
 
-/// On which side of cutoff 2 the attempt went silent.
+/// Which side of cutoff 2 the attempt was on when its lease expired.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum AttemptStage {
     /// Before it: nothing has left for the partner.
@@ -36,7 +36,7 @@ pub enum AttemptStage {
     Delivering { publish_intended: bool },
 }
 
-/// The takeover that fits what was found.
+/// The takeover that fits an expired attempt.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum TakeOverKind {
     Requeue,
@@ -108,7 +108,7 @@ pub async fn find_expired(
         .map(|row| {
             let standing = match stored::<Status>(ACT, &row.status)? {
                 Status::Delivering => AttemptStage::Delivering { publish_intended: row.publish_intended },
-                // The WHERE leaves no other one.
+                // The statement selects no other status.
                 Status::Running
                 | Status::Queued
                 | Status::Canceled

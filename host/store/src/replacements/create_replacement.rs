@@ -72,7 +72,7 @@ pub struct OpenAttempt {
     pub publish_intended: bool,
 }
 
-/// Creates a replacement with its first wake-up. Unless it answers `Ok`, nothing was written.
+/// Creates a replacement with its first wake-up. Unless it returns `Ok`, nothing was written.
 pub async fn create_replacement(
     pool: &Pool,
     new: NewReplacement,

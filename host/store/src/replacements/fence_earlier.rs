@@ -1,8 +1,10 @@
-//! A replacement's worker takes the look of an earlier attempt and says that it will remove its temporary file, in one
-//! statement: in any status of the earlier job, as long as the attempt is open and passed its publish fence.
+//! A replacement's worker takes the reconciliation lease of an earlier attempt and records that it will remove that
+//! attempt's temporary file, in one statement. The earlier job may have any status, as long as its attempt is open and
+//! passed the publish fence.
 //!
-//! Refused: a reconciler, or another replacement's worker, holds the look; the attempt is closed; or this
-//! attempt no longer owns its own job. A look that had ended is held all the same, so that nobody else removes meanwhile.
+//! It is refused if somebody else holds the lease, the earlier attempt is closed, or the replacement's attempt no
+//! longer owns its job. The lease is taken even if the attempt's looks have ended, so that nobody else removes the file
+//! meanwhile.
 
 use std::future::ready;
 use std::time::Duration;
@@ -17,20 +19,20 @@ use crate::database::write::Write;
 
 const ACT: &str = "fence_earlier";
 
-/// What is fenced, and by whom.
+/// A replacement's request to remove the temporary file of an earlier attempt.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FenceRequest {
     /// The replacement and the attempt that delivers it.
     pub job: Uuid,
     pub attempt: Uuid,
-    /// The earlier ones.
+    /// The earlier job and its attempt.
     pub earlier_job: Uuid,
     pub earlier_attempt: Uuid,
     pub temporary: String,
     pub worker: String,
-    /// How long the look is kept from others.
+    /// The length of the reconciliation lease.
     pub lease: Duration,
-    /// This lease's own.
+    /// The token of that lease.
     pub token: Uuid,
 }
 
@@ -43,7 +45,7 @@ pub async fn fence_earlier(pool: &Pool, fencing: FenceRequest) -> Result<Write<(
         job: fencing.job,
         tenant: None,
         ask: AskTheRow::AfterALostAnswer,
-        // The row does not tell. Not removing after a lost answer is the safe side.
+        // The row does not tell. Not removing after a lost reply is the safe side.
         landed: Box::new(|_, _| Box::pin(ready(Ok(None)))),
     };
     boundary
@@ -68,7 +70,7 @@ pub async fn fence_earlier(pool: &Pool, fencing: FenceRequest) -> Result<Write<(
         .await
 }
 
-/// Gives the look of an earlier attempt back. False if the lease was another's by then.
+/// Gives back the reconciliation lease of an earlier attempt. Returns false if somebody else held it by then.
 pub async fn give_back_look(pool: &Pool, job: Uuid, attempt: Uuid, token: Uuid) -> Result<bool, StoreError> {
     const ACT: &str = "give_back_look";
     let mut connection = pool.acquire(ACT).await?;

@@ -1,12 +1,12 @@
-//! What a replacement must close, or have words about, before it may publish.
+//! The earlier attempts that a replacement must close, or that a person must rule out, before it may publish.
 
 use uuid::Uuid;
 
 use crate::database::error::StoreError;
 use crate::database::pools::Pool;
 
-/// The earlier attempts of a replacement's key that are still open, by job. None where words on its row say that they
-/// cannot upload. The attempt is `None` for a job that waits.
+/// Returns the earlier attempts of a replacement's key that are still open, each with its job. The list is empty if a
+/// person has stated that they cannot upload. The attempt is `None` for a queued job.
 pub async fn open_earlier_attempts(pool: &Pool, job: Uuid) -> Result<Vec<(Uuid, Option<Uuid>)>, StoreError> {
     const ACT: &str = "open_earlier_attempts";
     let mut connection = pool.acquire(ACT).await?;

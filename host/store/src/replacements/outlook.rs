@@ -1,4 +1,4 @@
-//! What becomes of a delivery after one of its jobs has failed, as the functions of migration 0042 decide it.
+//! What becomes of a delivery after one of its jobs has failed. The SQL function `standing_order_outlook` decides it.
 
 use serde::Deserialize;
 use sqlx::types::Json;

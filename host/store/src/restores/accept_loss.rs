@@ -21,7 +21,7 @@ pub enum LossOf {
     All { standing: bool },
 }
 
-/// A person's words about a loss.
+/// A person's statement of what a restore or failover lost.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LossAcceptance {
     pub of: LossOf,
@@ -41,13 +41,13 @@ pub enum LossAcceptanceOutcome {
     Recorded { system: i64, timeline: i64 },
     /// There is no such job. Nothing was written.
     NoSuchJob,
-    /// The job, or every job, was written in this database's own history: nothing waits for words. Nothing was written.
+    /// No restore or failover has affected the job, or any job, so there is nothing to accept. Nothing was written.
     NothingLost,
-    /// Words or name are empty. Nothing was written.
+    /// The statement or the person's name is empty. Nothing was written.
     WordsMissing,
 }
 
-/// Records an acceptance. Repeating it after a lost answer is safe: a second row of the same words says no more.
+/// Records an acceptance. Repeating it after a lost reply is safe: a second row of the same words says no more.
 pub async fn accept_loss(pool: &Pool, acceptance: LossAcceptance) -> Result<LossAcceptanceOutcome, StoreError> {
     const ACT: &str = "accept_loss";
     let (statement, accepted_by) = (acceptance.statement.trim(), acceptance.accepted_by.trim());

@@ -18,7 +18,7 @@ pub struct DatabaseState {
     pub standing: bool,
 }
 
-/// Jobs that wait for a person's words, by what is refused until then.
+/// The jobs that wait until a person accepts a loss, counted by state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct HeldBack {
     /// Queued, and not claimed.

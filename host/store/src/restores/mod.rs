@@ -1,7 +1,7 @@
-//! A database that may have lost commits.
+//! Handles a database that may have lost commits in a restore or failover.
 //!
-//! The hold is enforced by triggers (`hold_job` in `schema.sql`). To every statement of this crate, a held job looks like a
-//! row that does not meet its conditions: the write is refused, and `Found::history_known` is false.
+//! Triggers enforce the hold (`hold_job` in `schema.sql`). To every statement of this crate, a held job is a row that
+//! does not meet its conditions: the write is refused, and `JobSnapshot::history_known` is false.
 
 pub mod accept_loss;
 pub mod close_held;

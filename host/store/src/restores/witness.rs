@@ -1,8 +1,9 @@
-//! A host's latest publish fence, kept in a file outside the database. A database that does not know it has forgotten.
+//! The witness is a host's latest publish fence, kept in a file outside the database. A database that does not know
+//! this fence has lost commits.
 //!
-//! Each new connection presents it before any other statement, so a restore under a running host is noticed too. The
-//! file is written before the publish is sent. It is not flushed: if this machine loses power, an older fence may be
-//! all that it remembers.
+//! Each new connection presents the witness before any other statement, so a restore under a running host is noticed
+//! too. The file is written before the publish is sent. It is not flushed, so after a power cut it may hold an older
+//! fence.
 
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
@@ -26,7 +27,7 @@ pub(crate) struct CommittedFence {
 }
 
 impl Witness {
-    /// `installation` survives every restore, and keeps one installation's witness from accusing another.
+    /// `installation` survives every restore. It keeps the witness of one installation from being presented to another.
     pub fn new(directory: &Path, installation: i64) -> Self {
         Self { file: directory.join(format!("witness-{installation}.json")) }
     }

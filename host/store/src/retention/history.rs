@@ -21,7 +21,7 @@ pub struct HistoryBatch {
     pub next: Option<HistoryCursor>,
 }
 
-/// Looks at the next `most` keys, and purges those of which nothing is open or younger than `age`.
+/// Examines the next `most` keys, and purges those of which nothing is open or younger than `age`.
 pub async fn purge_history(
     session: &mut OwnerSession,
     age: Duration,

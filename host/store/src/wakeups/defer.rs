@@ -1,4 +1,4 @@
-//! A worker has put a job off on purpose. That is a sign of life, so the sweeper counts from the end of the wait.
+//! Records that a worker has deferred a job on purpose, so that the sweeper counts from the end of that wait.
 
 use std::time::Duration;
 

@@ -7,7 +7,7 @@ use uuid::Uuid;
 use crate::database::error::StoreError;
 use crate::database::pools::Pool;
 
-/// A wake-up that this worker holds. It says which job to look at, and nothing about it.
+/// A wake-up that this worker holds. It only names the job.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ReceivedWakeup {
     pub message: Uuid,
@@ -16,7 +16,7 @@ pub struct ReceivedWakeup {
     pub destination: Uuid,
     /// Settling and handing back ask for it.
     pub token: Uuid,
-    /// Receipts so far, this one included.
+    /// How often it has been received, this time included.
     pub deliveries: i32,
 }
 
@@ -24,7 +24,7 @@ pub struct ReceivedWakeup {
 /// of each the longest ready first. What is not settled or handed back within `hold` is received again, by anyone. `token` is new for
 /// each call.
 ///
-/// After a lost answer, or if the future is dropped, what was taken comes again then.
+/// After a lost reply, or if the future is dropped, what was taken comes again then.
 pub async fn receive_wakeups(
     pool: &Pool,
     worker: &str,

@@ -15,14 +15,14 @@ const ACT: &str = "sweep";
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SweptJob {
     pub job: Uuid,
-    /// How often by now. A count that keeps rising needs a look.
+    /// How often the sweeper has woken it. A count that keeps rising means that its wake-ups are being lost.
     pub sweep_count: i32,
 }
 
 /// Wakes at most `most` jobs whose last wake-up is older than this, the oldest first; rows that another writer holds
 /// are left to the next sweep, and jobs scheduled for later to their time. Fewer than `most`: nothing more is due.
 ///
-/// A lost answer needs no settling: what was swept is not due again, and what was not is found by the next sweep.
+/// A lost reply needs no settling: what was swept is not due again, and what was not is found by the next sweep.
 ///
 /// If the database is the broker, a job that still has its wake-up is not woken again, and is `None` in the page.
 pub async fn sweep(

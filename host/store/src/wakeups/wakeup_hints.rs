@@ -1,8 +1,7 @@
-//! Notifications that something may be ready. A hint only: workers look by themselves every so often, and a hint that is
-//! lost costs that wait and nothing else.
+//! Notifications that something may be ready. They are only hints: listeners also poll, so a lost hint only costs time.
 //!
-//! A hint is never sent by a creation or a cutoff: NOTIFY serialises the
-//! commits of all who use it. Whoever listens does so before it looks, so that nothing falls between the two.
+//! A creation or a cutoff never sends a hint, because NOTIFY serialises the commits of all who use it. A listener
+//! starts to listen before it polls, so that it misses nothing in between.
 
 use sqlx::postgres::PgListener;
 use uuid::Uuid;
@@ -42,16 +41,16 @@ pub struct WakeupHints(PgListener);
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum WakeupHint {
     For(Uuid),
-    /// The line was lost for a while, and hints with it: look, whatever you serve.
+    /// The connection was lost for a while, and hints may have been lost with it. Poll for every destination.
     Missed,
 }
 
-/// Begins to listen. Look once after it.
+/// Starts to listen for a worker's hints. Poll once afterwards.
 pub async fn listen_wakeups(pool: &Pool) -> Result<WakeupHints, StoreError> {
     listen(pool, WORKER_HINTS).await
 }
 
-/// The same for a dispatcher, whose hints name no destination.
+/// Starts to listen for a dispatcher's hints, which name no destination. Poll once afterwards.
 pub async fn listen_outbox(pool: &Pool) -> Result<WakeupHints, StoreError> {
     listen(pool, DISPATCHER_HINTS).await
 }

@@ -1,10 +1,11 @@
-//! Reading a partner's acknowledgment files against the contract's expressions.
+//! Reads a partner's acknowledgments by the contract's expressions.
 //!
-//! A file counts only if the host read it itself, its name is one that the contract's pattern stands for, it was not
-//! there at the baseline, we did not write it, and an expression matches its bytes, or its name alone was agreed to say
-//! it. What it names is what the expression captured (`key`, `attempt`, `sha256`) and what its own name can only mean.
-//! Where the contract changed since the claim, both descriptions are read: each must say accepted, and one that says
-//! refused is enough. A file for which no baseline looked can only speak against a delivery, too.
+//! A file counts only if the host read it itself, its name fits the contract's pattern, it was not there at the
+//! baseline, we did not write it, and either an expression matches its bytes or its name alone has an agreed meaning.
+//! It is about what the expression captured (`key`, `attempt`, `sha256`) and what its own name implies.
+//!
+//! If the contract has changed since the claim, the file is read by both versions. Both must say accepted, and one that
+//! says refused is enough. A file whose name the baseline did not cover can only count against a delivery.
 
 pub mod untied;
 
@@ -42,12 +43,12 @@ pub struct File<'a> {
     pub written_by_us: bool,
 }
 
-/// What the host's look before sending showed under the file's name.
+/// What the baseline showed under the name of an acknowledgment.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum AcknowledgmentBaseline {
     Absent,
     There,
-    /// That look was for other names, or for none.
+    /// The baseline did not cover this name.
     NotLooked,
 }
 

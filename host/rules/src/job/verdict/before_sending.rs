@@ -3,7 +3,7 @@
 use super::facts::Compared;
 use crate::job::status::FailureReason;
 
-/// The answer.
+/// Whether and how an attempt may send its file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[must_use]
 pub enum SendDecision {
@@ -29,7 +29,7 @@ pub enum Intent {
     },
 }
 
-/// What the host's own look showed at the final name.
+/// What the host observed at the final name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum FinalNameState {
     Absent,
@@ -45,7 +45,7 @@ pub struct Likeness {
     pub checksum: Compared,
 }
 
-/// Everything that the answer rests on.
+/// Everything that a [`SendDecision`] rests on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[expect(clippy::struct_excessive_bools, reason = "each is one recorded fact or one word of a contract")]
 pub struct BeforeFacts {
@@ -124,7 +124,7 @@ impl SendDecision {
         }
     }
 
-    /// The same in plain words.
+    /// The decision in plain words.
     pub const fn sentence(self) -> &'static str {
         match self {
             Self::Go => "The final name is free.",

@@ -1,8 +1,8 @@
-//! From documents and rows to compared facts.
+//! Turns recorded evidence into the facts that a verdict weighs.
 //!
-//! What the host itself saw counts; fields named `reported` are never read here. Where looks differ, the one that says
-//! most about a file of ours counts, and a look that came before the contract's `settle` time may show a file but
-//! proves neither absence nor sameness.
+//! Only what the host itself saw counts, so fields named `reported` are never read here. Where observations differ, the
+//! one that says most about a file of ours counts. An observation before the end of the contract's `settle` time may
+//! show a file, but proves neither that a file is absent nor that it is unchanged.
 
 use std::time::Duration;
 
@@ -32,17 +32,17 @@ pub struct OnRecord<'a> {
     /// The stricter of the contract that the claim recorded and the one of now.
     pub contract: &'a Contract,
     pub publish: Publish,
-    /// The attempt's evidence in the order of its recording; the newest look is the last.
+    /// The attempt's evidence in the order of its recording, the newest last.
     pub evidence: &'a [Evidence],
     /// What every other authorized attempt of the key, or of the reused name, was to deliver; `None` where that is
     /// not known.
     pub others: &'a [Option<FileFacts>],
     /// Attempts of the key with `publish_intended_at` set, this one included.
     pub attempts_past_the_fence: u32,
-    /// By the database's clock, from `publish_intended_at` to the end of the newest look.
+    /// The time from `publish_intended_at` to the end of the newest observation, by the database's clock.
     pub looked_after: Duration,
-    /// By the database's clock, from the record of the publish's answer (or of the takeover, or of our removal of the
-    /// temporary file, whichever came last) to the newest look's start.
+    /// The time from the recording of the publish's reply, the takeover or our removal of the temporary file, whichever
+    /// came last, to the start of the newest observation, by the database's clock.
     pub looked_since_answer: Duration,
 }
 
@@ -145,8 +145,8 @@ pub fn form(form: PublishForm, contract: &Contract) -> Form {
     }
 }
 
-/// A look before sending. `original`: what the original was to deliver and the acknowledgments read for it, with its
-/// record; `last`: what we delivered last under a reused name.
+/// Gathers the facts for the decision before sending. `original` is what the original job was to deliver, with its
+/// acknowledgments and its record. `last` is what we delivered last under a reused name.
 pub fn before(
     look: &Listing,
     intent: Intent,
@@ -198,8 +198,9 @@ const fn compared(same: bool) -> Compared {
     if same { Compared::Same } else { Compared::Different }
 }
 
-/// The final name now and at the baseline. The newest look that shows a file which is not the baseline's counts, so that
-/// a file which the partner has taken since is not forgotten; where there is none, the newest look.
+/// Compares the final name now and at the baseline. The newest observation that shows a file other than the baseline's
+/// counts, so that a file which the partner has taken since is not forgotten. If there is none, the newest observation
+/// counts.
 fn names(expected: &FileFacts, baseline: Option<&Listing>, looks: &[&Listing], settled: bool) -> (FinalName, Baseline) {
     let ours = |look: &&&Listing| look.at == expected.name;
     let baseline = baseline.filter(|look| look.at == expected.name);
@@ -256,7 +257,7 @@ pub fn since(baseline: &Listing, now: &Listing) -> SinceBaseline {
     }
 }
 
-/// The temporary name, by the newest look at it.
+/// Returns the state of the temporary name, by its newest observation.
 fn temporary(record: &OnRecord<'_>, name: Option<&str>, receipts: &[&Receipt], settled: bool) -> Temporary {
     let expected = record.expected;
     let Some(name) = name else { return Temporary::NotShown };
@@ -299,8 +300,9 @@ pub fn removal(evidence: &[Evidence]) -> Removal {
     if unclear || intended > answered { Removal::Unclear } else { Removal::NotByUs }
 }
 
-/// Every trigger that the contract names must have been put, and its put acknowledged. Where the worker ended before it
-/// recorded a put, the trigger counts if a look saw it: nothing is sent while one is there.
+/// Every trigger that the contract names must have been uploaded, and the server must have confirmed that. If the
+/// worker ended before it recorded an upload, an observation of the trigger is enough, because nothing is sent while a
+/// trigger is there.
 fn trigger(record: &OnRecord<'_>, receipts: &[&Receipt]) -> Trigger {
     let parts = Parts { key: record.key, attempt: record.attempt, final_name: &record.expected.name };
     let puts: Vec<&AuxiliaryPut> = receipts.iter().flat_map(|receipt| &receipt.auxiliary).collect();

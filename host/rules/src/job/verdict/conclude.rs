@@ -23,12 +23,12 @@ pub const fn conclude(facts: &VerdictFacts) -> Conclusion {
     }
 }
 
-/// Concludes for the delivering worker at its own end. `interrupted`: the plugin's call did not return normally, because of a
-/// trap, a time limit, a lost session, or a failure of its own.
+/// Concludes for the delivering worker at the end of its attempt. `interrupted` says that the plugin's call did not
+/// return normally, because of a trap, a time limit, a lost session, or a failure of its own.
 ///
-/// An interrupted delivery whose publish went out, or one whose publish was not answered, completes nothing by itself,
-/// whatever the worker saw then: recovery and the reconciler weigh the same facts at a look of their own. What proves
-/// that nothing was published proves it here too.
+/// The worker never completes an interrupted delivery whose publish was sent, or one whose publish got no reply,
+/// whatever it observed. Recovery and the reconciler weigh those facts at a look of their own. A proof that nothing was
+/// published counts here too.
 pub const fn conclude_own(facts: &VerdictFacts, interrupted: bool) -> Conclusion {
     match conclude(facts) {
         Completed(_) if interrupted || matches!(facts.publish, Publish::Unanswered(_)) => {
@@ -268,7 +268,7 @@ const fn collected(form: Form, acknowledged: bool, facts: &VerdictFacts) -> bool
     facts.promises.collects && acknowledged && matches!(facts.baseline, Baseline::Absent) && whole
 }
 
-/// Nothing that the drop box did show speaks against its yes.
+/// True if nothing that the drop box did show contradicts its confirmation.
 const fn dropped(form: Form, facts: &VerdictFacts) -> bool {
     matches!(
         (form, facts.baseline, facts.temporary),

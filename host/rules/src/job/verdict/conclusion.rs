@@ -26,7 +26,7 @@ macro_rules! reasons {
                 match self { $(Self::$variant => $code),+ }
             }
 
-            /// The same in plain words.
+            /// The reason in plain words.
             pub const fn sentence(self) -> &'static str {
                 match self { $(Self::$variant => $sentence),+ }
             }
@@ -161,7 +161,7 @@ impl Conclusion {
 
 /// `Completed(listing)`, as the golden tables, events and logs show it.
 impl Conclusion {
-    /// Every one that there is.
+    /// Returns every possible conclusion.
     pub fn all() -> impl Iterator<Item = Self> {
         let completed = Proof::ALL.iter().copied().map(Self::Completed);
         let not_delivered = NotDeliveredProof::ALL.iter().copied().map(Self::NotDelivered);

@@ -1,8 +1,8 @@
-//! Where what a plugin reported and what the host itself saw differ, in words. Each difference alerts. A reported refusal
-//! also counts against the delivery ([`crate::job::answers`]).
+//! Describes where a plugin's report differs from what the host itself saw. Each difference raises an alert. A reported
+//! refusal also counts against the delivery ([`crate::job::answers`]).
 //!
-//! The sentences hold no text of the guest's but names and digests: they go into logs too. A plugin that reports less than
-//! the host saw differs in nothing.
+//! The sentences go into logs, so they hold no text from the plugin except names and digests. It is no difference if a
+//! plugin reports less than the host saw.
 
 use serde::Deserialize;
 
@@ -29,7 +29,7 @@ pub fn of_report(receipt: &Receipt) -> Vec<String> {
     let report = receipt.reported.as_ref().and_then(|reported| Report::deserialize(reported).ok());
     let Some(Report { listing, acknowledgment, auxiliary }) = report else { return Vec::new() };
     let mut found = match (&receipt.look, &listing) {
-        // If our read removed the file, the plugin was right when it looked.
+        // If our read removed the file, the plugin's earlier observation was right.
         (Some(look), Some(reported)) if !look.not_seen_after_read() => of_listing(look, reported),
         (Some(_) | None, _) => Vec::new(),
     };
@@ -55,12 +55,12 @@ pub fn of_report(receipt: &Receipt) -> Vec<String> {
     found
 }
 
-/// A name with data in it was kept without, and says as little as a name that was not told.
+/// A name from which the tenant's data was redacted says as little as a name that was not reported.
 fn is_told_of(read: &Acknowledged, told: &ReportedAcknowledgment) -> bool {
     read.says == told.says && (read.name == told.name || told.name.contains(A_VALUE))
 }
 
-/// A plugin's listing against the host's own look.
+/// Compares a listing that a plugin reported with the host's own observation.
 pub fn of_listing(look: &Listing, reported: &Listing) -> Vec<String> {
     let mut found = Vec::new();
     if look.at != reported.at {

@@ -61,7 +61,7 @@ impl Acceptance {
     }
 }
 
-/// What the host's own looks showed at the final name.
+/// What the host observed at the final name.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub enum FinalName {
     Absent,
@@ -71,7 +71,7 @@ pub enum FinalName {
     },
     /// The server does not let us see; not the same as absent.
     NotVisible,
-    /// No look, a look that failed, or one that came too early to count.
+    /// There was no observation, or it failed, or it came too early to count.
     Unknown,
 }
 
@@ -81,7 +81,7 @@ pub enum Baseline {
     Absent,
     Present(SinceBaseline),
     NotVisible,
-    /// None was recorded, or its look failed.
+    /// No baseline was recorded, or its observation failed.
     Unknown,
 }
 
@@ -98,7 +98,7 @@ pub enum SinceBaseline {
     NotShown,
 }
 
-/// What the host's own look showed at the temporary name.
+/// What the host observed at the temporary name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Temporary {
     /// Gone, and not by our removal; `read_back`: it was closed and its expected size read back before the publish.
@@ -107,7 +107,8 @@ pub enum Temporary {
     Whole,
     /// There, with another size or one that is not shown.
     There,
-    /// No temporary in this form, not visible, not looked at, or removed by us: its absence says nothing.
+    /// Its absence says nothing: this form has no temporary file, or it was not visible or not observed, or we removed
+    /// it.
     NotShown,
 }
 
@@ -130,7 +131,7 @@ pub enum CompetingAttempts {
     SameContent,
 }
 
-/// The contract's words that conclusions rest on.
+/// The terms of the contract that conclusions rest on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[expect(clippy::struct_excessive_bools, reason = "each is one word of a contract, promised or not")]
 pub struct Promises {
@@ -142,7 +143,7 @@ pub struct Promises {
     pub time_proves_overwrite: bool,
     /// The partner may take a file at once.
     pub collects: bool,
-    /// Final names stay visible at least until after the latest look.
+    /// Final names stay visible at least until after the latest observation.
     pub keeps_covers: bool,
 }
 

@@ -1,17 +1,23 @@
-//! The verdict: what the host concludes from facts already compared.
+//! The verdict: what the host concludes from the evidence about an attempt.
 //!
-//! Pure functions decide: [`before_sending`] whether an attempt may send at all, [`conclude`] what became of it, [`conclude_own`] the
-//! same by the worker at its own end, [`after_removal`] the same once our own removal of the temporary file counts, [`without_fence`] for an attempt that never
-//! passed the publish fence, [`contradiction`] what speaks against an outcome already recorded. They take facts that are small enums, so that their whole input space is enumerated by tests and printed as a table
-//! that people review (`golden/`). [`compare`] turns documents and rows into these facts, [`acknowledgment`] reads
-//! a partner's words, [`stricter`] weighs two versions of a contract, [`differences`] names where a plugin's report is not what the host saw.
+//! These pure functions decide:
 //!
-//! The rule it keeps: `Completed` needs evidence of a kind named in [`Proof`], `NotDelivered` needs a proof named in
-//! [`NotDeliveredProof`], and everything else is `Unknown` with its reason. What a plugin reports is no fact here, except a
-//! refusal, which [`crate::job::answers`] has added to the answers before.
+//! - [`before_sending`] decides whether an attempt may send at all.
+//! - [`conclude`] decides what became of an attempt, and [`conclude_own`] does so for the worker at the attempt's end.
+//! - [`after_removal`] decides after we have removed the attempt's temporary file.
+//! - [`without_fence`] decides for an attempt that never passed the publish fence.
+//! - [`contradiction`] finds what speaks against an outcome that is already recorded.
 //!
-//! It does not promise that a look is recent, that an acknowledgment was read by the host, or that the database
-//! still says what it said: callers repeat those conditions in the statement that records the conclusion.
+//! Their facts are small enums, so tests enumerate every input and print tables for people to review (`golden/`).
+//! [`compare`] turns evidence into these facts, [`acknowledgment`] reads a partner's acknowledgments, [`stricter`]
+//! combines two versions of a contract, and [`differences`] compares a plugin's report with what the host saw.
+//!
+//! `Completed` needs evidence of a kind named in [`Proof`], `NotDelivered` needs a proof named in
+//! [`NotDeliveredProof`], and everything else is `Unknown` with its reason. A plugin's report is no fact here, except
+//! for a refusal, which [`crate::job::answers`] adds to the acknowledgments.
+//!
+//! These functions do not check that an observation is recent, that the host read an acknowledgment itself, or that the
+//! database is unchanged. Callers repeat those conditions in the statement that records the conclusion.
 
 pub mod acknowledgment;
 mod answer;

@@ -5,8 +5,8 @@
 
 use crate::job::contract::{Auxiliary, Contract};
 
-/// Field by field the stricter of the two; its `acknowledgment` is there only where both have the same, so whoever looks
-/// for answers takes the two instead.
+/// Returns the stricter of two contracts, field by field. The result has an `acknowledgment` only if both have the
+/// same, so acknowledgments must be read by the two contracts themselves.
 pub fn stricter(then: &Contract, now: &Contract) -> Contract {
     if then == now {
         return now.clone();

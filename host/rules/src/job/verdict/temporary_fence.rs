@@ -23,7 +23,7 @@ pub enum Removal {
     Unclear,
 }
 
-/// The contract's leave to remove.
+/// The terms of the contract that permit removing a temporary file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct RemovalPermission {
     /// We may remove our own temporary files.

@@ -1,5 +1,5 @@
-//! Running → `Failed/AttemptsExhausted`: the cap is reached. A job that ends every worker that claims it ends here
-//! itself.
+//! Running → `Failed/AttemptsExhausted`: the job has used up its attempts. This also ends a job that crashes every
+//! worker that claims it.
 
 use waybill_rules::job::status::EventKind;
 

@@ -1,13 +1,13 @@
-//! Recovery's takeovers: the only way in which an attempt loses its job. One conditional statement a case, with its
-//! event.
+//! Recovery's takeovers, which are the only way in which an attempt loses its job. Each is one conditional statement
+//! that also writes its event.
 //!
-//! A scan ([`find_expired`](super::find_expired)) nominates; the statement repeats all that justified it: status,
-//! attempt, a lease that is still expired, the stop request, the cap, and that the database is the one in which the
-//! attempt was claimed. So a renewal, a stop request or a cutoff that commits after the scan makes it match nothing,
-//! and of two recovery runs one takes the job over.
+//! [`find_expired`](super::find_expired) only proposes attempts. The statement checks again everything that justified
+//! the takeover: status, attempt, expired lease, stop request, cap of attempts, and that the database was not restored
+//! since the claim. So a renewal, a stop request or a cutoff that commits in between makes it match nothing, and only
+//! one of two recovery runs takes a job over.
 //!
-//! Refused is no trouble: the next scan sees the job as it then is. `Found::history_known` says if a person has to
-//! accept a lost database first.
+//! A refusal is harmless, because the next run sees the job as it then is. `JobSnapshot::history_known` says whether a
+//! person must first accept a restore.
 
 use uuid::Uuid;
 use waybill_rules::job::status::EventKind;
@@ -31,7 +31,7 @@ pub struct TakeOver {
     pub job: Uuid,
     /// The attempt that the scan found expired.
     pub attempt: Uuid,
-    /// The recovery run, for the event. Unique to a run, since it proves a takeover whose answer was lost.
+    /// The recovery run, for the event. Unique to a run, since it proves a takeover whose reply was lost.
     pub run: String,
 }
 
