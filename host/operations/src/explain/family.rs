@@ -57,10 +57,11 @@ impl Family {
     /// Reads all jobs with this job's key. One page is enough: each replacement but the last has ended without a delivery.
     pub async fn read(pool: &Pool, job: &Job) -> Result<Self, StoreError> {
         let filter = JobFilter { delivery_key: Some(job.delivery_key.clone()), ..JobFilter::default() };
+        let search = filter.into();
         // The two reads must agree on the latest job, or a replacement that came between them would be in neither. They
         // disagree only if that job has just moved on, which it does a bounded number of times.
         let (jobs, outlook) = loop {
-            let jobs = store::list_jobs(pool, job.tenant, &filter.into(), None, LARGEST_PAGE).await?.jobs;
+            let jobs = store::list_jobs(pool, job.tenant, &search, None, LARGEST_PAGE).await?.jobs;
             if jobs.iter().all(|job| job.status != Status::Failed) {
                 break (jobs, None);
             }
