@@ -8,7 +8,7 @@ use uuid::Uuid;
 use waybill_operations::words;
 use waybill_rules::job::model::Job;
 use waybill_rules::job::status::Status;
-use waybill_store::{self as store, JobFilter, Pool};
+use waybill_store::{self as store, JobSearch, Pool};
 
 use super::jobs::Planned;
 use crate::output::Output;
@@ -102,7 +102,7 @@ impl Watch {
 pub(super) async fn all(reader: &Pool) -> anyhow::Result<BTreeMap<Uuid, Job>> {
     let mut found = BTreeMap::new();
     for tenant in &TENANTS {
-        let page = store::list_jobs(reader, tenant.id, &store::JobSearch::default(), None, store::LARGEST_PAGE).await?;
+        let page = store::list_jobs(reader, tenant.id, &JobSearch::default(), None, store::LARGEST_PAGE).await?;
         found.extend(page.jobs.into_iter().map(|job| (job.id, job)));
     }
     Ok(found)

@@ -174,7 +174,7 @@ async fn can_03_nothing_is_read_by_half_of_a_key() -> anyhow::Result<()> {
         JobFilter { created_by: Some("nobody".to_owned()), ..JobFilter::default() },
         JobFilter { destination: Some(theirs), ..JobFilter::default() },
     ] {
-        let page = store::list_jobs(&actors.api, actors.tenant, &filter.into(), None, 20).await?;
+        let page = store::list_jobs(&actors.api, actors.tenant, &filter.clone().into(), None, 20).await?;
         for job in &page.jobs {
             assert_eq!(job.tenant, actors.tenant, "{filter:?}");
             assert!(filter.statuses.is_empty() || filter.statuses.contains(&job.status), "{filter:?}");
