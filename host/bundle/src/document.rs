@@ -1,6 +1,6 @@
-//! TOML documents that people write: every fault comes with its file, its line, what is wrong and the fix.
+//! Parses TOML documents that people write. Every fault names its file and line, what is wrong, and the fix.
 //!
-//! The text of a value never enters a message of a document that may hold a secret by mistake.
+//! If a document may hold a secret by mistake, its messages never quote a value.
 
 use std::ops::Range;
 
@@ -9,7 +9,6 @@ use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 use waybill_rules::text::look_alike_hint;
 
-/// A fault in a document.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{file} line {line}: {what}")]
 pub struct DocumentError {
@@ -19,12 +18,12 @@ pub struct DocumentError {
     pub what: String,
 }
 
-/// A document's text, read far enough that lines can be found.
+/// A parsed document that can locate the line of any key.
 pub(crate) struct Document<'t> {
     file: &'static str,
     text: &'t str,
     tree: Spanned<DeTable<'t>>,
-    /// False: values are left out of messages.
+    /// Whether messages may quote values.
     quotes_values: bool,
 }
 
@@ -43,7 +42,6 @@ impl<'t> Document<'t> {
         }
     }
 
-    /// Reads the document into its type.
     pub(crate) fn read<T: DeserializeOwned>(&self) -> Result<T, DocumentError> {
         toml::from_str(self.text).map_err(|error| {
             let message = one_line(error.message());
@@ -56,7 +54,7 @@ impl<'t> Document<'t> {
         })
     }
 
-    /// Refuses `[[table]]` where there is one table: read as a type it would be told in words about sequences.
+    /// Refuses `[[table]]` in place of `[table]`, for which serde would give a confusing message about sequences.
     pub(crate) fn is_one_table(&self, path: &[&str], what: &str) -> Result<(), DocumentError> {
         match self.value_at(path) {
             Some(value) if matches!(value.get_ref(), DeValue::Array(_)) => {
@@ -75,7 +73,7 @@ impl<'t> Document<'t> {
         self.at_offset(self.offset_of(path), what.into())
     }
 
-    /// Where the value under a path of keys is written.
+    /// The byte range of the value under a path of keys.
     pub(crate) fn span(&self, path: &[&str]) -> Option<Range<usize>> {
         let (last, tables) = path.split_last()?;
         let table = tables.iter().try_fold(self.tree.get_ref(), |table, key| match entry(table, key)?.get_ref() {
@@ -85,7 +83,6 @@ impl<'t> Document<'t> {
         Some(entry(table?, last)?.span())
     }
 
-    /// The top level of the document.
     pub(crate) fn table(&self) -> &DeTable<'t> {
         self.tree.get_ref()
     }
@@ -124,7 +121,7 @@ fn inside<'a, 't>(value: &'a Spanned<DeValue<'t>>, part: &str) -> Option<&'a Spa
     }
 }
 
-/// The value that lies exactly there, with the keys that lead to it.
+/// Finds the value with exactly this span, and the keys that lead to it.
 fn found_at<'a, 't>(table: &'a DeTable<'t>, span: &Range<usize>) -> Option<(Vec<String>, &'a DeValue<'t>)> {
     table.iter().find_map(|(key, value)| {
         let (mut path, found) = within(value, span)?;
@@ -142,13 +139,13 @@ fn within<'a, 't>(value: &'a Spanned<DeValue<'t>>, span: &Range<usize>) -> Optio
     deeper.or_else(|| (value.span() == *span).then(|| (Vec::new(), value.get_ref())))
 }
 
-/// A path as people write it: which one of a list is meant is told by its line.
+/// Joins a path with dots. Array positions are left out, because the line number identifies the entry.
 fn spelt<Key: AsRef<str>>(path: &[Key]) -> String {
     let keys = path.iter().map(AsRef::as_ref).filter(|key| key.parse::<usize>().is_err());
     keys.collect::<Vec<_>>().join(".")
 }
 
-/// Says of a value of the wrong type which key it is, what the key takes, and how to write it. Only a number is repeated.
+/// Explains a value of the wrong type: its key, what the key takes, and how to write it. Only numbers are quoted.
 fn mend(path: &[String], value: &DeValue<'_>, message: &str) -> Option<String> {
     let (key, whole) = (path.last()?, spelt(path));
     if message.starts_with("UUID parsing failed") {
@@ -179,7 +176,7 @@ fn mend(path: &[String], value: &DeValue<'_>, message: &str) -> Option<String> {
     Some(format!("`{whole}` must be {how}"))
 }
 
-/// What a key of the Rust type `expected` takes. A number that is only wrong by its quotes is shown without them.
+/// Describes the range of the integer type `expected`, or shows a quoted number without its quotes.
 fn whole_number(key: &str, value: &DeValue<'_>, expected: &str) -> String {
     let most = match expected {
         "u8" => u8::MAX.into(),
@@ -194,11 +191,11 @@ fn whole_number(key: &str, value: &DeValue<'_>, expected: &str) -> String {
     }
 }
 
-/// The tables whose values are for the plugins, such as a delimiter: of control characters only U+0000 is refused there.
+/// The tables of values for plugins. These may hold any control character but U+0000, for example as a delimiter.
 const FREE: [&str; 2] = ["options", "settings"];
 
-/// Where a key or a value has a character that it may not have, and what to do. U+0000 is in no value that PostgreSQL holds;
-/// of the other control characters only tabs and ends of lines mean something in what is written here.
+/// Finds a forbidden control character, and returns its offset and a message. PostgreSQL cannot store U+0000. Outside
+/// the tables for plugins, only tabs and line ends are allowed.
 fn refused_in(table: &DeTable<'_>, free: bool) -> Option<(usize, String)> {
     table.iter().find_map(|(key, value)| {
         let name: &str = key.get_ref();
@@ -252,7 +249,7 @@ fn without_values(message: &str) -> String {
     }
 }
 
-/// Adds what to do to serde's words for the two mistakes that people make most.
+/// Adds a fix to serde's messages about an unknown or a missing key.
 pub fn with_fix(message: &str) -> String {
     let quoted: Vec<&str> = message.split('`').skip(1).step_by(2).collect();
     if message.starts_with("unknown field") {
@@ -271,7 +268,7 @@ pub fn with_fix(message: &str) -> String {
     message.to_owned()
 }
 
-/// The known key that takes the fewest edits, where they are few enough for a typing mistake.
+/// The known key with the smallest edit distance, if that is small enough for a typing mistake.
 pub fn nearest<'a>(unknown: &str, known: &[&'a str]) -> Option<&'a str> {
     let most = (unknown.chars().count() / 3).max(1);
     known
@@ -331,7 +328,7 @@ mod tests {
             let (at, what) = fault(text).unwrap();
             assert!(at == line && what.contains(part), "line {at}: {what}\nfor\n{text}");
         }
-        // A query has lines, and a delimiter may be what separated fields before there were commas.
+        // A query may contain line breaks, and a delimiter may be a control character.
         assert_eq!(fault("sql = \"a\\n\\tb\"\n[options]\nd = \"\\u001f\"\n[x.settings]\ne = \"\\u0001\""), None);
     }
 

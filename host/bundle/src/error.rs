@@ -12,7 +12,6 @@ pub struct BundleError {
     pub fault: BundleFault,
 }
 
-/// What is wrong with a bundle.
 #[derive(Debug, thiserror::Error)]
 pub enum BundleFault {
     #[error("its directory name is not valid UTF-8; rename it")]

@@ -1,18 +1,17 @@
-//! Reading a bundle's files: only what is one, and only so much of it.
+//! Reads a bundle's files, but only regular files and only up to a size limit.
 //!
-//! A partners directory is other people's: a pipe in it would be waited for, and a link to a device read without end.
+//! Other people write the partners directory. A pipe in it would block the reader, and a device might never end.
 
 use std::fs::{File, OpenOptions};
 use std::io::Read as _;
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
 
-/// The longest document. Real ones have some hundred lines.
+/// The size limit of a document. Real ones have a few hundred lines.
 pub(crate) const DOCUMENT_BYTES: u64 = 1 << 20;
-/// The largest component, which also bounds how long a compile takes. Python guests, the largest seen, have 18 MiB.
+/// The size limit of a component, which also bounds compile time. Python plugins, the largest seen, have 18 MiB.
 pub(crate) const COMPONENT_BYTES: u64 = 64 << 20;
 
-/// Why a file was not read.
 #[derive(Debug, thiserror::Error)]
 pub enum ReadError {
     #[error(transparent)]
@@ -23,12 +22,12 @@ pub enum ReadError {
     TooLarge { length: u64, limit: u64 },
 }
 
-/// The most bytes that a file of this name has.
+/// The size limit for a file with this name.
 pub fn limit(file: &Path) -> u64 {
     if file.extension().is_some_and(|extension| extension == "toml") { DOCUMENT_BYTES } else { COMPONENT_BYTES }
 }
 
-/// A whole file of at most so many bytes.
+/// Reads a whole file of at most `limit` bytes.
 pub fn read(file: &Path, limit: u64) -> Result<Vec<u8>, ReadError> {
     let opened = open(file)?;
     let length = opened.metadata()?.len();
@@ -36,13 +35,13 @@ pub fn read(file: &Path, limit: u64) -> Result<Vec<u8>, ReadError> {
         return Err(ReadError::TooLarge { length, limit });
     }
     let mut bytes = Vec::new();
-    // It may grow meanwhile.
+    // The file may have grown since its length was read.
     opened.take(limit + 1).read_to_end(&mut bytes)?;
     let length = bytes.len() as u64;
     if length > limit { Err(ReadError::TooLarge { length, limit }) } else { Ok(bytes) }
 }
 
-/// Opens a regular file. It is asked of the handle, because the name may have come to mean another file.
+/// Opens a regular file. The type is checked on the handle, because the name could be replaced in between.
 fn open(file: &Path) -> Result<File, ReadError> {
     let without_waiting = rustix::fs::OFlags::NONBLOCK.bits().cast_signed();
     let opened = OpenOptions::new().read(true).custom_flags(without_waiting).open(file)?;

@@ -2,7 +2,6 @@
 
 use serde::{Deserialize, Serialize};
 
-/// One of a bundle's two plugins.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Deserialize, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Part {
@@ -13,7 +12,7 @@ pub enum Part {
 impl Part {
     pub const ALL: [Self; 2] = [Self::Builder, Self::Destination];
 
-    /// Its world in the contract, its table in `partner.toml`, its directory among a bundle's sources.
+    /// The name of its WIT world, of its table in `partner.toml`, and of its source directory.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Builder => "builder",

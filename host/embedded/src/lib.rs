@@ -1,11 +1,10 @@
-//! Servers that the host runs itself: a private PostgreSQL and a private OpenSSH.
+//! Runs a private PostgreSQL and a private OpenSSH, for `waybill serve --embedded`, `waybill demo` and the tests.
 //!
-//! Part of the wiring: `waybill serve --embedded`, `waybill demo` and the tests start them, nothing below does.
-//! Both keep everything that belongs to a server in one private directory, listen where only this machine
-//! (PostgreSQL: only this account) can reach them, and stop with their handle. If this process aborts or is killed, a
-//! watchdog stops them. Should that be killed too, the next start on the same directory ends what was left running.
+//! Each server keeps its state in one private directory, can be reached only from this machine (PostgreSQL only from
+//! this account), and stops when its handle is dropped. If this process is killed, a watchdog stops the server. If the
+//! watchdog is killed too, the next start in the same directory stops it.
 //!
-//! What they do not promise: they are no service manager. A server that dies is reported, not started again.
+//! A server that dies is reported, but not restarted.
 
 pub mod process;
 pub mod watchdog;

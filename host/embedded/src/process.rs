@@ -8,7 +8,6 @@ use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process, test_kill_process};
 
-/// How often a wait looks again.
 pub const LOOK_AGAIN: Duration = Duration::from_millis(10);
 
 const LOG_TAIL_BYTES: u64 = 8 * 1024;
@@ -27,7 +26,7 @@ pub fn exists(pid: u32) -> bool {
     to_pid(pid).is_some_and(|pid| !matches!(test_kill_process(pid), Err(rustix::io::Errno::SRCH)))
 }
 
-/// Blocks until the process is gone or the bound is over; tells which.
+/// Blocks until the process is gone or the time is up. Returns whether it is gone.
 pub fn wait_gone(pid: u32, bound: Duration) -> bool {
     let start = Instant::now();
     while exists(pid) && !is_zombie(pid) {
@@ -55,7 +54,7 @@ pub fn kill_tree(root: u32) -> io::Result<()> {
     Ok(())
 }
 
-/// The last lines of a log, for an error's text. An unreadable log says so in its place.
+/// The last lines of a log for an error message, or a note that the log cannot be read.
 pub fn last_lines(log: &Path) -> String {
     let read = || -> io::Result<String> {
         let mut file = fs::File::open(log)?;

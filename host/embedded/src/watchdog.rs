@@ -1,8 +1,8 @@
-//! Ends a child process when this one ends, however it ends.
+//! Stops a child process when this process ends, even by an abort or SIGKILL.
 //!
-//! An abort or a SIGKILL runs no destructor, but the kernel still closes the process's pipes. A small shell waits on
-//! such a pipe and signals the child if it closes without a word. Linux's parent-death signal would not do: it follows
-//! the thread that started the child, and cannot be taken back for a server that is to be left running.
+//! No destructor runs then, but the kernel still closes the process's pipes. A small shell reads such a pipe, and
+//! signals the child if it closes without input. Linux's parent-death signal is unsuitable: it follows the thread that
+//! started the child, and cannot be revoked for a server that is to keep running.
 
 use std::io::{self, Write as _};
 use std::os::unix::process::CommandExt as _;

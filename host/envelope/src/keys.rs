@@ -1,7 +1,7 @@
-//! Which part of a key may be used, judged as GnuPG judges it.
+//! Chooses the primary key or subkey that may be used, by GnuPG's rules.
 //!
-//! Each property comes from the newest signature by the key itself that states it. Other people's signatures are not
-//! read: that a key is the partner's is agreed by its fingerprint.
+//! Each property comes from the newest self-signature that states it. Other people's signatures are ignored, because a
+//! partner's key is verified by its fingerprint.
 
 use pgp::composed::{Deserializable, SignedPublicKey};
 use pgp::crypto::public_key::PublicKeyAlgorithm;
@@ -26,7 +26,7 @@ impl KeyError {
         Self { why: why.into(), expired: None }
     }
 
-    /// Says that the key is one of several in its file, if it is.
+    /// Adds a hint to the message if the key is one of several in its file.
     pub(crate) fn among(self, keys: usize) -> Self {
         if keys < 2 {
             return self;
@@ -58,7 +58,7 @@ pub(crate) enum Purpose {
 }
 
 pub(crate) struct UsablePart {
-    /// Its index, unless it is the primary key.
+    /// The subkey's index, or `None` for the primary key.
     pub subkey: Option<usize>,
     pub expires: Option<OffsetDateTime>,
     pub ciphers: Vec<SymmetricKeyAlgorithm>,

@@ -1,7 +1,7 @@
-//! What the host wraps around a file: gzip, then OpenPGP's signature and encryption. No plugin sees a private key.
+//! Wraps a file in gzip, then in OpenPGP's signature and encryption. No plugin sees a private key.
 //!
-//! The message is what every program since RFC 4880 reads: signed in one pass, inside a packet with a modification
-//! detection code. It streams, and it blocks.
+//! Any program that follows RFC 4880 can read the message: it is signed in one pass, inside a packet with a
+//! modification detection code. Wrapping streams the file and blocks the thread.
 
 mod keys;
 mod message;
@@ -48,7 +48,7 @@ impl Envelope {
 
     pub fn wrap(&self, label: &FileLabel, content: impl Read, output: &mut dyn Write) -> std::io::Result<()> {
         let mut content: Box<dyn Read> = if self.gzip {
-            // Without a time or a system, so that the same content is the same bytes.
+            // The header has no time or system, so that equal content gives equal bytes.
             Box::new(
                 flate2::GzBuilder::new().mtime(0).operating_system(255).read(content, flate2::Compression::default()),
             )

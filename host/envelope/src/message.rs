@@ -79,7 +79,7 @@ fn encrypted<'a>(envelope: &Envelope, packets: Packets<'a>) -> pgp::errors::Resu
     Ok(Box::new(Cursor::new(session_keys).chain(Packet::new(Tag::SymEncryptedProtectedData, vec![1], body))))
 }
 
-/// The strongest that all recipients list, or else the one that the standard demands of every program.
+/// The strongest cipher that all recipients list, or else the one that every program must support.
 fn cipher(envelope: &Envelope) -> SymmetricKeyAlgorithm {
     use SymmetricKeyAlgorithm::{AES128, AES192, AES256};
     let suits =

@@ -1,4 +1,4 @@
-//! Those who may read a file.
+//! Reads the public keys to which a file is encrypted.
 
 use pgp::composed::{RawSessionKey, SignedPublicKey};
 use pgp::crypto::sym::SymmetricKeyAlgorithm;
@@ -40,7 +40,7 @@ pub fn recipients(text: &str, now: OffsetDateTime) -> Result<Vec<Recipient>, Key
     Ok(usable)
 }
 
-/// What is wrong with the keys at any time, as against one that has expired.
+/// Checks the keys for every fault except expiry.
 pub fn check_readable(text: &str) -> Result<(), KeyError> {
     recipients(text, OffsetDateTime::UNIX_EPOCH).map(drop)
 }

@@ -1,4 +1,4 @@
-//! Our own key. No message repeats what a parser says of it.
+//! Reads and uses the operator's signing key. Errors never quote the parser, whose messages could reveal the key.
 
 use pgp::composed::{SignedPublicKey, SignedSecretKey};
 use pgp::packet::{
@@ -21,7 +21,7 @@ pub struct Signer {
 }
 
 impl Signer {
-    /// Of several keys, the first that may sign now is taken, as `gpg` takes it.
+    /// Reads the first key that may sign now, as `gpg` would.
     pub fn read(armored: &str, passphrase: String, now: OffsetDateTime) -> Result<Self, KeyError> {
         let unreadable = || KeyError::new("it is not a private key as `gpg --armor --export-secret-keys` writes it");
         let mut keys: Vec<SignedSecretKey> = Vec::new();

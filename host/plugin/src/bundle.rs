@@ -1,7 +1,7 @@
-//! A loaded bundle and the calls into it. Immutable: an attempt that holds one keeps what it started with.
+//! A loaded bundle and the calls into its plugins. A bundle is immutable, so an attempt keeps what it started with.
 //!
-//! Each call has its own file-like shape: make the state, which says what the call may reach; run; check what came back.
-//! Only `deliver` is handed a writer, and only it is not ended by a stop request.
+//! Each call creates a `State`, which decides what the plugin can reach, runs the plugin, and checks the result. Only
+//! `deliver` gets a writer. A stop request ends neither `deliver` nor `observe`.
 
 use std::sync::Arc;
 
@@ -39,23 +39,22 @@ pub struct Bundle {
     pub(crate) prepared: Prepared,
 }
 
-/// Components that are compiled and linked. One is missing where the manifest says that the bundle is the other alone.
+/// A bundle's compiled and linked components. One is missing if the manifest sets `part`.
 pub(crate) struct Prepared {
     pub engine: Engine,
     pub declarations: Declarations,
-    /// What people should know about the components, although they can be served.
+    /// Warnings about the components that do not prevent serving them.
     pub warnings: Vec<String>,
     pub builder: Option<Arc<dyn BuilderWorld>>,
     pub destination: Option<Arc<dyn DestinationWorld>>,
 }
 
-/// A built file.
 #[derive(Debug, Clone)]
 pub struct BuiltFile {
     pub file: SpoolFile,
-    /// As the builder counted them.
+    /// The number of rows that the builder reported.
     pub rows: u64,
-    /// For `deliver`, whose words are kept free of it.
+    /// The values that the builder received, to be redacted from the destination plugin's texts.
     pub handed: Arc<RedactionSet>,
 }
 
@@ -70,12 +69,11 @@ impl std::fmt::Debug for Bundle {
 }
 
 impl Bundle {
-    /// The destination with this id, if it is this bundle's.
     pub fn destination(&self, id: uuid::Uuid) -> Option<&Arc<Destination>> {
         self.destinations.iter().find(|destination| destination.id == id)
     }
 
-    /// Builds the partner's file into the draft. Nothing of the partner's endpoint is within reach.
+    /// Builds the partner's file into the draft. The builder cannot reach the partner's server.
     pub async fn build(
         &self,
         destination: &Destination,
@@ -125,7 +123,7 @@ impl Bundle {
         Ok((BuiltFile { file, ..built }, bytes))
     }
 
-    /// True if the bundle shows in some way that clear text would be a mistake.
+    /// True if the builder or the final name implies that the file must be encrypted.
     pub(crate) fn must_encrypt(&self, destination: &Destination) -> bool {
         let name = self.manifest.names.final_name.to_string().to_lowercase();
         let is_named_so = matches!(name.rsplit('.').next(), Some("pgp" | "gpg")) && !destination.queries.is_empty();
@@ -197,8 +195,7 @@ impl Bundle {
         Ok(name)
     }
 
-    /// What the plugin sees under the final name. It can look, and nothing else; what it finds may quote what the job's builder
-    /// was handed.
+    /// Asks the plugin what is under the final name, with read access only. Its texts are redacted.
     pub async fn baseline(
         &self,
         destination: &Destination,
@@ -229,8 +226,8 @@ impl Bundle {
         Err(CallError::Broke { what: format!("it was asked to list {final_name:?} but listed {:?}", listing.at) })
     }
 
-    /// Sends and publishes: the only call with a writer, after cutoff 2. No stop request ends it. What it says is kept without
-    /// what the job's builder was handed: a partner's answer may quote it.
+    /// Sends and publishes the file, after cutoff 2. A stop request does not end this call. The plugin's texts are
+    /// redacted, because a partner's acknowledgment may quote the data.
     #[expect(clippy::too_many_arguments, reason = "the one call that brings everything of an attempt together")]
     pub async fn deliver(
         &self,
@@ -260,7 +257,7 @@ impl Bundle {
         Ok(worlds::receipt(&state, receipt))
     }
 
-    /// Looks, for recovery, reconciliation and late acknowledgments. Nobody knows any more what the builder was handed.
+    /// Asks the plugin what the server shows during a look. Nothing is redacted: the builder's values are gone by then.
     pub async fn observe(
         &self,
         destination: &Destination,
@@ -325,7 +322,7 @@ impl Bundle {
     }
 }
 
-/// The file that a rehearsal gives to a destination alone.
+/// Writes the file that a rehearsal supplies for a bundle without a builder.
 async fn instead_of_a_builder(destination: &Destination, mut output: Draft) -> Result<BuiltFile, CallError> {
     let failed = |error: SpoolError| CallError::host(error.to_string());
     let Some(ready) = &destination.ready_file else {
@@ -345,7 +342,6 @@ pub(crate) fn guest_job(destination: &Destination, job: &ClaimedJob) -> Result<t
     Ok(types::Job { extra, ..worlds::job(job, &destination.settings).map_err(CallError::host)? })
 }
 
-/// What a call after cutoff 2 is told of its delivery.
 fn delivery(
     destination: &Destination,
     job: &ClaimedJob,

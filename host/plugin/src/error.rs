@@ -1,8 +1,7 @@
-//! Faults that keep a host from serving any plugin.
+//! Errors that keep a host from serving any plugin.
 
 use std::path::PathBuf;
 
-/// Why plugins cannot be served at all.
 #[derive(Debug, thiserror::Error)]
 pub enum PluginError {
     #[error("the WebAssembly engine cannot be set up")]

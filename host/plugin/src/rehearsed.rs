@@ -1,4 +1,4 @@
-//! Destinations for rehearsals, which have no `destinations.toml` of an operator or use only its addresses.
+//! Creates destinations for rehearsals, which use at most the addresses of an operator's `destinations.toml`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! Reads a URL.
+//! Parses a PostgreSQL URL.
 
 use std::time::Duration;
 
@@ -28,7 +28,7 @@ pub fn parse(text: &str, login: Option<&str>) -> Result<Address, AddressError> {
     let mut parameters = Parameters::read(query)?;
     let mut url = base_url(base, &mut parameters)?;
     if let Some(login) = login {
-        // Before sqlx looks into the password file.
+        // This must happen before sqlx consults the password file.
         parameters.set("user", login);
     }
     parameters.refuse_unsupported()?;
@@ -60,7 +60,7 @@ pub fn place(options: &PgConnectOptions) -> String {
     format!("{host}:{}/{}", options.get_port(), options.get_database().unwrap_or_default())
 }
 
-/// True if a certificate or the want of TLS ended the connection, which waiting does not change.
+/// True if the connection failed because of a certificate or missing TLS, which a retry does not fix.
 pub fn is_tls_failure(error: &sqlx::Error) -> bool {
     match error {
         sqlx::Error::Tls(_) => true,
@@ -69,7 +69,7 @@ pub fn is_tls_failure(error: &sqlx::Error) -> bool {
     }
 }
 
-/// The URL without its user, who moves to the parameters: psql allows a user without a host.
+/// Reduces the URL to its host. The rest moves to the parameters, because psql allows a user without a host.
 fn base_url(base: &str, parameters: &mut Parameters) -> Result<Url, AddressError> {
     let rest = base.strip_prefix("postgres://").or(base.strip_prefix("postgresql://")).ok_or(AddressError::Form)?;
     let (authority, database) = rest.split_once('/').unwrap_or((rest, ""));

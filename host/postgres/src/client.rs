@@ -1,5 +1,5 @@
-//! The same address for tokio-postgres, which reads a tenant's data: unlike sqlx, it leaves a session's time zone and
-//! date style as the database has them.
+//! Converts an address for tokio-postgres, which reads a tenant's data. Unlike sqlx, that library leaves a session's
+//! time zone and date style as the database has them.
 
 use std::error::Error;
 use std::sync::Arc;

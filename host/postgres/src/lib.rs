@@ -1,7 +1,7 @@
-//! An address of PostgreSQL means what it means to psql, or is refused by the name of the parameter.
+//! Reads a PostgreSQL address as psql does, or refuses it and names the unsupported parameter.
 //!
-//! sqlx drops parameters that it does not know, and reads some others in its own way. So the address is taken apart
-//! here, and sqlx gets only what it reads rightly. No error repeats a value, which could be a secret.
+//! sqlx ignores unknown parameters and interprets some others differently. So the address is parsed here, and sqlx gets
+//! only what it handles correctly. No error repeats a value, which could be a secret.
 
 mod address;
 mod client;

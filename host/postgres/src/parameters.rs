@@ -18,7 +18,7 @@ impl AddressError {
 
 pub(crate) struct Parameters(BTreeMap<String, String>);
 
-/// Those that concern security, and so must not be overlooked.
+/// The environment variables that affect security, and so must not be ignored.
 const VARIABLES: [(&str, &str); 10] = [
     ("sslmode", "PGSSLMODE"),
     ("sslrootcert", "PGSSLROOTCERT"),
@@ -108,7 +108,7 @@ impl Parameters {
     }
 }
 
-/// Unlike in a form, `+` is itself.
+/// Percent-decodes a text. Unlike in an HTML form, `+` does not mean a space.
 fn decoded(text: &str) -> Result<String, AddressError> {
     percent_encoding::percent_decode_str(text).decode_utf8().map(Into::into).map_err(|_| AddressError::Form)
 }

@@ -25,7 +25,7 @@ pub(crate) struct Files {
     pub own: Option<(String, String)>,
 }
 
-/// Answers with the options, and the certificate files that they use.
+/// Applies the TLS parameters. Returns the options and the certificate files that they use.
 pub(crate) fn apply(
     mut options: PgConnectOptions,
     parameters: &Parameters,
@@ -95,7 +95,7 @@ pub(crate) fn apply(
     Ok((options.ssl_mode(mode), files))
 }
 
-/// A file that psql uses without being told, if it is there.
+/// The path of a default file in `~/.postgresql`, if it exists.
 fn in_home(name: &str) -> Option<String> {
     let path = std::env::home_dir()?.join(".postgresql").join(name);
     path.exists().then(|| path.display().to_string())

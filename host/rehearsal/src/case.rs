@@ -59,7 +59,6 @@ use waybill_source::FileRows;
 
 use super::filled::Filled;
 
-/// A case, read and checked.
 #[derive(Debug, Clone)]
 pub(super) struct Case {
     /// The file's name without its ending.
@@ -72,7 +71,7 @@ pub(super) struct Case {
     /// The file to deliver, where the bundle has no builder.
     pub file: Option<Arc<[u8]>>,
     pub repeatable: bool,
-    /// Its serial number; and its file, once that is in the spool.
+    /// The job's serial number, and its file once that is in the spool.
     pub inputs: waybill_plugin::JobInputs,
     pub time_zone: Option<Zone>,
     pub scope: serde_json::Value,
@@ -80,13 +79,13 @@ pub(super) struct Case {
     pub rows: BTreeMap<String, FileRows>,
     pub acknowledgments: Vec<Acknowledgment>,
     pub beside: Vec<Beside>,
-    /// Our file of last time, still under the same name.
+    /// The previous delivery's file, which is still there under the same name.
     pub last: Option<Vec<u8>>,
     pub server: Server,
     pub expects: Expects,
 }
 
-/// In what the partner's server differs from OpenSSH's, whatever goes wrong.
+/// How the partner's server differs from OpenSSH, under every fault.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub(super) struct Server {
@@ -102,7 +101,7 @@ impl Default for Server {
     }
 }
 
-/// What the host must conclude where nothing goes wrong; absent: that it was delivered, or an unknown outcome that is.
+/// What the host must conclude without a fault. By default, any outcome is accepted if the file was delivered.
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub(super) struct Expects {
@@ -112,7 +111,7 @@ pub(super) struct Expects {
     pub later: Option<String>,
 }
 
-/// One that no delivery can end with would only ever be reported as a difference.
+/// Refuses an outcome that no delivery can have.
 fn expected<'de, D: serde::Deserializer<'de>>(from: D) -> Result<Option<String>, D::Error> {
     let text = String::deserialize(from)?;
     let conclusions = Conclusion::all().map(|conclusion| conclusion.to_string());
@@ -132,16 +131,16 @@ fn expected<'de, D: serde::Deserializer<'de>>(from: D) -> Result<Option<String>,
     Err(serde::de::Error::custom(format!("{text:?} is not a possible outcome; the outcomes are {there_is}")))
 }
 
-/// What the partner puts there.
+/// A file that the simulated partner creates.
 #[derive(Debug, Clone)]
 pub(super) struct Acknowledgment {
     pub when: Moment,
     pub name: Filled,
-    /// None: our own file gets this name.
+    /// If `None`, the partner renames the delivered file to `name`.
     pub text: Option<Filled>,
 }
 
-/// A file beside ours, and what must be in it.
+/// An auxiliary file, and the golden file with its expected content.
 #[derive(Debug, Clone)]
 pub(super) struct Beside {
     pub name: Filled,
@@ -225,7 +224,7 @@ const fn yes() -> bool {
     true
 }
 
-/// The instant of a case that names none: the one of the contract's own example.
+/// The creation time of a case that sets none.
 const CREATED_AT: OffsetDateTime = time::macros::datetime!(2026-03-02 08:15:00 UTC);
 
 /// Every case below `tests/`, in the order of their names.
@@ -338,7 +337,7 @@ fn read(tests: &Path, path: &Path) -> Result<Case, CaseFault> {
     })
 }
 
-/// An entry of the scope as a job's creator would write it. JSON has no dates and no numbers without an end.
+/// Converts an entry of the scope. JSON has no dates and no infinite numbers.
 fn in_json(value: &toml::Value) -> Result<serde_json::Value, String> {
     let quoted = |what: &str| Err(format!("{what} cannot be written in JSON; put it in quotes"));
     match value {
@@ -358,7 +357,7 @@ fn in_json(value: &toml::Value) -> Result<serde_json::Value, String> {
     }
 }
 
-/// A path that stays below `tests/`.
+/// Refuses a path that leaves `tests/`.
 fn inside(named: &Spanned<String>) -> Result<&Path, String> {
     let path = Path::new(named.get_ref());
     let plain = path.components().all(|part| matches!(part, std::path::Component::Normal(_)));
@@ -373,7 +372,7 @@ fn line_at(text: &str, offset: usize) -> usize {
 }
 
 impl Case {
-    /// The partner accepts its key, and it gives the file where nothing makes one, and only there.
+    /// Checks that the manifest accepts the case's key, and that the case has a file if the bundle has no builder.
     pub fn suits(&self, manifest: &Manifest) -> Result<(), CaseFault> {
         let fault = |line, what| Err(CaseFault { file: format!("{}.toml", self.name), line, what });
         if let Some(pattern) = manifest.names.key.as_ref().filter(|pattern| !pattern.accepts(&self.key)) {

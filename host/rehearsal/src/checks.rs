@@ -1,4 +1,4 @@
-//! What must hold of builder and names, apart from any delivery, and of the files beside ours in the one without a fault.
+//! Checks the built file, the final name and the auxiliary files of a case.
 
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
@@ -14,13 +14,13 @@ use super::report::Check;
 use super::stage::{self, Run, Stage};
 use super::{RehearsalError, golden};
 
-/// The checks, and what to deliver if there is anything.
+/// The results of the checks, and the file to deliver if one was built and named.
 pub(super) struct Checked {
     pub checks: Vec<Check>,
     pub expected: Option<FileFacts>,
 }
 
-/// Builds, names, compares.
+/// Builds and names the file, and compares both with what the case expects.
 pub(super) async fn check(stage: &Stage, destination: &Destination, bless: bool) -> Result<Checked, RehearsalError> {
     let Stage { bundle, case, .. } = stage;
     let mut checks = Vec::new();
@@ -74,7 +74,7 @@ pub(super) async fn check(stage: &Stage, destination: &Destination, bless: bool)
     Ok(Checked { checks, expected })
 }
 
-/// The files beside ours, where nothing went wrong: what the case says is in them.
+/// Compares the auxiliary files of the run without a fault with their golden files.
 pub(super) fn beside(case: &Case, run: &Run, bless: bool) -> Result<Vec<Check>, RehearsalError> {
     const NAME: &str = "file beside";
     let sha256 = run.expected.sha256.to_string();
@@ -96,7 +96,7 @@ pub(super) fn beside(case: &Case, run: &Run, bless: bool) -> Result<Vec<Check>, 
     checked.collect()
 }
 
-/// The final name, which must be the same for whatever may claim the same delivery. The error says why there is none.
+/// Asks for the final name, and checks that another attempt, an edit and a replacement get the same name.
 async fn name(stage: &Stage, destination: &Destination) -> Result<String, String> {
     let stop = CancellationToken::new();
     let named = async |job: &ClaimedJob| {
@@ -137,14 +137,14 @@ async fn build(
 ) -> Result<Result<BuiltFile, CallError>, RehearsalError> {
     let draft = stage.spool.create(stage.bundle.manifest.limits.output_bytes())?;
     let job = stage::job(&stage.case, attempt);
-    // Encryption makes other bytes every time, so what is compared is the file inside.
+    // Encrypted bytes differ every time, so the content is compared instead.
     if destination.envelope().is_ok_and(|envelope| envelope.is_openpgp()) {
         return Ok(stage.bundle.build_content(destination, &job, draft).await);
     }
     Ok(stage.bundle.build(destination, &job, draft, &CancellationToken::new()).await)
 }
 
-/// The same rows, built for another attempt.
+/// Checks that another attempt builds the same file from the same rows.
 async fn repeatable(stage: &Stage, destination: &Destination, first: &SpoolFile) -> Result<Check, RehearsalError> {
     if !stage.case.repeatable {
         return Ok(Check::good("repeatable", "not checked: repeatable = false".to_owned()));
@@ -166,7 +166,6 @@ async fn repeatable(stage: &Stage, destination: &Destination, first: &SpoolFile)
     })
 }
 
-/// A whole built file.
 async fn bytes(file: &SpoolFile) -> Result<Vec<u8>, RehearsalError> {
     const BLOCK: usize = 1 << 20;
     let mut bytes = Vec::new();

@@ -1,8 +1,8 @@
-//! Every fault that a rehearsal places. The lists are made by the macro that makes the enums, so none can be forgotten.
+//! The faults that a rehearsal injects. One macro declares each enum and its list, so no fault can be left out.
 
 use waybill_rules::job::contract::Contract;
 
-/// Declares an enum with the list of its variants, a stable name and words for people.
+/// Declares an enum with the list of its variants, and a stable name and a description for each.
 macro_rules! listed {
     ($(#[$meta:meta])* $name:ident { $($variant:ident = $id:literal: $words:literal),+ $(,)? }) => {
         $(#[$meta])*
@@ -17,7 +17,7 @@ macro_rules! listed {
                 match self { $(Self::$variant => $id),+ }
             }
 
-            /// The same in words.
+            /// A description for people.
             pub const fn words(self) -> &'static str {
                 match self { $(Self::$variant => $words),+ }
             }
@@ -57,7 +57,7 @@ listed! {
 }
 
 listed! {
-    /// Everything else.
+    /// The faults that are not the failure of a single request.
     Oddity {
         Plain = "plain": "nothing goes wrong",
         NameTaken = "name-taken": "another file already has the final name",
@@ -111,12 +111,11 @@ impl Fault {
         }
     }
 
-    /// The fault of this name.
     pub fn named(name: &str) -> Option<Self> {
         Self::all().into_iter().find(|fault| fault.id() == name)
     }
 
-    /// The same in words.
+    /// A description for people.
     pub fn words(self) -> String {
         match self {
             Self::Odd(oddity) => oddity.words().to_owned(),
@@ -124,7 +123,7 @@ impl Fault {
         }
     }
 
-    /// Why a partner that keeps this contract cannot do so: what contradicts the contract tests nothing.
+    /// Says why this fault cannot happen at a partner that keeps the contract, if it cannot.
     pub fn excluded_by(self, contract: &Contract) -> Option<&'static str> {
         match self {
             Self::Odd(Oddity::CollectsAtOnce) if contract.keeps.is_some() => {
@@ -147,7 +146,7 @@ impl Fault {
 }
 
 impl Request {
-    /// A look, and opening the session, change nothing: being cut during them is being cut before or after.
+    /// Cutting the connection during a request that changes nothing equals cutting it before or after.
     const fn can_have(self, trouble: Trouble) -> bool {
         let changes = match self {
             Self::Create
@@ -165,7 +164,7 @@ impl Request {
         };
         match trouble {
             Trouble::CutDuring => changes,
-            // A session whose opening was cut is not open, and of an absent name there is no answer that could be lost alone.
+            // A cut connect leaves no session, and the stat of an absent name has no reply that could be lost alone.
             Trouble::CutAfter => !matches!(self, Self::Connect | Self::FirstLook | Self::Baseline),
             Trouble::Refused | Trouble::CutBefore => true,
         }

@@ -1,14 +1,14 @@
-//! Texts of a case with placeholders: the names of files, and what the partner answers.
+//! Texts with placeholders in a case: file names and the content of acknowledgments.
 //!
-//! The words are those of a manifest's patterns ([`Placeholder`]), and `{sha256}`: the digest of our file. In a name nothing else
-//! stands in braces. In a text a brace that is not part of `{word}` stands for itself, so that an answer can be JSON.
+//! The placeholders are those of a manifest ([`Placeholder`]), plus `{sha256}` for the digest of our file. A name may
+//! have no other braces. In a text, other braces are literal, so that an acknowledgment can be JSON.
 
 use std::fmt;
 
 use waybill_remote::Names;
 use waybill_rules::job::names::{Parts, Placeholder};
 
-/// A text, read and checked, before it is filled in.
+/// A parsed text whose placeholders are not yet filled in.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Filled {
     text: String,
@@ -23,7 +23,6 @@ enum Piece {
 }
 
 impl Filled {
-    /// A text; the error says what is wrong with it.
     pub fn text(text: &str) -> Result<Self, String> {
         let mut pieces = Vec::new();
         let (mut literal, mut rest) = (String::new(), text);
@@ -43,7 +42,7 @@ impl Filled {
         Ok(Self { text: text.to_owned(), pieces })
     }
 
-    /// The name of one file.
+    /// Parses a text that must name exactly one file.
     pub fn name(text: &str) -> Result<Self, String> {
         let name = Self::text(text)?;
         let literal = |piece: &Piece| matches!(piece, Piece::Text(text) if text.contains(['*', '{', '}']));
@@ -53,7 +52,7 @@ impl Filled {
         Ok(name)
     }
 
-    /// The text of one delivery.
+    /// Fills in the placeholders for one delivery.
     pub fn fill(&self, names: &Names, sha256: &str) -> String {
         let parts = Parts { key: &names.key, attempt: &names.attempt, final_name: &names.final_name };
         let filled = self.pieces.iter().map(|piece| match piece {

@@ -17,7 +17,7 @@ const MOST_UNPACKED: u64 = 1 << 30;
 /// Bytes of a line that are shown where files differ.
 const SHOWN: usize = 60;
 
-/// `what` was made, and must be as the golden file is; to bless it is to write that file instead.
+/// Compares `made` with the golden file, or overwrites that file if `bless` is set. `what` is for the message.
 pub(super) fn compare(
     check: &'static str,
     what: &str,
@@ -57,8 +57,7 @@ pub(super) fn compare(
     }
 }
 
-/// What of a file is compared. A golden file is there to be read and its changes to be reviewed, so a gzip file's is
-/// what lies inside.
+/// Unpacks a gzip file, so that its golden file can be read and reviewed.
 fn readable(made: &[u8]) -> Result<Cow<'_, [u8]>, String> {
     if !made.starts_with(&GZIP) {
         return Ok(Cow::Borrowed(made));
@@ -80,7 +79,7 @@ pub(super) fn difference(expected: &[u8], found: &[u8]) -> String {
     let before = expected.get(..same).unwrap_or_default();
     let line = before.split(|byte| *byte == b'\n').count();
     let line_start = before.iter().rposition(|byte| *byte == b'\n').map_or(0, |at| at + 1);
-    // Of a long line the part in which they differ.
+    // Only the part of a long line around the difference is shown.
     let start = line_start.max(same.saturating_sub(SHOWN / 2));
     let mut text = format!("at byte {same} (line {line})");
     let _ = write!(text, ": expected {}, found {}", shown(expected, start), shown(found, start));

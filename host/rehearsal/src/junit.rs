@@ -1,5 +1,5 @@
-//! The report in `JUnit`'s form, which build servers read: a suite a case, a test a check and a fault. What could not be tested
-//! is a test that failed, so that no build server takes the report of last time for this one.
+//! Writes a report as `JUnit` XML, with a suite for each case and a test for each check and fault. A bundle that could
+//! not be tested yields a failed test, so that a build server does not show a stale report.
 
 use std::time::Duration;
 
@@ -7,7 +7,6 @@ use quick_junit::{NonSuccessKind, TestCase, TestCaseStatus, TestSuite};
 
 use super::report::{CaseReport, Report};
 
-/// The report cannot be written in this form.
 #[derive(Debug, thiserror::Error)]
 #[error("the report cannot be written as JUnit XML: {why}")]
 pub struct JunitError {
@@ -15,7 +14,6 @@ pub struct JunitError {
 }
 
 impl Report {
-    /// The XML document.
     pub fn to_junit(&self) -> Result<String, JunitError> {
         let mut report = named(&self.bundle);
         report.set_time(seconds(self.seconds));

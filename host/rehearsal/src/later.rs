@@ -1,8 +1,7 @@
-//! What a later look concludes: the very looks and the very rules of recovery and reconciler, over the record in memory, with
-//! the removal of our temporary file where the contract gives leave and the rules allow it.
+//! Runs a look after a rehearsed attempt, with the reconciler's own observations and rules. It removes the temporary
+//! file if the contract and the rules allow that.
 //!
-//! It stands for a look after the contract's `settle` time and inside `keeps`: the simulated server shows at once what it
-//! did, and a rehearsal does not wait for days.
+//! It simulates a look after the contract's `settle` time and within `keeps`, without waiting for either.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,9 +28,9 @@ use super::terms::{self, Promised};
 /// What the later looks concluded.
 pub(super) struct Later {
     pub conclusion: Conclusion,
-    /// Our temporary file was removed to settle it.
+    /// Whether the temporary file was removed to settle the outcome.
     pub removed: bool,
-    /// What would be concluded if the partner promised more; empty where nothing is left to settle.
+    /// What would be concluded under additional contract terms. Empty if the outcome is settled.
     pub promised: Vec<Promised>,
 }
 
@@ -60,7 +59,7 @@ struct Looking<'a> {
     session: &'a Session,
 }
 
-/// One look, and the record as it was before.
+/// One look's observation, and the record as it was before that look.
 struct Looked {
     attempt: AttemptOnRecord,
     recorded: Recorded,
@@ -73,7 +72,7 @@ impl Looked {
     }
 
     fn facts(&self, contract: &Contract) -> Option<VerdictFacts> {
-        // Of the key there is no other attempt.
+        // A rehearsed delivery has no other attempts.
         let others = OtherAttempts { expected: &[], past_the_fence: 1 };
         let recorded = Recorded { contract: contract.clone(), ..self.recorded.clone() };
         facts_after_look(&self.attempt, &recorded, &self.observation, others, Duration::ZERO)
@@ -87,7 +86,7 @@ impl Looked {
         }
     }
 
-    /// What it would show under more terms, and with the partner's answer. A removal that more terms allow is taken to succeed.
+    /// The conclusions under additional terms, and with an acknowledgment. Any removal is assumed to succeed.
     fn promised(&self) -> Vec<Promised> {
         let agreed = self.agreed();
         let mut promised = terms::promised(agreed, |contract| match self.facts(contract) {
@@ -117,7 +116,7 @@ impl Looking<'_> {
         Looked { attempt, recorded, observation }
     }
 
-    /// The attempt as the store would tell it.
+    /// The attempt as the store would return it.
     fn on_record(&self) -> (AttemptOnRecord, Recorded) {
         let kept = self.record.kept();
         let attempt = AttemptOnRecord {
@@ -139,7 +138,7 @@ impl Looking<'_> {
         (attempt, recorded)
     }
 
-    /// The host's looks, with the plugin's observation beside them.
+    /// Collects the host's observations and the plugin's report.
     async fn observe(&self, attempt: &AttemptOnRecord, recorded: &Recorded, names: &Arc<Names>) -> Receipt {
         let AttemptContext { bundle, destination, job, .. } = self.work;
         let read_back = bundle.manifest.limits.read_back_bytes();
@@ -154,7 +153,7 @@ impl Looking<'_> {
         observation
     }
 
-    /// The temporary-name fence, as the reconciler keeps it. True if the file was asked away.
+    /// Tries to remove the temporary file, as the reconciler would. Returns false if the rules do not call for that.
     async fn remove(&self, looked: &Looked) -> bool {
         let facts = looked.facts(looked.agreed()).filter(|facts| worth_removing(facts, leave(looked.agreed())));
         let Some((facts, temporary)) = facts.zip(looked.recorded.temporary.clone()) else { return false };

@@ -1,21 +1,19 @@
-//! The rehearsal: a partner's bundle tested alone, by the very sequence that delivers. No database, no `destinations.toml`,
-//! no network but loopback; only [`record_session`] connects, to the one server that it is told.
+//! Tests a bundle alone, with the same code that delivers. It needs no database, `destinations.toml` or network beyond
+//! loopback. Only [`record_session`] connects to a real server.
 //!
-//! `waybill plugin test DIR` is this module with a report for people. [`rehearse`] reads the bundle and its cases
-//! (`tests/NAME.toml`), checks builder and names, and then delivers each case once under every fault: [`waybill_attempt`] runs
-//! against a [simulated server](waybill_simulated) with its record in memory, under the manifest's own limits.
-//! For each delivery the report says what the plugin did, what the host concluded, and whether that is true by the
-//! server's own log. An unknown outcome is never false; what a later look makes of it is told beside it.
+//! `waybill plugin test DIR` calls [`rehearse`], which reads the bundle's cases (`tests/NAME.toml`), checks the builder
+//! and the names, and delivers each case once under every fault. For this, [`waybill_attempt`] runs against a
+//! [simulated server](waybill_simulated), with its record in memory and under the manifest's limits. The report says
+//! what the plugin did, what the host concluded, and whether the server's log agrees. An unknown outcome never counts
+//! as false; the result of a later look is reported beside it.
 //!
-//! A bundle fails if a conclusion is false (the contract promises what its server does not keep), if a call traps, hangs
-//! or exceeds a limit, if the plugin asks for what it may not, if its reports differ from what the host sees, if the file
-//! differs between attempts, or the final name between attempts, edits and replacements, if a file that the contract declares
-//! beside ours is not written, or if bytes are not those of their golden file.
+//! A bundle fails if a conclusion is false, if a call traps, hangs or exceeds a limit, or if the plugin makes a
+//! forbidden request or reports something other than the host observes. It also fails if its file or final name is not
+//! repeatable, if a declared auxiliary file is missing, or if a file differs from its golden file.
 //!
-//! Not promised: that a real partner behaves as a simulated one; `waybill partner check` finds out what that one does, and a
-//! session with a real server ([`record_session`]), once recorded, is part of every rehearsal. The simulated server always speaks
-//! SFTP, whatever the bundle's destinations are, and shows at once what it did: the contract's `settle` is not waited for. Overwriting is rehearsed where a case has our file of last time there; replacements
-//! are not.
+//! A real partner may behave differently. `waybill partner check` tests the real server, and a recorded session is
+//! replayed in every later rehearsal. The simulated server always speaks SFTP and shows changes at once, so the
+//! contract's `settle` time is skipped. Overwriting is rehearsed if a case sets `last`; replacements are not.
 
 mod case;
 mod checks;
@@ -57,9 +55,9 @@ use waybill_remote::{ConnectError, RemoteError};
 use waybill_simulated::SimulatedError;
 use waybill_spool::SpoolError;
 
-/// Deliveries at a time. They wait for loopback more than they compute.
+/// The number of concurrent deliveries. They mostly wait for loopback.
 const AT_ONCE: usize = 4;
-/// What stands for all recorded sessions among the names of faults.
+/// The fault name that selects all recorded sessions.
 const SESSIONS: &str = "sessions";
 
 /// How to rehearse.
@@ -67,18 +65,16 @@ const SESSIONS: &str = "sessions";
 pub struct Options {
     /// Only the case of this name.
     pub only: Option<String>,
-    /// Only the faults of these names, separated by commas, such as `plain`: for a quick look while writing. `sessions` stands
-    /// for all recorded sessions.
+    /// Only the faults with these comma-separated names, such as `plain`. `sessions` selects all recorded sessions.
     pub fault: Option<String>,
     /// Write the golden files anew instead of comparing.
     pub bless: bool,
-    /// Where compiled components are kept for the next time: a directory of this user alone. `None`: nowhere.
+    /// A private directory in which compiled components are cached. `None` keeps nothing.
     pub compiled: Option<PathBuf>,
-    /// Told as it goes.
     pub progress: Option<OnProgress>,
 }
 
-/// Told how far a rehearsal is.
+/// A callback for a rehearsal's progress.
 pub type OnProgress = Arc<dyn Fn(Progress<'_>) + Send + Sync>;
 
 /// How far a rehearsal is.
@@ -86,11 +82,11 @@ pub type OnProgress = Arc<dyn Fn(Progress<'_>) + Send + Sync>;
 pub enum Progress<'a> {
     /// The bundle is being read and compiled.
     Loading,
-    /// This is now written at a real server.
+    /// This plan is now being carried out at a real server.
     Recording { plan: &'a Plan },
-    /// So many deliveries of this case are to come.
+    /// A case begins, with this number of deliveries.
     Case { name: &'a str, deliveries: usize },
-    /// One was made.
+    /// One delivery has ended.
     Delivered,
 }
 
@@ -99,7 +95,7 @@ pub enum Progress<'a> {
 pub enum RehearsalError {
     #[error("there is no bundle {directory:?}; specify the directory that contains partner.toml")]
     NoBundle { directory: PathBuf },
-    /// The bundle itself is broken: the author's to mend.
+    /// The bundle itself is broken.
     #[error("{0}")]
     Bundle(BundleError),
     #[error("{0}")]
@@ -169,7 +165,7 @@ pub async fn rehearse(directory: impl AsRef<Path>, options: &Options) -> Result<
     boxed(directory.as_ref(), options).await
 }
 
-/// A rehearsal is compiled once, here, and is no part of each caller's future.
+/// Boxing keeps the rehearsal's large future out of each caller's future.
 fn boxed<'a>(directory: &'a Path, options: &'a Options) -> BoxFuture<'a, Result<Report, RehearsalError>> {
     Box::pin(rehearse_bundle(directory, options))
 }
@@ -186,7 +182,7 @@ async fn rehearse_bundle(directory: &Path, options: &Options) -> Result<Report, 
     Ok(opened.report(reports, began))
 }
 
-/// What was named and selects nothing is a mistake: a pass would say that it was tried.
+/// Fails if the options select nothing, because a pass would suggest that something was tested.
 fn selects_something(opened: &Opened, sessions: &[Session], options: &Options) -> Result<(), RehearsalError> {
     if options.fault.is_none() {
         return Ok(());
@@ -284,7 +280,7 @@ impl Options {
         }
     }
 
-    /// Recorded sessions are replayed too.
+    /// True if recorded sessions are to be replayed.
     fn sessions(&self) -> bool {
         self.fault.as_ref().is_none_or(|names| names.split(',').any(|name| name.trim() == SESSIONS))
     }

@@ -1,4 +1,4 @@
-//! A bundle that was read for rehearsals, with its cases and a directory of the rehearsal's own.
+//! A bundle that is loaded for a rehearsal, with its cases and a temporary directory.
 
 use std::collections::BTreeMap;
 use std::os::unix::fs::OpenOptionsExt as _;
@@ -22,20 +22,20 @@ use super::{Options, Progress, RehearsalError, failed};
 pub(super) struct Opened {
     pub bundle: Arc<Bundle>,
     pub directory: PathBuf,
-    /// Those that are wanted.
+    /// The selected cases.
     pub cases: Vec<Case>,
-    /// The names of all that there are.
+    /// The names of all cases.
     pub known: Vec<String>,
     needed: Arc<Needed>,
     own: Own,
 }
 
-/// What becomes of the contract's `settle`, which an attempt waits for where it is short.
+/// Whether an attempt waits for the contract's `settle` and `wait_before_publish` times.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Waits {
-    /// A simulated server shows at once what it did, so that waiting shows nothing new, seventy times a case.
+    /// A simulated server shows changes at once, so waiting would only slow down every delivery.
     Skipped,
-    /// A real server takes its time.
+    /// A real server needs the full time.
     Whole,
 }
 
@@ -46,7 +46,7 @@ impl Opened {
         }
         options.faults()?;
         options.tell(Progress::Loading);
-        // Texts first: their faults are told without waiting for a compiler.
+        // The cases are read first, so that their faults are reported without waiting for the compiler.
         let (mut cases, known) = cases(directory, options)?;
         let needed = Arc::new(rows::needed(directory)?);
         let own = Own::make()?;
@@ -56,7 +56,7 @@ impl Opened {
         let mut bundle = bundle.map_err(RehearsalError::Bundle)?;
         bundle.manifest.contract.wait_before_publish.take_if(|_| waits == Waits::Skipped);
         let settle = &mut bundle.manifest.contract.settle;
-        // A longer one is not waited for, and leaves the outcome to a later look, here too.
+        // A longer time is left as it is: an attempt never waits for it, and leaves the outcome to a look.
         if waits == Waits::Skipped && settle.is_some_and(|settle| settle <= attempt::LONGEST_SETTLE) {
             *settle = Some(Duration::ZERO);
         }
@@ -79,7 +79,6 @@ impl Opened {
         Ok(Self { bundle, directory, cases, known, needed, own })
     }
 
-    /// Where a case is delivered.
     pub fn stage(&self, case: Case) -> Result<Stage, RehearsalError> {
         Ok(Stage {
             bundle: Arc::clone(&self.bundle),
@@ -119,7 +118,7 @@ fn cases(directory: &Path, options: &Options) -> Result<(Vec<Case>, Vec<String>)
     Ok((cases, known))
 }
 
-/// The rehearsal's own directory: built files, the password, compiled components that nobody wants to keep.
+/// The rehearsal's temporary directory, for built files, the password and, by default, compiled components.
 struct Own {
     directory: tempfile::TempDir,
 }

@@ -1,4 +1,4 @@
-//! How each fault is placed: what server there is, and where it steps into a request.
+//! Injects each fault: chooses the simulated server's behaviour, and hooks into its requests.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
@@ -16,21 +16,21 @@ use super::case::Case;
 use super::fault::{Fault, Oddity, Request, Trouble};
 use super::record::{MemoryRecord, Phase};
 
-/// What somebody else's file holds.
+/// The content of somebody else's file.
 pub(super) const FOREIGN: &[u8] = b"This file is not ours, and must be here when the rehearsal ends.\n";
 
-/// How late a late answer is.
+/// The delay of a late reply.
 const LATE: Duration = Duration::from_millis(300);
 
-/// SFTP's code for a failure, and for a refused permission.
+/// SFTP's status codes.
 const FAILURE: u8 = 4;
 const DENIED: u8 = 3;
 const ABSENT: u8 = 2;
 
-/// What a server can do to names: this decides the form of the publish, and is proven before.
+/// How a server supports links and renames. This decides how a file is published.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(super) enum Naming {
-    /// As OpenSSH, with a rename in one step.
+    /// Like OpenSSH, but with a rename in one step.
     Links,
     LinksAndReplaces,
     LinkLies,
@@ -41,14 +41,13 @@ pub(super) enum Naming {
 }
 
 impl Naming {
-    /// The server on which a fault is placed. Where the contract says that names are created in place, the partner's server
-    /// offers nothing else.
+    /// Chooses the kind of server for a fault. If the contract creates files in place, it has no links or renames.
     pub fn of(fault: Fault, contract: &Contract, case: &Case) -> Self {
         match fault {
             _ if contract.whole_at_close.is_some() && case.last.is_none() => Self::Nothing,
             Fault::At(..) if contract.sole_writer.is_some() && !contract.exclusive_create => Self::ReplacingRename,
             Fault::Odd(Oddity::LinkLies) => Self::LinkLies,
-            // A file is replaced by a rename that replaces.
+            // Overwriting needs posix-rename, which this kind of server offers.
             Fault::At(Request::Rename, _) if case.last.is_some() => Self::Links,
             Fault::Odd(Oddity::NoLink) | Fault::At(Request::Rename, _) => Self::RefusingRename,
             Fault::Odd(Oddity::TwoStepRename | Oddity::DiesBetween) => Self::TwoStepRename,
@@ -107,7 +106,7 @@ pub(super) fn excluded(fault: Fault, contract: &Contract, case: &Case) -> Option
     }
 }
 
-/// The server's manners in one run, beside its naming.
+/// The server's complete behaviour in one run.
 pub(super) fn behaviour(fault: Fault, naming: Naming, names: &Names, case: &Case) -> Behaviour {
     let mut usual = naming.behaviour();
     let final_name = resolve(&names.final_name);
@@ -126,12 +125,12 @@ pub(super) fn behaviour(fault: Fault, naming: Naming, names: &Names, case: &Case
     }
 }
 
-/// What a placed fault leaves in the rehearsal's hands.
+/// A handle to an injected fault.
 #[derive(Default)]
 pub(super) struct Placed {
-    /// It came to pass.
+    /// Whether the fault was triggered.
     pub occurred: Arc<AtomicBool>,
-    /// Behind it waits a request whose line was cut.
+    /// Holds back a request that is to take effect, or be answered, later.
     pub gate: Gate,
 }
 
@@ -150,18 +149,18 @@ pub(super) fn foreign(fault: Fault, names: &Names) -> Option<&str> {
     }
 }
 
-/// What a run's fault may need to know.
+/// The parts of a run that a fault may act on.
 pub(super) struct Scene<'a> {
     pub server: &'a Arc<SftpServer>,
     pub record: &'a Arc<MemoryRecord>,
     pub names: &'a Names,
     pub naming: Naming,
-    /// A file is replaced by agreement.
+    /// Whether the delivery overwrites an earlier file, as the contract allows.
     pub replaces: bool,
     pub stop: &'a StopSignal,
 }
 
-/// What the folders show that the partner hides: nothing, whatever goes wrong.
+/// Makes the server refuse to show anything in the folders that the case hides.
 pub(super) fn hide(server: &SftpServer, case: &Case) {
     let hidden: Vec<String> = case.server.hides.iter().map(|folder| resolve(folder)).collect();
     if hidden.is_empty() {
@@ -176,7 +175,7 @@ pub(super) fn hide(server: &SftpServer, case: &Case) {
     });
 }
 
-/// Places the fault. What needs no hook has occurred with the server's manners.
+/// Injects the fault. One that needs no hook counts as having occurred.
 pub(super) fn place(fault: Fault, scene: &Scene<'_>) -> Placed {
     let placed = Placed::default();
     let publish = scene.publish();
@@ -296,7 +295,7 @@ impl Scene<'_> {
             Naming::LinkLies | Naming::RefusingRename | Naming::TwoStepRename | Naming::ReplacingRename => {
                 (Action::Rename, final_name)
             }
-            // In place it is the close that makes it whole.
+            // A file that is created in place is published by closing it.
             Naming::Nothing => (Action::Close, final_name),
         }
     }
@@ -325,14 +324,14 @@ impl Scene<'_> {
     }
 }
 
-/// When in the attempt a request of this kind is the one that is meant.
+/// The phase of the attempt that tells this request from others with the same action and path.
 fn phase_of(request: Request, in_place: bool) -> fn(Phase) -> bool {
     match request {
         Request::FirstLook => |phase| phase == Phase::Before,
         Request::Baseline => |phase| phase == Phase::Authorized,
         Request::SeeFinal => |phase| phase == Phase::Fenced,
         Request::LastLook => |phase| phase == Phase::Answered,
-        // What is created in place has the name that the baseline looks at, and is there only past the fence.
+        // A file that is created in place has the baseline's name, and exists only after the fence.
         Request::ReadBack if in_place => |phase| phase == Phase::Fenced,
         Request::ReadBack => |phase| phase != Phase::Before,
         Request::Connect
@@ -348,7 +347,7 @@ fn phase_of(request: Request, in_place: bool) -> fn(Phase) -> bool {
     }
 }
 
-/// A refused look is one that is not permitted; anything else fails.
+/// The status with which a request is refused: permission denied for an observation, a failure otherwise.
 fn code(request: Request) -> u8 {
     match request {
         Request::FirstLook | Request::Baseline | Request::SeeFinal | Request::LastLook | Request::ReadBack => DENIED,
@@ -365,7 +364,7 @@ fn code(request: Request) -> u8 {
     }
 }
 
-/// Which names a fault waits for.
+/// The paths at which a fault is triggered.
 enum Path {
     Any,
     Is(String),
@@ -407,7 +406,7 @@ fn always(server: &SftpServer, placed: &Placed, step: Step, here: impl Fn(&Event
     });
 }
 
-/// Somebody else's file; its folder is there.
+/// Creates somebody else's file in an existing folder.
 fn put(server: &SftpServer, placed: &Placed, name: &str) {
     match server.put(name, FOREIGN) {
         Ok(()) => placed.occurred.store(true, Ordering::Relaxed),
@@ -415,7 +414,7 @@ fn put(server: &SftpServer, placed: &Placed, name: &str) {
     }
 }
 
-/// Makes the server one that the contract's concessions are true of.
+/// Makes the server hide files as the contract's `drop_box` and `whole_at_close` say.
 pub(super) fn concede(server: &Arc<SftpServer>, contract: &Contract, names: &Names) {
     let (is_drop_box, at_close) = (contract.drop_box.is_some(), contract.whole_at_close.is_some());
     let (final_name, temporary, weak) =

@@ -1,4 +1,4 @@
-//! The record of a rehearsed attempt, in memory: what the store keeps for a real one, and the phase that faults go by.
+//! The record of a rehearsed attempt, kept in memory in place of the store. Faults are timed by its phase.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
@@ -29,14 +29,13 @@ pub(super) enum Phase {
     Answered,
 }
 
-/// What the record answers in this run.
+/// The refusals that the record simulates in this run.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Orders {
     pub stop_requested: bool,
     pub lost_before_fence: bool,
 }
 
-/// One rehearsed attempt's record.
 pub(super) struct MemoryRecord {
     /// Counts the requests that the server has seen.
     seen: Box<dyn Fn() -> usize + Send + Sync>,
@@ -47,7 +46,6 @@ pub(super) struct MemoryRecord {
     kept: Mutex<Kept>,
 }
 
-/// What was recorded.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Kept {
     pub expected: Option<FileFacts>,
@@ -57,7 +55,7 @@ pub(super) struct Kept {
     pub taken_over: bool,
     pub attention: Option<String>,
     pub concluded: Option<Concluded>,
-    /// Requests that the server had seen at cutoff 2.
+    /// How many requests the server had received at cutoff 2.
     pub requests_before: usize,
 }
 
@@ -70,12 +68,12 @@ pub(super) enum Concluded {
         reason: FailureReason,
         cause: String,
     },
-    /// Handed back: it will be tried again.
+    /// The job was queued again.
     Released {
         why: String,
     },
     Stopped,
-    /// The job was another's; nothing was written of it.
+    /// Nothing was recorded, for example because another worker owns the job.
     Nothing {
         why: String,
     },
@@ -106,7 +104,7 @@ impl MemoryRecord {
         self.kept_now().taken_over = true;
     }
 
-    /// Everything that is on record.
+    /// A copy of everything that is recorded.
     pub fn kept(&self) -> Kept {
         self.kept_now().clone()
     }
@@ -115,7 +113,7 @@ impl MemoryRecord {
         self.kept_now().evidence.push(evidence);
     }
 
-    /// Every change under this lock is whole, so a panic elsewhere leaves it usable.
+    /// Ignores poisoning, because no change under this lock can be left half done.
     fn kept_now(&self) -> MutexGuard<'_, Kept> {
         self.kept.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -140,7 +138,7 @@ impl Fence for MemoryRecord {
 impl Journal for MemoryRecord {
     fn published(&self, form: PublishForm, answer: &Answer) -> BoxFuture<'_, ()> {
         let evidence = Evidence::Publish { form, answer: answer.clone() };
-        // The look that confirms a link belongs to its publish.
+        // The stat that confirms a link is still part of the publish.
         let answered = (form, answer) != (PublishForm::Link, &Answer::Acknowledged);
         Box::pin(async move {
             let mut kept = self.kept_now();
@@ -213,7 +211,7 @@ impl AttemptRecord for MemoryRecord {
         Box::pin(async { Ok(()) })
     }
 
-    /// As `waybill partner check` left it, before anything went wrong.
+    /// Returns the proof as `waybill partner check` would have stored it before the fault.
     fn known<'a>(&'a self, _: &'a ServerFacts) -> BoxFuture<'a, Result<Option<KnownServer>, RecordError>> {
         Box::pin(async move { Ok(Some(KnownServer { proof: self.proof.clone(), seen: None })) })
     }
@@ -267,7 +265,7 @@ impl Concluded {
         }
     }
 
-    /// As reports show it.
+    /// The outcome's name in reports.
     pub fn name(&self) -> String {
         match self {
             Self::By(conclusion) => conclusion.to_string(),

@@ -6,7 +6,6 @@ use serde::Serialize;
 
 use super::truth::Judged;
 
-/// The whole report.
 #[derive(Debug, Clone, Serialize)]
 pub struct Report {
     /// The name of the bundle's directory.
@@ -18,16 +17,15 @@ pub struct Report {
     pub cases: Vec<CaseReport>,
 }
 
-/// One case.
 #[derive(Debug, Clone, Serialize)]
 pub struct CaseReport {
     pub name: String,
     pub passed: bool,
     pub seconds: f64,
-    /// The final name, if builder and plugin came so far.
+    /// The final name, if the file could be built and named.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub final_name: Option<String>,
-    /// What holds of builder and names, apart from any delivery.
+    /// The checks of the built file and the names.
     pub checks: Vec<Check>,
     /// A delivery under each fault.
     pub faults: Vec<FaultReport>,
@@ -38,7 +36,7 @@ pub struct CaseReport {
     pub calls: Vec<CallReport>,
 }
 
-/// One thing that must hold.
+/// The result of one check.
 #[derive(Debug, Clone, Serialize)]
 pub struct Check {
     pub name: &'static str,
@@ -51,13 +49,13 @@ pub struct Check {
 pub struct FaultReport {
     pub fault: String,
     pub words: String,
-    /// Why it was not placed: the contract excludes it.
+    /// Why the fault was skipped, if it was.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub excluded: Option<&'static str>,
-    /// False: the request that it waits for was never made, so the delivery went as it does without.
+    /// False if the request that triggers the fault was never made.
     pub occurred: bool,
     pub milliseconds: u64,
-    /// What the plugin asked of the server, and the answers.
+    /// The plugin's requests to the server, with their results.
     pub plugin_did: Vec<String>,
     /// What the host concluded, and why.
     pub concluded: String,
@@ -68,15 +66,15 @@ pub struct FaultReport {
     /// What a later look concluded, where the outcome was unknown.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub later: Option<LaterReport>,
-    /// What the bundle did wrong; empty: it passed.
+    /// What the bundle did wrong. Empty if it passed.
     pub wrong: Vec<String>,
 }
 
-/// One delivery over a session with a real server: one that was recorded before, or now.
+/// One delivery over a session with a real server, either replayed or just recorded.
 #[derive(Debug, Clone, Serialize)]
 pub struct SessionReport {
     pub session: String,
-    /// As the server named itself.
+    /// The server's banner.
     pub server: String,
     pub requests: usize,
     pub milliseconds: u64,
@@ -85,13 +83,13 @@ pub struct SessionReport {
     pub because: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub later: Option<String>,
-    /// The file that the session was written to just now.
+    /// The file in which the session was saved, if it was just recorded.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub written: Option<String>,
-    /// What was left at the server just now.
+    /// The names that the recording left on the server.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub left: Vec<String>,
-    /// What is wrong; empty: it passed.
+    /// What is wrong. Empty if it passed.
     pub wrong: Vec<String>,
 }
 
@@ -101,14 +99,14 @@ pub struct LaterReport {
     pub concluded: String,
     pub because: String,
     pub judged: Judged,
-    /// Our temporary file was removed to settle it.
+    /// Whether the temporary file was removed to settle the outcome.
     pub removed_temporary: bool,
-    /// Where it stays unknown: the terms of the contract that would settle it together. Empty: no term does.
+    /// If the outcome stays unknown, the contract terms that would together settle it. Empty if none would.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub would_settle: Vec<&'static str>,
 }
 
-/// What the calls of one kind took at most, beside what the manifest allows.
+/// The most time and memory that calls of one kind used, with the manifest's limits.
 #[derive(Debug, Clone, Serialize)]
 pub struct CallReport {
     pub call: &'static str,
@@ -166,7 +164,7 @@ impl CaseReport {
 }
 
 impl FaultReport {
-    /// The outcome stayed unknown, also for a later look: a person would have to ask the partner.
+    /// True if the outcome stayed unknown even after a look, so that a person would have to ask the partner.
     pub fn is_left_unknown(&self) -> bool {
         let settled = self.later.as_ref().is_some_and(|later| later.judged != Judged::Open);
         self.excluded.is_none() && self.judged == Judged::Open && !settled

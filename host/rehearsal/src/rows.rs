@@ -11,7 +11,7 @@ use waybill_source::{FileRows, Rows, SourceError, parameters};
 
 use super::RehearsalError;
 
-/// What the operator copies. It is the author's own word on the queries; the operator's file is no part of the bundle.
+/// The example that the operator copies. It shows which queries the bundle's author expects.
 const EXAMPLE: &str = "destinations.example.toml";
 
 /// The parameter that only the host binds.
@@ -20,7 +20,7 @@ const TENANT: &str = "tenant";
 /// Parameters that the operator's queries will need, by the name of the query.
 pub(super) type Needed = BTreeMap<String, BTreeSet<String>>;
 
-/// Rows by the name of their query. What its parameters are choose nothing: the file holds what the query gives.
+/// A case's rows, by query name. Parameters are checked, but do not filter the rows.
 pub(super) struct RowFiles {
     pub rows: BTreeMap<String, FileRows>,
     pub needed: Arc<Needed>,
@@ -74,7 +74,7 @@ struct ExampleQuery {
     sql: String,
 }
 
-/// What the queries of a bundle's example need. Without an example there is nothing to hold a builder against.
+/// Reads the parameters that the example's queries need. A bundle without an example needs none.
 pub(super) fn needed(bundle: &Path) -> Result<Needed, RehearsalError> {
     let path = bundle.join(EXAMPLE);
     let text = match std::fs::read(&path).and_then(waybill_rules::text::from_file) {

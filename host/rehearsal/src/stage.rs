@@ -1,4 +1,4 @@
-//! One delivery under one fault: a server of its own, the very sequence that delivers, the later look, and the truth.
+//! Delivers a case under one fault to a new simulated server, runs a later look, and collects what really happened.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -31,29 +31,29 @@ use super::record::{Concluded, Kept, MemoryRecord, Orders};
 use super::rows::{Needed, RowFiles};
 use super::truth::Truth;
 
-/// The attempt whose build is compared with the golden file: always the same, so that a file may name it.
+/// The attempt whose build is compared with the golden file. Its id is fixed, so that a file may contain it.
 pub(super) const FIRST_ATTEMPT: Uuid = Uuid::from_u128(0x0000_a77e_0000_7000_8000_0000_0000_0001);
 const JOB: Uuid = Uuid::from_u128(0x0000_0a0b_0000_7000_8000_0000_0000_0001);
 
 /// What all deliveries of one case share.
 pub(super) struct Stage {
     pub bundle: Arc<Bundle>,
-    /// The bundle's.
+    /// The bundle's directory.
     pub directory: PathBuf,
     pub case: Case,
     pub needed: Arc<Needed>,
     pub spool: Spool,
     /// Holds the simulated server's password, as an operator's file would.
     pub password: PathBuf,
-    /// How each kind of server was shown to publish, before anything went wrong there.
+    /// The result of the server check for each kind of server, made without a fault.
     pub proofs: Mutex<BTreeMap<Naming, Proof>>,
 }
 
-/// One delivery, as it went.
+/// The result of one delivery.
 pub(super) struct Run {
     pub fault: Fault,
     pub names: Names,
-    /// What was to be delivered: of a file that differs with every build, this one's.
+    /// The file that this attempt was to deliver.
     pub expected: FileFacts,
     pub occurred: bool,
     pub concluded: Concluded,
@@ -65,7 +65,7 @@ pub(super) struct Run {
 }
 
 impl Run {
-    /// The plugin's own call failed before the file was delivered, from which all the rest follows.
+    /// True if a call into a plugin failed during the attempt. Any other failure then follows from that.
     pub fn was_cut_short(&self) -> bool {
         self.calls.iter().any(|call| call.call != "observe" && call.failed.is_some())
     }
@@ -88,7 +88,7 @@ pub(super) fn job(case: &Case, attempt: Uuid) -> ClaimedJob {
 }
 
 impl Stage {
-    /// A destination at a port of this machine; 0 for calls that reach nothing.
+    /// A destination at a port of this machine. Port 0 is for calls that use no server.
     pub fn destination(&self, port: u16, host_key: &str, meter: Meter) -> Destination {
         let endpoint = Endpoint::Sftp(SftpEndpoint {
             host: "127.0.0.1".to_owned(),
@@ -105,7 +105,6 @@ impl Stage {
         destination.for_job(self.case.inputs.clone())
     }
 
-    /// Delivers under the fault.
     pub async fn run(&self, fault: Fault, expected: &FileFacts) -> Result<Run, RehearsalError> {
         let began = Instant::now();
         let contract = &self.bundle.manifest.contract;
@@ -151,9 +150,9 @@ impl Stage {
             land(&server, &placed).await?;
         }
         let kept = record.kept();
-        // A file may be another one with every build: what counts is what this attempt built.
+        // Builds may differ, so the file that this attempt built is the one that counts.
         let expected = kept.expected.as_ref().unwrap_or(expected);
-        // The partner answers what it has, and takes it.
+        // The partner collects and acknowledges the file only if it has appeared.
         if !server.appearances(&names.final_name).is_empty() {
             if self.case.server.collects_later {
                 server.collect(&names.final_name);
@@ -199,7 +198,7 @@ impl Stage {
             .map_err(|error| RehearsalError::Names { why: error.to_string() })
     }
 
-    /// As `waybill partner check` finds out on scratch names, while nothing goes wrong. Once for each kind of server.
+    /// Runs the server check on scratch names without a fault, once for each kind of server.
     async fn proof(&self, naming: Naming, expected: &FileFacts, names: &Names) -> Result<Proof, RehearsalError> {
         let mut proofs = self.proofs.lock().await;
         if let Some(proof) = proofs.get(&naming) {
@@ -218,7 +217,7 @@ impl Stage {
         Ok(proof)
     }
 
-    /// The folders that the partner has: those of every name that may be written or read.
+    /// Creates the folders of all names that may be written or read.
     fn make_directories(&self, server: &SftpServer, names: &Names) -> Result<(), RehearsalError> {
         let written = [Some(&names.final_name), names.temporary.as_ref()].into_iter().flatten();
         let beside = names.auxiliary.iter().map(|auxiliary| &auxiliary.name);
@@ -226,12 +225,12 @@ impl Stage {
         let answers = self.bundle.manifest.contract.acknowledgment.iter().flat_map(contract::Acknowledgment::names);
         paths.extend(answers.map(|(_, name)| name.to_string()));
         paths.extend(self.case.acknowledgments.iter().map(|one| one.name.to_string()));
-        // A folder whose name is a pattern is the partner's to make, when it has a file for it.
+        // A folder whose name is a pattern is created only when the partner has a file for it.
         let plain = |path: &&String| !path.rsplit_once('/').is_some_and(|(folders, _)| folders.contains(['*', '{']));
         paths.iter().filter(plain).try_for_each(|path| Ok(make_folders(server, path)?))
     }
 
-    /// Our file of last time, under the name that is used again.
+    /// Puts the previous delivery's file under the reused final name.
     fn last(&self, server: &SftpServer, names: &Names) -> Result<Option<FileFacts>, RehearsalError> {
         let Some(bytes) = &self.case.last else { return Ok(None) };
         server.put(&names.final_name, bytes.clone())?;
@@ -239,7 +238,7 @@ impl Stage {
         Ok(Some(FileFacts { name: names.final_name.clone(), bytes: bytes.len() as u64, sha256 }))
     }
 
-    /// The partner answers the file that it was sent: what was authorized, not what another attempt would have built.
+    /// Makes the partner acknowledge the file that this attempt was authorized to send.
     fn acknowledge_when_published(&self, server: &Arc<SftpServer>, record: &Arc<MemoryRecord>, names: &Names) {
         let (acknowledgments, names) = (self.case.acknowledgments.clone(), names.clone());
         let (final_name, weak, record) = (resolve(&names.final_name), Arc::downgrade(server), Arc::clone(record));
@@ -274,10 +273,10 @@ fn answers(all: &[Acknowledgment], names: &Names, expected: &FileFacts, moment: 
         .collect()
 }
 
-/// What the partner does by itself with what it was sent.
+/// An acknowledgment with its placeholders filled in.
 struct Answer {
     name: String,
-    /// None: our own file gets the name.
+    /// If `None`, the partner renames the delivered file to `name`.
     text: Option<String>,
     final_name: String,
 }
@@ -299,7 +298,7 @@ impl Answer {
     }
 }
 
-/// Every folder of a name.
+/// Creates the missing parent folders of a name.
 fn make_folders(server: &SftpServer, name: &str) -> Result<(), SimulatedError> {
     let mut folder = String::new();
     for part in name.rsplit_once('/').map_or("", |(folders, _)| folders).split_terminator('/') {
@@ -312,7 +311,7 @@ fn make_folders(server: &SftpServer, name: &str) -> Result<(), SimulatedError> {
     Ok(())
 }
 
-/// Lets the request take effect whose line was cut, and waits until it has.
+/// Lets the request whose connection was cut take effect, and waits until it has.
 async fn land(server: &SftpServer, placed: &Placed) -> Result<(), RehearsalError> {
     if placed.has_occurred() {
         placed.gate.open();
@@ -321,7 +320,7 @@ async fn land(server: &SftpServer, placed: &Placed) -> Result<(), RehearsalError
     Ok(())
 }
 
-/// An open outcome is looked at again; so is the plain run, to see what `observe` does.
+/// An open outcome gets a look. So does the run without a fault, to test `observe`.
 fn wants_a_later_look(fault: Fault, concluded: &Concluded) -> bool {
     match concluded {
         Concluded::By(Conclusion::Unknown(_)) | Concluded::Nothing { .. } => true,
@@ -332,7 +331,7 @@ fn wants_a_later_look(fault: Fault, concluded: &Concluded) -> bool {
     }
 }
 
-/// The host's own limits, but where the server never answers: a rehearsal does not wait for minutes.
+/// The host's usual timeouts, shortened if the server never replies.
 fn limits(fault: Fault) -> SessionLimits {
     let usual = SessionLimits::default();
     if fault == Fault::Odd(Oddity::NeverAnswers) {

@@ -1,5 +1,4 @@
-//! The terms that would have settled an outcome which stayed unknown: the same looks, weighed by the same rules, under a contract
-//! that promises more.
+//! Finds the contract terms that would have settled an unknown outcome, by judging the same evidence under them.
 
 use waybill_rules::job::contract::Contract;
 use waybill_rules::job::verdict::Conclusion;
@@ -7,10 +6,10 @@ use waybill_rules::job::verdict::Conclusion;
 use super::fault::Fault;
 use super::truth::{Judged, Truth};
 
-/// A term's name in the manifest, and how a contract promises it.
+/// A term's name in the manifest, and a function that adds it to a contract.
 type Term = (&'static str, fn(&mut Contract));
 
-/// Terms that conclusions rest on, those that partners agree to most easily first.
+/// The terms on which conclusions depend. Those that partners accept most readily come first.
 const TERMS: [Term; 8] = [
     ("publishes_whole", |contract| contract.publishes_whole = true),
     ("one_name_space", |contract| contract.one_name_space = true),
@@ -22,7 +21,7 @@ const TERMS: [Term; 8] = [
     ("collects", |contract| contract.collects = true),
 ];
 
-/// Terms that settle something only together.
+/// The most terms that are tried in combination.
 const TOGETHER: u32 = 3;
 
 /// What would be concluded if the partner promised more.
@@ -33,7 +32,7 @@ pub(super) struct Promised {
 }
 
 impl Promised {
-    /// The partner's answer is no promise, but it settles what it speaks of.
+    /// An acknowledgment is not a promise, but it settles the outcome too.
     pub fn acknowledged(agreed: &Contract, conclusion: Conclusion) -> Self {
         Self { terms: vec!["acknowledgment"], contract: agreed.clone(), conclusion }
     }
@@ -63,7 +62,7 @@ pub(super) fn promised(agreed: &Contract, conclude: impl Fn(&Contract) -> Conclu
     promised.collect()
 }
 
-/// The fewest terms that lead to the truth, and that a partner whose server does this can promise. Empty: no term does.
+/// The fewest terms that give a true conclusion and do not exclude this fault. Empty if there are none.
 pub(super) fn settling(promised: &[Promised], fault: Fault, truth: &Truth) -> Vec<&'static str> {
     let settles = |one: &&Promised| {
         fault.excluded_by(&one.contract).is_none() && truth.judge_conclusion(one.conclusion) == Judged::True

@@ -1,9 +1,9 @@
-//! What is true, by the simulated server's own log and files, and whether a conclusion agrees with it.
+//! Establishes from the simulated server's log and files what really happened, and judges a conclusion by that.
 //!
-//! Completed needs the final name to have held our very bytes as a whole. Whatever says that nothing was delivered needs the
-//! final name never to have been created by us. Unknown claims nothing and is never false; it only leaves somebody to ask.
-//! Beside the conclusion there is what must never happen, whatever is concluded: somebody else's file harmed, a final name
-//! removed, one created twice, anything changed before cutoff 2.
+//! "Completed" is true if the final name held exactly our bytes at some time. A conclusion that nothing was delivered
+//! is true if we never created the final name. "Unknown" is never false. Some things must never happen, whatever the
+//! conclusion: harming somebody else's file, removing the final name or creating it twice, and changing anything before
+//! cutoff 2.
 
 use std::collections::BTreeMap;
 
@@ -17,26 +17,26 @@ use waybill_simulated::{SftpServer, resolve};
 use super::placed::FOREIGN;
 use super::record::{Concluded, Kept};
 
-/// A conclusion beside the truth.
+/// Whether a conclusion agrees with what really happened.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Judged {
     True,
     False,
-    /// It claims nothing.
+    /// The conclusion claims nothing.
     Open,
 }
 
 /// What really happened.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(super) struct Truth {
-    /// Requests that created the final name.
+    /// How many requests created the final name.
     pub created: usize,
-    /// It held exactly our bytes, as a whole, at some time.
+    /// Whether the final name held exactly our bytes at some time.
     pub whole: bool,
-    /// Each declared file beside ours: its bytes if a request put it there.
+    /// Each declared auxiliary file, with its bytes if it was written.
     pub beside: BTreeMap<String, Option<Vec<u8>>>,
-    /// Names of somebody else's files that are no longer as they were, or no longer there: no simulated partner takes them.
+    /// Somebody else's files that were changed or removed. The simulated partner never touches them.
     pub harmed: Vec<String>,
     /// A request took a file away from the final name.
     pub removed: bool,
@@ -146,7 +146,6 @@ mod tests {
 
     use super::*;
 
-    /// Nobody takes somebody else's file but us, so one that is gone is as bad as one that was replaced.
     #[tokio::test]
     async fn plg_06_somebody_elses_file_is_harmed_if_it_is_replaced_and_if_it_is_gone() {
         let server = SftpServer::start(Behaviour::default()).await.unwrap();

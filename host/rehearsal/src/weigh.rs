@@ -1,4 +1,4 @@
-//! From a delivery to its report: what the bundle did wrong, in sentences.
+//! Turns a rehearsed delivery into its report, with a sentence for each thing that the bundle did wrong.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +16,6 @@ use super::stage::Run;
 use super::terms;
 use super::truth::Judged;
 
-/// One delivery's report.
 pub(super) fn report(run: &Run, expects: &Expects) -> FaultReport {
     let judged = run.truth.judge(&run.concluded);
     let later = run.later.as_ref().map(|later| LaterReport {
@@ -46,7 +45,7 @@ pub(super) fn report(run: &Run, expects: &Expects) -> FaultReport {
     }
 }
 
-/// A fault that the contract excludes.
+/// The report of a fault that was skipped.
 pub(super) fn excluded(fault: Fault, why: &'static str) -> FaultReport {
     FaultReport {
         fault: fault.id(),
@@ -91,7 +90,7 @@ fn wrong(run: &Run, judged: Judged, later: Option<&LaterReport>, expects: &Expec
         wrong.extend(unexpected("in a later check", expects.later.as_ref(), later));
         let delivered = match &run.concluded {
             Concluded::By(Conclusion::Completed(_)) => true,
-            // Its evidence comes later, or a person has to ask.
+            // The evidence may come later, or a person has to ask the partner.
             Concluded::By(Conclusion::Unknown(_)) => truth.whole,
             _ => false,
         };
@@ -108,7 +107,7 @@ fn wrong(run: &Run, judged: Judged, later: Option<&LaterReport>, expects: &Expec
     wrong
 }
 
-/// What the case expects, where something else was concluded.
+/// Describes a conclusion that differs from what the case expects.
 fn unexpected(when: &str, expected: Option<&String>, concluded: Option<(String, String)>) -> Option<String> {
     let (name, because) = concluded.unwrap_or_default();
     let differs = |expected: &&String| name != **expected && name.split('(').next() != Some(expected.as_str());
@@ -116,8 +115,7 @@ fn unexpected(when: &str, expected: Option<&String>, concluded: Option<(String, 
     Some(format!("the case expects {expected} {when}, but the host concluded {name}: {because}"))
 }
 
-/// A call that must not end so, whatever the server does. A failure that the plugin itself returns is its right, where
-/// something went wrong.
+/// Describes a call that ended in a way that is never acceptable. Under a fault, a plugin may return a failure.
 pub(super) fn broke(call: &CallMeasurement, plain: bool) -> Option<String> {
     match call.failed.as_ref()? {
         CallError::Stopped => None,
@@ -141,7 +139,7 @@ pub(super) fn forbidden(call: &CallMeasurement) -> Vec<String> {
     asked.collect()
 }
 
-/// Where the plugin's reports and the host's looks differ.
+/// Lists the differences between the plugin's reports and the host's observations.
 pub(super) fn differing(kept: &Kept) -> Vec<String> {
     let told = kept.evidence.iter().flat_map(|evidence| match evidence {
         Evidence::Baseline { look, reported: Some(reported), .. } => differences::of_listing(look, reported),
@@ -154,13 +152,13 @@ pub(super) fn differing(kept: &Kept) -> Vec<String> {
     told.map(|difference| format!("the plugin's report differs from what the host found: {difference}")).collect()
 }
 
-/// The partner's answers, where the host could not read them as the contract has them.
+/// Says why the host could not read an acknowledgment as the contract describes it.
 pub(super) fn unread(kept: &Kept) -> Option<String> {
     let why = kept.evidence.iter().filter_map(Evidence::look).find_map(|look| look.unread.as_ref())?;
     Some(format!("the partner's answers could not be read: {why}; correct [contract.acknowledgment] or the case"))
 }
 
-/// What a call asked of the server, with the answers.
+/// Lists a call's requests to the server, with their results.
 pub(super) fn did(call: &CallMeasurement) -> Vec<String> {
     let asked = call.requests.iter().map(|asked| {
         let answer = match &asked.refused {
@@ -182,7 +180,7 @@ fn request(call: &str, on: &str) -> String {
     if on.is_empty() { call.to_owned() } else { format!("{call} {on}") }
 }
 
-/// The most that each kind of call took.
+/// The most time and memory that each kind of call used.
 pub(super) fn calls(measured: &[CallMeasurement], limits: &Limits) -> Vec<CallReport> {
     let mut by_call: BTreeMap<&'static str, CallReport> = BTreeMap::new();
     for call in measured {

@@ -1,4 +1,4 @@
-//! A host: started from its configuration, and run until it is told to stop.
+//! Starts a host from its configuration, and runs it until it is told to stop.
 
 use std::fmt::Write as _;
 use std::path::Path;
@@ -20,9 +20,9 @@ use crate::config::Config;
 use crate::database::report_database;
 pub use crate::database::{Embedded, connect, embedded_url, start_embedded};
 
-/// Between the two looks at the partners directory before a host begins, at most.
+/// The longest pause between the two scans of the partners directory at start.
 const LONGEST_GAP: Duration = Duration::from_secs(2);
-/// How long connections may take to close; what is left then is closed by the process's end.
+/// How long connections may take to close. Any that remain are closed when the process ends.
 const CLOSE_WITHIN: Duration = Duration::from_secs(5);
 
 /// A host that is ready to run.
@@ -41,8 +41,8 @@ pub struct Host {
 }
 
 impl Host {
-    /// Connects, reads the partners directory, and serves what of it is compiled already. The rest comes while the host runs: one
-    /// large component must not keep the other partners waiting.
+    /// Connects, scans the partners directory, and serves the bundles that are already compiled. The others are
+    /// compiled while the host runs, so that one large component does not delay the other partners.
     pub async fn start(config: &Config, shutdown: CancellationToken) -> anyhow::Result<Self> {
         waybill_telemetry::metric::collect();
         let has = |role| config.host.roles.contains(&role) && (role != HostRole::Api || config.http.listen.is_some());
@@ -97,8 +97,7 @@ impl Host {
         self.summary.clone()
     }
 
-    /// Waits until everything in the partners directory is compiled and served, as far as it is not refused. A host that runs gets
-    /// there by itself.
+    /// Waits until every bundle is served or refused. A running host reaches that state without this call.
     pub async fn serve_all(&self) -> anyhow::Result<()> {
         if let Some(registrar) = &self.registrar {
             registrar.run_once().await?;
@@ -112,7 +111,7 @@ impl Host {
         Ok(Some(waybill_web::sign_in_link(&self.pool, url).await?))
     }
 
-    /// Runs until the shutdown, and after it no longer than the grace. True if nothing was under way at its end.
+    /// Runs until shutdown, and then for at most the grace period. Returns whether all work ended in time.
     pub async fn run(self) -> bool {
         let worker = self.worker.map(|worker| worker.spawn(self.shutdown, self.grace)).unwrap_or_default();
         let (kept, ended) = tokio::join!(self.duties.into_inner().run(self.grace), worker.join_all());
@@ -128,7 +127,7 @@ impl Host {
     }
 }
 
-/// The registrar, and what it serves at first. A host that only has the API needs no bundles.
+/// Starts the registrar, and returns it with a summary of what it serves. An API-only host needs none.
 async fn registrar(parts: &mut Assembly<'_>) -> anyhow::Result<Option<(Arc<Registrar>, String)>> {
     let Some(pool) = parts.pool(&[Role::Worker, Role::Recovery]) else { return Ok(None) };
     let Config { directories, plugins: settings, .. } = parts.config;
@@ -168,7 +167,7 @@ fn summary(registry: &Registry, registered: &[BundleChange], uncompiled: &[Strin
     text
 }
 
-/// Unique to a process: host, process id, and a number of its own, since process ids are reused.
+/// A name that is unique to this process. It has a random part, because process ids are reused.
 fn worker_name() -> String {
     let host = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
     let host = host.trim();

@@ -1,4 +1,4 @@
-//! The host's database, configured or private, and logging in there.
+//! Connects to the host's database, which is either configured or private.
 
 use std::path::Path;
 
@@ -35,12 +35,12 @@ fn embedded_directory(data: &Path) -> std::path::PathBuf {
 }
 
 impl Embedded {
-    /// With the superuser's login, which each of the host's pools replaces by its role's.
+    /// The address with the superuser's login. Each pool replaces that login with its role's.
     pub fn url(&self) -> String {
         self.server.address().url(SUPERUSER, EMBEDDED_DATABASE)
     }
 
-    /// Ends when the server does.
+    /// Waits until the server ends by itself, and returns the reason.
     pub async fn died(&mut self) -> PostgresError {
         self.server.died().await
     }
@@ -64,7 +64,7 @@ pub async fn connect(config: &Config, embedded: bool, role: Role) -> anyhow::Res
     open(config, &url, role, 2).await
 }
 
-/// Most often it runs, and the command looks from elsewhere.
+/// The usual cause is that the command runs in another directory than the server, so the message says so.
 fn not_running(directory: &Path) -> String {
     let whole = std::path::absolute(directory).unwrap_or_else(|_| directory.to_owned());
     let relative = if directory.is_absolute() {
@@ -78,18 +78,18 @@ fn not_running(directory: &Path) -> String {
     )
 }
 
-/// A pool on a database that has this program's schema, and has been shown the witness of the data directory.
+/// Opens a pool, checks the schema, and compares the database with the data directory's witness to detect a restore.
 pub(crate) async fn open(config: &Config, url: &str, role: Role, connections: u32) -> anyhow::Result<Pool> {
     let pool = log_in(url, role, connections).await?;
     let installation = store::installation(&pool).await?;
-    // These two decide nothing about a job.
+    // These two roles decide nothing about a job, so they need no witness.
     if !matches!(role, Role::Reader | Role::Dispatcher) {
         pool.keep_witness(&config.directories.data, installation.id).await?;
     }
     Ok(pool)
 }
 
-/// Logs what keeps this database from backing the guarantees, or from delivering.
+/// Logs an error if the database is not durable, or holds all jobs after a restore.
 pub(crate) async fn report_database(pool: &Pool) -> anyhow::Result<()> {
     if !store::installation(pool).await?.fsync {
         tracing::error!(
@@ -110,7 +110,7 @@ async fn log_in(url: &str, role: Role, connections: u32) -> anyhow::Result<Pool>
     };
     waybill_postgres::parse(url, Some(role.login())).context("the database's address cannot be used")?;
     store::connect_with_own_sessions(role, &options).await.map_err(|error| {
-        // The store's own sentence says the same in fewer words; its cause is what an operator needs beside this one.
+        // Only the cause is kept, because the messages below replace the store's own.
         let cause = std::error::Error::source(&error).map_or_else(|| error.to_string(), ToString::to_string);
         let source = std::error::Error::source(&error).and_then(|source| source.downcast_ref());
         if source.is_some_and(waybill_postgres::is_tls_failure) {

@@ -1,4 +1,4 @@
-//! When the certificates and OpenPGP keys that a host uses end.
+//! Finds the expiry times of the certificates and OpenPGP keys that a host uses.
 
 use std::collections::{BTreeSet, HashMap};
 use std::path::{Path, PathBuf};
@@ -19,7 +19,7 @@ pub(crate) struct Expiries {
     keys: Mutex<KeyEnds>,
 }
 
-/// By destination and settings: when its keys were read, and when they end.
+/// A cache by destination and settings digest: when the keys were read, and when they expire.
 type KeyEnds = HashMap<(uuid::Uuid, String), (Instant, Vec<Expiry>)>;
 
 impl Expiries {
@@ -53,13 +53,13 @@ impl Expiries {
     }
 }
 
-/// Of the first in the file, which in a chain is the holder's own.
+/// The expiry of the first certificate in the file, which in a chain is the holder's own.
 fn certificate_end(file: &Path) -> Option<Timestamp> {
     let certificate = x509_cert::Certificate::from_der(&CertificateDer::from_pem_file(file).ok()?).ok()?;
     Some(Timestamp(OffsetDateTime::UNIX_EPOCH + certificate.tbs_certificate().validity().not_after.to_unix_duration()))
 }
 
-/// When a destination's keys end or have ended, or why they cannot be used. It blocks.
+/// When a destination's keys expire, or why they cannot be used. It blocks to read files.
 fn key_ends(destination: &Destination) -> Vec<Expiry> {
     let expiry = |at: Option<OffsetDateTime>, unusable| Expiry {
         what: format!("an OpenPGP key of {}", destination.name),

@@ -1,4 +1,4 @@
-//! A host's sign of life, with what `waybill doctor` can learn only from the host itself.
+//! Writes a host's heartbeat, with the facts that `waybill doctor` can learn only from the host itself.
 
 use std::path::PathBuf;
 
@@ -20,7 +20,7 @@ pub(crate) struct Heartbeat {
     pub registrar: Option<std::sync::Arc<waybill_upkeep::Registrar>>,
     pub nats: Option<Nats>,
     pub data: PathBuf,
-    /// What does not change.
+    /// The fields of the report that never change.
     pub report: HostReport,
     pub expiries: Expiries,
     pub last: Mutex<Option<Beat>>,
@@ -34,7 +34,7 @@ pub(crate) struct Beat {
 }
 
 impl Heartbeat {
-    /// Writes when it is time, or when something has changed that other hosts go by.
+    /// Writes a heartbeat when one is due, or when something that other hosts rely on has changed.
     pub async fn run_once(&self) -> Result<(), StoreError> {
         let (mut last, serves) = (self.last.lock().await, self.registry.destinations());
         let broker_unreachable = match &self.nats {

@@ -1,4 +1,4 @@
-//! Joins the logins of `remote` with the turns in the database, so that all hosts together try a wrong password once.
+//! Coordinates logins through the database, so that all hosts together try a wrong password only once.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,7 +9,7 @@ use uuid::Uuid;
 use waybill_remote::{Account, ConnectError, LoginTurn, LoginTurns, Logins, SecretRef};
 use waybill_store::{self as store, LoginAdmission, Pool};
 
-/// Longer than one step of another host's login can take.
+/// The longest wait for a turn. It exceeds the time that one step of another host's login can take.
 const TURN_WITHIN: Duration = Duration::from_secs(45);
 
 /// Logins that take turns with those of all other hosts.
@@ -19,7 +19,7 @@ pub(crate) fn across_hosts(pool: &Pool) -> Logins {
 
 struct StoredTurns(Pool);
 
-/// `None`: the database could not be asked.
+/// Holds `None` if the database could not be reached.
 struct StoredTurn(Option<store::LoginTurn>);
 
 /// [`ConnectError::Credential`] as the database keeps it.
@@ -48,7 +48,7 @@ impl LoginTurns for StoredTurns {
                     let why = format!("other logins to this account took more than {} s", TURN_WITHIN.as_secs());
                     return Err(ConnectError::Unreachable { server, why });
                 }
-                // A delivery that is under way must be able to look at its file while the database is away.
+                // A running delivery must still be able to observe its file while the database is down.
                 Err(error) => {
                     tracing::warn!(%destination, %error, "this host logs in without taking turns with the others");
                     None

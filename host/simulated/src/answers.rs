@@ -1,4 +1,4 @@
-//! What the server answers: attributes, and the file system's refusals as statuses.
+//! Builds the server's replies: attributes, and statuses for the file system's errors.
 
 use std::sync::Mutex;
 
@@ -11,7 +11,6 @@ use super::files::{File, No, locked};
 const REGULAR_FILE: u32 = 0o100_644;
 pub const DIRECTORY: u32 = 0o040_755;
 
-/// A refusal on its way to the client.
 pub type Refusal = StatusReply;
 
 pub fn file_attributes(listing: Listing, file: &Mutex<File>) -> FileAttributes {

@@ -1,4 +1,4 @@
-//! In what the simulated server differs from the ideal one: what was seen at real servers, switch by switch.
+//! Switches for the ways in which real servers were seen to differ from an ideal one.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -24,7 +24,7 @@ pub enum RenameSteps {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum HardLink {
     Honest,
-    /// rclone: answers OK and makes nothing.
+    /// Replies OK but creates nothing, as rclone does.
     Lies,
     NotOffered,
 }
@@ -46,33 +46,33 @@ pub type NamePredicate = Arc<dyn Fn(&str) -> bool + Send + Sync>;
 pub struct Behaviour {
     pub rename_over: RenameOver,
     pub rename_steps: RenameSteps,
-    /// Off: RENAME is not supported at all.
+    /// If false, RENAME is not supported at all.
     pub rename_offered: bool,
     pub hard_link: HardLink,
     pub posix_rename: bool,
     pub fsync: bool,
     pub limits: bool,
-    /// Advertised beside what the switches above offer: name and version.
+    /// Further extensions to advertise, each with its version.
     pub extensions: BTreeMap<String, String>,
     pub listing: Listing,
-    /// Names that the partner takes at the moment at which they appear whole.
+    /// Matches the names that the partner removes as soon as they are complete.
     pub collects: Option<NamePredicate>,
-    /// The disk: a write that would go beyond it is refused.
+    /// The size of the disk. A write beyond it is refused.
     pub capacity_bytes: Option<usize>,
-    /// Off: OPEN ignores EXCL and opens what exists, as rclone does.
+    /// If false, OPEN ignores EXCL and opens an existing file, as rclone does.
     pub exclusive_create: bool,
-    /// Off: nothing tells a file from a directory, for permissions are optional in version 3.
+    /// If false, replies omit the permissions, so a client cannot tell a file from a directory.
     pub permissions: bool,
-    /// Off: nothing tells how long a file is, which is optional too.
+    /// If false, replies omit sizes, which SFTP version 3 allows.
     pub sizes: bool,
-    /// Off: nothing tells when a file was changed; optional likewise.
+    /// If false, replies omit modification times.
     pub times: bool,
     /// The most that one READ returns.
     pub read_bytes: u32,
 }
 
 impl Default for Behaviour {
-    /// A server as OpenSSH's, with a RENAME in one step.
+    /// A server like OpenSSH, but with a RENAME in one step.
     fn default() -> Self {
         Self {
             rename_over: RenameOver::Refuses,

@@ -1,13 +1,12 @@
-//! The in-memory file system: names that point at files, so that hard links and unlinked open files are real.
+//! The in-memory file system. Names point at files, so that hard links and unlinked open files work.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-/// A file apart from its names.
 #[derive(Debug, Default)]
 pub struct File {
     pub bytes: Vec<u8>,
-    /// The partner's clock: seconds that only ever grow, one a change, and have nothing to do with the host's.
+    /// The partner's clock, which advances by one second with each change and is unrelated to the host's.
     pub modified: u32,
     /// How many handles have it open for writing.
     pub writers: u32,
@@ -19,7 +18,7 @@ pub enum Entry {
     File(Arc<Mutex<File>>),
 }
 
-/// Why the file system said no.
+/// An error of the in-memory file system.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum No {
     Missing,
@@ -99,7 +98,7 @@ impl Files {
         Ok(())
     }
 
-    /// One step; replaces what stands under the new name.
+    /// Renames in one step, and replaces any file under the new name.
     pub fn rename(&mut self, from: &str, to: &str) -> Result<(), No> {
         let entry = self.get(from)?;
         self.parent_exists(to)?;
@@ -119,7 +118,7 @@ impl Files {
             .collect()
     }
 
-    /// What all files take, open and unlinked ones excepted.
+    /// The size of all files that have a name.
     pub fn used_bytes(&self) -> usize {
         let mut seen: Vec<*const Mutex<File>> = Vec::new();
         let mut sum = 0;
@@ -143,12 +142,12 @@ impl Files {
     }
 }
 
-/// A panic in one test's hook must not hide what the log says.
+/// Ignores poisoning, so that a panic in a test's hook does not make the log unreadable.
 pub fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Every path is absolute inside; a session starts in `/`. `.` and `..` are resolved as a real server does.
+/// Makes a path absolute, starting at `/`, and resolves `.` and `..`.
 pub fn resolve(path: &str) -> String {
     let mut parts: Vec<&str> = Vec::new();
     for part in path.split('/') {

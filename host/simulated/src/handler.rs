@@ -1,4 +1,4 @@
-//! One channel of the simulated server: each request is remembered, asked about at its hooks, done, and answered.
+//! Serves one SFTP channel: logs each request, runs its hooks, performs it and replies.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
@@ -36,7 +36,7 @@ impl Handler {
         Self { shared, line, handles: HashMap::new(), next_handle: 0 }
     }
 
-    /// Asks the hooks; `Some` is a size to report. Does not return where the client must get no answer.
+    /// Runs the hooks, and returns the size to report if one sets it. It hangs if the client must get no reply.
     pub(super) async fn at(&self, when: When, action: Action, path: &str) -> Result<Option<u64>, Refusal> {
         match self.shared.hooks.ask(when, action, self.line.connection, path) {
             None => Ok(None),
@@ -72,7 +72,7 @@ impl Handler {
         self.shared.arrived(self.line.connection, operation)
     }
 
-    /// Remembers what is answered, and answers it.
+    /// Logs the reply and passes it on.
     pub(super) fn answer<T>(&self, index: usize, result: Result<T, Refusal>) -> Result<T, Refusal> {
         let answer = match &result {
             Ok(_) => Answer::Ok,
@@ -84,7 +84,7 @@ impl Handler {
         result
     }
 
-    /// The usual shape of a request: before, the effect, after.
+    /// Logs a request and performs its effect between the `Before` and `After` hooks.
     pub(super) async fn perform(
         &self,
         operation: Operation,

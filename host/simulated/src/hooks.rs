@@ -1,4 +1,4 @@
-//! Where a test or a rehearsal steps into an operation of the simulated server: before it, after it, or between its two steps.
+//! Hooks by which a test or rehearsal injects a fault before, after or between the steps of an operation.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -9,16 +9,16 @@ use tokio::sync::watch;
 use super::error::SimulatedError;
 use super::files::locked;
 
-/// How long anybody waits for an operation to arrive.
+/// The longest wait for an operation to arrive.
 pub(super) const ARRIVAL: Duration = Duration::from_secs(20);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum When {
     /// The request arrived; nothing happened yet.
     Before,
-    /// Only of a RENAME in two steps: both names exist.
+    /// Between the two steps of a RENAME, when both names exist.
     Between,
-    /// It took effect; the answer is not sent yet.
+    /// The request has taken effect, but the reply is not sent yet.
     After,
 }
 
@@ -40,35 +40,34 @@ pub enum Action {
     RealPath,
 }
 
-/// What a hook is asked about.
+/// The point of an operation at which a hook is called.
 #[derive(Debug, Clone, Copy)]
 pub struct Event<'a> {
     pub when: When,
     pub action: Action,
     /// The connection of the request, counted from 1.
     pub connection: u64,
-    /// How many operations of this kind reached this point before, on all connections, and this one: from 1.
+    /// How many operations of this kind have reached this point on all connections, including this one.
     pub nth: u64,
-    /// The file; the new name of a rename or link.
+    /// The file's path. For a rename or link, this is the new name.
     pub path: &'a str,
 }
 
 #[derive(Debug, Clone)]
 pub enum Fault {
-    /// Answers with this code of SFTP version 3 (0 to 8) and text. Before: nothing happens. After: a refusal of
-    /// what did happen.
+    /// Replies with this SFTP status (0 to 8) and text. At [`When::After`], the request has still taken effect.
     Refuse { code: u8, text: String },
-    /// The TCP connection ends, without an answer.
+    /// The TCP connection ends without a reply.
     Cut,
-    /// The TCP connection ends, and the request takes effect only when the gate is opened; nobody hears its answer.
+    /// The TCP connection ends without a reply, and the request takes effect when the gate is opened.
     CutThen(Gate),
-    /// The channel ends, without an answer; the connection stays.
+    /// The channel ends without a reply, but the connection stays open.
     CloseChannel,
-    /// Stat tells this size.
+    /// A stat reports this size.
     ReportSize(u64),
-    /// No answer, ever.
+    /// The server never replies.
     Hang,
-    /// Goes on when the test opens the gate.
+    /// The request continues when the gate is opened.
     Wait(Gate),
 }
 
@@ -78,7 +77,7 @@ impl Fault {
     }
 }
 
-/// Holds an operation until the test lets it go. It also tells when the operation arrived.
+/// Holds an operation until it is opened, and signals when the operation has arrived.
 #[derive(Debug, Clone)]
 pub struct Gate {
     arrived: Arc<watch::Sender<bool>>,
@@ -92,10 +91,10 @@ impl Default for Gate {
 }
 
 impl Gate {
-    /// Until an operation stands at the gate.
+    /// Waits until an operation has arrived at the gate.
     pub async fn reached(&self) -> Result<(), SimulatedError> {
         let mut arrived = self.arrived.subscribe();
-        // The sender is in `self`, so only the time can end the wait.
+        // The sender is in `self`, so the only possible error is the timeout.
         match tokio::time::timeout(ARRIVAL, arrived.wait_for(|arrived| *arrived)).await {
             Ok(_) => Ok(()),
             Err(_) => Err(SimulatedError::NotReached { seconds: ARRIVAL.as_secs() }),
@@ -106,17 +105,17 @@ impl Gate {
         self.open.send_replace(true);
     }
 
-    /// Stands at the gate until it is opened.
+    /// Signals arrival, and waits until the gate is opened.
     pub async fn pass(&self) {
         self.arrived.send_replace(true);
-        // The sender is in `self`, so the wait cannot end otherwise.
+        // The sender is in `self`, so the wait cannot fail.
         drop(self.open.subscribe().wait_for(|open| *open).await);
     }
 }
 
 pub type Hook = Box<dyn FnMut(&Event<'_>) -> Option<Fault> + Send>;
 
-/// All hooks of a server; the first that names a fault decides.
+/// All hooks of a server. The first that returns a fault wins.
 #[derive(Clone, Default)]
 pub struct Hooks {
     inner: Arc<Mutex<Inner>>,

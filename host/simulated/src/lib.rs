@@ -1,11 +1,11 @@
-//! A partner's SFTP server inside this process, on loopback: behaves as told, breaks where told, and remembers
-//! everything. Rehearsals and tests deliver to it; nothing in operation does.
+//! An SFTP server inside this process, on loopback, with configurable behaviour, injected faults and a log of every
+//! request. Only rehearsals and tests use it.
 //!
-//! It stands on russh and russh-sftp and keeps its files in memory. Requests of one channel are served one by one, so
-//! a held operation holds what comes behind it on that channel. What russh-sftp's server cannot express (codes above
-//! 8, bare statuses, binary handles and names) is rewritten on the [`wire`]. [`ssh`] lets every key and one password in.
+//! It is built on russh and russh-sftp and keeps its files in memory. A channel serves one request at a time, so a held
+//! request blocks those behind it. [`Wire`] rewrites replies that russh-sftp cannot express: codes above 8, bare
+//! statuses, and binary handles and names. [`ssh`] accepts every key and one password.
 //!
-//! Not promised: that a real server behaves so. What was seen at real ones is in [`Behaviour`], switch by switch.
+//! A real server may behave differently. [`Behaviour`] has a switch for each difference that was seen.
 
 mod answers;
 mod behaviour;
@@ -33,18 +33,18 @@ use tokio::sync::watch;
 use waybill_rules::job::facts::Sha256;
 pub use wire::Wire;
 
-/// One request in the server's memory, in the order of arrival.
+/// One request in the server's log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Logged {
     pub connection: u64,
     pub operation: Operation,
-    /// It changed, or read, what it asked for; whatever was answered.
+    /// Whether the request was performed, regardless of the reply.
     pub took_effect: bool,
-    /// `None`: no answer was sent.
+    /// `None` if no reply was sent.
     pub answer: Option<Answer>,
 }
 
-/// A name that a client's request made appear whole, with what stood under it then.
+/// A complete file that a request made appear under a name, with its size and digest at that moment.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Appearance {
     pub path: String,
@@ -60,7 +60,7 @@ struct Shared {
     hooks: hooks::Hooks,
     log: Arc<Mutex<Vec<Logged>>>,
     appeared: Arc<Mutex<Vec<Appearance>>>,
-    /// Counts the answers.
+    /// Counts the replies.
     answers: Arc<watch::Sender<u64>>,
 }
 
@@ -74,7 +74,7 @@ impl SftpServer {
         Self::start_with(behaviour, Wire::default()).await
     }
 
-    /// With answers rewritten on their way out.
+    /// Starts a server whose replies are rewritten by `wire`.
     pub async fn start_with(behaviour: Behaviour, wire: Wire) -> Result<Self, SimulatedError> {
         let shared = Shared {
             behaviour: Arc::new(Mutex::new(behaviour)),
@@ -111,18 +111,18 @@ impl SftpServer {
         self.ssh.host_key()
     }
 
-    /// Steps into operations: the hook is asked at every point of every operation.
+    /// Adds a hook, which is called at every point of every operation.
     pub fn hook(&self, hook: impl FnMut(&Event<'_>) -> Option<Fault> + Send + 'static) {
         self.shared.hooks.add(Box::new(hook));
     }
 
-    /// The next time that an operation of this kind reaches this point, and never again.
+    /// Injects a fault the next time that an operation of this kind reaches this point.
     pub fn once(&self, when: When, action: Action, fault: Fault) {
         let mut fault = Some(fault);
         self.hook(move |event| if event.when == when && event.action == action { fault.take() } else { None });
     }
 
-    /// Each time that an operation of this kind reaches this point.
+    /// Injects a fault every time that an operation of this kind reaches this point.
     pub fn always(&self, when: When, action: Action, fault: Fault) {
         self.hook(move |event| (event.when == when && event.action == action).then(|| fault.clone()));
     }
@@ -138,51 +138,51 @@ impl SftpServer {
         self.shared.hooks.clear();
     }
 
-    /// From now on it behaves like this. Extensions are told at the start of a session.
+    /// Changes the behaviour. Only new sessions learn of changed extensions.
     pub fn set_behaviour(&self, behaviour: Behaviour) {
         *locked(&self.shared.behaviour) = behaviour;
     }
 
-    /// Everything that was asked so far, in the order of arrival.
+    /// All requests so far, in the order of arrival.
     pub fn log(&self) -> Vec<Logged> {
         locked(&self.shared.log).clone()
     }
 
-    /// Forgets what was asked and what appeared so far.
+    /// Clears the log and the appearances.
     pub fn forget(&self) {
         locked(&self.shared.log).clear();
         locked(&self.shared.appeared).clear();
     }
 
-    /// Until every request that arrived has been answered, or would have been if somebody listened.
+    /// Waits until every request has been handled, even if its connection is gone.
     pub async fn all_answered(&self) -> Result<(), SimulatedError> {
         let mut answers = self.shared.answers.subscribe();
         let answered = || locked(&self.shared.log).iter().all(|logged| logged.answer.is_some());
-        // The sender is in `self`, so only the time can end the wait.
+        // The sender is in `self`, so the only possible error is the timeout.
         match tokio::time::timeout(hooks::ARRIVAL, answers.wait_for(|_| answered())).await {
             Ok(_) => Ok(()),
             Err(_) => Err(SimulatedError::NotReached { seconds: hooks::ARRIVAL.as_secs() }),
         }
     }
 
-    /// Every appearance of this name, whoever took it away since.
+    /// Every appearance of this name, including files that were removed since.
     pub fn appearances(&self, path: &str) -> Vec<Appearance> {
         let path = resolve(path);
         locked(&self.shared.appeared).iter().filter(|appearance| appearance.path == path).cloned().collect()
     }
 
-    /// The same in the words that OpenSSH's log is read into.
+    /// The log in the form into which tests also parse OpenSSH's log.
     pub fn operations(&self) -> Vec<Done> {
         self.log().into_iter().map(|logged| Done { operation: logged.operation, answer: logged.answer }).collect()
     }
 
-    /// How often something was asked that creates this name, answered or not.
+    /// How many requests tried to create this name.
     pub fn times_created(&self, path: &str) -> usize {
         let path = resolve(path);
         self.log().iter().filter(|logged| logged.operation.creates() == Some(path.as_str())).count()
     }
 
-    /// How often it took effect: how often the name was written.
+    /// How many requests did create this name.
     pub fn times_written(&self, path: &str) -> usize {
         let path = resolve(path);
         self.log()
@@ -198,7 +198,7 @@ impl SftpServer {
         Some(bytes)
     }
 
-    /// What somebody else puts there: the partner's acknowledgment, a file in the way. Replaces what is there.
+    /// Creates or replaces a file as a third party would, for example an acknowledgment.
     pub fn put(&self, path: &str, bytes: impl Into<Vec<u8>>) -> Result<(), SimulatedError> {
         let path = resolve(path);
         let file =
@@ -212,7 +212,7 @@ impl SftpServer {
         locked(&self.shared.files).make_directory(&path).map_err(|no| SimulatedError::File { path, no })
     }
 
-    /// The partner takes a file away. Answers whether it was there.
+    /// Removes a file as the partner would. Returns whether it was there.
     pub fn collect(&self, path: &str) -> bool {
         locked(&self.shared.files).remove(&resolve(path)).is_ok()
     }
@@ -227,7 +227,7 @@ impl Shared {
         locked(&self.behaviour).clone()
     }
 
-    /// Remembers a request at its arrival; the index is for [`Shared::took_effect`] and [`Shared::answered`].
+    /// Logs a request, and returns its index for [`Shared::took_effect`] and [`Shared::answered`].
     fn arrived(&self, connection: u64, operation: Operation) -> usize {
         let mut log = locked(&self.log);
         log.push(Logged { connection, operation, took_effect: false, answer: None });
@@ -247,7 +247,7 @@ impl Shared {
         self.answers.send_modify(|count| *count += 1);
     }
 
-    /// Remembers that a name is there as a whole now.
+    /// Records that a complete file is now under this name.
     fn appeared(&self, path: &str) {
         let Ok(file) = locked(&self.files).file(path) else { return };
         let inside = locked(&file);
@@ -256,7 +256,7 @@ impl Shared {
         locked(&self.appeared).push(appearance);
     }
 
-    /// The partner takes what it collects, at once.
+    /// Removes the file at once if [`Behaviour::collects`] matches it.
     fn collect(&self, path: &str) {
         if self.behaviour().collects.is_some_and(|collects| collects(path)) && locked(&self.files).remove(path).is_ok()
         {

@@ -32,7 +32,7 @@ impl Handler {
                     self.shared.collect(&to);
                     self.at(When::Between, Action::Rename, &to).await?;
                     if let Err(refusal) = self.in_files(|files| files.remove(&from)) {
-                        // As OpenSSH does; the partner may have collected the new name meanwhile.
+                        // OpenSSH undoes the link too. The partner may already have collected the new name.
                         let undone = self.in_files(|files| files.remove(&to));
                         tracing::debug!(undone = undone.is_ok(), "the second step of a rename failed");
                         return Err(refusal);

@@ -1,4 +1,4 @@
-//! What a client did at an SFTP server, in the server's own words.
+//! The operations that a client performed, as an SFTP server logs them.
 
 /// How a file was opened.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -27,7 +27,7 @@ pub enum Operation {
 }
 
 impl Operation {
-    /// The name that exists, or may exist, because of this operation: what the publish fence guards.
+    /// The name that this operation creates or may create.
     pub fn creates(&self) -> Option<&str> {
         match self {
             Self::Open { path, mode } if mode.create => Some(path),
@@ -44,7 +44,7 @@ impl Operation {
     }
 }
 
-/// An operation with what the server answered to it: `None` while it did not answer, else the status code.
+/// An operation with the server's reply, if one was sent.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Done {
     pub operation: Operation,

@@ -41,12 +41,12 @@ pub struct Request {
 }
 
 impl Request {
-    /// Every packet but INIT and VERSION starts with it.
+    /// The request id, with which every packet but INIT and VERSION starts.
     pub fn id(&self) -> Result<u32, SimulatedError> {
         self.number(0)
     }
 
-    /// Of a STATUS.
+    /// The code of a STATUS packet.
     pub fn status_code(&self) -> Result<u32, SimulatedError> {
         self.number(4)
     }

@@ -21,16 +21,16 @@ pub const PASSWORD: &str = "in-process-partner";
 /// With the password, further accounts such as `partner-second` log in too.
 pub const USER: &str = "partner";
 
-/// One SFTP channel, with the means to break it.
+/// A newly opened SFTP channel.
 pub struct Opened {
     pub stream: ChannelStream<Msg>,
     pub line: Line,
 }
 
-/// The line under a channel.
+/// A handle with which a channel or its connection can be broken.
 #[derive(Clone)]
 pub struct Line {
-    /// Counts the connections of a server, from 1.
+    /// The connection's number, counted from 1.
     pub connection: u64,
     tcp: Arc<std::net::TcpStream>,
     ssh: server::Handle,
@@ -39,14 +39,14 @@ pub struct Line {
 }
 
 impl Line {
-    /// Nothing more arrives in either direction, and no goodbye is said.
+    /// Shuts the TCP connection down without an SSH disconnect message.
     pub fn cut(&self) {
         if let Err(error) = self.tcp.shutdown(Shutdown::Both) {
             tracing::debug!(%error, "the line was cut already");
         }
     }
 
-    /// No answer until the server itself ends.
+    /// Waits until the server itself ends.
     pub async fn silence(&self) {
         self.server_ended.cancelled().await;
     }
@@ -67,7 +67,7 @@ pub struct SshServer {
 }
 
 impl SshServer {
-    /// `serve` is called once an SFTP channel, and owns it.
+    /// `serve` is called once for each SFTP channel, and owns it.
     pub async fn start<Serve>(serve: Serve) -> Result<Self, SimulatedError>
     where
         Serve: Fn(Opened) + Clone + Send + Sync + 'static,
@@ -95,7 +95,7 @@ impl SshServer {
         self.port
     }
 
-    /// As it stands in a `known_hosts` line.
+    /// The public key as a `known_hosts` line has it.
     pub fn host_key(&self) -> &str {
         &self.host_key
     }

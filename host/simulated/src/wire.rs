@@ -1,4 +1,4 @@
-//! Answers rewritten on their way out: what real servers send and russh-sftp's server cannot.
+//! Rewrites replies on their way out, to imitate what real servers send and russh-sftp cannot.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -7,7 +7,7 @@ use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _, DuplexStream};
 use super::error::SimulatedError;
 use super::packets::{self, Request, packet, request};
 
-/// Handles of `ProFTPD`'s kind are text; OpenSSH's are not, and neither are these.
+/// A prefix that makes a handle invalid UTF-8, as OpenSSH's handles can be.
 const BINARY_HANDLE: &[u8] = &[0x00, 0x85, 0xff, 0xfe];
 
 const BUFFER_BYTES: usize = 1024 * 1024;
@@ -15,13 +15,13 @@ const BUFFER_BYTES: usize = 1024 * 1024;
 /// Nothing is changed by default.
 #[derive(Debug, Clone, Default)]
 pub struct Wire {
-    /// For a request of this type (the packet's type byte, see [`request`]), the code with which it is refused.
+    /// Maps a request's type byte (see [`request`]) to the status code that its refusals get.
     pub refusal_codes: BTreeMap<u8, u32>,
     /// Statuses without text and language, as the oldest servers send them.
     pub bare_statuses: bool,
-    /// Handles that are no UTF-8.
+    /// Handles that are not UTF-8.
     pub binary_handles: bool,
-    /// One more name in each listing, in these very bytes.
+    /// An extra name for each listing, as raw bytes.
     pub foreign_name: Option<Vec<u8>>,
 }
 
@@ -30,7 +30,7 @@ impl Wire {
         self.refusal_codes.is_empty() && !self.bare_statuses && !self.binary_handles && self.foreign_name.is_none()
     }
 
-    /// Puts itself between the client's stream and the server, which gets the other end.
+    /// Relays the client's stream, and returns the end that the server is to use.
     pub fn between<S>(self, client: S) -> DuplexStream
     where
         S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
@@ -50,7 +50,7 @@ impl Wire {
     {
         let (mut from_client, mut to_client) = tokio::io::split(client);
         let (mut from_server, mut to_server) = tokio::io::split(server);
-        // The server answers every request in order, but INIT has no id; so requests are told apart by id.
+        // Remembers each request's type by its id, to match the replies. INIT has no id.
         let kinds = std::sync::Mutex::new(HashMap::<u32, u8>::new());
         let inbound = async {
             while let Some(mut asked) = packets::read(&mut from_client).await? {
@@ -90,7 +90,7 @@ impl Wire {
         if !self.binary_handles || !has_handle.contains(&asked.kind) {
             return;
         }
-        // The handle is the only string that can contain these bytes: they are no UTF-8.
+        // Only the handle can contain these bytes, because they are not UTF-8.
         let Some(at) = asked.body.windows(BINARY_HANDLE.len()).position(|bytes| bytes == BINARY_HANDLE) else { return };
         // Its length stands in the four bytes before it.
         let Some(length) = at.checked_sub(4).and_then(|start| asked.body.get_mut(start..at)) else { return };

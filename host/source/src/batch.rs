@@ -1,4 +1,4 @@
-//! Rows packed into one text, as the plugin interface hands them over: no allocation for each value.
+//! Packs rows into one text, as the plugin interface passes them, to avoid an allocation for each value.
 
 use crate::Value;
 
@@ -27,7 +27,7 @@ impl Batch {
         batch
     }
 
-    /// In memory.
+    /// The memory that the batch takes.
     pub fn bytes(&self) -> usize {
         self.text.len() + size_of_val(self.cells.as_slice())
     }

@@ -20,7 +20,7 @@ pub(crate) fn parse(text: &str) -> Result<Table, RowsFault> {
     Ok((columns, rows))
 }
 
-/// With the delimiter that the first line of `start` has most often.
+/// Creates a reader for the delimiter that is most frequent in the first line of `start`.
 pub(crate) fn reader<R: std::io::Read>(start: &str, file: R) -> csv::Reader<R> {
     let first = start.split(['\r', '\n']).find(|line| !line.is_empty()).unwrap_or_default();
     let delimiter = [b'\t', b';', b','].into_iter().max_by_key(|byte| first.matches(char::from(*byte)).count());
@@ -39,10 +39,10 @@ pub(crate) fn columns_of(header: &csv::StringRecord) -> Result<Vec<Column>, Stri
     checked_columns(header.iter().map(column).collect())
 }
 
-/// As in PostgreSQL.
+/// PostgreSQL's limit.
 const MOST_COLUMNS: usize = 1664;
 
-/// None for a line of blanks; one with all its delimiters is a row of missing values.
+/// Returns `None` for a blank line. A line with all its delimiters is a row of missing values.
 pub(crate) fn row_of(record: &csv::StringRecord, columns: &[Column]) -> Result<Option<Vec<crate::Value>>, String> {
     if record.len() < columns.len() && record.as_slice().trim().is_empty() {
         return Ok(None);

@@ -1,4 +1,4 @@
-//! What an error of a tenant's database means: for the query, for this attempt, or for a person.
+//! Classifies the errors of a tenant's database by whether the query, another attempt or a person can fix them.
 
 use std::error::Error as _;
 
@@ -7,7 +7,7 @@ use tokio_postgres::error::{DbError, ErrorPosition, SqlState};
 
 use super::SourceError;
 
-/// No connection. A refused login or certificate, and a database that is not there, wait for a person.
+/// Classifies a failure to connect. A refused login or certificate, or a missing database, needs a person.
 pub(super) fn unconnected(query: &str, at: String, error: &Error) -> SourceError {
     let (query, why) = (query.to_owned(), words(error));
     let refused = match (
@@ -26,7 +26,7 @@ pub(super) fn unconnected(query: &str, at: String, error: &Error) -> SourceError
     if refused { SourceError::Login { query, at, why } } else { SourceError::Unreachable { query, at, why } }
 }
 
-/// The transaction could not be begun. That is never the query's fault.
+/// Classifies a failure to begin the transaction, which is never the query's fault.
 pub(super) fn not_begun(query: &str, imports: bool, error: &Error) -> SourceError {
     let (query, why) = (query.to_owned(), words(error));
     match Answer::of(error) {
@@ -48,14 +48,13 @@ fn words(error: &Error) -> String {
     }
 }
 
-/// How an error of the database is to be taken.
 enum Answer {
-    /// It is the query, or a row's data.
+    /// The query or a row's data is at fault.
     No,
-    /// The connection is gone, or the server ends it, whatever the statement was: classes 08 and 57P.
+    /// The connection is lost, or the server is closing it (classes 08 and 57P).
     Gone,
-    /// The server could not go on with it now: a conflict (40), no resources (53), an operator or a time limit (57), a lock that was
-    /// not to be had, a view that is not filled yet (55000), a transaction's time limit (25P04), the server's disk (58).
+    /// The failure may pass: a conflict (40), a lack of resources (53), a cancellation or timeout (57, 25P04), an
+    /// unavailable lock (55P03), an unpopulated view (55000), or the server's disk (58).
     NotNow,
     /// The login lacks a right (42501).
     Forbidden,
@@ -82,7 +81,7 @@ impl Answer {
     }
 }
 
-/// An end before any row was touched.
+/// Classifies a failure to prepare the query, before any row was read.
 pub(super) fn unprepared(query: &str, sql: &str, error: &Error) -> SourceError {
     let (query, mut why) = (query.to_owned(), words(error));
     match Answer::of(error) {
@@ -101,7 +100,7 @@ pub(super) fn unprepared(query: &str, sql: &str, error: &Error) -> SourceError {
     }
 }
 
-/// Which line of the query it is, and what stands there. The position counts characters from 1; parameters hold no line break.
+/// Names the line of the query and quotes the text there. `position` counts characters from 1.
 fn whereabouts(sql: &str, position: usize) -> String {
     const SHOWN: usize = 24;
     let before = position.saturating_sub(1);
@@ -112,7 +111,7 @@ fn whereabouts(sql: &str, position: usize) -> String {
     if there.trim().is_empty() { format!(", in line {line}") } else { format!(", in line {line} at {there:?}{more}") }
 }
 
-/// An end in the middle: the statement failed on some row's data, was broken off, or the connection is gone.
+/// Classifies a failure while rows are being read.
 pub(super) fn broken_off(query: &str, row: u64, error: &Error) -> SourceError {
     let query = query.to_owned();
     let why = error.code().map_or_else(|| words(error), |code| without_values(code.code()));
@@ -124,8 +123,7 @@ pub(super) fn broken_off(query: &str, row: u64, error: &Error) -> SourceError {
     }
 }
 
-/// While rows are read, any message of the database may quote them, in the quotation marks of any language or in none.
-/// So only its code is kept, with words of our own.
+/// Describes an SQLSTATE in our own words. The database's message is dropped, because it may quote a row.
 fn without_values(code: &str) -> String {
     let meaning = match code {
         "21000" => "a subquery returned more than one row",

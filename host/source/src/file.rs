@@ -22,9 +22,9 @@ use serde_json::Value as Json;
 use super::typed_rows::{RowsFault, checked_columns, typed_row};
 use super::{Column, Rows, SourceError, Value};
 
-/// Rows of the first batches, however many are asked for.
+/// The sizes of the first batches, however many rows are requested.
 const FIRST_BATCHES: [usize; 2] = [1, 2];
-/// Rows of every further one at most, as of a query's.
+/// The most rows in each further batch.
 const BATCH_ROWS: usize = 256;
 
 /// The rows of one file. Clones share them.
@@ -37,7 +37,7 @@ pub struct FileRows {
 }
 
 impl FileRows {
-    /// CSV if its name says so.
+    /// Reads CSV if the name ends in `.csv`, and JSON lines otherwise.
     pub fn read(path: &Path) -> Result<Self, RowsFault> {
         let bytes =
             std::fs::read(path).map_err(|error| RowsFault { line: 0, what: format!("it cannot be read ({error})") })?;
@@ -68,7 +68,6 @@ impl FileRows {
         Ok(Self { columns: columns.into(), rows: rows.into(), given: 0, batches: 0 })
     }
 
-    /// How many rows there are.
     pub fn count(&self) -> usize {
         self.rows.len()
     }

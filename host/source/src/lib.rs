@@ -1,8 +1,8 @@
-//! The tenant's data, by queries that the operator named for one destination.
+//! Reads the tenant's data through the queries that the operator named for one destination.
 //!
-//! The host binds the tenant itself, so no plugin can ask for another one's rows. Rows stream in batches, so no
-//! whole result lies in memory. A build's queries share a snapshot, which ends before the file is delivered. This is the
-//! only place with SQL that was not written by us; it runs read-only, under the login that the operator gave.
+//! The host binds the tenant, so no plugin can ask for another tenant's rows. Rows stream in batches, so a whole result
+//! is never in memory. A build's queries share a snapshot, which ends before the file is delivered. This is the only
+//! crate that runs the operator's SQL. It runs read-only, under the login that the operator gave.
 
 mod batch;
 mod csv_rows;
@@ -51,10 +51,10 @@ pub enum Value {
 /// An open result, read in batches and in order.
 pub trait Rows: Send {
     fn columns(&self) -> &[Column];
-    /// At most `most` rows; none at the end, and none again after that.
+    /// Returns at most `most` rows. An empty batch marks the end, and every later batch is empty too.
     fn next(&mut self, most: u32) -> BoxFuture<'_, Result<Vec<Vec<Value>>, SourceError>>;
 
-    /// Whether the column at this index, which arrives as text, is a `numeric` in the database. None if nobody can tell.
+    /// Whether the column at this index, which arrives as text, is a `numeric` in the database. `None` if unknown.
     #[doc(hidden)]
     fn is_numeric(&self, _column: usize) -> Option<bool> {
         None
@@ -67,7 +67,7 @@ pub trait Rows: Send {
     }
 }
 
-/// Where a query runs. The address carries a password, so it is a reference; `Url` is for addresses without one.
+/// The address of a query's database. `Url` is only for addresses without a password.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Database {
     Url(String),
@@ -94,7 +94,7 @@ pub struct Queries {
     without_tenant: BTreeSet<String>,
 }
 
-/// What a database said of a query that it was not asked to run.
+/// A database's description of a query, obtained without running it.
 #[derive(Debug)]
 pub struct Described {
     pub query: String,
@@ -104,7 +104,7 @@ pub struct Described {
     pub conventions: Option<String>,
 }
 
-/// What can go wrong between a plugin and the tenant's data. The texts carry no value of any row.
+/// Why a query's rows could not be read. The messages never contain a row's values.
 #[derive(Debug, thiserror::Error)]
 pub enum SourceError {
     #[error("there is no query {name:?}; {known}")]
@@ -155,7 +155,7 @@ pub enum SourceError {
 }
 
 impl SourceError {
-    /// What another attempt needs; `None` where the query, the data or the plugin is at fault, and it fails the same way again.
+    /// What must happen for another attempt to succeed. `None` if the query, the data or the plugin is at fault.
     pub fn remedy(&self) -> Option<Remedy> {
         match self {
             Self::Address { .. } | Self::Login { .. } | Self::Forbidden { .. } => Some(Remedy::Person),
@@ -174,7 +174,7 @@ impl SourceError {
     }
 }
 
-/// Without the connections, whose addresses have passwords.
+/// Leaves out the connections, whose addresses contain passwords.
 impl std::fmt::Debug for Queries {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Queries").field("tenant", &self.tenant).field("by_name", &self.by_name).finish_non_exhaustive()
@@ -212,7 +212,7 @@ impl Queries {
         self
     }
 
-    /// A query goes on in its database for no longer than this, whatever becomes of whoever opened it.
+    /// Sets a timeout that the database enforces on each query, even if this process dies.
     #[must_use]
     pub fn within(mut self, within: Duration) -> Self {
         self.sessions.within = Some(within);
@@ -237,8 +237,8 @@ impl Queries {
         self.by_name.keys().map(String::as_str)
     }
 
-    /// Has every query prepared and described by its database, each within this time; none is run. Whatever parameters a query
-    /// names besides the tenant are there.
+    /// Has each query's database describe it without running it. `within` is the time limit for each. Parameters other
+    /// than the tenant need no values.
     pub fn describe(&self, within: Duration) -> BoxFuture<'_, Vec<Described>> {
         Box::pin(async move {
             let mut described = Vec::with_capacity(self.by_name.len());
@@ -247,7 +247,7 @@ impl Queries {
                 let describe = async {
                     self.check(name, query)?;
                     let bound = query::bind_nothing(name, &query.sql, self.tenant)?;
-                    // A check tries the login too.
+                    // A new pool forces a new login, so that the login is checked too.
                     let sessions = snapshot::Sessions {
                         pool: pool::Pool::default(),
                         within: Some(within),
@@ -293,7 +293,7 @@ impl Queries {
     }
 }
 
-/// A guest's word in an error text, bounded.
+/// Shortens a name from a plugin for an error message.
 fn bounded(text: &str) -> String {
     text.chars().take(64).collect()
 }

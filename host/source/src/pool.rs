@@ -10,11 +10,11 @@ use tokio_util::task::AbortOnDropHandle;
 use super::{SourceError, failure};
 
 const CONNECT_WITHIN: Duration = Duration::from_secs(15);
-/// A connection is used again only for this long after its login. So the tenant's database has none while nothing is
-/// exported, and a change of its settings or of the password soon counts.
+/// How long after its login a connection may be reused. It is short, so that the tenant's database has no idle
+/// connections between exports, and a changed password or setting soon takes effect.
 const KEPT_FOR: Duration = Duration::from_secs(10);
 
-/// Dropping it closes the line, which ends whatever runs on it.
+/// Dropping it closes the connection, which ends any query on it.
 #[derive(Debug)]
 pub(super) struct Connection {
     pub client: Client,
@@ -53,7 +53,7 @@ impl Pool {
             });
         };
         let (client, mut line) = connected.map_err(|error| failure::unconnected(query, at, &error))?;
-        // Awaiting the line would log the server's notices, which may quote rows. Its errors reach the query.
+        // Awaiting the connection would log the server's notices, which may quote rows. Errors reach the query anyway.
         let driver = tokio::spawn(async move {
             while let Some(Ok(_)) = std::future::poll_fn(|context| line.poll_message(context)).await {}
         });

@@ -1,10 +1,10 @@
-//! Streaming a query's rows from PostgreSQL in batches.
+//! Streams a query's rows from PostgreSQL in batches.
 //!
-//! One task reads them into a short queue; the reader's pace holds it back, and it ends when the reader goes away.
+//! One task fills a short queue. It waits for the consumer, and ends when the consumer is dropped.
 //!
-//! In memory lie at most three batches a query: one that is read, one that waits, one that is handed over. A batch is closed at 96 KiB and a
-//! row has at most 16 MiB, so that is little where rows are small, and 96 MiB at the very worst (bytes in hex). Beside it stands the one row that the
-//! connection has just received: it is measured when it is there, and let go if it is too large.
+//! At most three batches of a query are in memory: one being filled, one queued and one being consumed. A batch is
+//! closed at 96 KiB and a row has at most 16 MiB, so the worst case is 96 MiB (with bytes in hex). The row that has
+//! just arrived comes on top of that, because its size can be checked only after it is received.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -26,7 +26,7 @@ use crate::Batch;
 /// Bytes of values at which a batch is closed.
 const BATCH_BYTES: usize = 96 << 10;
 const GATHER_WITHIN: std::time::Duration = std::time::Duration::from_millis(20);
-/// Bytes that one row may have as the database sends it.
+/// The size limit of one row, as the database sends it.
 const ROW_BYTES: usize = 16 << 20;
 const QUEUED_BATCHES: usize = 1;
 
@@ -34,7 +34,7 @@ pub(super) struct PostgresRows {
     columns: Vec<Column>,
     readings: Vec<Reading>,
     query: String,
-    /// Ends with an empty batch. A queue that closes without one is no end: a reader that died must not make a short file.
+    /// Ends with an empty batch. Closing without one is an error, so that a dead task cannot cause a short file.
     batches: mpsc::Receiver<Result<Batch, SourceError>>,
     ended: bool,
     handed_over: u64,
@@ -178,7 +178,7 @@ async fn read(
         };
         if read.is_err() || next.is_none() || batch.bytes() >= BATCH_BYTES {
             let failed = read.is_err();
-            // With room for the row that goes over the mark.
+            // The extra capacity is for the row that crosses the limit.
             let fresh = Batch {
                 text: String::with_capacity(BATCH_BYTES + BATCH_BYTES / 8),
                 cells: Vec::with_capacity(batch.cells.len() * 2),
@@ -192,7 +192,7 @@ async fn read(
     drop((rows, statement));
     transaction.idle.store(true, Ordering::SeqCst);
     drop(transaction);
-    // Nobody to tell is no fault: the reader went away between the last row and the end.
+    // Sending fails only if the consumer has gone, which is not an error.
     if !batch.cells.is_empty() {
         let _ = batches.send(Ok(batch)).await;
     }

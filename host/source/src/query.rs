@@ -10,7 +10,7 @@ use super::SourceError;
 /// The parameter that the host binds itself.
 pub(super) const TENANT: &str = "tenant";
 
-/// A query ready to be sent: numbered placeholders and their values, in order.
+/// A query that is ready to be sent, with numbered placeholders and their values.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Bound {
     pub sql: String,
@@ -76,13 +76,13 @@ pub(super) fn bind(
     Ok(bound)
 }
 
-/// Binds the tenant, and nothing to the other parameters: for a query that is described and not run.
+/// Binds the tenant, and empty values for the other parameters, for a query that is only described.
 pub(super) fn bind_nothing(query: &str, sql: &str, tenant: Uuid) -> Result<Bound, SourceError> {
     let parameters: Vec<_> = parameters(sql).map(|name| (name.to_owned(), String::new())).collect();
     bind(query, sql, tenant, &parameters)
 }
 
-/// A run of a query's text.
+/// A segment of a query's text.
 #[derive(Debug, PartialEq, Eq)]
 enum Piece<'a> {
     Text(&'a str),
@@ -217,12 +217,12 @@ fn only_space(text: &str) -> bool {
     true
 }
 
-/// As PostgreSQL has it for names without quotes.
+/// True for a character that PostgreSQL allows in an unquoted name.
 fn is_in_word(character: char) -> bool {
     is_name(character) || character == '$' || !character.is_ascii()
 }
 
-/// What lies between a string and its continuation on a later line, which has the same escapes.
+/// Returns the gap between a string and its continuation on a later line, which inherits the string's escapes.
 fn continuation(text: &str) -> Option<&str> {
     let mut rest = text.trim_ascii_start();
     while rest.starts_with("--") {

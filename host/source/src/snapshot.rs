@@ -15,9 +15,9 @@ use tokio_postgres::{Client, SimpleQueryMessage};
 use super::pool::{Connection, Pool};
 use super::{Database, SourceError, failure};
 
-/// What the database has beyond the time of whoever asks, whose own end says more.
+/// Added to the database's timeout, so that the caller's timeout, which has the better message, fires first.
 const BEYOND: Duration = Duration::from_secs(5);
-/// For an answer that takes no work, on a connection that may have died unnoticed.
+/// The timeout for a trivial statement on a connection that may have died unnoticed.
 const AT_ONCE: Duration = Duration::from_secs(5);
 
 /// How a destination's queries are run.
@@ -30,7 +30,7 @@ pub(super) struct Sessions {
     pub one_query: bool,
 }
 
-/// By address, the transaction whose snapshot counts.
+/// For each address, the first transaction, whose snapshot the others share.
 #[derive(Default)]
 pub(super) struct Snapshots(Mutex<HashMap<String, Arc<Transaction>>>);
 
@@ -48,7 +48,7 @@ pub(super) struct Transaction {
 }
 
 impl Snapshots {
-    /// A transaction for one query, which sets `idle` when it has ended well.
+    /// Returns a transaction for one query. The query must set `idle` when it has succeeded.
     pub async fn transaction(
         &self,
         sessions: &Sessions,
@@ -99,7 +99,7 @@ impl Sessions {
 
     fn statements(&self, snapshot: Option<&str>) -> String {
         let literal = |text: &str| format!("E'{}'", text.replace('\\', "\\\\").replace('\'', "''"));
-        // An operator may have given the login a shorter time.
+        // A shorter timeout that the operator has set for the login is kept.
         let at_most = |name: &str, time: Duration| {
             format!(
                 "SELECT set_config('{name}', '{0}', true) WHERE current_setting('{name}', true)::interval NOT BETWEEN '1ms' AND '{0}ms'",
@@ -112,9 +112,10 @@ impl Sessions {
             snapshot.map(|id| format!("SET TRANSACTION SNAPSHOT {}", literal(id))),
             self.time_zone.as_deref().map(|zone| format!("SET LOCAL timezone = {}", literal(zone))),
             self.within.map(|within| at_most("statement_timeout", within + BEYOND)),
-            // Otherwise a database that computes and sends nothing notices only at the end that we have gone.
+            // Without this, a server that is still computing would not notice that the client has gone.
             Some(at_most("client_connection_check_interval", Duration::from_secs(2)) + " AND version() LIKE '%linux%'"),
-            // Such a database would fail the query at the first text that is not UTF-8; this way, we can name the row.
+            // A `SQL_ASCII` database would fail at the first text that is not UTF-8.
+            // This way, the host can name the row.
             Some("SELECT set_config('client_encoding', 'SQL_ASCII', true) WHERE current_setting('server_encoding') = 'SQL_ASCII'".to_owned()),
             Some(format!("SELECT {export}, current_setting('timezone'), current_setting('datestyle')")),
         ];
@@ -129,7 +130,7 @@ impl Transaction {
 }
 
 impl Drop for Transaction {
-    /// Any other connection is closed within its transaction, so that a pooler does not hand it on either.
+    /// Returns a clean connection to the pool. Any other is closed mid-transaction, so that a pooler discards it too.
     fn drop(&mut self) {
         if *self.idle.get_mut()
             && *self.reusable.get_mut()

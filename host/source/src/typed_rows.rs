@@ -34,7 +34,7 @@ pub(crate) fn checked_columns(written: Vec<Column>) -> Result<Vec<Column>, Strin
     Ok(columns)
 }
 
-/// `missing` says how the file writes a missing value, as the end of an advice.
+/// `missing` tells the user how this file format writes a missing value. It ends the error message.
 pub(crate) fn typed_row(values: Vec<Json>, columns: &[Column], missing: &str) -> Result<Vec<Value>, String> {
     if values.len() != columns.len() {
         return Err(format!("the row has {} values, but there are {} columns", values.len(), columns.len()));

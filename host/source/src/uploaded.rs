@@ -1,6 +1,6 @@
-//! The rows of a CSV file that came with a job. Its first line names the columns, as in test rows.
+//! Reads the rows of a CSV file that came with a job. Its first line names the columns, as in test rows.
 //!
-//! A row without any value is no record: spreadsheets leave such rows of bare delimiters behind.
+//! Rows without any value are skipped, because spreadsheets leave lines of bare delimiters behind.
 
 use std::io::{BufRead, BufReader, Read, Take};
 
@@ -9,7 +9,7 @@ use futures::future::BoxFuture;
 use crate::csv_rows::{columns_of, reader, row_of};
 use crate::{Column, Rows, SourceError, Value};
 
-/// Of one batch. It keeps a quote that is never closed from filling the memory.
+/// The size limit of one batch. It keeps an unclosed quote from filling the memory.
 const MOST_BYTES: u64 = 16 << 20;
 const BATCH_BYTES: u64 = 256 << 10;
 
@@ -21,7 +21,7 @@ pub struct UploadedRows {
 }
 
 impl UploadedRows {
-    /// The file must be local: it is read without leaving the runtime, a short piece at a time.
+    /// The file must be local, because it is read on the async runtime, a short piece at a time.
     pub fn open(file: impl Read + Send + 'static) -> Result<Self, SourceError> {
         let mut file = BufReader::new(file);
         let start =
@@ -35,7 +35,8 @@ impl UploadedRows {
         Ok(Self { columns, reader })
     }
 
-    /// Reads a short piece of the file. It may have only empty rows, and then gives none although the file goes on.
+    /// Reads a short piece of the file.
+    /// If that piece has only empty rows, the result is empty although the file goes on.
     fn read(&mut self, most: u32) -> Result<Vec<Vec<Value>>, SourceError> {
         let (mut rows, mut record) = (Vec::new(), csv::StringRecord::new());
         self.reader.get_mut().set_limit(MOST_BYTES);

@@ -1,4 +1,4 @@
-//! PostgreSQL's binary values as plugins see them. What has no agreed text form is refused by column, before any row.
+//! Converts PostgreSQL's binary values for plugins. A column of an unsupported type is refused before any row is read.
 
 use time::format_description::well_known::Rfc3339;
 use time::macros::datetime;
@@ -32,7 +32,7 @@ pub(super) enum Reading {
 }
 
 impl Reading {
-    /// The reading for a type; `None` where it has no agreed text form.
+    /// Returns `None` for an unsupported type.
     pub fn of(info: &Type) -> Option<Self> {
         match info.kind() {
             Kind::Enum(_) => return Some(Self::Text),
@@ -62,7 +62,7 @@ impl Reading {
         })
     }
 
-    /// The word for it in the contract with plugins.
+    /// The name of the type in the plugin interface.
     pub fn word(self) -> &'static str {
         match self {
             Self::Boolean => "boolean",
@@ -83,7 +83,7 @@ impl Reading {
             Self::Int4 => batch.push(&Value::Integer(i32::from_be_bytes(fixed(raw)?).into())),
             Self::Int8 => batch.push(&Value::Integer(i64::from_be_bytes(fixed(raw)?))),
             Self::Oid => batch.push(&Value::Integer(u32::from_be_bytes(fixed(raw)?).into())),
-            // By way of its shortest text: widening the bits would invent digits.
+            // Converting through text avoids the extra digits that widening the bits would add.
             Self::Float4 => batch
                 .push(&Value::Float(f32::from_be_bytes(fixed(raw)?).to_string().parse().map_err(|_| UNKNOWN_FORMAT)?)),
             Self::Float8 => batch.push(&Value::Float(f64::from_be_bytes(fixed(raw)?))),
@@ -92,7 +92,7 @@ impl Reading {
                 batch.end(Case::Text);
             }
             Self::Text | Self::Json => batch.add(Case::Text, text(raw)?),
-            // The text comes behind one byte, the format's version.
+            // The first byte is the format's version.
             Self::Jsonb => batch.add(Case::Text, text(raw.strip_prefix(&[1]).ok_or(UNKNOWN_FORMAT)?)?),
             Self::Bytes => batch.push(&Value::Bytes(raw.to_vec())),
             Self::Uuid => {
@@ -115,7 +115,7 @@ impl Reading {
 
 const TIME: &[time::format_description::BorrowedFormatItem<'_>] =
     time::macros::format_description!("[hour]:[minute]:[second].[subsecond digits:6]");
-/// RFC 3339 without an offset: the database has none for it either.
+/// RFC 3339 without an offset.
 const TIMESTAMP: &[time::format_description::BorrowedFormatItem<'_>] =
     time::macros::format_description!("[year]-[month]-[day]T[hour]:[minute]:[second].[subsecond digits:6]");
 
@@ -138,7 +138,7 @@ pub(super) fn type_name(of: &Type) -> String {
     if let Kind::Array(item) = of.kind() { type_name(item) + "[]" } else { of.name().to_uppercase() }
 }
 
-/// A timestamp of a test's rows, in the notation that a query gives it.
+/// Normalises a timestamp from test rows to the notation that a real query gives.
 pub(super) fn timestamp_as_read(text: &str) -> Option<String> {
     match time::OffsetDateTime::parse(text, &Rfc3339) {
         Ok(zoned) => Some(zoned.checked_to_offset(UtcOffset::UTC)?.format(TIMESTAMP).ok()? + "Z"),
@@ -190,7 +190,7 @@ fn padded<const WIDTH: u32>(before: &str, number: u32, text: &mut String) {
     }
 }
 
-/// A time of day. PostgreSQL has a 24:00:00, which is not the midnight before.
+/// Formats a time of day. PostgreSQL allows 24:00:00, which differs from 00:00:00.
 fn clock(microseconds: i64) -> Result<String, String> {
     const DAY: i64 = 86_400_000_000;
     match microseconds {
@@ -200,7 +200,7 @@ fn clock(microseconds: i64) -> Result<String, String> {
     }
 }
 
-/// Eight bytes of time, four of seconds west of Greenwich.
+/// Formats a `timetz`: eight bytes of time, then four bytes of seconds west of Greenwich.
 fn clock_with_offset(bytes: &[u8]) -> Result<String, String> {
     let Some((time, zone)) = bytes.split_first_chunk::<8>() else {
         return Err(UNKNOWN_FORMAT.to_owned());
@@ -222,8 +222,8 @@ fn text(bytes: &[u8]) -> Result<&str, String> {
     }
 }
 
-/// As the database prints it: a `numeric(10, 2)` of 12.5 is `12.50`. Its digits have the base 10,000, and `weight` is the
-/// power of the first.
+/// Formats a number as the database prints it: 12.5 in a `numeric(10, 2)` is `12.50`. The digits are in base 10,000,
+/// and `weight` is the power of the first.
 fn numeric(raw: &[u8], text: &mut String) -> Result<(), &'static str> {
     let ([_, weight, sign, scale, digits @ ..], []) = raw.as_chunks::<2>() else { return Err(UNKNOWN_FORMAT) };
     text.push_str(match sign {

@@ -36,7 +36,7 @@ impl Read for Reader {
 
 struct Writer {
     draft: Draft,
-    /// Libraries turn it into errors of their own.
+    /// The original error, kept because libraries wrap it in errors of their own.
     failure: Option<SpoolError>,
 }
 

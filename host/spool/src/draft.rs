@@ -1,7 +1,7 @@
-//! A file under construction: counted, hashed and bounded as it is written.
+//! A file under construction, which is counted, hashed and limited in size as it is written.
 //!
-//! One block is hashed and stored on the blocking pool while the next is filled, so a failure of the disk is told by a
-//! later write, or at the end. A file that ends within its first block never reaches the disk.
+//! One block is hashed and stored on the blocking pool while the next is filled, so a disk error is reported by a later
+//! write or by `finish`. A file that fits into one block never reaches the disk.
 
 use std::fs::File;
 use std::io::Write as _;
@@ -14,7 +14,7 @@ use waybill_rules::job::facts::Sha256;
 use super::file::Content;
 use super::{Spool, SpoolError, SpoolFile};
 
-/// Bytes gathered before the file system is asked.
+/// How many bytes are buffered before they are written to the disk.
 const BLOCK_BYTES: usize = 128 * 1024;
 
 /// A file under construction.
@@ -29,7 +29,7 @@ pub struct Draft {
 enum State {
     Idle(Box<Stored>),
     Storing(JoinHandle<Result<Box<Stored>, SpoolError>>),
-    /// For good, after a write that failed or was abandoned: a chunk that is missing must not pass for a whole file.
+    /// A write failed or was abandoned. This state is final, so that a file with a gap is never taken for complete.
     Spoilt,
 }
 
@@ -38,7 +38,7 @@ enum State {
 struct Stored {
     file: Option<File>,
     hash: sha2::Sha256,
-    /// The last block, emptied.
+    /// The previous block's buffer, for reuse.
     spare: Vec<u8>,
 }
 
@@ -69,7 +69,7 @@ impl Draft {
         self.bytes
     }
 
-    /// Appends bytes, all or (past the limit) none of them.
+    /// Appends all the bytes, or none if they would exceed the limit.
     pub async fn write(&mut self, bytes: &[u8]) -> Result<(), SpoolError> {
         let mut rest = self.admit(bytes)?;
         while self.fill(&mut rest) {
@@ -78,7 +78,7 @@ impl Draft {
         Ok(())
     }
 
-    /// As `write`, on the caller's thread.
+    /// Like `write`, but blocks the caller's thread.
     pub(crate) fn write_here(&mut self, bytes: &[u8]) -> Result<(), SpoolError> {
         let mut rest = self.admit(bytes)?;
         while self.fill(&mut rest) {
@@ -91,7 +91,7 @@ impl Draft {
         Ok(())
     }
 
-    /// Ends construction. The size is read back from the file system: a short write must not pass for a whole file.
+    /// Completes the file. Its size is read back from the file system, to detect a short write.
     pub async fn finish(mut self) -> Result<SpoolFile, SpoolError> {
         let stored = self.take_stored("finishing").await?;
         let Self { spool, block, bytes, .. } = self;
@@ -109,7 +109,7 @@ impl Draft {
         ending.await.map_err(|join| spool.error("finishing", std::io::Error::other(join)))?
     }
 
-    /// Counts the bytes, unless they cannot be taken.
+    /// Counts the bytes, or fails if they exceed the limit or an earlier write failed.
     fn admit<'a>(&mut self, bytes: &'a [u8]) -> Result<&'a [u8], SpoolError> {
         let after = self.bytes.saturating_add(bytes.len() as u64);
         if after > self.limit_bytes {
@@ -172,7 +172,7 @@ mod tests {
         Draft { state, ..Draft::new(Spool::open(directory.path()).unwrap(), u64::MAX) }
     }
 
-    /// A disk that is always full takes what fits into the block, as one that was full for a moment takes everything later.
+    /// Later writes fit into the block, so they would succeed if the failure were not remembered.
     #[tokio::test]
     async fn plg_03_after_a_write_that_failed_nothing_more_is_taken() {
         let directory = tempfile::tempdir().unwrap();

@@ -1,4 +1,4 @@
-//! A finished file: read at any offset, as often as needed, until its last owner lets go.
+//! A finished file, which can be read at any offset and any number of times.
 
 use std::fs::File;
 use std::io::Read as _;
@@ -25,7 +25,7 @@ pub(crate) enum Content {
     Disk(Arc<File>),
 }
 
-/// Without the bytes, which are a tenant's data.
+/// Leaves out the bytes, which are a tenant's data.
 impl std::fmt::Debug for Content {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(if matches!(self, Self::Memory(_)) { "Memory" } else { "Disk" })
@@ -37,12 +37,10 @@ impl SpoolFile {
         Self { spool, content, bytes, sha256 }
     }
 
-    /// Length in bytes.
     pub fn bytes(&self) -> u64 {
         self.bytes
     }
 
-    /// Digest of the whole content.
     pub fn sha256(&self) -> Sha256 {
         self.sha256
     }
@@ -62,7 +60,7 @@ impl SpoolFile {
         }
     }
 
-    /// Reads on the caller's thread, and returns how many bytes.
+    /// Reads on the caller's thread, and returns the number of bytes read.
     pub(crate) fn read_here(&self, buffer: &mut [u8], offset: u64) -> std::io::Result<usize> {
         match &self.content {
             Content::Memory(all) => {

@@ -1,9 +1,8 @@
-//! The built file, between the builder and the partner: a file without a name.
+//! Stores a built file, without a name, until it is sent.
 //!
-//! It holds contact data, so a crash must leave nothing behind: it is unlinked from the moment it exists
-//! (`O_TMPFILE`, mode 0600; where a file system lacks that, created and unlinked at once). The host counts and
-//! hashes what is written here; nobody else's count is used. It does not promise to survive the process. A small one
-//! stays in memory.
+//! The file holds a tenant's data, so a crash must leave nothing behind. It is created unlinked (`O_TMPFILE`, mode
+//! 0600), or unlinked at once where the file system lacks that flag. A small file stays in memory. The size and digest
+//! are computed here, never taken from a plugin.
 
 mod blocking;
 mod draft;
@@ -15,13 +14,12 @@ pub use draft::Draft;
 pub use file::SpoolFile;
 use rustix::fs::{Mode, OFlags};
 
-/// The directory in whose file system built files live.
+/// The directory on whose file system built files are stored.
 #[derive(Debug, Clone)]
 pub struct Spool {
     directory: PathBuf,
 }
 
-/// What can go wrong with a built file.
 #[derive(Debug, thiserror::Error)]
 pub enum SpoolError {
     #[error(
@@ -37,7 +35,7 @@ pub enum SpoolError {
 }
 
 impl Spool {
-    /// Opens the directory, creates it with mode 0700 where it is missing, and proves that it takes a file.
+    /// Creates the directory with mode 0700 if it is missing, and checks that a file can be created in it.
     pub fn open(directory: &Path) -> Result<Self, SpoolError> {
         use std::os::unix::fs::DirBuilderExt;
         let spool = Self { directory: directory.to_owned() };

@@ -1,4 +1,4 @@
-//! What a host shows of itself: metrics, traces, and its own clock. Nothing is decided by any of it.
+//! A host's logs, metrics and traces, and its wall clock. No decision depends on any of them.
 
 pub mod log;
 pub mod metric;

@@ -1,4 +1,4 @@
-//! Logs: one line a transition, after its commit. Text for people at a terminal, JSON for collectors.
+//! Writes the log, as text for people or as JSON for collectors.
 
 use std::io::{self, IsTerminal as _};
 
@@ -7,14 +7,13 @@ use tracing_subscriber::EnvFilter;
 use tracing_subscriber::prelude::*;
 use waybill_rules::shown;
 
-/// How logs are written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LogFormat {
     Text,
     Json,
 }
 
-/// Starts logging to standard error. `filter` is in the syntax of `RUST_LOG`; an unusable one is reported and `info` taken.
+/// Starts logging to standard error. `filter` has the syntax of `RUST_LOG`; an invalid one falls back to `info`.
 pub fn start(format: LogFormat, filter: &str) {
     // Host keys, handshakes and statements of the libraries are noise at `info`.
     let quiet = "async_nats=warn,opentelemetry=warn,russh=warn,russh_sftp=off,sqlx=warn,wasmtime=warn,cranelift=warn";
@@ -47,7 +46,7 @@ pub fn error_chain(error: &dyn std::error::Error) -> String {
     chain.map(ToString::to_string).collect::<Vec<_>>().join(": ")
 }
 
-/// Writes to standard error what `waybill_rules::shown` lets through. The formatter hands it one whole entry at a time.
+/// Sanitises each entry with `waybill_rules::shown` and writes it to standard error. Each write is one whole entry.
 struct LogWriter(LogFormat);
 
 impl io::Write for LogWriter {

@@ -56,7 +56,7 @@ pub fn collect() {
     }
 }
 
-/// In the text format of Prometheus.
+/// Renders the metrics in the text format of Prometheus.
 pub fn render() -> String {
     RECORDER.as_ref().map(PrometheusHandle::render).unwrap_or_default()
 }

@@ -23,7 +23,7 @@ pub use crate::settings::UploadSettings;
 const CHUNK_BYTES: u32 = 4 << 20;
 const SILENCE: Duration = Duration::from_mins(1);
 
-/// A file on its way in. The stream fails if it is cut.
+/// The body of an incoming upload. The stream fails if the transfer is interrupted.
 pub struct Content {
     pub announced_bytes: Option<u64>,
     pub stream: BoxStream<'static, std::io::Result<Bytes>>,
@@ -143,8 +143,8 @@ impl Uploads {
     }
 }
 
-/// The digest of a file that is only compared with one of `expected_bytes`, and not kept. A longer file is not read to its
-/// end: what was read of it already has another digest.
+/// Hashes a file without storing it, for comparison with a file of `expected_bytes`. A longer file is not read to its
+/// end, because its digest already differs.
 pub async fn digest(mut content: Content, expected_bytes: u64) -> Result<Sha256, UploadError> {
     let (mut hash, mut bytes, mut rest) = (sha2::Sha256::new(), 0, Bytes::new());
     loop {
@@ -157,7 +157,7 @@ pub async fn digest(mut content: Content, expected_bytes: u64) -> Result<Sha256,
     }
 }
 
-/// Shorter than a whole one only at the end.
+/// Reads the next chunk. Only the last one is shorter than `CHUNK_BYTES`.
 async fn next_chunk(content: &mut Content, rest: &mut Bytes) -> Result<Vec<u8>, UploadError> {
     let mut chunk = Vec::new();
     while chunk.len() < CHUNK_BYTES as usize {

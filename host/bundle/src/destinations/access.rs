@@ -27,7 +27,7 @@ pub(crate) fn access(written: &WrittenDestination, at: &At<'_>, bundle: &Path) -
     })
 }
 
-/// Its address, and the user that is named in it.
+/// Returns the proxy, and the user that its address names.
 fn parse_proxy(text: &str) -> Result<(Proxy, Option<String>), &'static str> {
     const FORMS: &str = "must be socks5://[USER@]HOST:PORT or http://[USER@]HOST:PORT";
     let url = url::Url::parse(text)

@@ -1,7 +1,7 @@
-//! What a check of a destination's server depends on: where the server is, and where on it names lie.
+//! The digest of what a server check depends on: the server's address and the folders that are used there.
 //!
-//! A check is kept with the digest of this, and counts as long as the destination still has the same. The contract is not in
-//! it: what was seen is held against the contract of the moment.
+//! A stored check stays valid while the destination has the same digest. The contract is left out, because the check's
+//! findings are always compared with the current contract.
 
 use std::collections::BTreeSet;
 
@@ -26,9 +26,9 @@ impl NamePatterns {
 }
 
 impl Manifest {
-    /// The folders of the partner's answers, as far as they do not depend on the delivery.
+    /// The folders of the partner's acknowledgments, except those that depend on the delivery.
     pub fn answers_folders(&self) -> BTreeSet<String> {
-        // In no name of anybody's: what has it depends on the delivery.
+        // This character occurs in no real name. It marks the parts that depend on the delivery.
         const OPEN: &str = "\u{1}";
         let final_name = self.names.final_name.to_string();
         let folder = final_name.rsplit_once('/').map(|(folder, _)| folder);
@@ -48,13 +48,12 @@ impl Manifest {
 #[derive(Serialize)]
 struct Digested<'a> {
     endpoint: endpoint::Digested<'a>,
-    /// Where the account is not part of the endpoint: what names it.
+    /// Identifies the account if the endpoint does not.
     account: Option<String>,
     names: [String; 2],
     answers: BTreeSet<String>,
 }
 
-/// The digest that a check is kept with.
 pub(crate) fn digest(manifest: &Manifest, endpoint: &Endpoint) -> Result<String, serde_json::Error> {
     let account = match endpoint {
         Endpoint::Objects(ObjectsEndpoint { access_key, .. }) => Some(access_key.to_string()),
@@ -65,7 +64,7 @@ pub(crate) fn digest(manifest: &Manifest, endpoint: &Endpoint) -> Result<String,
     canonical_digest(&Digested { endpoint, account, names, answers: manifest.answers_folders() })
 }
 
-/// SHA-256 of a value as JSON with its keys in order.
+/// The SHA-256 of a value's JSON, with sorted keys.
 pub(crate) fn canonical_digest(value: &impl Serialize) -> Result<String, serde_json::Error> {
     // `Value` keeps objects in a sorted map.
     let json = serde_json::to_string(&serde_json::to_value(value)?)?;

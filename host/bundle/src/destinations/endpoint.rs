@@ -1,4 +1,4 @@
-//! Where a destination of `destinations.toml` lies: on an SFTP server, in a directory on this machine, or in an object store.
+//! Reads a destination's endpoint: an SFTP server, a directory on this machine, or an object store.
 
 use std::path::{Path, PathBuf};
 
@@ -10,7 +10,7 @@ use crate::destinations::ssh_account;
 use crate::destinations::written::{At, WrittenDestination};
 use crate::document::DocumentError;
 
-/// The kinds of places, by the key that chooses one.
+/// The kinds of endpoint, each named after the key that selects it.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Kind {
     Host,
@@ -36,10 +36,10 @@ impl Kind {
     }
 }
 
-/// What a store that is not Amazon's calls the only region it has, unless it says otherwise.
+/// The default region of a store that is not Amazon's.
 const ONLY_REGION: &str = "us-east-1";
 
-/// Reads and checks them. Relative paths of secrets start at the bundle's directory.
+/// Reads and checks the endpoint. Relative paths of secrets start at the bundle's directory.
 pub(crate) fn endpoint(written: &WrittenDestination, at: &At<'_>, bundle: &Path) -> Result<Endpoint, DocumentError> {
     let chosen = [
         (Kind::Host, written.host.is_some()),
@@ -75,7 +75,7 @@ pub(crate) fn endpoint(written: &WrittenDestination, at: &At<'_>, bundle: &Path)
     }
 }
 
-/// A key of another kind was meant for something: it is not passed over.
+/// Refuses keys that belong to another kind of endpoint, because ignoring them would hide a mistake.
 fn refuse_foreign_keys(written: &WrittenDestination, kind: Kind, at: &At<'_>) -> Result<(), DocumentError> {
     for (key, of, given) in [
         ("port", Kind::Host, written.port.is_some()),
@@ -191,8 +191,7 @@ fn objects(written: &WrittenDestination, at: &At<'_>, bundle: &Path) -> Result<O
     Ok(ObjectsEndpoint { address, region, bucket, prefix, access_key, secret_key, ca_file })
 }
 
-/// What the settings digest covers. Secrets are references and stay out: a rotated key is not another destination, nor is a
-/// store whose certificate another authority signs.
+/// The endpoint's part of the digests. Secrets and the CA file are left out, so that rotating them changes no digest.
 #[derive(Serialize)]
 #[serde(untagged)]
 pub(crate) enum Digested<'a> {

@@ -1,6 +1,6 @@
-//! `destinations.toml`: what the operator says of a partner's destinations. Secrets are references, never values.
+//! Reads `destinations.toml`, in which the operator lists a partner's destinations. It only refers to secrets.
 //!
-//! No message about this document repeats a value: someone may have put a secret where none belongs.
+//! No message about this document repeats a value, because someone may have pasted a secret into it.
 
 mod access;
 mod check_digest;
@@ -65,7 +65,7 @@ struct Written {
     destinations: Vec<WrittenDestination>,
 }
 
-/// The same file without types, so that a destination's version covers every key.
+/// The file as untyped tables, so that a destination's version covers every key.
 #[derive(Deserialize)]
 struct Entries {
     destination: Vec<toml::Table>,
@@ -98,7 +98,7 @@ pub fn parse(text: &str, shared: &BundleFacts<'_>) -> Result<Vec<DestinationEntr
     Ok(destinations)
 }
 
-/// Keys under which people put a secret itself.
+/// Keys under which people are likely to paste a secret.
 const INLINE_SECRETS: [&str; 11] = [
     "password",
     "passphrase",
@@ -184,7 +184,7 @@ fn destination(
     }
     let mut settings = shared.manifest.options.clone();
     settings.extend(one.settings);
-    // Only then is it certain that every job runs this query with its scope.
+    // Only in this case is it certain that every job runs this query with its scope.
     if queries.len() == 1 && shared.manifest.builder.builtin().is_some() && !settings.contains_key("parameters") {
         for (index, schedule) in rules.schedules.iter().enumerate() {
             let mut needed = queries.values().flat_map(|query| waybill_source::parameters(&query.sql));
@@ -247,7 +247,7 @@ pub fn carries_password(url: &str) -> bool {
     in_user || url.contains("password=")
 }
 
-/// What the settings digest covers. Secrets are references and stay out: a rotated key is not another destination.
+/// What the settings digest covers. Secrets are left out, so that rotating a key does not change it.
 #[derive(Serialize)]
 struct Digested<'a> {
     name: &'a str,

@@ -11,7 +11,7 @@ use crate::document::DocumentError;
 
 const SSH_PORT: u16 = 22;
 
-/// Its directory is the login's own.
+/// The returned endpoint's directory is the login's home directory.
 pub(crate) fn read(
     written: &WrittenAccount,
     at: &At<'_>,
@@ -55,7 +55,7 @@ pub(crate) fn read(
     ))
 }
 
-/// What a pasted address has beyond the server's name.
+/// Says what `host` contains besides the server's name, as a pasted address often does.
 fn host_fault(host: &str) -> Option<String> {
     let what = match host {
         _ if host.contains("://") => "a scheme: keep the server's name alone, and set `port`, `user` and `directory`",

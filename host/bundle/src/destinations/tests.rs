@@ -86,7 +86,7 @@ fn a_bucket_of_an_object_store_is_a_destination_too() {
     assert_eq!(amazons.account.endpoint.server(), "https://s3.eu-central-1.amazonaws.com/deliveries");
     let stored = BUCKET.replace("region = 'eu-central-1'", "store = 'https://Store.example:443/'");
     assert_eq!(one(&stored).account.endpoint.server(), "https://store.example/deliveries");
-    // Neither key is in the digest, nor who vouches for the store; everything else is.
+    // The digest covers everything but the two keys and the CA file.
     let rotated = BUCKET.replace("'secret_key'", "'other'").replace("ACME_ACCESS_KEY", "OTHER");
     let vouched = one(&format!("{rotated}ca_file = 'house.pem'\n"));
     assert_eq!(vouched.digests.settings, amazons.digests.settings);

@@ -1,7 +1,7 @@
 //! What a bundle says about one destination, in a form that hosts can compare and the audit can show.
 //!
-//! The description never has a value that might be a secret. Free text (queries, settings, parameters) stands in it as a
-//! digest, and so does the name of a variable that does not look like one.
+//! The description never holds a value that might be a secret. Free text (queries, settings, parameters) is replaced by
+//! its digest, and so is a variable's name that does not look like one.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -21,7 +21,7 @@ const LONGEST_VALUE: usize = 120;
 pub struct DestinationVersion {
     /// Comments, layout and the version of this program do not change it.
     pub digest: String,
-    /// Of the queries, and of the settings that choose among them.
+    /// The digest of the queries and of the settings that choose among them.
     pub query_digest: String,
     /// The names that the queries use besides the tenant.
     pub parameters: Vec<String>,
@@ -103,7 +103,7 @@ fn flatten<'v>(path: &str, value: &'v Value, into: &mut BTreeMap<String, &'v Val
     }
 }
 
-/// The value as the audit may show it. With the destination's id in it, a digest cannot be looked up in a ready list.
+/// The value as the audit may show it. Digests are salted with the destination's id, against precomputed tables.
 fn shown(key: &str, value: &Value, destination: Option<&Value>) -> serde_json::Result<String> {
     let digest =
         || -> serde_json::Result<String> { Ok(format!("(digest {:.12})", canonical_digest(&(destination, value))?)) };

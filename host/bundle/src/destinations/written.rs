@@ -27,7 +27,7 @@ pub(crate) struct WrittenDestination {
     pub signing_key_env: Option<String>,
     pub signing_passphrase_file: Option<PathBuf>,
     pub signing_passphrase_env: Option<String>,
-    // Where it lies; not a table of its own, so that unknown keys are still found out.
+    // The endpoint's keys are not a flattened struct, because serde would then accept unknown keys.
     pub host: Option<String>,
     pub port: Option<u16>,
     pub user: Option<String>,
@@ -89,7 +89,7 @@ pub(crate) struct WrittenQuery {
     pub url_env: Option<String>,
 }
 
-/// Where in the document a destination stands.
+/// The position of a destination in the document, for the line numbers of faults.
 pub(crate) struct At<'a> {
     pub document: &'a Document<'a>,
     pub index: String,
@@ -132,7 +132,7 @@ impl At<'_> {
     }
 }
 
-/// Where our OpenPGP key is.
+/// Where the operator's OpenPGP key for signing is stored.
 #[derive(Debug, Clone)]
 pub struct SigningKey {
     pub key: SecretRef,
@@ -197,7 +197,7 @@ impl WrittenDestination {
         Ok(key.map(|key| SigningKey { key, passphrase }))
     }
 
-    /// The rules with the zone and the schedules in them, as the database keeps them for all hosts.
+    /// The rules including the time zone and the schedules, as the database stores them for all hosts.
     pub fn all_rules(&self, at: &At<'_>, keys: Option<&KeyPattern>) -> Result<DestinationRules, DocumentError> {
         let mut rules = self.rules.clone();
         if rules.time_zone.is_some() || !rules.schedules.is_empty() {

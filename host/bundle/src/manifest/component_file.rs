@@ -7,10 +7,9 @@ use waybill_rules::job::facts::Sha256;
 use crate::document::{Document, DocumentError};
 use crate::part::Part;
 
-/// What stands before a built-in plugin's name in the place of a file's.
+/// The prefix that marks a built-in plugin's name in place of a file name.
 const BUILTIN: &str = "builtin:";
 
-/// Where a component lies.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct ComponentFile {
     /// A `.wasm` file in the bundle, or `builtin:NAME`.

@@ -1,5 +1,4 @@
-//! The `[limits]` table of a manifest: what one call of a plugin may take, how far a manifest may go, and how far an operator lets
-//! it go.
+//! The `[limits]` table of a manifest: its defaults, its valid ranges, and the maximums that a host allows by default.
 
 use std::time::Duration;
 
@@ -9,15 +8,15 @@ use serde::{Deserialize, Serialize};
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Limits {
-    /// For `build`, database included.
+    /// The time for `build`, including its queries.
     pub build_seconds: u32,
-    /// For each of `final-name`, `baseline` and `observe`, waiting for the partner's server included.
+    /// The time for each of `final-name`, `baseline` and `observe`, including waits for the partner's server.
     pub call_seconds: u32,
-    /// For `deliver`: it lasts as long as the file takes to be sent.
+    /// The time for `deliver`, which includes the upload.
     pub deliver_seconds: u32,
     /// Linear memory of one call.
     pub memory_mib: u32,
-    /// The built file.
+    /// The size of the built file.
     pub output_mib: u32,
     /// The host reads a delivered file back to hash it, up to this size; 0 turns that off.
     pub read_back_mib: u32,
@@ -26,24 +25,23 @@ pub struct Limits {
 impl Default for Limits {
     fn default() -> Self {
         Self {
-            // A million rows take seconds; a quarter of an hour leaves room for a slow database, and still ends.
+            // A million rows take seconds; a quarter of an hour leaves room for a slow database.
             build_seconds: 900,
             // A handful of requests, each with a limit of its own below a minute.
             call_seconds: 120,
             // 1 GiB at 0.3 MB/s.
             deliver_seconds: 3600,
-            // JavaScript and Python guests start with about 12 MiB; an honest builder streams.
+            // JavaScript and Python plugins start with about 12 MiB, and a builder is expected to stream.
             memory_mib: 256,
             output_mib: 1024,
-            // Reading back costs the partner's line as much as sending did.
+            // Reading back uses as much of the partner's bandwidth as sending.
             read_back_mib: 256,
         }
     }
 }
 
 impl Limits {
-    /// The most that a host lets a manifest ask for, where its operator says nothing: one partner's plugin must not take the whole
-    /// of a middling machine.
+    /// The highest limits that a host allows by default. One plugin must not be able to exhaust a mid-sized machine.
     pub const fn most() -> Self {
         Self {
             build_seconds: 3600,
@@ -68,7 +66,7 @@ pub(crate) const RANGES: [(&str, u32, u32); 6] = [
 ];
 
 impl Limits {
-    /// The first that is not within its range, with that range.
+    /// The first limit that is out of range, with its minimum and maximum.
     pub fn out_of_range(&self) -> Option<(&'static str, u32, u32)> {
         RANGES.into_iter().find(|(name, least, most)| !(*least..=*most).contains(&self.of(name)))
     }

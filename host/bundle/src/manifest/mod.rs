@@ -1,7 +1,6 @@
-//! `partner.toml`: what the integration engineer says of a partner, checked as a whole before anything is compiled.
+//! Reads `partner.toml`, which describes a partner, and checks all of it before anything is compiled.
 //!
-//! A key that is not known is a fault, not a no-op: a promise that is misspelt would otherwise count as not made, and a
-//! limit as not set.
+//! An unknown key is a fault, because a misspelt contract term or limit would otherwise be ignored silently.
 
 pub(crate) mod component_file;
 pub(crate) mod limits;
@@ -36,11 +35,11 @@ pub struct Manifest {
     pub partner: String,
     /// Raised with every change; a higher one replaces a lower one.
     pub revision: u32,
-    /// One plugin alone: it is built and tested, and never served.
+    /// Set if the bundle has only this plugin. Such a bundle can be built and tested, but not served.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub part: Option<Part>,
     pub builder: ComponentFile,
-    /// A builder that leaves rows of a query unread makes no file. False where it leaves them out on purpose.
+    /// Whether a build fails if the builder leaves rows of a query unread.
     pub reads_all: bool,
     pub destination: ComponentFile,
     pub contract: Contract,
@@ -62,7 +61,7 @@ pub struct NamePatterns {
     /// The name under which a file is sent before it is published.
     #[serde(default = "default_temporary")]
     pub temporary: NamePattern,
-    /// The delivery keys that the partner accepts. None: any.
+    /// The delivery keys that the partner accepts. `None` accepts any.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub key: Option<KeyPattern>,
 }
@@ -89,7 +88,6 @@ struct Written {
     _files: BTreeMap<String, String>,
 }
 
-/// The builder's table has one key more than a destination's.
 #[derive(Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct WrittenBuilder {
@@ -99,7 +97,7 @@ struct WrittenBuilder {
     reads_all: Option<bool>,
 }
 
-/// Tables that there is one of, and what more to say where there are several.
+/// The tables that may occur only once, each with a hint for the message if it is repeated.
 const ONE_TABLE: [(&[&str], &str); 7] = [
     (&["builder"], ""),
     (&["destination"], "; servers and accounts are in destinations.toml"),
@@ -156,8 +154,8 @@ impl Manifest {
         self.part.is_none_or(|alone| alone == part)
     }
 
-    /// What is allowed and yet most often a mistake, each one sentence: answers in a folder that nobody may have meant. `{final}`
-    /// stands for the whole final name, its folder too.
+    /// Warns of acknowledgment names that probably point to the wrong folder, because `{final}` includes the final
+    /// name's folder.
     pub fn notes(&self) -> Vec<String> {
         let final_name = self.names.final_name.to_string();
         let answers = self.contract.acknowledgment.iter().flat_map(Acknowledgment::names);
@@ -194,7 +192,7 @@ impl Manifest {
         Err(document.fault(&["limits", name], what))
     }
 
-    /// Refuses a manifest, whose text this is, that asks for more than the operator of a host allows.
+    /// Refuses a manifest that asks for higher limits than the host allows. `text` is used to find the line.
     pub fn within(&self, most: &Limits, text: &str) -> Result<(), DocumentError> {
         let over = RANGES.into_iter().map(|(name, ..)| (name, self.limits.of(name), most.of(name)));
         let Some((name, asked, most)) = over.into_iter().find(|(_, asked, most)| asked > most) else { return Ok(()) };
@@ -223,7 +221,7 @@ impl Manifest {
             return Err(document
                 .fault(&["names", "final"], format!("the final name {text:?} {why}; {}", portable_name::REMEDY)));
         }
-        // With a date or a number in it, cutoff 2 sees to it that no name is given twice.
+        // If the name has a `*` for a date or number, cutoff 2 ensures that no name is used twice.
         if !final_name.names_the_key() && !text.contains('*') && !self.contract.names_reused {
             let what = format!(
                 "the final name {text:?} is the same for every delivery: add {{key}} to it, or `*` for a date or number, or set contract.names_reused if the partner agreed to reuse names"
@@ -421,7 +419,7 @@ impl Manifest {
         Ok(())
     }
 
-    /// True if a file of such a name can be about one delivery key only.
+    /// True if a name that matches this pattern identifies exactly one delivery key.
     fn ties(&self, name: &NamePattern, names_reused: bool) -> bool {
         let sample = Parts { key: "the-key", attempt: "the-attempt", ..Parts::default() };
         let final_name = self.names.final_name.example(sample);

@@ -10,7 +10,7 @@ use crate::document::{Document, DocumentError};
 use crate::files;
 use crate::manifest::{FILE, Manifest};
 
-/// Each destination has a copy of them, and each call of a plugin.
+/// The size limit of all files together. They are copied for each destination and each call of a plugin.
 const TOGETHER_BYTES: usize = 4 << 20;
 
 /// Reads a manifest and the files that it names. Also returns the digests that it has with either kind of line ends.

@@ -1,12 +1,12 @@
-//! Whether two name patterns can stand for the same name.
+//! Decides whether two name patterns can match the same name.
 //!
-//! The manifest's patterns must be apart, or a file that we put could be taken for the partner's acknowledgment, or a
-//! temporary for a delivery. Placeholders count as opaque values that equal only themselves; `*` is any run of
-//! characters but `/`. Names are compared case folded, because some servers ignore case.
+//! The manifest's patterns must not overlap, or one of our files could be mistaken for an acknowledgment, or a
+//! temporary file for a delivery. A placeholder equals only itself, and `*` matches any characters but `/`. Case is
+//! ignored, because some servers ignore it.
 
 use waybill_rules::job::names::{NamePattern, fold_name};
 
-/// How a pattern over the final name reads a `*` in the final name's own pattern.
+/// What `{final}` stands for if the final name's own pattern has a `*`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Final {
     /// The one final name of this delivery, whatever it is.
@@ -15,7 +15,7 @@ pub(crate) enum Final {
     Any,
 }
 
-// Private-use characters: `check_name` and sane manifests have none of them.
+// These private-use characters stand for placeholders. Real names do not contain them.
 const KEY: char = '\u{e000}';
 const ATTEMPT: char = '\u{e001}';
 const OPAQUE: char = '\u{e002}';
@@ -55,7 +55,7 @@ fn within_braces(text: &str, at: usize) -> bool {
     before.rfind('{') > before.rfind('}')
 }
 
-/// Two patterns of characters and `*` meet if some text matches both: a walk over pairs of positions.
+/// True if some text matches both patterns. It searches the pairs of positions in them.
 fn meet(left: &[char], right: &[char]) -> bool {
     let width = right.len() + 1;
     let mut seen = vec![false; (left.len() + 1) * width];

@@ -1,4 +1,4 @@
-//! The digests by which a manifest pins its components, kept true when they are built anew.
+//! Updates the digests by which a manifest pins its components, after they were rebuilt.
 
 use std::cmp::Reverse;
 
@@ -7,13 +7,13 @@ use waybill_rules::job::facts::Sha256;
 use crate::document::{Document, DocumentError};
 use crate::manifest;
 
-/// The manifest's text with these components' digests in the place of those that it pins, and all else as it was written. A
-/// component is named by its table, and one that is not pinned stays so.
+/// Replaces the pinned digests in a manifest's text and changes nothing else. Each component is given by its table's
+/// name. One that is not pinned stays unpinned.
 pub fn repinned(text: &str, components: &[(&str, Sha256)]) -> Result<String, DocumentError> {
     let document = Document::parse(manifest::FILE, text, true)?;
     let mut pins: Vec<_> =
         components.iter().filter_map(|(table, sha256)| Some((document.span(&[table, "sha256"])?, *sha256))).collect();
-    // From the end, so that what is before keeps its place.
+    // Replacing from the end keeps the earlier spans valid.
     pins.sort_by_key(|(span, _)| Reverse(span.start));
     let mut text = text.to_owned();
     for (span, sha256) in pins {

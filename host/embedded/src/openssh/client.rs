@@ -1,4 +1,4 @@
-//! OpenSSH's own client, for proof that does not rest on our code.
+//! Runs OpenSSH's own client, to verify files independently of Waybill's SFTP code.
 
 use std::path::Path;
 use std::process::Stdio;
@@ -41,7 +41,7 @@ async fn batch(server: &OpenSsh, commands: &str) -> Result<String, OpenSshError>
         .args(["-o", "IdentitiesOnly=yes", "-o", "StrictHostKeyChecking=yes", "-o"])
         .arg(format!("UserKnownHostsFile={}", known_hosts(server, directory.path())?))
         .arg(format!("{}@127.0.0.1", server.user()))
-        // A group of its own: a terminal's Ctrl-C is for whoever waits for it.
+        // Its own process group keeps a terminal's Ctrl-C from reaching it.
         .process_group(0)
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
@@ -63,7 +63,7 @@ fn private_directory() -> Result<tempfile::TempDir, OpenSshError> {
     tempfile::tempdir().map_err(OpenSshError::io("make a directory in", std::env::temp_dir()))
 }
 
-/// A name as a batch command reads it, if it means only itself there.
+/// Quotes a name for a batch command, or refuses one that sftp would interpret.
 fn quoted(remote: &str) -> Result<String, OpenSshError> {
     if remote.contains(['"', '\\', '\n', '*', '?', '[']) {
         let said = "the name has characters that sftp would interpret".to_owned();

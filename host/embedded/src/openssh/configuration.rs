@@ -30,11 +30,11 @@ pub fn path(directory: &Path) -> PathBuf {
     directory.join("sshd_config")
 }
 
-/// Host key and client key, made once a directory.
+/// Creates the host key and the client key, unless the directory has them.
 pub async fn make_keys(directory: &Path) -> Result<(), OpenSshError> {
     for name in [HOST_KEY, CLIENT_KEY] {
         let key = directory.join(name);
-        // The public half is written last, so a pair with it is whole.
+        // The public key is written last, so its presence means that the pair is complete.
         if key.with_extension("pub").is_file() {
             continue;
         }
@@ -78,15 +78,15 @@ pub fn own_user() -> Result<String, OpenSshError> {
 
 pub fn write(settings: &Settings, port: u16) -> Result<(), OpenSshError> {
     if rustix::process::geteuid().is_root() {
-        // Debian's sshd, started as root, wants its empty directory, which only its service makes.
+        // Started as root, Debian's sshd needs this directory, which normally its service creates.
         fs::create_dir_all("/run/sshd").map_err(OpenSshError::io("make", "/run/sshd"))?;
     }
     let directory = plain(&settings.directory)?;
     let files = plain(&settings.files)?;
     let server = sftp_server()?;
     let server = plain(&server)?;
-    // `-e` sends the operations to standard error; the shell appends them, one write a line. With another home, that shell
-    // runs none of the account's own scripts, which may be slow or print.
+    // `-e` logs the operations to standard error, which the shell appends to a file. Changing `HOME` keeps that shell
+    // from running the account's own scripts, which may be slow or print something.
     let text = format!(
         "ListenAddress 127.0.0.1\n\
          Port {port}\n\
@@ -119,7 +119,7 @@ pub fn write(settings: &Settings, port: u16) -> Result<(), OpenSshError> {
     fs::write(&path, text).map_err(OpenSshError::io("write", path))
 }
 
-/// A path that means itself in a configuration line, in the shell, and to `sftp-server -d`, which expands `%`.
+/// Refuses a path with characters that are special to `sshd_config`, the shell or `sftp-server -d`.
 fn plain(path: &Path) -> Result<&str, OpenSshError> {
     path.to_str()
         .filter(|text| !text.contains(['"', '\'', '%', '\\', '\n', '\r', '\t', '$']))

@@ -1,8 +1,7 @@
-//! A private OpenSSH server on 127.0.0.1: the partner of `waybill demo`, and the real server of the tests.
+//! A private OpenSSH server on 127.0.0.1, which plays the partner in `waybill demo` and in the tests.
 //!
-//! Its keys, its configuration and its two logs are in one private directory. Every session runs `sftp-server` with a
-//! log of its operations in a file of that directory, so that what arrived at the partner is told by the partner.
-//! The server starts and stops with its handle, and can be down and up again on the same port.
+//! Its keys, configuration and logs are in one private directory. Every session logs its operations there, which gives
+//! the server's own account of what arrived. It can be stopped and restarted on the same port.
 
 mod client;
 mod configuration;

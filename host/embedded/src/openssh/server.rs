@@ -1,4 +1,4 @@
-//! Start, stop, start again, and what the server has to tell.
+//! Starts, stops and restarts the server, and gives access to its keys and logs.
 
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
@@ -21,9 +21,9 @@ const PORTS_TO_TRY: u32 = 8;
 
 #[derive(Debug, Clone)]
 pub struct Settings {
-    /// Keys, configuration and logs. Made when missing, closed to others.
+    /// Holds the keys, configuration and logs. It is created if missing, and made private.
     pub directory: PathBuf,
-    /// Where a session starts: what relative names are relative to. Made when missing.
+    /// The directory in which a session starts. It is created if missing.
     pub files: PathBuf,
     /// A free one is chosen when `None`.
     pub port: Option<u16>,
@@ -67,7 +67,7 @@ impl OpenSsh {
         Err(OpenSshError::NoPort { tries: PORTS_TO_TRY })
     }
 
-    /// Up again, on the same port, with the same keys and files.
+    /// Restarts a stopped server with the same port, keys and files.
     pub async fn start_again(&mut self) -> Result<(), OpenSshError> {
         if self.up.is_some() {
             return Ok(());
@@ -81,7 +81,7 @@ impl OpenSsh {
             .arg(configuration::path(&self.settings.directory))
             .arg("-E")
             .arg(&log)
-            // A group of its own: a terminal's Ctrl-C is for whoever holds the handle.
+            // Its own process group keeps a terminal's Ctrl-C from reaching it.
             .process_group(0)
             .stdin(Stdio::null())
             .stdout(Stdio::null())
@@ -96,7 +96,7 @@ impl OpenSsh {
         self.wait_ready().await
     }
 
-    /// Down, with every session: what a partner's outage looks like.
+    /// Kills the server and all its sessions, like an outage at the partner.
     pub async fn stop(&mut self) -> Result<(), OpenSshError> {
         let Some(mut child) = self.up.take() else { return Ok(()) };
         let Some(pid) = child.id() else { return Ok(()) };
@@ -132,7 +132,7 @@ impl OpenSsh {
         configuration::public_key(&self.settings.directory.join(configuration::HOST_KEY))
     }
 
-    /// What `sftp-server` says that clients did, one line an operation, in the order in which it did them.
+    /// The log of `sftp-server`, with one line for each operation.
     pub fn operations(&self) -> Result<String, OpenSshError> {
         let path = self.settings.directory.join(configuration::OPERATIONS);
         fs::read(&path)
@@ -140,17 +140,17 @@ impl OpenSsh {
             .map_err(OpenSshError::io("read", path))
     }
 
-    /// A file's bytes, fetched by OpenSSH's own client: proof that does not rest on our own code.
+    /// Downloads a file with OpenSSH's own client.
     pub async fn fetch(&self, remote: &str) -> Result<Vec<u8>, OpenSshError> {
         client::fetch(self, remote).await
     }
 
-    /// Puts a file there with OpenSSH's own client, as somebody else would.
+    /// Uploads a file with OpenSSH's own client.
     pub async fn put(&self, bytes: &[u8], remote: &str) -> Result<(), OpenSshError> {
         client::put(self, bytes, remote).await
     }
 
-    /// Whole directories, hidden files too, fetched by OpenSSH's own client in one session.
+    /// Downloads whole directories, including hidden files, with OpenSSH's own client.
     pub async fn mirror(&self, remote: &[&str], local: &Path) -> Result<(), OpenSshError> {
         client::mirror(self, remote, local).await
     }
@@ -159,7 +159,7 @@ impl OpenSsh {
         self.settings.directory.join("sshd.log")
     }
 
-    /// Its own log says that it listens, so what answers on the port is this server; then the banner must come.
+    /// Waits for the log to say that this server has the port, and then for its banner.
     async fn wait_ready(&mut self) -> Result<(), OpenSshError> {
         let start = Instant::now();
         let listens = format!("Server listening on 127.0.0.1 port {}", self.port);
@@ -209,7 +209,7 @@ pub fn end_left_behind(directory: &Path) -> Result<(), OpenSshError> {
     let path = pid_file(directory);
     let Ok(text) = fs::read_to_string(&path) else { return Ok(()) };
     let Ok(pid) = text.trim().parse::<u32>() else { return Ok(()) };
-    // Process ids come again: only the sshd with this very configuration is ours.
+    // Process ids are reused, so the process must also have been started with this configuration.
     let command = fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
     let command = String::from_utf8_lossy(&command);
     if !command.contains(&*configuration::path(directory).to_string_lossy()) {

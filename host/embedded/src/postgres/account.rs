@@ -1,4 +1,4 @@
-//! Under which account the server runs: ourselves, or an unprivileged one when we are root.
+//! Chooses the server's account: this process's own, or an unprivileged one if that is root.
 
 use std::fs;
 use std::os::unix::fs::{MetadataExt, chown};
@@ -24,7 +24,7 @@ pub fn for_this_process() -> Result<Option<Account>, PostgresError> {
 }
 
 impl Account {
-    /// Whether this account can enter every parent of the directory; the check that saves a puzzling error later.
+    /// Checks that this account can enter every parent of the directory, to avoid a puzzling error later.
     pub fn check_reaches(&self, directory: &Path) -> Result<(), PostgresError> {
         for parent in directory.ancestors().skip(1) {
             let found = fs::metadata(parent).map_err(PostgresError::io("look at", parent))?;

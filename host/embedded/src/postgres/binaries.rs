@@ -7,8 +7,7 @@ use super::PostgresError;
 
 const DEBIAN: &str = "/usr/lib/postgresql";
 
-/// The directory with `initdb` and `postgres`. Data that exists asks for the version that made it; new data gets the
-/// newest one.
+/// Finds the directory with `initdb` and `postgres`: the version that created the data, or else the newest.
 pub fn find(configured: Option<&Path>, data: &Path) -> Result<PathBuf, PostgresError> {
     if let Some(directory) = configured {
         return if holds_server(directory) {

@@ -1,11 +1,10 @@
-//! A private PostgreSQL in one directory: made on first use, started, watched and stopped by the host.
+//! A private PostgreSQL in one directory, which the host creates on first use, starts, watches and stops.
 //!
-//! It listens on a Unix socket in a directory that only its own account (and root) can enter, and on no TCP port;
-//! that is why every role may log in by its name alone. One process at a time runs the server of a directory (a file
-//! lock, which the kernel releases when that process dies, however it dies). PostgreSQL refuses to run as root, so
-//! under root it runs as `postgres` or `nobody`.
+//! It has no TCP port, and its Unix socket is in a directory that only its account and root can enter. That is why
+//! roles need no password. A file lock ensures that one process at a time runs the server of a directory. PostgreSQL
+//! refuses to run as root, so under root it runs as `postgres` or `nobody`.
 //!
-//! It does not create roles or tables: that is `waybill::store`'s.
+//! Roles and tables are created by `waybill-store`, not here.
 
 mod account;
 mod binaries;

@@ -17,7 +17,7 @@ pub struct Address {
 }
 
 impl Address {
-    /// As a PostgreSQL URL. No password is needed: who can enter the socket's directory may log in.
+    /// Returns a PostgreSQL URL. It has no password, because anyone who can reach the socket may log in.
     pub fn url(&self, role: &str, database: &str) -> String {
         let host = percent_encode(self.socket_directory.as_os_str().as_bytes());
         format!("postgres://{role}@{host}:{}/{database}", self.port)

@@ -1,4 +1,4 @@
-//! Start, readiness, death and stop of the private server.
+//! Starts, watches and stops the private server.
 
 use std::fs;
 use std::io::Write;
@@ -16,12 +16,12 @@ use super::{PostgresError, SUPERUSER, binaries, socket};
 use crate::process;
 use crate::watchdog::Watchdog;
 
-/// A fast shutdown ends sessions and writes a checkpoint; a big one takes its time.
+/// The time for a fast shutdown, which ends sessions and writes a checkpoint.
 const STOP_WITHIN: Duration = Duration::from_secs(60);
-/// After that an immediate shutdown, whose next start replays the log. Nothing committed is lost by it.
+/// The time for an immediate shutdown, which is tried next. It loses nothing that was committed.
 const STOP_AT_ONCE_WITHIN: Duration = Duration::from_secs(10);
 
-/// How careful the server is with what it acknowledged.
+/// Whether the server syncs its writes to disk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Durability {
     /// What is committed survives a power cut.
@@ -32,13 +32,13 @@ pub enum Durability {
 
 #[derive(Debug, Clone)]
 pub struct Settings {
-    /// Everything of this server is below it: data, socket, log, lock. Made when missing.
+    /// Holds the server's data, socket, log and lock. It is created if missing.
     pub directory: PathBuf,
-    /// The directory of `initdb` and `postgres`; found by itself when `None`.
+    /// The directory of `initdb` and `postgres`. If `None`, it is searched for.
     pub programs: Option<PathBuf>,
     pub durability: Durability,
     pub max_connections: u32,
-    /// How long a start may take. Replaying the log after a crash belongs to it.
+    /// How long a start may take, including recovery after a crash.
     pub ready_within: Duration,
 }
 
@@ -62,7 +62,7 @@ impl Settings {
     }
 }
 
-/// A running server. Dropping it stops it and blocks for that time; [`Postgres::stop`] does the same and reports.
+/// A running server. Dropping it blocks until it has stopped; [`Postgres::stop`] also reports errors.
 #[derive(Debug)]
 #[must_use = "the server stops when this is dropped"]
 pub struct Postgres {
@@ -72,7 +72,7 @@ pub struct Postgres {
     pid: u32,
     stops_on_drop: bool,
     watchdog: Option<Watchdog>,
-    /// Held, not read: the kernel releases it with this process.
+    /// The directory's lock, which the kernel releases when this process ends.
     _lock: fs::File,
 }
 
@@ -81,7 +81,7 @@ impl Postgres {
     pub async fn start(settings: &Settings) -> Result<Self, PostgresError> {
         let mut settings = settings.clone();
         fs::create_dir_all(&settings.directory).map_err(PostgresError::io("make", &settings.directory))?;
-        // An absolute path: the server changes its working directory, and its command line is how it is found again.
+        // The path must be absolute: the server changes directory, and is later found by its command line.
         settings.directory =
             fs::canonicalize(&settings.directory).map_err(PostgresError::io("resolve", &settings.directory))?;
         let account = account::for_this_process()?;
@@ -113,7 +113,7 @@ impl Postgres {
         &self.address
     }
 
-    /// Waits until the server ends by itself, and says how: what a host that cannot go on without it selects on.
+    /// Waits until the server ends by itself, and returns the reason.
     pub async fn died(&mut self) -> PostgresError {
         let ended = self.child.wait().await;
         self.watchdog = None;
@@ -196,7 +196,7 @@ pub fn running(directory: &Path) -> Option<Address> {
     postmaster::find(&data).filter(|found| found.ready)?.address
 }
 
-/// Where the server of a directory listens, or will once it is started. The directory is made if it is missing.
+/// The address at which a directory's server listens or will listen. It creates the directory if necessary.
 pub fn address_of(directory: &Path) -> Result<Address, PostgresError> {
     let directory = fs::create_dir_all(directory)
         .and_then(|()| fs::canonicalize(directory))
@@ -204,7 +204,7 @@ pub fn address_of(directory: &Path) -> Result<Address, PostgresError> {
     Ok(Address { socket_directory: socket::choose(&directory, &std::env::temp_dir()), port: socket::PORT })
 }
 
-/// Stops the server of a directory that was left running. Answers whether one ran.
+/// Stops a server that was left running in a directory. Returns whether there was one.
 pub fn stop_running(directory: &Path) -> Result<bool, PostgresError> {
     let Ok(directory) = fs::canonicalize(directory) else { return Ok(false) };
     let _lock = lock(&directory)?;
@@ -221,7 +221,7 @@ fn lock(directory: &Path) -> Result<fs::File, PostgresError> {
     }
 }
 
-/// Only with the lock in hand: then whoever started this server is gone, or has let it go.
+/// The caller must hold the lock, which proves that no process still owns this server.
 fn stop_left_behind(directory: &Path) -> Result<bool, PostgresError> {
     let Some(found) = postmaster::find(&directory.join("data")) else { return Ok(false) };
     tracing::info!(pid = found.pid, directory = %directory.display(), "stopping the PostgreSQL that an earlier run left");
@@ -241,7 +241,7 @@ fn stop_process(directory: &Path, pid: u32) -> Result<(), PostgresError> {
     Err(PostgresError::LeftBehind { directory: directory.to_owned(), pid })
 }
 
-/// Made beside its place and moved there when whole, so that an interrupted first start leaves nothing half-made.
+/// Runs `initdb` in a separate directory and then renames it, so that an interruption leaves no partial data.
 async fn initialise(settings: &Settings, programs: &Path, account: Option<&Account>) -> Result<(), PostgresError> {
     let data = settings.data();
     if data.join("PG_VERSION").is_file() {
@@ -294,7 +294,7 @@ fn spawn(
     if settings.durability == Durability::None {
         command.args(["-c", "fsync=off", "-c", "synchronous_commit=off", "-c", "full_page_writes=off"]);
     }
-    // A group of its own: a terminal's Ctrl-C is for the host, which stops the server last.
+    // Its own process group keeps Ctrl-C from reaching it, because the host must stop the server last.
     command.process_group(0).stdout(log).stderr(errors);
     command.spawn().map_err(PostgresError::io("run", programs.join("postgres")))
 }

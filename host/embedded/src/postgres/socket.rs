@@ -1,4 +1,4 @@
-//! The socket's directory. The kernel bounds a socket's path to 107 bytes, and data directories lie deep.
+//! Chooses the socket's directory. The kernel limits a socket's path to 107 bytes, which a deep path can exceed.
 
 use std::fs;
 use std::os::unix::ffi::OsStrExt;
@@ -11,7 +11,7 @@ use super::PostgresError;
 use super::account::Account;
 use crate::process;
 
-/// The file name ends in the port; it only tells sockets of one directory apart, and ours holds a single one.
+/// The port only forms the socket's file name, so it cannot conflict with another server's.
 pub const PORT: u16 = 5432;
 
 const PATH_LIMIT_BYTES: usize = 107;
@@ -27,7 +27,7 @@ pub fn prepare(directory: &Path, account: Option<&Account>, temporary: &Path) ->
     }
     let owner = account.map_or_else(|| rustix::process::geteuid().as_raw(), |account| account.uid);
     match fs::symlink_metadata(&chosen) {
-        // The temporary directory is everybody's: what stands there under our name must be ours.
+        // Anyone can write to the temporary directory, so an existing entry must belong to us.
         Ok(found) if !found.is_dir() => return Err(refuse("something else is there")),
         Ok(found) if found.uid() != owner && found.uid() != rustix::process::geteuid().as_raw() => {
             return Err(refuse("it belongs to another account"));
@@ -52,7 +52,7 @@ fn fits(directory: &Path) -> bool {
     directory.as_os_str().len() + LONGEST_FILE_NAME.len() <= PATH_LIMIT_BYTES
 }
 
-/// The same for every start on the same directory, so that a restart finds its socket's directory again.
+/// A name that depends only on the directory, so that a restart finds the socket's directory again.
 fn short_name(directory: &Path) -> String {
     let digest = Sha256::digest(directory.as_os_str().as_bytes());
     format!("waybill-{}", data_encoding::HEXLOWER.encode(digest.get(..8).unwrap_or_default()))

@@ -1,4 +1,4 @@
-//! What one job brings to its plugins besides its terms.
+//! The serial number and the uploaded file that one job brings to its plugins.
 
 use std::sync::Arc;
 

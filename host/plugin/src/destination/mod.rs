@@ -38,7 +38,7 @@ pub struct Destination {
     shared_names: bool,
     /// What both plugins see: the manifest's options, overridden by the operator's settings.
     pub settings: Vec<(String, String)>,
-    /// What policy asks of its jobs: windows, rate, allowed scope.
+    /// The limits on its jobs, such as windows, rate and allowed scope.
     pub rules: DestinationRules,
     /// The names of its queries, sorted.
     pub queries: Vec<String>,
@@ -103,7 +103,7 @@ impl Destination {
         Self { inputs, ..self.clone() }
     }
 
-    /// Replaces the queries by rows from elsewhere, for rehearsals and tests.
+    /// Replaces the source of its rows, for rehearsals and tests.
     #[must_use]
     pub fn with_source(self, source: Arc<dyn OpenQuery>) -> Self {
         Self { source, ..self }
@@ -166,7 +166,7 @@ impl Destination {
         self.name_space().eq_ignore_ascii_case(name_space) || self.endpoint.server().eq_ignore_ascii_case(server)
     }
 
-    /// Asks each query's database for its columns, without running it. `within` limits the time for each query.
+    /// Asks each query's database for its columns, without running the query. `within` is the time limit for each.
     pub async fn describe_queries(&self, within: Duration) -> Vec<Described> {
         self.source.describe(within).await
     }
@@ -184,8 +184,8 @@ impl Destination {
             .collect()
     }
 
-    /// The digests that must not change within one revision. A built-in plugin stands in them by its name, because its
-    /// bytes change with an upgrade of the program. A claim records the digest of the bytes.
+    /// The digests that must not change within one revision. A built-in plugin is represented by its name, because its
+    /// bytes change when the program is upgraded.
     pub fn revision_digests(&self, manifest: &Manifest) -> RevisionDigests {
         let mut digests = self.digests.clone();
         for (component, digest) in
@@ -198,7 +198,7 @@ impl Destination {
         RevisionDigests { digests, manifest_spellings: self.manifest_spellings.clone() }
     }
 
-    /// What a check of its server has to try.
+    /// Describes what a server check must test for this destination.
     pub fn check_plan(&self, manifest: &Manifest) -> waybill_remote::CheckPlan {
         let fixed_folder = |name: &str| {
             Some(name.rsplit_once('/').unwrap_or_default().0.to_owned()).filter(|folder| !folder.contains(['{', '*']))

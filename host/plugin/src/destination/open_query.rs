@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use waybill_source::{Described, Queries, Rows, SourceError};
 
-/// Opens the named queries of a destination. In operation [`Queries`]; rehearsals and tests give rows of their own.
+/// Opens a destination's named queries. A host uses [`Queries`]; rehearsals and tests supply their own rows.
 pub trait OpenQuery: Send + Sync {
     fn open<'a>(
         &'a self,
@@ -14,13 +14,12 @@ pub trait OpenQuery: Send + Sync {
         parameters: &'a [(String, String)],
     ) -> BoxFuture<'a, Result<Box<dyn Rows>, SourceError>>;
 
-    /// Has each query described by its database within this time, without running it. Rows that no database gives have nothing
-    /// to try.
+    /// Asks the database to describe each query without running it. A source without a database returns nothing.
     fn describe(&self, _within: Duration) -> BoxFuture<'_, Vec<Described>> {
         Box::pin(async { Vec::new() })
     }
 
-    /// The same queries on one snapshot, for a build. None where rows never change.
+    /// Returns a copy whose queries share one snapshot, or `None` if the rows never change.
     fn snapshot(&self) -> Option<Arc<dyn OpenQuery>> {
         None
     }

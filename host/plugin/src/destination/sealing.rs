@@ -11,7 +11,7 @@ use waybill_spool::{SpoolError, SpoolFile};
 use crate::destination::Destination;
 use crate::sandbox::call_error::{CallError, LimitKind};
 
-/// Where a file comes from, which says what may have been done to it already.
+/// Where a file comes from. A builder may have compressed or encrypted it already.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Origin {
     Upload,
@@ -22,7 +22,7 @@ pub(crate) fn uses_openpgp(destination: &Destination) -> bool {
     destination.signing_key.is_some() || destination.setting("recipients").is_some()
 }
 
-/// The size of a file before the host wraps it. A file that came as gzip and unpacks to nothing has none.
+/// The size of a file before the host wraps it. A gzip file that unpacks to nothing counts as 0 bytes.
 pub(crate) async fn content_bytes(file: &SpoolFile) -> Result<u64, CallError> {
     // Enough for gzip's header with a file name in it.
     const LARGEST_EMPTY_GZIP: usize = 1024;

@@ -1,7 +1,7 @@
-//! A bundle as it lies on disk, read without compiling it: what it is, and everything that is wrong with it.
+//! Reads a bundle without compiling it, and collects all its faults.
 //!
-//! The host refuses a bundle at its first fault; whoever writes one wants them all. Types are compared by the linker when
-//! the bundle is loaded, so that a bundle without a fault here may still have one there.
+//! A host refuses a bundle at its first fault, but an author wants to see them all. Only loading compares types, so a
+//! bundle that passes here can still be refused.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -19,7 +19,7 @@ use waybill_bundle::{
     Manifest, Part, check_conflicts, parse_destinations, parse_with_files, read_component, read_text,
 };
 
-/// What was found of a bundle.
+/// The contents and faults of a bundle.
 #[derive(Debug)]
 pub struct ExaminedBundle {
     /// The name of its directory.
@@ -31,7 +31,6 @@ pub struct ExaminedBundle {
     pub problems: Vec<BundleFault>,
 }
 
-/// One of the two components.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ExaminedComponent {
     /// `builder` or `destination`.
@@ -39,18 +38,18 @@ pub struct ExaminedComponent {
     pub file: String,
     pub bytes: usize,
     pub sha256: Sha256,
-    /// The contract that it was built for; `None` where it does not fit its world.
+    /// The version of the plugin interface that it was built for, or `None` if it does not match its world.
     pub version: Option<InterfaceVersion>,
     pub imports: Vec<String>,
 }
 
-/// Examines every bundle of a partners directory, in the order of their names. What two of them have is the earlier one's.
-/// `most` is what the operator allows.
+/// Examines every bundle of a partners directory, sorted by name. If two bundles claim the same partner or destination,
+/// the later one gets the fault. `most` holds the operator's limits.
 pub fn examine_all(partners_dir: &Path, most: &Limits) -> Result<Vec<ExaminedBundle>, PluginError> {
     examine_preferring(partners_dir, most, |_| ())
 }
 
-/// The bundles among these that have the same partner as another, by partner.
+/// Groups the bundles that share a partner name.
 pub fn namesakes(directories: &[PathBuf]) -> Result<Vec<Vec<ExaminedBundle>>, PluginError> {
     let mut by_partner: BTreeMap<String, Vec<&Path>> = BTreeMap::new();
     for directory in directories {
@@ -62,7 +61,7 @@ pub fn namesakes(directories: &[PathBuf]) -> Result<Vec<Vec<ExaminedBundle>>, Pl
     groups.map(|group| group.into_iter().map(|directory| examine(directory, true)).collect()).collect()
 }
 
-/// As [`examine_all`], but what two bundles have goes to the one with the lower `rank`.
+/// Like [`examine_all`], but in a conflict the bundle with the higher `rank` gets the fault.
 pub fn examine_preferring<R: Ord>(
     partners_dir: &Path,
     most: &Limits,
@@ -89,7 +88,7 @@ pub fn examine_preferring<R: Ord>(
     Ok(all)
 }
 
-/// Examines one bundle. `operated`: the operator's `destinations.toml` belongs to it. It reads files and blocks.
+/// Examines one bundle, with its `destinations.toml` if `with_destinations` is set. It blocks to read files.
 pub fn examine(directory: &Path, operated: bool) -> Result<ExaminedBundle, PluginError> {
     let engine = Engine::new(&engine::config()).map_err(PluginError::Engine)?;
     let bundle = directory.file_name().unwrap_or(directory.as_os_str()).to_string_lossy().into_owned();
@@ -138,7 +137,7 @@ impl ExaminedBundle {
         Some(BundleIdentity { bundle: &self.bundle, partner, destinations })
     }
 
-    /// Reads one component; its digest, if it could be read.
+    /// Examines one component, and returns its digest if the file could be read.
     fn component(
         &mut self,
         engine: &Engine,

@@ -1,7 +1,7 @@
-//! From a bundle's directory to a bundle that can be called, or to one sentence that says why it is refused.
+//! Loads a bundle from its directory, or says in one sentence why it is refused.
 //!
-//! What is compiled runs on threads of its own, which give way to deliveries and their leases. A compile cannot be ended before
-//! its time; what bounds it is the size of the file.
+//! Compiling runs on low-priority threads, so that it does not delay deliveries or the renewal of leases. It cannot be
+//! canceled; only the size limit on the file bounds its duration.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -26,15 +26,14 @@ use crate::sandbox::linked::Linked;
 use crate::sandbox::worlds::{State, link, wasi};
 use crate::sandbox::{engine, frozen_javascript, versions};
 
-/// How far compiling stands back behind everything else that the host does.
+/// The niceness of the threads that compile.
 const NICENESS: i32 = 10;
 
-/// What the plugins of a process need.
 #[derive(Debug, Clone)]
 pub struct PluginSettings {
     /// Where compiled components are kept: private to this process's user, safe to delete.
     pub cache_dir: PathBuf,
-    /// The most that a manifest may ask for. None for authors, who have no operator.
+    /// The highest limits that a manifest may ask for. `None` allows any, as the commands for authors do.
     pub most: Option<Limits>,
 }
 
@@ -44,7 +43,7 @@ impl PluginSettings {
     }
 }
 
-/// Loads bundles. One a process: it owns the engine.
+/// Loads bundles. A process needs only one.
 #[derive(Clone)]
 pub struct Plugins {
     shared: Arc<SharedParts>,
@@ -60,7 +59,7 @@ struct SharedParts {
 }
 
 impl SharedParts {
-    /// What the component is linked with: its world in its version, and an empty WASI as far as it imports that.
+    /// Links the host's side of the component's world and version, and stubs for the WASI that it imports.
     fn linker(&self, component: &Component, world: Part, version: InterfaceVersion) -> wasmtime::Result<Linker<State>> {
         let mut linker = Linker::new(&self.engine);
         link::link(&mut linker, world, version)?;
@@ -87,17 +86,17 @@ impl Plugins {
         })
     }
 
-    /// Reads one bundle. For JavaScript and Python compiling takes some seconds to two minutes, by the machine.
+    /// Loads one bundle. Compiling a JavaScript or Python plugin takes from a few seconds to two minutes.
     pub async fn load_one(&self, directory: &Path) -> Result<Bundle, BundleError> {
         self.load_from(directory, true, Compiling::Now).await
     }
 
-    /// Reads one bundle, and refuses it with [`BundleFault::NotCompiled`] where a component is not in the cache.
+    /// Loads one bundle without compiling. Fails with [`BundleFault::NotCompiled`] if a component is not cached.
     pub async fn load_compiled(&self, directory: &Path) -> Result<Bundle, BundleError> {
         self.load_from(directory, true, Compiling::Never).await
     }
 
-    /// Reads a bundle as its author has it: without the operator's `destinations.toml`, and so without destinations.
+    /// Loads a bundle as its author has it, without `destinations.toml`.
     pub async fn load_alone(&self, directory: &Path) -> Result<Bundle, BundleError> {
         self.load_from(directory, false, Compiling::Now).await
     }
@@ -114,7 +113,7 @@ impl Plugins {
                 Err(fault) => fault,
             },
             Ok(Err(fault)) => fault,
-            // Whatever still panics on hostile bytes costs this bundle only.
+            // A panic on a malformed component refuses only this bundle.
             Err(join) => {
                 BundleFault::Component { file: "a component".to_owned(), what: format!("could not be read: {join}") }
             }
@@ -123,8 +122,8 @@ impl Plugins {
     }
 }
 
-/// A thread for each core. Beside a busy delivery one gets a tenth of its core, and otherwise all of it: Linux keeps a
-/// niceness for each thread.
+/// Starts one low-priority thread for each core (Linux keeps a niceness for each thread). Such a thread gets about a
+/// tenth of a core that a delivery keeps busy.
 fn compilers() -> Result<rayon::ThreadPool, rayon::ThreadPoolBuildError> {
     let give_way = |_| {
         if let Err(error) = rustix::process::nice(NICENESS) {
@@ -166,7 +165,7 @@ fn load_bundle(
     if let Some(part) = manifest.part.filter(|_| operated) {
         return Err(BundleFault::OnePart { part });
     }
-    // Texts first: their faults are told without waiting for a compiler.
+    // The documents are read first, so that their faults are reported without waiting for the compiler.
     let destinations_text = if operated { Some(read_text(directory, DESTINATIONS_FILE)?) } else { None };
     let read = |part, file| manifest.has(part).then(|| read_component(directory, file)).transpose();
     let builder = read(Part::Builder, &manifest.builder)?;

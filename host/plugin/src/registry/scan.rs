@@ -1,8 +1,8 @@
-//! What lies in the partners directory, by content. Names, sizes and times only say when to read again.
+//! Detects changes in the partners directory by the content of its files.
 //!
-//! A bundle is its `.toml` and `.wasm` files and those that its manifest names; the keys and passwords that an operator may keep beside them are never read
-//! here. A file's digest is taken over until its stamp changes, but only once it was read twice under the same stamp:
-//! a write within the clock's grain of the first reading leaves no other trace.
+//! A bundle consists of its `.toml` and `.wasm` files and the files that its manifest names. Keys and passwords beside
+//! them are never read here. A file's digest is reused while its metadata is unchanged, but only after two reads have
+//! agreed: a write within one clock tick of the first read does not change the metadata.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::os::unix::fs::MetadataExt as _;
@@ -17,7 +17,7 @@ use waybill_bundle::files::{self, ReadError};
 /// Each bundle's directory with a digest of its files' names and contents.
 pub type BundleDigests = BTreeMap<PathBuf, Sha256>;
 
-/// Reads a partners directory again and again.
+/// Scans a partners directory repeatedly, and remembers the digests of unchanged files.
 #[derive(Debug, Default)]
 pub struct Scanner {
     read: HashMap<PathBuf, Read>,
@@ -36,14 +36,14 @@ struct Stamp {
 struct Read {
     stamp: Stamp,
     digest: Sha256,
-    /// Read twice, and the same.
+    /// Two reads under this stamp gave the same digest.
     confirmed: bool,
-    /// Of a manifest: the files under its `[files]`.
+    /// For a manifest, the file names under `[files]`.
     names: Vec<String>,
 }
 
 impl Scanner {
-    /// What is there now. It reads files: call it where blocking is allowed.
+    /// Returns the current digest of each bundle. It blocks to read files.
     pub fn scan(&mut self, partners_dir: &Path) -> Result<BundleDigests, PluginError> {
         let mut contents = BundleDigests::new();
         let mut present = HashSet::new();
@@ -56,8 +56,8 @@ impl Scanner {
         Ok(contents)
     }
 
-    /// The digest of one bundle's files, and which they are. What cannot be read is part of the content: it changes when
-    /// it can be.
+    /// Returns the digest of one bundle, and its files.
+    /// Read errors are hashed too, so the digest changes when a file becomes readable.
     pub fn digest_of(&mut self, directory: &Path) -> (Sha256, Vec<PathBuf>) {
         let mut whole = sha2::Sha256::new();
         let mut add = |text: &[u8]| {
@@ -177,12 +177,12 @@ mod tests {
         let first = scan();
         assert_eq!(first.keys().collect::<Vec<_>>(), [&bundle]);
         assert_eq!(scan(), first);
-        // The same text again, a secret beside it, and something that is being written: nothing of the bundle.
+        // Rewriting the same text, adding a secret and adding an editor's swap file do not change the digest.
         std::fs::write(&manifest, "one").unwrap();
         std::fs::write(bundle.join("password"), "hunter2").unwrap();
         std::fs::write(bundle.join(".partner.toml.swp"), "tw").unwrap();
         assert_eq!(scan(), first);
-        // As many bytes in the same file, at the same time.
+        // This write changes neither the length, the inode nor the modification time.
         let stamp = std::fs::metadata(&manifest).unwrap().modified().unwrap();
         let file = std::fs::OpenOptions::new().write(true).open(&manifest).unwrap();
         std::io::Write::write_all(&mut &file, b"two").unwrap();

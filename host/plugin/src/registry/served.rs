@@ -1,4 +1,4 @@
-//! What this host serves now. It changes while the host runs; whoever works with a destination keeps what it found.
+//! The bundles that this host serves now. A caller keeps the bundle that it found, even after a reload.
 
 use std::collections::HashMap;
 use std::sync::{Arc, PoisonError, RwLock};
@@ -8,14 +8,14 @@ use uuid::Uuid;
 use crate::bundle::Bundle;
 use crate::destination::Destination;
 
-/// A destination, with the bundle that knows how to deliver there.
+/// A destination together with its bundle.
 #[derive(Debug, Clone)]
 pub struct ServedDestination {
     pub bundle: Arc<Bundle>,
     pub destination: Arc<Destination>,
 }
 
-/// The bundles that are served, replaced as a whole. Clones show the same.
+/// The served bundles, which are replaced as a whole. Clones share their state.
 #[derive(Debug, Clone, Default)]
 pub struct Registry {
     current: Arc<RwLock<Arc<Current>>>,
@@ -34,7 +34,7 @@ impl Registry {
         registry
     }
 
-    /// Serves these bundles from now on. Ids must be one bundle's only.
+    /// Serves these bundles from now on. No two of them may share a destination id.
     pub fn replace(&self, bundles: Vec<Arc<Bundle>>) {
         let destinations = bundles.iter().flat_map(|bundle| {
             bundle.destinations.iter().map(|destination| {
@@ -43,7 +43,7 @@ impl Registry {
             })
         });
         let next = Arc::new(Current { destinations: destinations.collect(), bundles });
-        // What is swapped is one pointer, so a panic elsewhere leaves it whole.
+        // Swapping one pointer cannot leave a poisoned lock with broken data.
         *self.current.write().unwrap_or_else(PoisonError::into_inner) = next;
     }
 
@@ -52,12 +52,10 @@ impl Registry {
         self.current().bundles.clone()
     }
 
-    /// The destination with this id, as it is served at this moment.
     pub fn find(&self, destination: Uuid) -> Option<ServedDestination> {
         self.current().destinations.get(&destination).cloned()
     }
 
-    /// The ids of all destinations that are served at this moment.
     pub fn destinations(&self) -> Vec<Uuid> {
         self.current().destinations.keys().copied().collect()
     }

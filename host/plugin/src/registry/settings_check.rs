@@ -1,4 +1,4 @@
-//! The last step of loading: asks the plugins which settings they read, and has them try each destination's.
+//! The last step of loading: asks the plugins which settings they read, and has them check those of each destination.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,7 +18,7 @@ use crate::sandbox::worlds::{About, State};
 use waybill_bundle::Part;
 use waybill_bundle::{BundleFault, DocumentTexts};
 
-/// Short, because other bundles wait to be loaded.
+/// The timeout is short, because other bundles wait to be loaded.
 const BOUNDS: Bounds<'static> =
     Bounds { timeout: Duration::from_secs(20), limit: "at load, whatever call_seconds says", stop: None };
 
@@ -67,7 +67,7 @@ async fn declared(bundle: &Bundle, part: Part) -> Result<Option<Vec<Declaration>
     Ok(called.await.map_err(fault)?.1)
 }
 
-/// Fails with the setting's name, and what is wrong.
+/// Checks a destination's settings. The error holds the setting's name and what is wrong with it.
 async fn try_settings<'a>(bundle: &'a Bundle, destination: &'a Destination) -> Result<(), (&'a str, String)> {
     for (name, value) in &destination.settings {
         bundle.setting_fault(name, value).map_or(Ok(()), |what| Err((name.as_str(), what)))?;

@@ -1,8 +1,6 @@
-//! Generated from `wit/`: the host's side of both worlds, in the newest version of the contract. What an earlier one has of its
-//! own is generated in its adapter, in [`super::versions`]. Imports are linked by [`super::worlds::link`], under the names of each
-//! version.
+//! The bindings of both worlds, generated from the newest version of the plugin interface in `wit/`. Earlier versions
+//! generate theirs in [`super::versions`]. [`super::worlds::link`] links the imports of every version.
 
-/// The world of builders.
 pub(crate) mod builder {
     wasmtime::component::bindgen!({
         path: "../../wit/0.3.0",
@@ -16,7 +14,7 @@ pub(crate) mod builder {
     });
 }
 
-/// The world of destinations. Types and the log are the builder world's, so that they are converted once.
+/// This world shares the builder world's types, settings and log, so that they are converted only once.
 #[expect(clippy::too_many_arguments, reason = "the contract's `deliver`, in generated code")]
 pub(crate) mod destination {
     wasmtime::component::bindgen!({

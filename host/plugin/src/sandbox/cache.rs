@@ -1,14 +1,12 @@
-//! Compiled components, kept in a private directory between starts.
+//! Keeps compiled components in a private directory between starts.
 //!
-//! Compiled code is trusted: wasmtime accepts an artefact with a flipped byte. So only this process's user can reach
-//! the directory, every file carries the digest of the artefact, and the very bytes that were hashed are the bytes that
-//! are loaded. Whatever does not fit exactly (another component, another engine, a changed byte) is compiled again.
-//! Files are written beside and renamed, never in place. Nothing that an author supplies is ever loaded from here
-//! by name: the key is the digest of the component's bytes.
+//! Compiled code is trusted: wasmtime would run an artefact with a flipped byte. So only this process's user can access
+//! the directory, every file carries the artefact's digest, and exactly the hashed bytes are loaded. After any mismatch
+//! the component is compiled again. Files are written under a temporary name and then renamed. The key is the digest of
+//! the component's bytes, never a name that an author supplies.
 //!
-//! One process compiles at a time in a directory, under a lock that ends with it: a host that starts while another one
-//! compiles takes over what that one made. Whoever has compiled tidies up: what nobody used for a month, and what a
-//! process left half-written.
+//! A file lock lets one process compile at a time, so a second host reuses what the first one compiled. After
+//! compiling, a process deletes half-written files and artefacts that were unused for a month.
 
 use std::collections::HashSet;
 use std::fs::File;
@@ -29,18 +27,17 @@ use crate::error::PluginError;
 
 /// Length of the digest before the artefact.
 const DIGEST_BYTES: usize = 32;
-/// How long an artefact is kept that nobody uses.
+/// How long an unused artefact is kept.
 const UNUSED: Duration = Duration::from_hours(30 * 24);
-/// Held while something is compiled.
+/// The file that is locked during compilation.
 const LOCK: &str = "lock";
 const COMPILED: &str = "compiled";
 const TEMPORARY: &str = "temporary";
 
-/// The private directory.
 #[derive(Debug)]
 pub(crate) struct Cache {
     directory: PathBuf,
-    /// Of this process.
+    /// The artefacts that this process has used, which it never deletes.
     used: Mutex<HashSet<PathBuf>>,
 }
 
@@ -57,7 +54,6 @@ impl Cache {
         Ok(Self { directory: directory.to_owned(), used: Mutex::default() })
     }
 
-    /// The compiled component from the directory, if it is there.
     pub(crate) fn find(&self, engine: &Engine, digest: Sha256) -> Option<Component> {
         let path = self.path(engine, digest);
         let compiled = load(engine, &path)?;
@@ -65,7 +61,7 @@ impl Cache {
         Some(compiled)
     }
 
-    /// Compiled and kept. Another process may have done it in the meantime.
+    /// Compiles and caches a component, unless another process has done so in the meantime.
     pub(crate) fn compile(
         &self,
         engine: &Engine,
@@ -79,7 +75,7 @@ impl Cache {
         let compiled = compile()?;
         let path = self.path(engine, digest);
         if let Err(error) = self.keep(&path, &compiled) {
-            // The plugin works without; only the next start is slower.
+            // The plugin still works; only the next start is slower.
             tracing::warn!(path = %path.display(), error = %error, "a compiled component could not be cached");
         }
         self.uses(path);
@@ -91,7 +87,7 @@ impl Cache {
         Ok(compiled)
     }
 
-    /// Waits until no other process compiles. Without a lock it works too, and only more is done than must be.
+    /// Waits until no other process compiles. If locking fails, the only cost is duplicate work.
     fn turn(&self) -> Option<File> {
         let path = self.directory.join(LOCK);
         let turn = File::create(&path).and_then(|file| file.lock().map(|()| file));
@@ -101,7 +97,7 @@ impl Cache {
         turn.ok()
     }
 
-    /// Its time says when it was used last.
+    /// Sets the file's modification time, which records its last use.
     fn uses(&self, path: PathBuf) {
         if let Err(error) = File::open(&path).and_then(|file| touch(&file)) {
             tracing::debug!(path = %path.display(), %error, "the use of a cached component could not be recorded");
@@ -109,11 +105,10 @@ impl Cache {
         self.used.lock().unwrap_or_else(PoisonError::into_inner).insert(path);
     }
 
-    /// Removes what nobody used for long. Whoever writes here has the lock, so that a temporary file now is of a process
-    /// that was killed.
+    /// Deletes unused artefacts and temporary files. Writers hold the lock, so any temporary file is a leftover.
     fn tidy(&self, turn: &File) -> std::io::Result<()> {
         touch(turn)?;
-        // The file system's clock, by which the others were touched.
+        // The file system's clock is used, because it also set the times of the other files.
         let now = turn.metadata()?.modified()?;
         let used = self.used.lock().unwrap_or_else(PoisonError::into_inner).clone();
         for entry in std::fs::read_dir(&self.directory)? {
@@ -154,7 +149,7 @@ fn is_unused(path: &Path, now: SystemTime) -> std::io::Result<bool> {
     Ok(now.duration_since(used).is_ok_and(|since| since > UNUSED))
 }
 
-/// The artefact, if the file is there, whole and unchanged.
+/// Loads the artefact if its file exists and matches its digest.
 fn load(engine: &Engine, path: &Path) -> Option<Component> {
     let bytes = std::fs::read(path).ok()?;
     let (digest, artefact) = bytes.split_at_checked(DIGEST_BYTES)?;
@@ -241,7 +236,7 @@ mod tests {
         File::options().write(true).open(&path).unwrap().set_modified(long_ago).unwrap();
         assert!(cache.find(&engine, digest).is_some());
         assert_ne!(std::fs::metadata(&path).unwrap().modified().unwrap(), long_ago);
-        // What came while it waited for its turn is taken as it is.
+        // A component that was cached during the wait for the lock is not compiled again.
         cache.compile(&engine, digest, || panic!("it was compiled twice")).unwrap();
     }
 

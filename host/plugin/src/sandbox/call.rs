@@ -1,8 +1,7 @@
-//! One call into a plugin: bounded in time, stopped on request, and classified when it does not return.
+//! Runs one call into a plugin with a time limit and a stop request, and classifies its failure.
 //!
-//! Three bounds work together: epochs make a computing guest yield, the timeout here drops the call, and `remote` bounds
-//! each of its operations. Dropping a call drops only the waiting; a remote operation ends in its own task. The store is
-//! thrown away whatever happened.
+//! Epochs make a computing plugin yield, so that the timeout here can drop the call. A remote operation runs in its own
+//! task with its own timeout, and outlives a dropped call. A store is never reused.
 
 use std::sync::LazyLock;
 use std::time::Duration;
@@ -19,14 +18,14 @@ use crate::sandbox::exception::exception_first;
 use crate::sandbox::reported::bounded_lines;
 use crate::sandbox::worlds::{State, too_large, typed_failure};
 
-/// Bytes that one host call or one returned value may carry out of a guest; wasmtime's default is 128 MiB.
-/// The largest honest use is one chunk of output; the SDK writes 64 KiB.
+/// The most bytes that one host call or return value may carry out of a plugin. Wasmtime's default is 128 MiB. The
+/// largest legitimate use is one chunk of output, and the SDK writes 64 KiB.
 const BYTES_A_HOST_CALL: usize = 4 << 20;
 
-/// Live component-model handles in one call; wasmtime's default is 100,000. An honest guest holds a handful.
+/// The most live handles in one call. Wasmtime's default is 100,000; a normal plugin holds a handful.
 const HANDLES: usize = 256;
 
-/// A call beyond those that the engine has room for waits, and its time begins afterwards.
+/// Limits concurrent calls to what the engine has room for. A call's timeout starts once it has a permit.
 static TURNS: LazyLock<Semaphore> = LazyLock::new(|| Semaphore::new(crate::sandbox::engine::calls_at_once()));
 
 /// A store for one call. The epoch's deadline is set before instantiation, because a start function runs then.
@@ -43,13 +42,13 @@ pub(crate) fn store(engine: &Engine, state: State) -> Store<State> {
 /// How long a call may take, and what else may end it.
 pub(crate) struct Bounds<'a> {
     pub timeout: Duration,
-    /// What the manifest calls it.
+    /// The name of the timeout in the manifest.
     pub limit: &'static str,
-    /// None after cutoff 2: nothing but its limits ends such a call.
+    /// `None` after cutoff 2, when only its limits may end a call.
     pub stop: Option<&'a CancellationToken>,
 }
 
-/// Makes a call in its store and classifies its end. The state is handed back only with a result.
+/// Runs a call in its store. Returns the state only if the call succeeds.
 pub(crate) async fn run<T, Call, Running>(
     store: Store<State>,
     bounds: Bounds<'_>,
@@ -83,7 +82,7 @@ where
     };
     let source_wait = store.data().source_wait.clone();
     let in_turn = async { (TURNS.acquire().await, tokio::time::timeout(bounds.timeout, call(store)).await) };
-    // The turn lasts until the store is gone.
+    // The permit is held until the store is dropped.
     let (_turn, done) = tokio::select! {
         biased;
         () = stopped => return Err(CallError::Stopped),
@@ -100,7 +99,7 @@ where
         return Err(CallError::TimedOut { seconds: bounds.timeout.as_secs(), limit: bounds.limit });
     };
     let mut state = store.into_data();
-    // A file that was cut is no result, even if the guest calls it one.
+    // A truncated file is a failure, even if the plugin reports success.
     if let Some(limit_bytes) = state.output().and_then(crate::sandbox::worlds::output::Output::exceeded_bytes) {
         return Err(CallError::Limit { limit: LimitKind::Output, detail: too_large(limit_bytes) });
     }
@@ -114,7 +113,7 @@ where
     }
 }
 
-/// A guest called that a result which it made without what it had been told it could not have.
+/// The error for a plugin that reported success although a host call had failed.
 fn swallowed(fault: &Fault) -> CallError {
     match fault.clone() {
         Fault::Host { what, remedy } => CallError::Host { what, remedy },
@@ -124,7 +123,7 @@ fn swallowed(fault: &Fault) -> CallError {
     }
 }
 
-/// The host's fault that the guest was told of: it explains a call that did not return well better than the guest.
+/// The host's own fault during the call, if any. It explains a failure better than the plugin can.
 fn told(state: &State) -> Option<CallError> {
     match state.fault()? {
         Fault::Host { what, remedy } => Some(CallError::Host { what: what.clone(), remedy: *remedy }),
@@ -136,7 +135,6 @@ fn failed(state: &State, stop: Option<&CancellationToken>, failure: Failure) -> 
     if matches!(failure, Failure::Stopped) && stop.is_some_and(CancellationToken::is_cancelled) {
         return CallError::Stopped;
     }
-    // Its failure only passes that on.
     if let Some(told) = told(state) {
         return told;
     }
@@ -158,7 +156,7 @@ fn trapped(state: &mut State, error: &wasmtime::Error) -> CallError {
             "the system refused memory; raise the host's limit (`ulimit -v` must be 7 GiB or more), or lower [worker] concurrency",
         );
     }
-    // A guest that takes every answer for a good one ends at the first that is none.
+    // A plugin that does not handle errors traps at the first failed host call.
     if let Some(told) = told(state) {
         return told;
     }
@@ -169,14 +167,14 @@ fn trapped(state: &mut State, error: &wasmtime::Error) -> CallError {
                 detail: "its function calls were nested too deeply".to_owned(),
             };
         }
-        // A guest's own stack lies at the bottom of its memory, so one that overflows ends here.
+        // A plugin's stack lies at the bottom of its memory, so an overflow causes this trap.
         Some(trap @ Trap::MemoryOutOfBounds) => {
             format!("{trap} (function calls that are nested too deeply also end like this)")
         }
         Some(trap) => trap.to_string(),
         None => one_line(&error.root_cause().to_string()),
     };
-    // wasmtime has no public type for this one; a test holds the words.
+    // Wasmtime has no public type for this error. A test checks the wording.
     if trap.contains("fuel allocated for hostcalls has been exhausted") {
         return CallError::Limit {
             limit: LimitKind::HostCall,
@@ -184,7 +182,7 @@ fn trapped(state: &mut State, error: &wasmtime::Error) -> CallError {
         };
     }
     let message = match (state.last_error().map(|logged| exception_first(&logged)), error.downcast_ref()) {
-        // A guest that ends itself has said why, and the trap says only that it ended.
+        // A plugin that aborts has logged the reason, and the trap adds nothing to it.
         (Some(exception), Some(Trap::UnreachableCodeReached)) => exception,
         (Some(exception), _) => format!("{trap}\nits last logged error: {exception}"),
         (None, _) => trap,

@@ -1,45 +1,45 @@
-//! How a call into a plugin can end without a result.
+//! The ways in which a call into a plugin can fail.
 
 use waybill_rules::job::remedy::Remedy;
 
-/// How a call ended that brought no result. Texts in it that are the guest's are bounded, and quoted as the guest's.
+/// Why a call returned no result. Texts from the plugin are bounded in length.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum CallError {
     /// A stop request ended the call, before cutoff 2.
     #[error("the call was stopped on request")]
     Stopped,
-    /// The guest returned a failure of the contract.
+    /// The plugin returned a failure.
     #[error("the plugin failed ({kind}): {text:?}")]
     Failed {
         kind: FailureKind,
-        /// The guest's own words.
+        /// The plugin's own message.
         text: String,
     },
-    /// The guest crashed.
+    /// The plugin crashed.
     #[error("the plugin trapped: {}", message.lines().next().unwrap_or_default())]
     Trapped {
-        /// The exception or panic, or else the trap. Lines below the first, which only authors need, say where it came from.
+        /// The exception or panic, or else the trap. Further lines hold the stack trace, which only authors need.
         message: String,
     },
     #[error("the plugin did not finish within {seconds} s ({limit} under [limits] in partner.toml)")]
     TimedOut { seconds: u64, limit: &'static str },
     #[error("the plugin exceeded its limit of {limit}: {detail}")]
     Limit { limit: LimitKind, detail: String },
-    /// The guest returned something that the contract or the manifest does not allow.
+    /// The plugin returned something that the plugin interface or the manifest does not allow.
     #[error("the plugin violated its contract: {what}")]
     Broke { what: String },
-    /// The host could not do its part. Nothing is said of the plugin, whatever it made of that.
+    /// The host could not do its part. The plugin is not at fault, however it reacted.
     #[error("the host could not serve the plugin: {what}")]
     Host { what: String, remedy: Remedy },
 }
 
 impl CallError {
-    /// A fault of the host that another attempt may not meet.
+    /// A fault of the host that may be gone at the next attempt.
     pub(crate) fn host(what: impl Into<String>) -> Self {
         Self::Host { what: what.into(), remedy: Remedy::AnotherAttempt }
     }
 
-    /// For the plugin's author: the sentence, with the lines below it that say where a trap came from.
+    /// The message together with the stack trace of a trap, for the plugin's author.
     pub fn with_places(&self) -> String {
         match self {
             Self::Trapped { message } => format!("the plugin trapped: {message}"),
@@ -53,16 +53,16 @@ impl CallError {
     }
 }
 
-/// What the guest was told of that must not be swallowed: a file that came of it is not whole.
+/// A failed host call that the plugin must not ignore, because its file would be incomplete.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Fault {
-    /// Of the host, or of what it stands on.
+    /// The host failed, or a service that it depends on.
     Host { what: String, remedy: Remedy },
-    /// Of the query or its data: rows are missing, and will be missing again.
+    /// The query or its data is at fault, so the rows would be missing at the next attempt too.
     Rows { what: String },
 }
 
-/// The kinds of failures in the contract.
+/// The kinds of failure in the plugin interface.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum FailureKind {
     Stopped,
@@ -86,7 +86,7 @@ impl std::fmt::Display for FailureKind {
     }
 }
 
-/// What a call may take only so much of.
+/// The resources that are limited for each call.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum LimitKind {
     Memory,
@@ -112,7 +112,7 @@ impl std::fmt::Display for LimitKind {
     }
 }
 
-/// Why the host itself ended a call from inside.
+/// Why the host ended a call from within a host function.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum HostTrap {
     #[error("limit of {limit}: {detail}")]

@@ -1,8 +1,7 @@
-//! From a file's bytes to a component that is known to fit its world, or one sentence that says why it does not.
+//! Checks that a file is a component that matches its world, or says in one sentence why it is not.
 //!
-//! A core module made by wit-bindgen is encoded on load; a component is taken as it is. Names of imports and exports are
-//! compared before anything is compiled, because their fault is the one that authors meet and must be told in their
-//! words; types are compared by the linker afterwards.
+//! A core module from wit-bindgen is encoded as a component first. The names of imports and exports are compared here,
+//! before compiling, because authors often get them wrong and need a clear message. The linker compares types later.
 
 use std::panic::AssertUnwindSafe;
 
@@ -16,8 +15,7 @@ use waybill_bundle::Part;
 /// The package that plugins are written against.
 pub(crate) const PACKAGE: &str = "waybill:partner";
 
-/// The versions of it that this host serves, each by an adapter of its own. A plugin says in its imports which one it
-/// was built for.
+/// A version of the plugin interface that this host supports. A plugin's imports name the one that it was built for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum InterfaceVersion {
     V0_1_0,
@@ -27,7 +25,7 @@ pub enum InterfaceVersion {
 
 impl InterfaceVersion {
     pub const ALL: [Self; 3] = [Self::V0_1_0, Self::V0_2_0, Self::V0_3_0];
-    /// What a plugin that is written today is built for.
+    /// The version for new plugins.
     pub const NEWEST: Self = Self::V0_3_0;
 
     pub const fn name(self) -> &'static str {
@@ -38,15 +36,15 @@ impl InterfaceVersion {
         }
     }
 
-    /// All versions that are served, for a sentence.
+    /// Lists the supported versions for a message.
     fn served() -> String {
         Self::ALL.map(Self::name).join(", ")
     }
 }
 
-/// A component that fits its world by name.
+/// A component whose imports and exports match its world by name.
 pub(crate) struct Admitted {
-    /// The component's bytes; a core module's are encoded.
+    /// The component's bytes, after encoding if the file was a core module.
     pub component: Vec<u8>,
     pub version: InterfaceVersion,
     /// The interfaces that it imports, by name.
@@ -75,9 +73,9 @@ pub fn check_component(bytes: Vec<u8>, world: Part) -> Result<(), String> {
     admit(&engine, bytes, world).map(|_| ())
 }
 
-/// The component's bytes, checked by name against its world. The error continues a sentence that begins with the file.
+/// Checks a component's names against its world. The error continues a sentence that begins with the file's name.
 pub(crate) fn admit(engine: &Engine, bytes: Vec<u8>, world: Part) -> Result<Admitted, String> {
-    // The decoders were seen to panic on a truncated module; a panic here is one more way to say that a file is broken.
+    // The decoders can panic on a truncated module.
     std::panic::catch_unwind(AssertUnwindSafe(|| admit_unguarded(engine, bytes, world)))
         .unwrap_or_else(|_| Err("is broken and cannot be decoded; build it again".to_owned()))
 }
@@ -110,7 +108,7 @@ fn encode(engine: &Engine, module: &[u8]) -> Result<Vec<u8>, String> {
     })
 }
 
-/// A file that ends too early was most often not copied whole.
+/// The message for an undecodable component. A file that ends too early was usually not copied completely.
 fn unreadable(why: &str) -> String {
     let cut = why.contains("unexpected end") || why.contains("out of bounds");
     let next = if cut { "; it is incomplete: copy it again, or build it again" } else { "" };
@@ -126,7 +124,7 @@ fn first_and_root(error: &(dyn std::error::Error + 'static)) -> String {
     if first == root { first } else { format!("{first}: {root}") }
 }
 
-/// Text for one sentence: a single line of bounded length.
+/// Collapses a text to one line of bounded length.
 pub(crate) fn one_line(text: &str) -> String {
     let joined = text.split_whitespace().collect::<Vec<_>>().join(" ");
     joined.chars().take(400).collect()
@@ -143,17 +141,16 @@ fn check_names(component: &[u8], world: Part) -> Result<(InterfaceVersion, Vec<S
     let name_of = |key| resolve.name_world_key(key);
     let imports: Vec<String> = found.imports.keys().map(name_of).collect();
     let exports: Vec<String> = found.exports.keys().map(name_of).collect();
-    // The version first: a plugin for another version fails every other check too.
+    // The version is checked first, because a plugin for another version fails every other check too.
     let version = version_of(imports.iter().chain(&exports))?;
     check_not_swapped(&exports, world)?;
     check_imports(&imports, world)?;
     check_exports(&exports, world, version)?;
-    // Types that a component names on their own come from these interfaces.
     let interfaces = imports.into_iter().filter(|name| name.contains(':')).collect();
     Ok((version, interfaces))
 }
 
-/// The one version that all names of the package carry. Without any such name the checks that follow say what is missing.
+/// The version that all names of the package carry. If there are none, later checks report what is missing.
 fn version_of<'a>(names: impl Iterator<Item = &'a String>) -> Result<InterfaceVersion, String> {
     let mut found = None;
     for name in names {
@@ -257,7 +254,7 @@ mod tests {
         assert!(module.contains("core module") || module.contains("does not export"), "{module}");
     }
 
-    /// Two memories, which the host's engine does not have.
+    /// The module has two memories, which the host's engine does not allow.
     #[test]
     fn what_is_built_is_checked_as_what_is_loaded() {
         let module = b"\0asm\x01\0\0\0\x05\x05\x02\0\x01\0\x01".to_vec();

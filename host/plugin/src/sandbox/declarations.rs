@@ -1,9 +1,9 @@
-//! The settings that a bundle's plugins and the host read, and what is wrong with those that people wrote.
+//! Checks settings against those that a bundle's plugins and the host declare.
 
 use crate::sandbox::bindings::settings::{Declaration, Kind};
 use waybill_bundle::nearest;
 
-/// Words of other tools, and ours for the same thing.
+/// Names that other tools use for a setting, each with Waybill's name.
 const SYNONYMS: [(&str, &str); 6] = [
     ("separator", "delimiter"),
     ("sep", "delimiter"),
@@ -13,7 +13,7 @@ const SYNONYMS: [(&str, &str); 6] = [
     ("newline", "line_ending"),
 ];
 
-/// Each is none for a plugin that does not declare.
+/// The settings that each plugin declares, or `None` if it declares nothing.
 #[derive(Default)]
 pub(crate) struct Declarations {
     pub builder: Option<Vec<Declaration>>,
@@ -29,7 +29,7 @@ impl Declarations {
         self.of_plugins().filter(|one| one.required).map(|one| one.name.as_str())
     }
 
-    /// What is wrong with a setting. The value is not repeated.
+    /// Says what is wrong with a setting, without repeating its value.
     pub fn fault(&self, name: &str, value: &str) -> Option<String> {
         let mut hosts = of_host();
         hosts.retain(|one| !self.builder_may_read(&one.name));
@@ -74,7 +74,7 @@ fn of_host() -> Vec<Declaration> {
     .into()
 }
 
-/// What the value should be, if it is not.
+/// Describes the expected value, if this value does not match its kind.
 fn mismatch(kind: &Kind, value: &str) -> Option<String> {
     let is = |word: &str| word.eq_ignore_ascii_case(value);
     match kind {

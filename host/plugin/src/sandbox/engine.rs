@@ -1,8 +1,8 @@
-//! The one WebAssembly engine of a process, and what a call may consume.
+//! The WebAssembly engine of the process, and the resource limits of a call.
 //!
-//! Computing time is bounded by epochs: a thread advances the epoch every 10 ms, a guest yields at each step, and the
-//! call's timeout then drops it. Memory, tables and handles are bounded for the whole store, not for each memory.
-//! Instances take their memory from a pool, where the machine allows one. Nothing here knows what a plugin does.
+//! A thread advances the epoch every 10 ms and a plugin yields at each step, so that the call's timeout can drop it.
+//! Memory, tables and handles are limited for the whole store. Instances take their memory from a pool if the machine
+//! allows one.
 
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
@@ -14,23 +14,23 @@ use crate::error::PluginError;
 use crate::sandbox::call_error::{HostTrap, LimitKind};
 use crate::sandbox::measure::Usage;
 
-/// How long a guest computes at most before it yields to the runtime.
+/// The longest time that a plugin computes before it yields.
 const TICK: Duration = Duration::from_millis(10);
-/// Elements of all tables of one call. JavaScript's engine, the largest seen, starts with 7,690.
+/// The most elements in all tables of one call. JavaScript's engine, the largest seen, starts with 7,690.
 const TABLE_ELEMENTS: usize = 100_000;
-/// Core instances, memories and tables in one call. The adapters around a JavaScript or Python guest need about ten.
+/// The most core instances, memories or tables in one call. A JavaScript or Python plugin needs about ten.
 const INSTANCES: u32 = 64;
-/// Calls at once in a process. The pool has room for so many ordinary ones.
+/// The most concurrent calls in a process. The pool is sized for this many ordinary calls.
 const CALLS: u32 = 1024;
-/// Of each memory or table, so much is restored by copying, which is cheaper than to unmap it and fault it in again.
+/// This much of each memory or table is reset by copying, which is cheaper than unmapping it and faulting it in.
 const KEPT_BYTES: usize = 512 << 10;
 
-/// What guests may be made of.
+/// The WebAssembly features that plugins may use.
 pub(crate) fn config() -> Config {
     let mut config = Config::new();
     config.epoch_interruption(true);
     config.concurrency_support(false);
-    // No guest seen needs any of these, and each one is surface.
+    // No known plugin needs these features, and each adds attack surface.
     config.wasm_memory64(false);
     config.wasm_relaxed_simd(false);
     config.wasm_tail_call(false);
@@ -38,7 +38,7 @@ pub(crate) fn config() -> Config {
     config
 }
 
-/// How many calls there is room for. Each memory reserves 4 GiB and its guards, so that its code needs no bounds checks.
+/// How many calls fit into the address space. Each memory reserves 4 GiB plus guards, to avoid bounds checks.
 pub(crate) fn calls_at_once() -> usize {
     const CALL_BYTES: u64 = (4 << 30) + (128 << 20);
     const HOST_BYTES: u64 = 2 << 30;
@@ -46,7 +46,7 @@ pub(crate) fn calls_at_once() -> usize {
     usize::try_from(room.clamp(1, CALLS.into())).unwrap_or(1)
 }
 
-/// Address space that calls take turns in. Each finds it as new: wasmtime restores what the last one wrote.
+/// Configures the address space that calls reuse. Wasmtime resets what the previous call wrote.
 fn pool() -> PoolingAllocationConfig {
     let mut pool = PoolingAllocationConfig::new();
     pool.total_stacks(2 * CALLS).total_memories(2 * CALLS).total_tables(8 * CALLS);
@@ -62,7 +62,7 @@ fn pool() -> PoolingAllocationConfig {
     pool
 }
 
-/// With a pool, unless the machine limits address space, or would count the pool as memory in use.
+/// Creates the engine with a pool, unless the machine limits address space or would count the pool as used memory.
 fn engine() -> wasmtime::Result<Engine> {
     let is_strict = std::fs::read_to_string("/proc/sys/vm/overcommit_memory").is_ok_and(|mode| mode.trim() == "2");
     let is_limited = [Resource::As, Resource::Data].into_iter().any(|resource| getrlimit(resource).current.is_some());
@@ -101,7 +101,7 @@ pub(crate) fn start() -> Result<Engine, PluginError> {
     Ok(engine)
 }
 
-/// What one call's store has taken so far, and may take.
+/// The memory and table elements that one call has allocated, and its limit.
 #[derive(Debug)]
 pub(crate) struct Consumption {
     memory_bytes: usize,
@@ -116,7 +116,7 @@ impl Consumption {
     }
 }
 
-/// Growth past the limit is a trap, not a `-1`: an author otherwise sees only that the allocator gave up.
+/// Growth past the limit traps. With a `-1`, the author would see only that the allocator gave up.
 impl ResourceLimiter for Consumption {
     fn memory_growing(&mut self, current: usize, desired: usize, _maximum: Option<usize>) -> wasmtime::Result<bool> {
         let total = self.memory_bytes.saturating_add(desired.saturating_sub(current));
@@ -204,7 +204,7 @@ mod tests {
         let engine = Engine::new(config().allocation_strategy(pool())).unwrap();
         let module = wasmtime::Module::from_binary(&engine, WITH_MEMORY).unwrap();
         let mut places = std::collections::HashSet::new();
-        // Less and more than is restored by copying.
+        // These sizes lie below and above `KEPT_BYTES`.
         for pages in [1, 64, 1, 64] {
             let mut store = wasmtime::Store::new(&engine, ());
             store.set_epoch_deadline(1);
@@ -222,7 +222,7 @@ mod tests {
     #[test]
     fn a_store_has_at_most_64_instances_and_64_tables() {
         let engine = engine().unwrap();
-        // A module with nothing but so many empty tables of functions.
+        // This module has nothing but the given number of empty function tables.
         let module = |tables: u8| {
             let mut bytes = b"\0asm\x01\0\0\0".to_vec();
             bytes.extend([4, 1 + 3 * tables, tables]);

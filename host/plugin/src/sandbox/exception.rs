@@ -1,8 +1,8 @@
-//! What a guest logged as it ended, in the order in which people read it: the exception first, the places of its stack below.
+//! Reorders the last error that a plugin logged, so that the exception comes first and its stack frames follow.
 
-/// What Python begins a stack with. The exception comes last there, and so does the place that is nearest to it.
+/// The first line of a Python traceback, which lists the innermost frame and the exception last.
 const TRACEBACK: &str = "Traceback (most recent call last):";
-/// Places that are kept, the nearest first.
+/// The number of frames that are kept, innermost first.
 const PLACES: usize = 6;
 
 pub(crate) fn exception_first(said: &str) -> String {
@@ -15,7 +15,7 @@ pub(crate) fn exception_first(said: &str) -> String {
     let (places, exception) = stack.split_at(exception);
     let places = places.iter().rev().filter(|line| line.trim_start().starts_with("File "));
     let told = exception.iter().chain(places.take(PLACES)).copied().collect::<Vec<_>>().join("\n");
-    // The sources are mounted under a name of the compiler's.
+    // The compiler mounts the sources under `/0/`.
     told.replace("File \"/0/", "File \"")
 }
 

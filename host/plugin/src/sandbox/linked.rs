@@ -1,4 +1,4 @@
-//! Bundles with the same component share its code, for as long as one of them is in use.
+//! A cache by which bundles with the same component share its linked code, while any of them is in use.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
@@ -20,7 +20,7 @@ impl<World: ?Sized> Linked<World> {
         if let Some(world) = self.all().get(&digest.0).and_then(Weak::upgrade) {
             return Ok(world);
         }
-        // Without the lock: it may compile for minutes.
+        // The lock is not held here, because compiling may take minutes.
         let world = link()?;
         let mut all = self.all();
         all.retain(|_, world| world.strong_count() > 0);

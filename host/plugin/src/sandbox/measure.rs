@@ -1,6 +1,6 @@
-//! What calls into a plugin took and asked for: time, memory, host calls. For rehearsals; in operation nobody measures.
+//! Measures the time, memory and host calls of calls into plugins. Only rehearsals measure.
 //!
-//! A call writes into its [`Usage`] as it goes, so that one which is dropped at its time limit is measured too.
+//! A call updates its [`Usage`] while it runs, so a call that is dropped at its timeout is measured too.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -11,16 +11,16 @@ use waybill_remote::RemoteError;
 use crate::sandbox::call_error::CallError;
 use crate::sandbox::reported::bounded_name;
 
-/// Requests of one call that are kept; a plugin that makes more is counted on, not listed.
+/// The most requests that are listed for one call. Further requests are only counted.
 const REQUESTS: usize = 200;
 
-/// Collects the calls of one rehearsal. Clones collect into the same.
+/// Collects the calls of one rehearsal. Clones share their state.
 #[derive(Debug, Clone, Default)]
 pub struct Meter {
     calls: Arc<Mutex<Vec<CallMeasurement>>>,
 }
 
-/// One call, when it ended.
+/// The measurements of one finished call.
 #[derive(Debug, Clone, Default)]
 pub struct CallMeasurement {
     /// `build`, `final-name`, `baseline`, `deliver`, `observe`.
@@ -30,30 +30,29 @@ pub struct CallMeasurement {
     pub memory_bytes: u64,
     /// How often each function of the host was called.
     pub host_calls: BTreeMap<&'static str, u64>,
-    /// What it asked of the partner's server, in order.
+    /// The plugin's requests to the partner's server, in order.
     pub requests: Vec<PluginRequest>,
-    /// Why it brought no result.
     pub failed: Option<CallError>,
 }
 
-/// One request of a plugin, and what it was told.
+/// One request of a plugin to the partner's server.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PluginRequest {
     pub call: &'static str,
-    /// The name that it was about; a guest's word, bounded.
+    /// The name that the plugin passed, bounded in length.
     pub on: String,
-    /// `None`: it was done.
+    /// `None` if the request succeeded.
     pub refused: Option<RemoteError>,
 }
 
 impl Meter {
-    /// Everything that was measured so far, in the order of ending.
+    /// The calls measured so far, in the order in which they ended.
     pub fn calls(&self) -> Vec<CallMeasurement> {
         locked(&self.calls).clone()
     }
 }
 
-/// What one call uses.
+/// The measurements of a running call.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Usage {
     so_far: Arc<Mutex<CallMeasurement>>,
@@ -96,7 +95,7 @@ impl Usage {
     }
 }
 
-/// Every change under these locks is whole, so a panic elsewhere leaves them usable.
+/// Ignores poisoning, because no change under these locks can be left half done.
 fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

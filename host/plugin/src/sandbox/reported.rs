@@ -1,9 +1,9 @@
-//! What a destination plugin reported: a guest's words, bounded, kept beside what the host saw itself. No proof.
+//! A destination plugin's report, bounded in size. It is stored beside the host's own observations and is never proof.
 
 use serde::Serialize;
 use waybill_rules::job::facts::Listing;
 
-/// A receipt or an observation.
+/// What `deliver` or `observe` returned.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
 pub struct PluginReport {
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -30,34 +30,33 @@ pub struct ReportedAcknowledgment {
     pub extra: Vec<(String, String)>,
 }
 
-/// Characters of a guest's text that are kept.
+/// The most characters that are kept of a plugin's text.
 const TEXT_CHARACTERS: usize = 500;
-/// Bytes of a name that are kept: twice what any file system takes for a part of one.
+/// The most characters that are kept of a name: twice what file systems allow for one path segment.
 const NAME_CHARACTERS: usize = 512;
-/// Entries of a list that are kept; the contract says so to authors.
+/// The most entries that are kept of a list. The plugin interface documents this limit.
 pub(crate) const ENTRIES: usize = 16;
 
-/// A guest's text: one line, without control characters, of bounded length.
+/// Reduces a plugin's text to one line of bounded length, without control characters.
 pub(crate) fn bounded(text: &str) -> String {
     one_line(&bounded_lines(text))
 }
 
-/// The same with its lines, for what is read line by line.
+/// Like [`bounded`], but keeps line breaks.
 pub(crate) fn bounded_lines(text: &str) -> String {
     shorten(text, TEXT_CHARACTERS)
 }
 
-/// A bounded text in one line.
 pub(crate) fn one_line(text: &str) -> String {
     text.replace('\n', " ")
 }
 
-/// The same for a name.
+/// Like [`bounded`], with the limit for names.
 pub(crate) fn bounded_name(name: &str) -> String {
     one_line(&shorten(name, NAME_CHARACTERS))
 }
 
-/// The first entries of a list.
+/// Converts the first [`ENTRIES`] entries of a list and drops the rest.
 pub(crate) fn bounded_list<T, U>(list: Vec<T>, convert: impl FnMut(T) -> U) -> Vec<U> {
     list.into_iter().take(ENTRIES).map(convert).collect()
 }

@@ -1,14 +1,14 @@
-//! What a builder holds handles to.
+//! The host objects to which a builder holds handles.
 
 use waybill_source::Rows;
 
-/// The guest's handle to the one file of the call.
+/// The handle to the file that the builder writes.
 pub struct OutputFile;
 
-/// An open result.
+/// The handle to a running query.
 pub struct OpenRows {
     pub(crate) query: String,
     pub(crate) rows: Box<dyn Rows>,
-    /// The guest was given the empty batch, or a failure: it cannot take anything else for the end.
+    /// The plugin has received the final empty batch, or a failure.
     pub(crate) ended: bool,
 }

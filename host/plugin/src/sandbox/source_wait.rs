@@ -1,11 +1,11 @@
-//! Whether a build ran out of time because its database fell silent, which is no fault of the plugin or the job.
+//! Detects that a build timed out because its database stopped replying, which is not the plugin's or the job's fault.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// Since when a call waits for its database. It outlasts the call.
+/// The time at which a call began to wait for its database. It can still be read after the call is dropped.
 #[derive(Clone, Default)]
 pub(crate) struct SourceWait(Arc<Mutex<Option<Instant>>>);
 
@@ -17,7 +17,7 @@ impl SourceWait {
         answer
     }
 
-    /// How long the database has been silent, if that is much for a call with this time limit.
+    /// How long the database has been silent, if that is more than a quarter of the call's time limit.
     pub fn silence(&self, limit: Duration) -> Option<Duration> {
         self.since().map(|since| since.elapsed()).filter(|silence| *silence > limit / 4)
     }

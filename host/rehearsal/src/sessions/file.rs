@@ -1,4 +1,4 @@
-//! The file of a recorded session: what it was in the first line, then one request with its answer a line.
+//! The file of a recorded session: a header line, then one line for each request and its reply.
 
 use std::path::Path;
 
@@ -9,14 +9,12 @@ use waybill_remote::recorded::{Server, Step, unfounded};
 
 use crate::case::CaseFault;
 
-/// Where sessions lie, below `tests/`.
+/// The folder of sessions, below `tests/`.
 pub(super) const FOLDER: &str = "sessions";
-/// How their files end.
 const ENDING: &str = "jsonl";
-/// The form of the file that this program writes and reads.
+/// The version of the file format.
 const FORM: u32 = 1;
 
-/// A recorded session.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Session {
     pub name: String,
@@ -24,11 +22,11 @@ pub(crate) struct Session {
     pub steps: Vec<Step>,
 }
 
-/// The first line.
+/// The first line of the file.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Header {
-    /// The file's form.
+    /// The version of the file format.
     pub session: u32,
     pub case: String,
     pub attempt: Uuid,
@@ -46,18 +44,18 @@ pub(super) struct Ids {
     pub scratch: [Uuid; 5],
 }
 
-/// What stands in a file for the account and the host, wherever a server names them.
+/// Placeholders for the account, host and bucket in a server's replies.
 const USER: &str = "{user}";
 const HOST: &str = "{host}";
 const BUCKET: &str = "{bucket}";
 
 impl Ids {
-    /// Those of a session that is held for the first time.
+    /// Random ids, for recording.
     pub fn fresh() -> Self {
         Self { attempt: Uuid::new_v4(), scratch: std::array::from_fn(|_| Uuid::new_v4()) }
     }
 
-    /// Those of one that is held again. Its scratch names are written down by number, so any ids do.
+    /// Ids for a replay. The file refers to scratch names by number, so their ids are arbitrary.
     pub fn again(attempt: Uuid) -> Self {
         Self { attempt, scratch: std::array::from_fn(|at| Uuid::from_u128(0x5c4a_7c40 + at as u128)) }
     }
@@ -68,7 +66,7 @@ impl Ids {
         std::iter::once((self.attempt.to_string(), "{attempt}".to_owned())).chain(scratch)
     }
 
-    /// The text with each id replaced by what stands for it.
+    /// Replaces each id by its placeholder.
     pub fn hide(&self, text: &str) -> String {
         self.stand_ins().fold(text.to_owned(), |text, (id, stand_in)| text.replace(&id, &stand_in))
     }
@@ -79,7 +77,7 @@ impl Ids {
 }
 
 impl Session {
-    /// The file's text. What the server said loses the names of account and host.
+    /// Serialises the session, with the account and host removed from the server's replies.
     pub(super) fn to_text(&self, ids: &Ids, endpoint: &Endpoint) -> Result<String, serde_json::Error> {
         let mut header = self.header.clone();
         for words in [&mut header.server.banner, &mut header.server.directory] {
@@ -97,7 +95,6 @@ impl Session {
         Ok(text)
     }
 
-    /// Reads a file's text.
     pub fn read(name: &str, text: &str) -> Result<Self, CaseFault> {
         let fault = |line: usize, what: String| CaseFault { file: file_name(name), line, what };
         let broken = |line: usize, error: &serde_json::Error| {
@@ -133,7 +130,7 @@ impl Header {
     }
 }
 
-/// Every session below `tests/sessions/`, in the order of their names; each must be of one of these cases.
+/// Reads every session below `tests/sessions/`, sorted by name. Each must belong to one of `cases`.
 pub(crate) fn all(tests: &Path, cases: &[String]) -> Result<Vec<Session>, CaseFault> {
     let folder = tests.join(FOLDER);
     let unreadable = |error: std::io::Error| CaseFault {
@@ -186,7 +183,7 @@ fn without_account(words: &str, endpoint: &Endpoint) -> String {
     }
 }
 
-/// Replaces a word wherever it stands for itself.
+/// Replaces a word, except where it is part of a longer one.
 fn replace_word(text: &str, word: &str, stand_in: &str) -> String {
     if word.is_empty() {
         return text.to_owned();

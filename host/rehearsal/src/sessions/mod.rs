@@ -1,13 +1,12 @@
-//! Sessions with a real server: held once, written to `tests/sessions/NAME.jsonl`, and from then on held again without it.
+//! Records a session with a real server in `tests/sessions/NAME.jsonl`, and replays it without that server.
 //!
-//! [`record()`] delivers one case to a partner's test account by the very sequence that delivers, with every request and answer
-//! [written down](waybill_remote::recorded). A rehearsal then delivers the case again to what was written down: a request that
-//! is another one than then is a failure, and so is another conclusion. What is recorded is replayed at once, so that no file
-//! is kept that its own bundle does not pass.
+//! [`record()`] delivers one case to a partner's test account and [records](waybill_remote::recorded) every request and
+//! reply. A rehearsal delivers the case again against that recording, and fails if a request or the conclusion differs.
+//! A new recording is replayed at once, and saved only if it passes.
 //!
-//! Of the destination only its address and credential are used: job, rows and settings are the case's, or the record would hang
-//! on a file that the bundle's tests do not have. The attempt's id is kept with the record, because files and names may carry
-//! it; ids of scratch names are made anew and stand for each other by their number.
+//! Only the destination's address and credential are used. The job, rows and settings come from the case, so that a
+//! replay does not need `destinations.toml`. The attempt's id is saved, because files and names may contain it. The ids
+//! in scratch names are saved as numbered placeholders.
 
 mod file;
 mod play;

@@ -19,10 +19,10 @@ use crate::report::SessionReport;
 use crate::stage::{self, Stage};
 use crate::{RehearsalError, weigh};
 
-/// How long the session may lie before the attempt takes it; it does so at once.
+/// The idle timeout of the session. It is never reached, because the attempt takes the session at once.
 const IDLE: Duration = Duration::from_secs(600);
 
-/// A delivery, as it went.
+/// The result of one delivery.
 pub(super) struct Played {
     pub concluded: Concluded,
     pub later: Option<Later>,
@@ -31,7 +31,7 @@ pub(super) struct Played {
     pub took: Duration,
 }
 
-/// Delivers the case over the session: the proof on scratch names, the attempt, the later look.
+/// Delivers the case over the session: the server check, the attempt and the later look.
 pub(super) async fn play(
     stage: &Stage,
     session: &recorded::Session,
@@ -45,7 +45,7 @@ pub(super) async fn play(
     let proof = remote::prove(&over, &scratch).await.map_err(RehearsalError::NotProven)?;
 
     let meter = Meter::default();
-    // The plugin learns nothing of where the server really is.
+    // The plugin is not told the server's real address.
     let destination = stage.destination(0, "", meter.clone());
     let sessions = Sessions::new(SessionLimits::default(), IDLE);
     sessions.give_back(destination.id, &destination.endpoint, over.clone()).await;
@@ -80,7 +80,7 @@ pub(super) async fn play(
     Ok(Played { concluded, later, kept: record.kept(), calls: meter.calls(), took: began.elapsed() })
 }
 
-/// Delivers the case again over what was written down.
+/// Delivers the case against the recording.
 pub(crate) async fn replay(
     stage: &Stage,
     recorded: &Session,
@@ -96,7 +96,7 @@ pub(crate) async fn replay(
     };
     let mut report = report(&recorded.name, &session, played.as_ref());
     match (session.difference(), &played) {
-        // Whatever else is wrong follows from it.
+        // Any other failure follows from this difference.
         (Some(difference), _) => {
             report.wrong = vec![ids.hide(&sentence(&difference))];
             report.wrong.extend(played.iter().flat_map(|played| played.calls.iter().flat_map(weigh::forbidden)));
@@ -107,7 +107,7 @@ pub(crate) async fn replay(
     Ok((report, played.map(|played| played.calls).unwrap_or_default()))
 }
 
-/// The report of a delivery, with what is wrong with it by itself.
+/// Reports a delivery, without comparing it with a recording.
 pub(super) fn report(name: &str, session: &recorded::Session, played: Option<&Played>) -> SessionReport {
     let mut report = SessionReport {
         session: name.to_owned(),
@@ -141,7 +141,7 @@ fn wrong(played: &Played) -> Vec<String> {
     let acknowledged = |evidence: &Evidence| matches!(evidence, Evidence::Publish { answer: Answer::Acknowledged, .. });
     let delivered = match &played.concluded {
         Concluded::By(Conclusion::Completed(_)) => true,
-        // Its evidence comes later, or a person has to ask.
+        // The evidence may come later, or a person has to ask the partner.
         Concluded::By(Conclusion::Unknown(_)) => played.kept.evidence.iter().any(acknowledged),
         Concluded::By(Conclusion::NotDelivered(_))
         | Concluded::Failed { .. }
@@ -156,7 +156,7 @@ fn wrong(played: &Played) -> Vec<String> {
     wrong
 }
 
-/// What was concluded otherwise than when it was recorded.
+/// Lists the conclusions that differ from the recorded ones.
 fn otherwise(recorded: &Session, played: &Played) -> Vec<String> {
     let Header { concluded, later, .. } = &recorded.header;
     let name = |later: &Later| later.conclusion.to_string();

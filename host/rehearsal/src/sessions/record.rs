@@ -1,4 +1,4 @@
-//! Holding a session with a real server, and writing it down.
+//! Records a session with a real server.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -19,7 +19,6 @@ use crate::report::{CaseReport, Report, SessionReport};
 use crate::stage::Stage;
 use crate::{Options, Progress, RehearsalError, checks, weigh};
 
-/// The longest name of a session.
 const LONGEST_NAME: usize = 60;
 
 /// What to record, and where.
@@ -27,36 +26,36 @@ const LONGEST_NAME: usize = 60;
 pub struct Against {
     /// The session's name: its file is `tests/sessions/NAME.jsonl`.
     pub session: String,
-    /// The destination's id, or its name where only one has it.
+    /// The destination's id, or its name if that is unique.
     pub destination: String,
     /// The file that the destination is in; `None`: the bundle's `destinations.toml`.
     pub destinations: Option<PathBuf>,
-    /// Without it the server is only looked at, and what would be written there is told.
+    /// If false, nothing is written to the server, and only the plan is returned.
     pub confirmed: bool,
 }
 
-/// What will be written at the partner, before it is.
+/// What a recording will write to the partner's server.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Plan {
     pub case: String,
     pub destination: String,
-    /// For people: account, server, directory.
+    /// The account, server and directory, for people.
     pub place: String,
     pub banner: String,
     /// The file that is delivered, and stays there.
     pub final_name: String,
-    /// The pattern of the names under which it is sent, and of the scratch names of the proof.
+    /// The pattern of the temporary name and of the scratch names for the server check.
     pub temporary: String,
-    /// Files beside it.
+    /// The names of the auxiliary files.
     pub auxiliary: Vec<String>,
 }
 
-/// What became of it.
+/// The result of a request to record a session.
 #[derive(Debug)]
 pub enum Recording {
-    /// Nothing was written: it was not confirmed.
+    /// Nothing was written, because the plan was not confirmed.
     Unconfirmed(Plan),
-    /// The case was delivered, or what stands in its way is in the report.
+    /// The case was delivered, or the report says why not.
     Done(Report),
 }
 
@@ -72,8 +71,8 @@ impl fmt::Display for Plan {
     }
 }
 
-/// Delivers one case of the bundle to a real server and writes the session down. Nothing of the partner's is touched: the final
-/// name must be free.
+/// Delivers one case to a real server and saves the session.
+/// The final name must be free, so that none of the partner's files is touched.
 pub async fn record(
     directory: impl AsRef<Path>,
     options: &Options,
@@ -167,7 +166,7 @@ async fn hold(
     Ok(Held::Done { report: Box::new(report), played: Box::new(played) })
 }
 
-/// Writes the session, if it can be held again.
+/// Saves the session if a replay of it passes.
 async fn keep(
     stage: &Stage,
     session: &Session,
@@ -234,7 +233,6 @@ async fn must_be_free(server: &remote::Session, stage: &Stage, name: &str) -> Re
     Err(RehearsalError::NameNotFree { name: name.to_owned(), why })
 }
 
-/// Finds the destination against which the session is to be recorded.
 fn find_entry(bundle: &Bundle, directory: &Path, against: &Against) -> Result<DestinationEntry, RehearsalError> {
     let file = against.destinations.clone().unwrap_or_else(|| directory.join("destinations.toml"));
     let entries = bundle.entries_in(&file).map_err(RehearsalError::Bundle)?;
@@ -256,7 +254,7 @@ fn check_name(name: &str) -> Result<(), RehearsalError> {
     Err(RehearsalError::SessionName { name: name.to_owned() })
 }
 
-/// Names that were made in the session and are still there, as far as the server's answers are true.
+/// The names that the session created and did not remove, according to the server's replies.
 fn left(steps: &[Step]) -> Vec<String> {
     let mut left = BTreeSet::new();
     for Step { request, .. } in steps.iter().filter(|step| step.answer == Answer::Done) {

@@ -1,7 +1,7 @@
-//! The adapters: a component that is linked, called in the words of the version of the contract that it was built for.
+//! Adapters that call a linked component in the version of the plugin interface for which it was built.
 //!
-//! Calls and answers are in the newest version's types; an earlier version's are converted in its own file and nowhere else. A
-//! later version is one more file here, with a line in [`builder`] and one in [`destination`].
+//! The traits use the newest version's types, and each earlier version converts them in its own file. A new version
+//! needs one more file here, and a line each in [`builder`] and [`destination`].
 
 mod v0_1;
 mod v0_2;
@@ -21,16 +21,14 @@ use crate::sandbox::component::InterfaceVersion;
 use crate::sandbox::resources::OutputFile;
 use crate::sandbox::worlds::State;
 
-/// A call's end: a trap, the plugin's failure, or what it returned.
+/// The outer error is a trap. The inner error is a failure that the plugin returned.
 type Answer<T> = wasmtime::Result<Result<T, Failure>>;
-/// What a call runs in.
 type In<'a> = &'a mut Store<State>;
-/// What a call is lent.
 type File = Resource<OutputFile>;
 type Look = Resource<Reader>;
 type Put = Resource<Writer>;
 
-/// Before 0.3.0, a plugin says nothing of its settings.
+/// The calls about settings. The defaults serve plugins before 0.3.0, which declare none.
 #[async_trait]
 pub(crate) trait Configurable: Send + Sync {
     async fn settings(&self, _: In<'_>) -> wasmtime::Result<Option<Vec<Declaration>>> {
@@ -42,14 +40,12 @@ pub(crate) trait Configurable: Send + Sync {
     }
 }
 
-/// A builder that is ready to be called.
 #[async_trait]
 pub(crate) trait BuilderWorld: Configurable {
-    /// The rows that the builder counted.
+    /// Returns the number of rows that the builder counted.
     async fn build(&self, store: In<'_>, job: &Job, file: File) -> Answer<u64>;
 }
 
-/// A destination plugin that is ready to be called.
 #[async_trait]
 pub(crate) trait DestinationWorld: Configurable {
     async fn final_name(&self, store: In<'_>, job: &Job) -> Answer<String>;
@@ -58,15 +54,15 @@ pub(crate) trait DestinationWorld: Configurable {
     async fn observe(&self, store: In<'_>, of: &Delivery, before: Option<&Listing>, look: Look) -> Answer<Observation>;
 }
 
-/// What `deliver` and `observe` are told of their delivery.
+/// The arguments that `deliver` and `observe` share.
 pub(crate) struct Delivery {
     pub job: Job,
     pub expected: FileFacts,
-    /// The names of the files beside it, filled, in the manifest's order.
+    /// The names of the auxiliary files, with placeholders filled in, in the manifest's order.
     pub auxiliary: Vec<String>,
 }
 
-/// Compares every import's type with what it was linked with.
+/// Wraps a linked builder in its version's adapter. Fails if the types of its exports differ.
 pub(crate) fn builder(version: InterfaceVersion, of: InstancePre<State>) -> wasmtime::Result<Arc<dyn BuilderWorld>> {
     Ok(match version {
         InterfaceVersion::V0_1_0 => Arc::new(v0_1::BuilderPre::new(of)?),
@@ -75,7 +71,7 @@ pub(crate) fn builder(version: InterfaceVersion, of: InstancePre<State>) -> wasm
     })
 }
 
-/// The same for a destination plugin.
+/// Wraps a linked destination plugin in its version's adapter. Fails if the types of its exports differ.
 pub(crate) fn destination(
     version: InterfaceVersion,
     of: InstancePre<State>,

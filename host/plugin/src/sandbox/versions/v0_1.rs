@@ -1,4 +1,4 @@
-//! 0.1.0: its jobs have no `created`, and its calls no `auxiliary`. Everything that a plugin imports is the same.
+//! The adapter for 0.1.0, whose jobs lack `created` and whose calls lack `auxiliary`. Its imports need no conversion.
 
 use async_trait::async_trait;
 
@@ -10,7 +10,6 @@ use crate::sandbox::bindings::evidence::{Listing, Observation, Receipt};
 use crate::sandbox::bindings::types;
 use crate::sandbox::worlds::State;
 
-/// Generated from `wit/0.1.0`.
 mod builder {
     wasmtime::component::bindgen!({
         path: "../../wit/0.1.0",
@@ -141,7 +140,7 @@ mod tests {
             extra: vec![setting("extra")],
         };
         let earlier = job(&now);
-        // Both were generated from records that read the same, but for what the later one added.
+        // The two records differ only in the field that the later version added.
         let without_created = format!("{now:?}").replace(&format!("created: {:?}, ", now.created), "");
         assert_eq!(format!("{earlier:?}"), without_created);
     }

@@ -1,4 +1,4 @@
-//! 0.2.0: it has no declarations, input or packed rows. Its types are the newest.
+//! The adapter for 0.2.0, which lacks declarations, input and packed rows. It uses the newest version's types.
 
 use async_trait::async_trait;
 

@@ -1,4 +1,4 @@
-//! 0.3.0, the newest: nothing is converted.
+//! The adapter for 0.3.0, the newest version. It converts nothing.
 
 use async_trait::async_trait;
 

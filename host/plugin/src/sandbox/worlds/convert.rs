@@ -1,5 +1,5 @@
-//! Between the contract's records and the host's own model. A guest's texts are cleaned of data and
-//! bounded on the way in, all of them: what is converted here is what events, logs and errors may hold.
+//! Converts between the records of the plugin interface and the host's types. Every text from a plugin is redacted and
+//! bounded on the way in, so the results are safe for events, logs and errors.
 
 use time::format_description::well_known::Rfc3339;
 use waybill_remote::RemoteError;
@@ -11,7 +11,7 @@ use crate::sandbox::bindings::{evidence, remote, types};
 use crate::sandbox::call_error::FailureKind;
 use crate::sandbox::reported::{PluginReport, ReportedAcknowledgment, bounded_list};
 
-/// Who computed a digest that a plugin reports.
+/// The value of `hashed_by` for a digest that a plugin reports.
 const BY_PLUGIN: &str = "plugin";
 
 /// A claimed job as plugins see it.
@@ -72,7 +72,6 @@ pub(crate) fn file_facts(facts: &FileFacts) -> types::FileFacts {
     types::FileFacts { name: facts.name.clone(), bytes: facts.bytes, sha256: facts.sha256.0.to_vec() }
 }
 
-/// A failed remote operation in the contract's words.
 pub(super) fn failure(error: RemoteError) -> types::Failure {
     match error {
         RemoteError::Stopped => types::Failure::Stopped,
@@ -87,7 +86,7 @@ pub(super) fn failure(error: RemoteError) -> types::Failure {
     }
 }
 
-/// The kind of a guest's failure, and its own words as they came.
+/// Splits a plugin's failure into its kind and its text, which is not yet redacted.
 pub(crate) fn typed_failure(failure: types::Failure) -> (FailureKind, String) {
     match failure {
         types::Failure::Stopped => (FailureKind::Stopped, String::new()),
@@ -112,7 +111,6 @@ pub(super) fn found(found: facts::Found) -> remote::Found {
     }
 }
 
-/// The recorded baseline, for the guest.
 pub(crate) fn guest_listing(listing: &Listing) -> evidence::Listing {
     evidence::Listing {
         name: listing.at.clone(),
@@ -122,7 +120,6 @@ pub(crate) fn guest_listing(listing: &Listing) -> evidence::Listing {
     }
 }
 
-/// A guest's listing, as a baseline.
 pub(crate) fn baseline(state: &State, listing: evidence::Listing) -> Listing {
     reported_listing(state, listing)
 }
@@ -147,7 +144,7 @@ pub(crate) fn observation(state: &State, observation: evidence::Observation) -> 
     }
 }
 
-/// Remarks beside a listing are not kept.
+/// The listing's `extra` entries are dropped.
 fn reported_listing(state: &State, listing: evidence::Listing) -> Listing {
     let sha256 = listing.sha256.and_then(|bytes| Sha256::try_from(bytes.as_slice()).ok());
     Listing {

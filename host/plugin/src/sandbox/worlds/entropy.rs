@@ -6,7 +6,7 @@ use super::State;
 use crate::sandbox::bindings::entropy::Host;
 use crate::sandbox::call_error::{HostTrap, LimitKind};
 
-/// Bytes a call; the contract says so to authors.
+/// The most bytes in one call. The plugin interface documents this limit.
 const MOST_BYTES: u32 = 65_536;
 
 impl Host for State {

@@ -1,8 +1,7 @@
-//! What a component of each world is linked with, under the names that its version of the contract gives them.
+//! Links the host's functions for each world, under the names of each version of the plugin interface.
 //!
-//! What several versions import has the same types in each, so one implementation serves them under
-//! each version's names. A version that needs another implementation gets one here; the linker compares types when a
-//! component is prepared, so nothing is served by mistake.
+//! An import has the same types in all versions, so one implementation serves them all. If a version ever differs, the
+//! linker refuses the mismatch when a component is prepared.
 
 use wasmtime::StoreContextMut;
 use wasmtime::component::{Linker, Resource, ResourceType};
@@ -14,7 +13,7 @@ use crate::sandbox::component::{InterfaceVersion, PACKAGE};
 use crate::sandbox::resources::{OpenRows, OutputFile};
 use waybill_bundle::Part;
 
-/// Links one function: its name in the contract, the method that answers, and the types of its arguments.
+/// Links one function, given its name in the plugin interface, the method that implements it, and its arguments.
 macro_rules! function {
     ($interface:expr, $name:literal, $method:path, $($argument:ident: $of:ty),*) => {
         $interface.func_wrap_async($name, |mut store: StoreContextMut<'_, State>, ($($argument,)*): ($($of,)*)| {
@@ -23,7 +22,7 @@ macro_rules! function {
     };
 }
 
-/// Links a resource, with the method that ends a handle's life.
+/// Links a resource together with the method that drops its handle.
 macro_rules! resource {
     ($interface:expr, $name:literal, $of:ty, $drop:path) => {
         $interface.resource_async($name, ResourceType::host::<$of>(), |mut store, number| {
@@ -32,7 +31,7 @@ macro_rules! resource {
     };
 }
 
-/// Everything that a component of this world may import in this version.
+/// Links everything that a component of this world and version may import.
 pub(crate) fn link(linker: &mut Linker<State>, world: Part, version: InterfaceVersion) -> wasmtime::Result<()> {
     let name = |interface: &str| format!("{PACKAGE}/{interface}@{}", version.name());
     let _types_only = linker.instance(&name("types"))?;

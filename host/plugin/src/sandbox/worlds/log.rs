@@ -1,15 +1,15 @@
-//! `log`: a guest's messages, as the guest's, bounded in length and number.
+//! `log`: writes a plugin's messages to the host's log, limited in length and number.
 
 use super::{About, State};
 use crate::sandbox::bindings::log::{Host, Level};
 use crate::sandbox::reported::one_line;
 
-/// Messages of one call that are written.
+/// The most messages that are written for one call.
 const MESSAGES: u32 = 200;
-/// A line of a standard stream that is longer is cut here.
+/// A longer line of a standard stream is cut at this length.
 const LINE_BYTES: usize = 8192;
 
-/// What Python's runtime adds to a traceback: where it gave up itself, and advice that nobody can follow.
+/// The start of the panic message that Python's runtime appends to a traceback. It is of no use to authors.
 pub(super) const RUNTIMES_OWN: &str = "\nthread '<unnamed>' ";
 
 /// The log of one call.
@@ -18,9 +18,9 @@ pub(super) struct Log {
     written: u32,
     dropped: u64,
     last_error: Option<String>,
-    /// What was said as an error past the last message that is written, as it came. Few of these are ever asked for.
+    /// Errors that were logged after the limit on messages. They are redacted only if they are needed.
     unsettled: Vec<String>,
-    /// The beginning of a line of a standard stream.
+    /// The unfinished line of a standard stream.
     line: String,
 }
 
@@ -33,12 +33,11 @@ impl Log {
         self.last_error.as_deref()
     }
 
-    /// True if nothing more is written.
     fn is_full(&self) -> bool {
         self.written >= MESSAGES
     }
 
-    /// The message is as it may be kept.
+    /// The message must already be redacted.
     fn write(&mut self, level: Level, message: String) {
         self.written += 1;
         self.emit(level, &one_line(&message));
@@ -47,7 +46,7 @@ impl Log {
         }
     }
 
-    /// A line of a standard stream. The lines of standard error are one message: a traceback says nothing by its last line.
+    /// Writes a line of a standard stream. Lines of standard error are joined, to keep a traceback whole.
     fn write_line(&mut self, level: Level, line: String) {
         let before = if level == Level::Error { self.last_error.take() } else { None };
         self.write(level, line);
@@ -56,7 +55,7 @@ impl Log {
         }
     }
 
-    /// Counts a message that is not written. Its text counts only as the last error, and is kept as it came.
+    /// Counts a message that is over the limit. An error's text is kept unredacted, as it may be the last error.
     fn drop_message(&mut self, level: Level, message: &str, of_a_stream: bool) {
         self.dropped += 1;
         if level != Level::Error {
@@ -69,14 +68,14 @@ impl Log {
         if self.unsettled.iter().map(String::len).sum::<usize>() < LINE_BYTES {
             let mut kept = super::beginning(message).to_owned();
             if kept.len() < message.len() {
-                // So that it is seen again that it was cut.
+                // The ellipsis makes the text long enough for redaction to see that it was cut.
                 kept.push('…');
             }
             self.unsettled.push(kept);
         }
     }
 
-    /// The whole lines of what a runtime wrote to a standard stream; it comes in pieces.
+    /// Buffers a piece of a standard stream, and returns the lines that are now complete.
     pub(super) fn lines(&mut self, text: &str) -> Vec<String> {
         let mut lines = Vec::new();
         for piece in text.split_inclusive('\n') {
@@ -109,14 +108,13 @@ impl Drop for Log {
     }
 }
 
-/// Lines of one message.
 fn joined(before: String, last: &str) -> String {
     if before.len() < LINE_BYTES { format!("{before}\n{last}") } else { before }
 }
 
 impl State {
-    /// A guest's message, or a line of its standard streams. Counted first: what is not written is not searched for data either, or
-    /// a flood of messages would be the most expensive thing that a guest can do.
+    /// Logs a plugin's message or a line of its standard streams. The limit is checked before redacting, because
+    /// redaction would otherwise make a flood of messages very expensive.
     pub(super) fn say(&mut self, level: Level, message: &str, of_a_stream: bool) {
         if self.log.is_full() {
             self.log.drop_message(level, message, of_a_stream);
@@ -130,7 +128,7 @@ impl State {
         }
     }
 
-    /// Takes the data out of the last error, while that data is still remembered.
+    /// Redacts the last error. Call this before newer rows displace the values that it may quote.
     pub(super) fn settle_last_error(&mut self) {
         for message in std::mem::take(&mut self.log.unsettled) {
             let message = self.lines(&message);
@@ -172,7 +170,7 @@ mod tests {
         state.say(Level::Error, "not Anna Lindqvist", false);
         state.say(Level::Info, "and not this", false);
         assert_eq!(state.log.dropped, 2);
-        // Once more is handed out than is remembered, nothing could be recognised any more.
+        // Once newer values have displaced the old ones, the error could no longer be redacted.
         state.settle_last_error();
         Arc::make_mut(&mut state.handed).remember(&[], &row(&"x".repeat(2 << 20)));
         assert_eq!(state.last_error().as_deref(), Some("not (a value)"));

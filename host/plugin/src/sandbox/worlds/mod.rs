@@ -1,8 +1,8 @@
-//! The host's side of the contract, one file an interface, over the state of one call.
+//! The host's side of the plugin interface, with one file for each WIT interface.
 //!
-//! Everything that a guest can reach in a call hangs from [`State`]; what a call may not do is not in its state. Business
-//! refusals are answers of the contract; a broken limit is a trap. A guest is told of rows or a file that it cannot have, so
-//! that it can end in good order; what it was told is noted, and its call cannot end well any more: no guest can swallow it.
+//! A plugin can reach only what its call's [`State`] holds. An ordinary refusal is returned as a failure, and an
+//! exceeded limit is a trap. If the host cannot supply rows or store the file, the plugin gets a failure, so that it
+//! can end cleanly. The fault is also recorded, so the call fails even if the plugin ignores it.
 
 mod convert;
 mod entropy;
@@ -40,21 +40,21 @@ use crate::sandbox::source_wait::SourceWait;
 const OBJECTS: usize = 64;
 /// Queries that a call may have open at once: each is a connection to the tenant's database.
 const QUERIES: usize = 4;
-/// The contract's own words: no data, whatever a row may hold, and compared as they are.
+/// Keywords of the plugin interface. They are never redacted, because the host compares them.
 const WORDS: [&str; 7] = ["accepted", "refused", "duplicate", "pending", "file", "directory", "other"];
 
-/// What one call has in its hands.
+/// Everything that a plugin can reach during one call.
 pub(crate) struct State {
     pub(crate) source_wait: SourceWait,
     pub(crate) input: Option<waybill_spool::SpoolFile>,
     pub(crate) table: ResourceTable,
     pub(crate) consumption: Consumption,
     pub(crate) usage: Usage,
-    /// Where the clock stands of a runtime that reads one: when the job was created, at every call.
+    /// The fixed time that the plugin's clock shows: when the job was created.
     clock: OffsetDateTime,
     log: Log,
     handed: Arc<RedactionSet>,
-    /// Words and names that are not the guest's, and stay although a row may hold the same.
+    /// Keywords and names that come from the host. They are not redacted, even if a row contains them.
     own: Vec<String>,
     /// Builders only.
     source: Option<Arc<dyn OpenQuery>>,
@@ -66,13 +66,13 @@ pub(crate) struct State {
     /// The template builder computes with values, so it is told which `text` columns are exact numbers (`decimal`) and
     /// which are known not to be (`string`). Other builders keep the word `text` that they were written for.
     pub(crate) tells_numerics: bool,
-    /// Queries that the guest let go of before their end; still open, and counted.
+    /// Queries that the plugin dropped before their end. They stay open and count towards the limit.
     let_go: Vec<crate::sandbox::resources::OpenRows>,
-    /// The first that the guest was told of; the host's own is not hidden behind one of the data.
+    /// The first failed host call. A fault of the host replaces a fault of the data.
     fault: Option<Fault>,
 }
 
-/// Whom a call is for; every log line of its guest carries it.
+/// The fields that identify a call in each line that its plugin logs.
 #[derive(Debug, Clone)]
 pub(crate) struct About {
     pub partner: Arc<str>,
@@ -82,7 +82,7 @@ pub(crate) struct About {
 }
 
 impl State {
-    /// The state of a call that is handed no data and no file.
+    /// Creates the state of a call that has no rows and no file.
     pub(crate) fn new(about: About, clock: OffsetDateTime, memory_bytes: usize, usage: Usage) -> Self {
         let mut table = ResourceTable::new();
         table.set_max_capacity(OBJECTS);
@@ -106,7 +106,7 @@ impl State {
         }
     }
 
-    /// Adds what a builder has: rows and the file.
+    /// Gives a builder its rows and its output file.
     pub(crate) fn with_building(mut self, source: Arc<dyn OpenQuery>, draft: Draft, reads_all: bool) -> Self {
         self.reads_all = reads_all;
         self.source = Some(source);
@@ -114,8 +114,7 @@ impl State {
         self
     }
 
-    /// Of a destination: what its job's builder was handed, which a partner's answer may quote, and the names that the host
-    /// minted for the attempt.
+    /// Sets up redaction for a destination plugin: the builder's values are removed, and the attempt's own names stay.
     pub(crate) fn after(mut self, handed: &Arc<RedactionSet>, names: &Names) -> Self {
         self.handed = Arc::clone(handed);
         let Names { final_name, temporary, auxiliary, acknowledgments, key, attempt } = names;
@@ -127,34 +126,34 @@ impl State {
         self
     }
 
-    /// A guest's words as they may be kept: without the data that it was handed, and bounded. Every text of a guest that outlives
-    /// its call comes through here, through [`State::lines`] or through [`State::name`].
+    /// Redacts a plugin's text and bounds it to one line. Every text of a plugin that outlives its call must pass
+    /// through this method, [`State::safe_lines`] or [`State::safe_name`].
     pub(crate) fn words(&self, text: &str) -> String {
         bounded(&self.cleaned(text))
     }
 
-    /// The same with its lines.
+    /// Like [`State::safe_text`], but keeps line breaks.
     fn lines(&self, text: &str) -> String {
         bounded_lines(&self.cleaned(text))
     }
 
-    /// The same for a name: those of the host's own stay exact, because they are compared.
+    /// Like [`State::safe_text`], with the limit for names.
     pub(crate) fn name(&self, name: &str) -> String {
         bounded_name(&self.cleaned(name))
     }
 
     fn cleaned(&self, text: &str) -> String {
-        // Cut first, far behind what is kept, so that a text of megabytes costs nothing.
+        // Cutting first keeps a text of megabytes cheap. The cut lies far beyond the part that is kept.
         let beginning = beginning(text);
         let mut kept = self.handed.without(beginning, &self.own);
         if beginning.len() < text.len() {
-            // What was cut in two there was not recognised.
+            // A value that the cut split was not recognised, so the end is dropped.
             kept = kept.chars().take(kept.chars().count().saturating_sub(redaction::PIECE)).chain(['…']).collect();
         }
         kept
     }
 
-    /// What the guest logged last as an error, as it may be kept: a panic's text, most often.
+    /// The last error that the plugin logged, redacted. It is usually the text of a panic.
     pub(crate) fn last_error(&mut self) -> Option<String> {
         self.settle_last_error();
         let said = self.log.last_error()?;
@@ -176,13 +175,13 @@ impl State {
         self.output.as_ref()
     }
 
-    /// The file, and the data that came on the way to it.
+    /// Returns the file and the values that the builder received.
     pub(crate) fn into_built(mut self) -> Option<(Draft, Arc<RedactionSet>)> {
         Arc::make_mut(&mut self.handed).unpack();
         Some((self.output?.into_draft(), self.handed))
     }
 
-    /// Puts a host object into the table; a full table is a limit, and ends the call.
+    /// Puts a host object into the table. A full table ends the call.
     fn push<T: Send + 'static>(&mut self, object: T) -> wasmtime::Result<wasmtime::component::Resource<T>> {
         self.table.push(object).map_err(|_| {
             HostTrap::Limit {
@@ -199,7 +198,7 @@ impl State {
     }
 }
 
-/// As much of a guest's text as is looked at.
+/// The part of a plugin's text that is searched for values to redact.
 fn beginning(text: &str) -> &str {
     const CHARACTERS: usize = 2000;
     text.char_indices().nth(CHARACTERS).map_or(text, |(end, _)| text.get(..end).unwrap_or(text))
@@ -207,7 +206,6 @@ fn beginning(text: &str) -> &str {
 
 #[cfg(test)]
 impl State {
-    /// Of a call for nobody.
     fn of_a_test() -> Self {
         let about = About { partner: "acme".into(), call: "build", job: Uuid::nil(), attempt: Uuid::nil() };
         Self::new(about, OffsetDateTime::UNIX_EPOCH, 1 << 20, Usage::default())

@@ -10,13 +10,13 @@ use crate::sandbox::bindings::types::Failure;
 use crate::sandbox::call_error::{Fault, HostTrap, LimitKind};
 use crate::sandbox::resources::OutputFile;
 
-/// Bytes a call; the contract says so to authors.
+/// The most bytes in one call. The plugin interface documents this limit.
 const MOST_BYTES: usize = 1 << 20;
 
-/// The file, and whether the guest tried to make it too large.
+/// The file, and whether the plugin tried to make it too large.
 pub(crate) struct Output {
     draft: Draft,
-    /// The limit, once it was hit: such a file is not what the guest meant, whatever it says afterwards.
+    /// The size limit, if the plugin has hit it. The file is then incomplete, whatever the plugin reports.
     exceeded_bytes: Option<u64>,
 }
 
@@ -50,7 +50,7 @@ impl HostFile for State {
             return Err(HostTrap::Host("a call without a file was given one".to_owned()).into());
         };
         if let Some(limit_bytes) = output.exceeded_bytes {
-            // Told once as an answer; a guest that goes on is stopped.
+            // The first write over the limit returned a failure. A plugin that keeps writing is stopped.
             return Err(HostTrap::Limit { limit: LimitKind::Output, detail: too_large(limit_bytes) }.into());
         }
         match output.draft.write(&bytes).await {

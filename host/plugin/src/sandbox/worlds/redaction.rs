@@ -1,8 +1,8 @@
-//! The data that a guest was handed lately, so that its words can be kept free of it.
+//! Remembers the values that a builder recently received, and removes them from a plugin's texts.
 //!
-//! An honest builder says which value it could not write, and its words go into the log and the job's events, where no
-//! personal data belongs. Not promised: that a guest cannot smuggle data out in words of its own making (a part of a value, a
-//! value in another form or that it was handed long ago); it is bounded, and marked as the guest's.
+//! A builder may quote a value that it could not write, and its message goes into the log and the job's events, where
+//! personal data does not belong. This does not stop a malicious plugin: a part of a value, a re-encoded value and a
+//! value that was received long ago are not recognised.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::ops::Range;
@@ -10,32 +10,32 @@ use std::ops::Range;
 use waybill_rules::job::evidence::A_VALUE;
 use waybill_source::{Batch, Value};
 
-/// Bytes of values that are remembered, the newest; a batch of a thousand rows has about a quarter of that.
+/// How many bytes of the newest values are remembered. A batch of a thousand rows has about a quarter of this.
 const MOST_BYTES: usize = 1 << 20;
-/// Shorter values are words and codes like any other: a country, a yes.
+/// Shorter values, such as country codes, are not redacted.
 const SHORTEST_CHARACTERS: usize = 4;
 
-/// Characters that are looked for at once. A longer value is looked for in pieces of so many, so that the beginning of one is found
-/// in a text that holds no more of it.
+/// A longer value is searched for in pieces of this many characters, so that a text that quotes only its beginning is
+/// still redacted.
 pub(super) const PIECE: usize = 256;
 
-/// What a builder was handed. Nothing of it can be read, only taken out of a text.
+/// The values that a builder recently received. They can be removed from a text, but not read.
 #[derive(Clone, Default)]
 pub struct RedactionSet {
-    /// Those of rows that were not packed.
+    /// The values of rows that the builder read unpacked.
     latest: Values,
-    /// The latest batches, and which of their columns are JSON. They are taken apart only when they are needed.
+    /// The latest packed batches, each with flags for its JSON columns. They are unpacked only when needed.
     packed: VecDeque<(Vec<bool>, Batch)>,
     packed_bytes: usize,
-    /// Batch by batch, so that each can take the memory that the one before has left.
+    /// One entry for each batch, so that each can reuse the memory that the previous one freed.
     unpacked: Vec<Values>,
 }
 
 #[derive(Clone, Default)]
 struct Values {
-    /// One after the other. Every value of an export passes through here, so none is allocated by itself.
+    /// The values, concatenated. Every value of an export passes through here, so none gets its own allocation.
     text: String,
-    /// The lengths of those that still count, which are the last `bytes` of the text.
+    /// The lengths of the values that are still remembered. They occupy the last `bytes` bytes of `text`.
     lengths: VecDeque<usize>,
     bytes: usize,
 }
@@ -60,7 +60,7 @@ impl RedactionSet {
         }
     }
 
-    /// `json` says which columns hold documents: a guest's words quote what is in them.
+    /// `json` marks the columns that hold JSON documents. The values inside those are remembered too.
     pub(super) fn remember(&mut self, json: &[bool], batch: &[Vec<Value>]) {
         self.latest.remember(json, batch);
     }
@@ -69,8 +69,8 @@ impl RedactionSet {
         self.unpacked.iter().chain([&self.latest]).flat_map(Values::iter)
     }
 
-    /// The text without the values. One that lies within a name of the host's own (`own`) stays: it says nothing that the host
-    /// does not say itself, and a name that is compared must stay what it is.
+    /// Removes the remembered values from a text. A value inside one of the host's own names (`own`) stays, because it
+    /// reveals nothing new and the host compares those names.
     pub(super) fn without(&self, text: &str, own: &[String]) -> String {
         if !self.packed.is_empty() {
             let mut whole = self.clone();
@@ -79,13 +79,13 @@ impl RedactionSet {
         }
         let own: Vec<Range<usize>> = own.iter().flat_map(|name| places(text, name)).collect();
         let is_own = |place: &Range<usize>| own.iter().any(|own| own.start <= place.start && place.end <= own.end);
-        // Each once: a column that holds the same in every row must not cost the host a list of all of them.
+        // A set, so that a column with the same value in every row is searched for only once.
         let values: BTreeSet<&str> = self.values().filter(|value| text.contains(value)).collect();
         let of = |value| places(text, value).filter(move |place| !is_in_a_number(text, value, place));
         let mut found: Vec<Range<usize>> = values.into_iter().flat_map(of).filter(|place| !is_own(place)).collect();
         found.sort_by_key(|place| place.start);
         let mut kept = String::with_capacity(text.len());
-        // Values that overlap or follow each other at once are taken out as one.
+        // Overlapping or adjacent values are replaced as one.
         let mut end = None;
         for place in found {
             if end.is_none_or(|end| end < place.start) {
@@ -110,7 +110,7 @@ impl Values {
                     Value::Text(text) => {
                         self.keep(text);
                         if json.get(at).is_some_and(|json| *json) {
-                            // One that is nested too deeply to be read is looked for as it stands.
+                            // A document that is nested too deeply to parse is matched only as a whole.
                             self.keep_within(&serde_json::from_str(text).unwrap_or_default());
                         }
                     }
@@ -129,7 +129,7 @@ impl Values {
         }
     }
 
-    /// A telephone's or an account's number, by its digits.
+    /// Remembers a number with enough digits to be a telephone or account number.
     fn keep_number(&mut self, number: &str) {
         if number.chars().filter(char::is_ascii_digit).count() >= SHORTEST_CHARACTERS {
             self.keep(number.trim_start_matches('-'));
@@ -168,7 +168,7 @@ fn places(text: &str, part: &str) -> impl Iterator<Item = Range<usize>> {
     text.match_indices(part).map(|(at, found)| at..at + found.len())
 }
 
-/// A number within a longer one is another number: the size of a file must stay readable beside a column of small ids.
+/// True if a match is only part of a longer number. Small ids must not make a file's size unreadable.
 fn is_in_a_number(text: &str, value: &str, place: &Range<usize>) -> bool {
     let is_number = value.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.');
     let before = text.get(..place.start).and_then(|before| before.chars().next_back());
@@ -192,7 +192,7 @@ mod tests {
         handed
     }
 
-    /// A column of placeholders, and a line of the same: places times rows would be gigabytes.
+    /// If every occurrence were listed for every row, this test would need gigabytes.
     #[test]
     fn plg_03_what_a_text_costs_does_not_grow_with_how_often_a_value_was_handed() {
         let mut handed = RedactionSet::default();

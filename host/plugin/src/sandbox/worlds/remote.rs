@@ -1,6 +1,6 @@
-//! `remote`: the partner's endpoint. The gate, the limits and the journal are `remote`'s own; this only hands calls on.
+//! `remote`: passes a plugin's calls on to `waybill-remote`, which has the gate, the limits and the journal.
 //!
-//! Each operation runs there in a task of its own: a call that is dropped here stops waiting, and nothing else.
+//! Each operation runs there in its own task, so dropping a call here does not cancel the operation.
 
 use wasmtime::component::Resource;
 use waybill_remote::{Reader, Writer};

@@ -11,7 +11,7 @@ use crate::sandbox::bindings::types::{Failure, Setting};
 use crate::sandbox::call_error::{Fault, HostTrap, LimitKind};
 use crate::sandbox::resources::OpenRows;
 
-/// Rows of one batch: more gains nothing in speed, and a batch lies in memory twice.
+/// The most rows in one batch. Larger batches are no faster, and each batch is in memory twice.
 const MOST_ROWS: u32 = 1000;
 
 impl Host for State {
@@ -94,7 +94,7 @@ impl HostRows for State {
         Ok(match batch {
             Ok(batch) => {
                 let json: Vec<bool> = open.rows.columns().iter().map(|column| column.of == "json").collect();
-                // Before older values give way to these.
+                // The last error must be redacted before these values displace older ones.
                 self.settle_last_error();
                 Arc::make_mut(&mut self.handed).remember(&json, &batch);
                 Ok(batch.into_iter().map(|row| row.into_iter().map(value).collect()).collect())
@@ -115,9 +115,7 @@ impl HostRows for State {
 }
 
 impl State {
-    /// After a guest returned a result: notes a fault if it took less than its queries have, those that it let go of and those
-    /// that it still holds. After a failure nobody looks: the guest's own words would only come later. It has no handles after
-    /// this.
+    /// Records a fault if a builder that reported success left rows of any query unread. It drops all handles.
     pub(crate) async fn end_reading(&mut self) {
         if !self.reads_all {
             return;
@@ -129,8 +127,8 @@ impl State {
         }
     }
 
-    /// Without this look a query of one row, of which nobody asks for the end, is not told from one that a guest gave up at its
-    /// first short batch. Part of the call, and so bounded with it.
+    /// Fetches one more row, to tell a plugin that read every row without asking for the end from one that stopped at a
+    /// short batch. The call's timeout covers this fetch.
     async fn look_for_unread(&mut self, open: &mut OpenRows) {
         if open.ended {
             return;
@@ -147,8 +145,8 @@ impl State {
         }
     }
 
-    /// The contract's failure for a fault of the source. What leaves rows out is noted; a query or a parameter that is not
-    /// there is the guest's own affair.
+    /// Converts a source's error into the plugin's failure, and records a fault if rows are missing. A plugin is free
+    /// to handle an unknown query or a missing parameter itself.
     fn failure(&mut self, error: &SourceError) -> Failure {
         let text = error.to_string();
         if let Some(remedy) = error.remedy() {

@@ -1,15 +1,14 @@
-//! An empty WASI, for languages whose runtime imports it whether a plugin uses it or not, as Python's does.
+//! Stubs of WASI, for languages whose runtime always imports it, such as Python.
 //!
-//! What a runtime asks for by itself is answered with nothing: no arguments, no environment, no directory. What it writes to
-//! its standard streams goes to the log: a traceback is all that an author has. Everything else ends the call with a sentence
-//! that names the function: a plugin has no file and no socket, and must learn it at the first try. Nothing here hands
-//! a plugin anything that the contract does not.
+//! The runtime gets no arguments, environment or directories. Its standard streams go to the log, so that authors see
+//! tracebacks. Any other function ends the call with a message that names it. The stubs give a plugin nothing that the
+//! plugin interface does not.
 //!
-//! The clock stands still at the job's creation, which the contract tells too: libraries read a clock in passing (a log, an
-//! archive's header), and what they make of it is the same at every call. Waiting for it to move is refused.
+//! The clock stands still at the job's creation time, so libraries that read it (for a log or an archive's header) give
+//! the same result in every call. Waiting on the clock is refused.
 //!
-//! Randomness is a builder's only, as in the contract. A destination's runtime is fed zeros, because it may seed itself
-//! before the plugin runs, and whatever a destination computes must be the same at the next call.
+//! Only builders get randomness. A destination plugin gets zeros, because its runtime may seed itself at start, and
+//! what it computes must be the same in every call.
 
 use rand::TryRng as _;
 use time::OffsetDateTime;
@@ -22,20 +21,20 @@ use crate::sandbox::bindings::log::Level;
 use crate::sandbox::call_error::{HostTrap, LimitKind};
 use waybill_bundle::Part;
 
-/// Packages of WASI that are answered, in every version with synchronous functions.
+/// The WASI packages that have stubs.
 const PACKAGES: [&str; 6] = ["cli", "clocks", "filesystem", "io", "random", "sockets"];
 const VERSIONS: &str = "0.2.";
-/// Bytes of one write to a standard stream.
+/// The most bytes in one write to a standard stream.
 const MOST_BYTES: u64 = 4096;
-/// Bytes of one request for randomness: the most that JavaScript's `getRandomValues` asks for.
+/// The most random bytes in one request, which is the limit of JavaScript's `getRandomValues`.
 const MOST_RANDOM_BYTES: u64 = 65_536;
 
-/// The standard streams by the number that their handles carry.
+/// The handle numbers of the standard streams.
 const STDIN: u32 = 0;
 const STDOUT: u32 = 1;
 const STDERR: u32 = 2;
 
-/// True if an import of this name is answered.
+/// True if there are stubs for this import.
 pub(crate) fn is_served(import: &str) -> bool {
     let Some((interface, version)) = import.strip_prefix("wasi:").and_then(|rest| rest.split_once('@')) else {
         return false;
@@ -43,7 +42,7 @@ pub(crate) fn is_served(import: &str) -> bool {
     version.starts_with(VERSIONS) && interface.split_once('/').is_some_and(|(package, _)| PACKAGES.contains(&package))
 }
 
-/// Defines what the component imports of WASI, under the very versions that it names.
+/// Defines stubs for the component's WASI imports, under the exact versions that it names.
 pub(crate) fn define(linker: &mut Linker<State>, component: &Component, world: Part) -> wasmtime::Result<()> {
     let engine = component.engine();
     for (import, item) in component.component_type().imports(engine) {
@@ -61,7 +60,7 @@ pub(crate) fn define(linker: &mut Linker<State>, component: &Component, world: P
                     instance.func_new(function, move |mut store, _, arguments, results| {
                         let lent = take_back(&mut store, arguments)?;
                         let value = answer(&mut store, world, &asked, lent, arguments)?;
-                        // A function without a result leaves no place for one.
+                        // A function without a result has no slot for one.
                         if let Some(result) = results.first_mut() {
                             *result = value;
                         }
@@ -75,7 +74,7 @@ pub(crate) fn define(linker: &mut Linker<State>, component: &Component, world: P
     Ok(())
 }
 
-/// What a function answers. One without a result is answered too.
+/// Runs the stub of one function. The caller discards the value if the function has no result.
 fn answer(
     store: &mut StoreContextMut<'_, State>,
     world: Part,
@@ -127,7 +126,7 @@ fn answer(
     })
 }
 
-/// The number of the handle that the call is about. A handle is lent for a call, and must be let go before it returns.
+/// Releases the borrowed handles, as a call must before it returns, and returns the number of the first.
 fn take_back(store: &mut StoreContextMut<'_, State>, arguments: &[Val]) -> wasmtime::Result<Option<u32>> {
     let mut number = None;
     for argument in arguments {
@@ -143,7 +142,7 @@ fn stream(store: &mut StoreContextMut<'_, State>, number: u32) -> wasmtime::Resu
     Ok(Val::Resource(ResourceAny::try_from_resource(Resource::<()>::new_own(number), store)?))
 }
 
-/// Text of a standard stream, for the log.
+/// Logs what was written to a standard stream.
 fn written(store: &mut StoreContextMut<'_, State>, stream: Option<u32>, arguments: &[Val]) -> wasmtime::Result<()> {
     let [_, Val::List(bytes)] = arguments else { return Err(unforeseen("wasi:io/streams")) };
     let bytes: Vec<u8> =
@@ -156,7 +155,7 @@ fn written(store: &mut StoreContextMut<'_, State>, stream: Option<u32>, argument
     Ok(())
 }
 
-/// A time as WASI tells it; one before 1970 cannot be told.
+/// Converts a time for WASI, which cannot express times before 1970.
 fn standing(clock: OffsetDateTime) -> Val {
     datetime(u64::try_from(clock.unix_timestamp()).unwrap_or(0), clock.nanosecond())
 }
