@@ -48,8 +48,9 @@ impl<'t> Document<'t> {
             let message = if self.quotes_values { message } else { without_values(&message) };
             let span = error.span().unwrap_or_default();
             let found = found_at(self.tree.get_ref(), &span);
-            let what =
-                found.and_then(|(path, value)| mend(&path, value, &message)).unwrap_or_else(|| with_fix(&message));
+            let what = found
+                .and_then(|(path, value)| explain_type(&path, value, &message))
+                .unwrap_or_else(|| with_fix(&message));
             self.at_offset(span.start, what)
         })
     }
@@ -58,7 +59,7 @@ impl<'t> Document<'t> {
     pub(crate) fn is_one_table(&self, path: &[&str], what: &str) -> Result<(), DocumentError> {
         match self.value_at(path) {
             Some(value) if matches!(value.get_ref(), DeValue::Array(_)) => {
-                let table = spelt(path);
+                let table = dotted(path);
                 Err(self.fault(
                     path,
                     format!("there can be only one `{table}` table: write `[{table}]`, with single brackets{what}"),
@@ -140,14 +141,14 @@ fn within<'a, 't>(value: &'a Spanned<DeValue<'t>>, span: &Range<usize>) -> Optio
 }
 
 /// Joins a path with dots. Array positions are left out, because the line number identifies the entry.
-fn spelt<Key: AsRef<str>>(path: &[Key]) -> String {
+fn dotted<Key: AsRef<str>>(path: &[Key]) -> String {
     let keys = path.iter().map(AsRef::as_ref).filter(|key| key.parse::<usize>().is_err());
     keys.collect::<Vec<_>>().join(".")
 }
 
 /// Explains a value of the wrong type: its key, what the key takes, and how to write it. Only numbers are quoted.
-fn mend(path: &[String], value: &DeValue<'_>, message: &str) -> Option<String> {
-    let (key, whole) = (path.last()?, spelt(path));
+fn explain_type(path: &[String], value: &DeValue<'_>, message: &str) -> Option<String> {
+    let (key, whole) = (path.last()?, dotted(path));
     if message.starts_with("UUID parsing failed") {
         return Some(format!(
             "`{whole}` must be a UUID: 32 hexadecimal digits in five groups, as `uuidgen` prints them"
@@ -192,7 +193,7 @@ fn whole_number(key: &str, value: &DeValue<'_>, expected: &str) -> String {
 }
 
 /// The tables of values for plugins. These may hold any control character but U+0000, for example as a delimiter.
-const FREE: [&str; 2] = ["options", "settings"];
+const PLUGIN_TABLES: [&str; 2] = ["options", "settings"];
 
 /// Finds a forbidden control character, and returns its offset and a message. PostgreSQL cannot store U+0000. Outside
 /// the tables for plugins, only tabs and line ends are allowed.
@@ -202,7 +203,7 @@ fn refused_in(table: &DeTable<'_>, free: bool) -> Option<(usize, String)> {
         if let Some(control) = name.chars().find(|character| character.is_control()) {
             return Some((key.span().start, refusal("this key", control)));
         }
-        refused_value(value, free || FREE.contains(&name))
+        refused_value(value, free || PLUGIN_TABLES.contains(&name))
     })
 }
 

@@ -3,7 +3,6 @@
 use crate::document::DocumentError;
 use crate::part::Part;
 
-/// A bundle that is not served, and why.
 #[derive(Debug, thiserror::Error)]
 #[error("bundle {bundle} is refused: {fault}")]
 pub struct BundleError {

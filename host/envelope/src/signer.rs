@@ -91,7 +91,6 @@ impl Signer {
         Ok((packet, config.into_hasher()?))
     }
 
-    /// Returns the signature's packet.
     pub(crate) fn finish(&self, hasher: SignatureHasher) -> pgp::errors::Result<Vec<u8>> {
         let mut packet = Vec::new();
         hasher.sign(&*self.key, &self.passphrase.as_str().into())?.to_writer_with_header(&mut packet)?;

@@ -26,10 +26,9 @@ use crate::sandbox::declarations::Declarations;
 use crate::sandbox::measure::Usage;
 use crate::sandbox::reported::{PluginReport, bounded_name};
 use crate::sandbox::versions::{BuilderWorld, Delivery, DestinationWorld};
-use crate::sandbox::worlds::{self, About, RedactionSet, State};
+use crate::sandbox::worlds::{self, CallIdentity, RedactionSet, State};
 use waybill_bundle::Manifest;
 
-/// One partner's bundle, ready to be called.
 pub struct Bundle {
     /// The name of its directory.
     pub directory: String,
@@ -142,9 +141,9 @@ impl Bundle {
             return Ok(BuiltFile { file, rows: 0, handed: Arc::default() });
         }
         let Some(world) = self.prepared.builder.clone() else {
-            return instead_of_a_builder(destination, output).await;
+            return supplied_file(destination, output).await;
         };
-        let guest_job = guest_job(destination, job)?;
+        let plugin_job = plugin_job(destination, job)?;
         let mut source = destination.source.snapshot().unwrap_or_else(|| Arc::clone(&destination.source));
         if let Some(file) = destination.inputs.file.clone() {
             source = Arc::new(FileAsQuery {
@@ -154,13 +153,13 @@ impl Bundle {
             });
         }
         let mut state = self.state("build", destination, job).with_building(source, output, self.manifest.reads_all);
-        state.tells_numerics = self.manifest.builder.builtin().is_some_and(|one| one.name == "template");
+        state.marks_numerics = self.manifest.builder.builtin().is_some_and(|one| one.name == "template");
         state.input.clone_from(&destination.inputs.file);
         let bounds = Bounds { timeout: self.manifest.limits.build(), limit: "build_seconds", stop: Some(stop) };
         let (state, rows) = run(self.store(state), bounds, |mut store| async move {
             let outcome = async {
                 let file = store.data_mut().lend(crate::sandbox::resources::OutputFile)?;
-                world.build(&mut store, &guest_job, file).await
+                world.build(&mut store, &plugin_job, file).await
             };
             let outcome = outcome.await;
             if matches!(outcome, Ok(Ok(_))) {
@@ -183,11 +182,11 @@ impl Bundle {
         job: &ClaimedJob,
         stop: &CancellationToken,
     ) -> Result<String, CallError> {
-        let guest_job = guest_job(destination, job)?;
+        let plugin_job = plugin_job(destination, job)?;
         let bounds = Bounds { timeout: self.manifest.limits.call(), limit: "call_seconds", stop: Some(stop) };
         let world = self.destination_world()?;
         let (_, name) = run(self.store(self.state("final-name", destination, job)), bounds, |mut store| async move {
-            let outcome = world.final_name(&mut store, &guest_job).await;
+            let outcome = world.final_name(&mut store, &plugin_job).await;
             (store, outcome)
         })
         .await?;
@@ -205,15 +204,15 @@ impl Bundle {
         handed: &Arc<RedactionSet>,
         stop: &CancellationToken,
     ) -> Result<Listing, CallError> {
-        let guest_job = guest_job(destination, job)?;
+        let plugin_job = plugin_job(destination, job)?;
         let bounds = Bounds { timeout: self.manifest.limits.call(), limit: "call_seconds", stop: Some(stop) };
         let world = self.destination_world()?;
         let asked = final_name.to_owned();
-        let state = self.state("baseline", destination, job).after(handed, reader.names());
+        let state = self.state("baseline", destination, job).with_redaction(handed, reader.names());
         let (state, listing) = run(self.store(state), bounds, |mut store| async move {
             let outcome = async {
-                let look = store.data_mut().lend(reader)?;
-                world.baseline(&mut store, &guest_job, &asked, look).await
+                let reader = store.data_mut().lend(reader)?;
+                world.baseline(&mut store, &plugin_job, &asked, reader).await
             };
             let outcome = outcome.await;
             (store, outcome)
@@ -240,15 +239,15 @@ impl Bundle {
         handed: &Arc<RedactionSet>,
     ) -> Result<PluginReport, CallError> {
         let delivery = delivery(destination, job, expected, &reader)?;
-        let before = worlds::guest_listing(before);
+        let before = worlds::plugin_listing(before);
         let bounds = Bounds { timeout: self.manifest.limits.deliver(), limit: "deliver_seconds", stop: None };
         let world = self.destination_world()?;
-        let state = self.state("deliver", destination, job).after(handed, reader.names());
+        let state = self.state("deliver", destination, job).with_redaction(handed, reader.names());
         let (state, receipt) = run(self.store(state), bounds, |mut store| async move {
             let outcome = async {
-                let look = store.data_mut().lend(reader)?;
-                let send: Resource<Writer> = store.data_mut().lend(writer)?;
-                world.deliver(&mut store, &delivery, &before, look, send).await
+                let reader = store.data_mut().lend(reader)?;
+                let writer: Resource<Writer> = store.data_mut().lend(writer)?;
+                world.deliver(&mut store, &delivery, &before, reader, writer).await
             };
             let outcome = outcome.await;
             (store, outcome)
@@ -267,14 +266,14 @@ impl Bundle {
         reader: Reader,
     ) -> Result<PluginReport, CallError> {
         let delivery = delivery(destination, job, expected, &reader)?;
-        let before = before.map(worlds::guest_listing);
+        let before = before.map(worlds::plugin_listing);
         let bounds = Bounds { timeout: self.manifest.limits.call(), limit: "call_seconds", stop: None };
         let world = self.destination_world()?;
         let (state, observation) =
             run(self.store(self.state("observe", destination, job)), bounds, |mut store| async move {
                 let outcome = async {
-                    let look = store.data_mut().lend(reader)?;
-                    world.observe(&mut store, &delivery, before.as_ref(), look).await
+                    let reader = store.data_mut().lend(reader)?;
+                    world.observe(&mut store, &delivery, before.as_ref(), reader).await
                 };
                 let outcome = outcome.await;
                 (store, outcome)
@@ -289,9 +288,9 @@ impl Bundle {
     }
 
     fn state(&self, call: &'static str, destination: &Destination, job: &ClaimedJob) -> State {
-        let about = About { partner: self.partner.as_str().into(), call, job: job.id, attempt: job.attempt };
+        let identity = CallIdentity { partner: self.partner.as_str().into(), call, job: job.id, attempt: job.attempt };
         State::new(
-            about,
+            identity,
             job.created_at,
             self.manifest.limits.memory_bytes(),
             Usage::new(call, destination.meter.clone()),
@@ -323,7 +322,7 @@ impl Bundle {
 }
 
 /// Writes the file that a rehearsal supplies for a bundle without a builder.
-async fn instead_of_a_builder(destination: &Destination, mut output: Draft) -> Result<BuiltFile, CallError> {
+async fn supplied_file(destination: &Destination, mut output: Draft) -> Result<BuiltFile, CallError> {
     let failed = |error: SpoolError| CallError::host(error.to_string());
     let Some(ready) = &destination.ready_file else {
         return Err(CallError::host("the bundle has only a destination"));
@@ -332,7 +331,7 @@ async fn instead_of_a_builder(destination: &Destination, mut output: Draft) -> R
     Ok(BuiltFile { file: output.finish().await.map_err(failed)?, rows: 0, handed: Arc::default() })
 }
 
-pub(crate) fn guest_job(destination: &Destination, job: &ClaimedJob) -> Result<types::Job, CallError> {
+pub(crate) fn plugin_job(destination: &Destination, job: &ClaimedJob) -> Result<types::Job, CallError> {
     let local = destination.rules.time_zone.clone().unwrap_or_default().rfc_3339(job.created_at);
     let extra = [("local-time", Some(local)), ("serial", destination.inputs.serial.map(|serial| serial.to_string()))];
     let extra = extra
@@ -349,5 +348,5 @@ fn delivery(
     reader: &Reader,
 ) -> Result<Delivery, CallError> {
     let auxiliary = reader.names().auxiliary.iter().map(|declared| declared.name.clone()).collect();
-    Ok(Delivery { job: guest_job(destination, job)?, expected: worlds::file_facts(expected), auxiliary })
+    Ok(Delivery { job: plugin_job(destination, job)?, expected: worlds::file_facts(expected), auxiliary })
 }

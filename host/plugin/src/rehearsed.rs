@@ -91,7 +91,6 @@ impl Bundle {
     }
 }
 
-/// Where a destination's server is.
 #[derive(Debug, Clone)]
 pub struct Address {
     pub id: Uuid,

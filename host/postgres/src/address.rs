@@ -8,7 +8,6 @@ use url::Url;
 use crate::parameters::{AddressError, Parameters};
 use crate::tls::{self, Files};
 
-/// An address that can be connected to.
 pub struct Address {
     pub options: PgConnectOptions,
     pub connect_timeout: Option<Duration>,

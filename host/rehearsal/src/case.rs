@@ -5,12 +5,12 @@
 //! created_at = 2026-03-02T08:15:00Z       # when the job was created; this is also the default
 //! final_name = "inbox/contacts-K-1001.csv"
 //! golden = "golden/contacts.csv"          # the expected bytes; `waybill plugin test --bless` writes them.
-//!                                         # Of a gzip file: those inside
+//!                                         # For a gzip file, the unpacked bytes
 //! file = "files/contacts.csv"             # a finished file that comes with the job
 //! serial = 17                             # its serial number; 1 by default
 //! time_zone = "Europe/Berlin"             # the destination's
 //! repeatable = true                       # false: no two builds are the same, even before the host encrypts them
-//! last = "golden/last-week.csv"           # our file of last time, which is still there under the same name
+//! last = "golden/last-week.csv"           # the previous delivery, still there under the same name
 //!
 //! [scope]                                 # what the job's creator wrote
 //! country = "DE"
@@ -21,27 +21,27 @@
 //! [rows]                                  # the rows of each query, as JSON lines
 //! contacts = "rows/contacts.jsonl"
 //!
-//! [[acknowledgment]]                      # what the partner puts there, by itself
+//! [[acknowledgment]]                      # a file that the partner creates
 //! when = "published"                      # or "later": only when the host looks again
 //! name = "ack/{key}.txt"                  # placeholders as in the manifest, and {sha256}; in the text too
-//! text = "accepted {key}"                 # without a text it is our own file, which the partner gives this name
+//! text = "accepted {key}"                 # without a text, the partner renames our file
 //!
-//! [[beside]]                              # the bytes of a file that the contract declares beside ours
+//! [[beside]]                              # the expected bytes of an auxiliary file
 //! name = "{final}.done"
 //! golden = "golden/contacts.csv.done"     # `--bless` writes it too
 //!
-//! [server]                                # in what the partner's server differs from OpenSSH's
+//! [server]                                # how the partner's server differs from OpenSSH
 //! hard_links = false                      # it has none, so that files are published by a rename
 //! collects = true                         # the partner takes our file at once
-//! collects_later = true                   # he takes it before the host looks again
-//! hides = ["drop"]                        # folders of which it shows nothing
+//! collects_later = true                   # the partner takes it before the host looks again
+//! hides = ["drop"]                        # folders whose contents it hides
 //!
-//! [expects]                               # what the host must conclude where nothing goes wrong
+//! [expects]                               # what the host must conclude without a fault
 //! at_once = "Completed(checksum)"         # in full, or without what is in brackets
 //! later = "Unknown(partner_refused)"      # by a later look, from all that is there then
 //! ```
 //!
-//! Paths are relative to `tests/`. A key that is not known is a fault, and every fault comes with its file and line.
+//! Paths are relative to `tests/`. An unknown key is a fault, and every fault comes with its file and line.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -57,7 +57,7 @@ use waybill_rules::job::verdict::Conclusion;
 use waybill_rules::zone::Zone;
 use waybill_source::FileRows;
 
-use super::filled::Filled;
+use super::template::Template;
 
 #[derive(Debug, Clone)]
 pub(super) struct Case {
@@ -78,7 +78,7 @@ pub(super) struct Case {
     pub settings: BTreeMap<String, String>,
     pub rows: BTreeMap<String, FileRows>,
     pub acknowledgments: Vec<Acknowledgment>,
-    pub beside: Vec<Beside>,
+    pub beside: Vec<AuxiliaryFile>,
     /// The previous delivery's file, which is still there under the same name.
     pub last: Option<Vec<u8>>,
     pub server: Server,
@@ -135,15 +135,15 @@ fn expected<'de, D: serde::Deserializer<'de>>(from: D) -> Result<Option<String>,
 #[derive(Debug, Clone)]
 pub(super) struct Acknowledgment {
     pub when: Moment,
-    pub name: Filled,
+    pub name: Template,
     /// If `None`, the partner renames the delivered file to `name`.
-    pub text: Option<Filled>,
+    pub text: Option<Template>,
 }
 
 /// An auxiliary file, and the golden file with its expected content.
 #[derive(Debug, Clone)]
-pub(super) struct Beside {
-    pub name: Filled,
+pub(super) struct AuxiliaryFile {
+    pub name: Template,
     pub golden: PathBuf,
 }
 
@@ -154,7 +154,6 @@ pub(super) enum Moment {
     Later,
 }
 
-/// What is wrong with a case, or with a file that it names.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("tests/{file}{}: {what}", at_line(*.line))]
 pub struct CaseFault {
@@ -190,7 +189,7 @@ struct Written {
     #[serde(default)]
     acknowledgment: Vec<WrittenAcknowledgment>,
     #[serde(default)]
-    beside: Vec<WrittenBeside>,
+    beside: Vec<WrittenAuxiliaryFile>,
     last: Option<Spanned<String>>,
     #[serde(default)]
     server: Server,
@@ -208,7 +207,7 @@ struct WrittenAcknowledgment {
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct WrittenBeside {
+struct WrittenAuxiliaryFile {
     name: Spanned<String>,
     golden: Spanned<String>,
 }
@@ -227,7 +226,6 @@ const fn yes() -> bool {
 /// The creation time of a case that sets none.
 const CREATED_AT: OffsetDateTime = time::macros::datetime!(2026-03-02 08:15:00 UTC);
 
-/// Every case below `tests/`, in the order of their names.
 pub(super) fn all(tests: &Path) -> Result<Vec<Case>, CaseFault> {
     let unreadable =
         |error: std::io::Error| CaseFault { file: String::new(), line: 0, what: format!("cannot be read ({error})") };
@@ -296,16 +294,16 @@ fn read(tests: &Path, path: &Path) -> Result<Case, CaseFault> {
         inside(named).map(|path| tests.join(path)).map_err(|what| fault(named.span().start, what))
     };
     let golden = written.golden.as_ref().map(below).transpose()?;
-    let filled = |written: &Spanned<String>, read: fn(&str) -> Result<Filled, String>| {
+    let filled = |written: &Spanned<String>, read: fn(&str) -> Result<Template, String>| {
         read(written.get_ref()).map_err(|what| fault(written.span().start, what))
     };
     let answer = |one: &WrittenAcknowledgment| -> Result<Acknowledgment, CaseFault> {
-        let text = one.text.as_ref().map(|text| filled(text, Filled::text)).transpose()?;
-        Ok(Acknowledgment { when: one.when, name: filled(&one.name, Filled::name)?, text })
+        let text = one.text.as_ref().map(|text| filled(text, Template::text)).transpose()?;
+        Ok(Acknowledgment { when: one.when, name: filled(&one.name, Template::name)?, text })
     };
     let acknowledgments = written.acknowledgment.iter().map(answer).collect::<Result<_, _>>()?;
-    let file_beside = |one: &WrittenBeside| -> Result<Beside, CaseFault> {
-        Ok(Beside { name: filled(&one.name, Filled::name)?, golden: below(&one.golden)? })
+    let file_beside = |one: &WrittenAuxiliaryFile| -> Result<AuxiliaryFile, CaseFault> {
+        Ok(AuxiliaryFile { name: filled(&one.name, Template::name)?, golden: below(&one.golden)? })
     };
     let beside = written.beside.iter().map(file_beside).collect::<Result<_, _>>()?;
     let content = |named: &Option<Spanned<String>>| {

@@ -11,20 +11,24 @@ use waybill_spool::SpoolFile;
 
 use super::case::Case;
 use super::report::Check;
-use super::stage::{self, Run, Stage};
+use super::runner::{self, CaseRunner, Run};
 use super::{RehearsalError, golden};
 
 /// The results of the checks, and the file to deliver if one was built and named.
-pub(super) struct Checked {
+pub(super) struct CheckResults {
     pub checks: Vec<Check>,
     pub expected: Option<FileFacts>,
 }
 
 /// Builds and names the file, and compares both with what the case expects.
-pub(super) async fn check(stage: &Stage, destination: &Destination, bless: bool) -> Result<Checked, RehearsalError> {
-    let Stage { bundle, case, .. } = stage;
+pub(super) async fn check(
+    runner: &CaseRunner,
+    destination: &Destination,
+    bless: bool,
+) -> Result<CheckResults, RehearsalError> {
+    let CaseRunner { bundle, case, .. } = runner;
     let mut checks = Vec::new();
-    let file = match build(stage, destination, stage::FIRST_ATTEMPT).await? {
+    let file = match build(runner, destination, runner::FIRST_ATTEMPT).await? {
         Ok(BuiltFile { file, .. }) if !bundle.manifest.has(Part::Builder) || destination.sends_unchanged() => {
             checks.push(Check::good("file", format!("{} bytes, taken from the case", file.bytes())));
             Some(file)
@@ -39,7 +43,7 @@ pub(super) async fn check(stage: &Stage, destination: &Destination, bless: bool)
         }
     };
     if let Some(file) = file.as_ref().filter(|_| bundle.manifest.has(Part::Builder)) {
-        checks.push(repeatable(stage, destination, file).await?);
+        checks.push(repeatable(runner, destination, file).await?);
         if let Some(golden) = &case.golden {
             checks.push(golden::compare("golden file", "the built file", golden, &bytes(file).await?, bless)?);
         }
@@ -48,9 +52,9 @@ pub(super) async fn check(stage: &Stage, destination: &Destination, bless: bool)
         let says =
             "none: the bundle has only a builder (`part` in partner.toml), so the file is neither named nor delivered";
         checks.push(Check::good("deliveries", says.to_owned()));
-        return Ok(Checked { checks, expected: None });
+        return Ok(CheckResults { checks, expected: None });
     }
-    let name = match name(stage, destination).await {
+    let name = match name(runner, destination).await {
         Ok(name) => {
             checks.push(named(case, &name));
             Some(name)
@@ -60,9 +64,9 @@ pub(super) async fn check(stage: &Stage, destination: &Destination, bless: bool)
             None
         }
     };
-    let (Some(file), Some(name)) = (file, name) else { return Ok(Checked { checks, expected: None }) };
+    let (Some(file), Some(name)) = (file, name) else { return Ok(CheckResults { checks, expected: None }) };
     let manifest = &bundle.manifest;
-    let attempt = stage::FIRST_ATTEMPT.to_string();
+    let attempt = runner::FIRST_ATTEMPT.to_string();
     let minted = Names::mint(&manifest.contract, Some(&manifest.names.temporary), &name, &case.key, &attempt);
     let expected = match minted {
         Ok(_) => Some(FileFacts { name, bytes: file.bytes(), sha256: file.sha256() }),
@@ -71,7 +75,7 @@ pub(super) async fn check(stage: &Stage, destination: &Destination, bless: bool)
             None
         }
     };
-    Ok(Checked { checks, expected })
+    Ok(CheckResults { checks, expected })
 }
 
 /// Compares the auxiliary files of the run without a fault with their golden files.
@@ -97,12 +101,12 @@ pub(super) fn beside(case: &Case, run: &Run, bless: bool) -> Result<Vec<Check>, 
 }
 
 /// Asks for the final name, and checks that another attempt, an edit and a replacement get the same name.
-async fn name(stage: &Stage, destination: &Destination) -> Result<String, String> {
+async fn name(runner: &CaseRunner, destination: &Destination) -> Result<String, String> {
     let stop = CancellationToken::new();
     let named = async |job: &ClaimedJob| {
-        stage.bundle.final_name(destination, job, &stop).await.map_err(|error| error.with_places())
+        runner.bundle.final_name(destination, job, &stop).await.map_err(|error| error.with_places())
     };
-    let job = stage::job(&stage.case, stage::FIRST_ATTEMPT);
+    let job = runner::job(&runner.case, runner::FIRST_ATTEMPT);
     let name = named(&job).await?;
     let again = ClaimedJob { attempt: Uuid::new_v4(), attempt_count: 2, ..job.clone() };
     let edited = ClaimedJob { version: 2, ..again.clone() };
@@ -131,25 +135,29 @@ fn named(case: &Case, name: &str) -> Check {
 }
 
 async fn build(
-    stage: &Stage,
+    runner: &CaseRunner,
     destination: &Destination,
     attempt: Uuid,
 ) -> Result<Result<BuiltFile, CallError>, RehearsalError> {
-    let draft = stage.spool.create(stage.bundle.manifest.limits.output_bytes())?;
-    let job = stage::job(&stage.case, attempt);
+    let draft = runner.spool.create(runner.bundle.manifest.limits.output_bytes())?;
+    let job = runner::job(&runner.case, attempt);
     // Encrypted bytes differ every time, so the content is compared instead.
     if destination.envelope().is_ok_and(|envelope| envelope.is_openpgp()) {
-        return Ok(stage.bundle.build_content(destination, &job, draft).await);
+        return Ok(runner.bundle.build_content(destination, &job, draft).await);
     }
-    Ok(stage.bundle.build(destination, &job, draft, &CancellationToken::new()).await)
+    Ok(runner.bundle.build(destination, &job, draft, &CancellationToken::new()).await)
 }
 
 /// Checks that another attempt builds the same file from the same rows.
-async fn repeatable(stage: &Stage, destination: &Destination, first: &SpoolFile) -> Result<Check, RehearsalError> {
-    if !stage.case.repeatable {
+async fn repeatable(
+    runner: &CaseRunner,
+    destination: &Destination,
+    first: &SpoolFile,
+) -> Result<Check, RehearsalError> {
+    if !runner.case.repeatable {
         return Ok(Check::good("repeatable", "not checked: repeatable = false".to_owned()));
     }
-    Ok(match build(stage, destination, Uuid::new_v4()).await? {
+    Ok(match build(runner, destination, Uuid::new_v4()).await? {
         Ok(second) if second.file.sha256() == first.sha256() => {
             Check::good("repeatable", "two attempts build the same file".to_owned())
         }

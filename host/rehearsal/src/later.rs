@@ -23,15 +23,15 @@ use waybill_rules::job::verdict::{
 };
 
 use super::record::MemoryRecord;
-use super::terms::{self, Promised};
+use super::terms::{self, Hypothesis};
 
 /// What the later looks concluded.
-pub(super) struct Later {
+pub(super) struct LaterLook {
     pub conclusion: Conclusion,
     /// Whether the temporary file was removed to settle the outcome.
     pub removed: bool,
     /// What would be concluded under additional contract terms. Empty if the outcome is settled.
-    pub promised: Vec<Promised>,
+    pub promised: Vec<Hypothesis>,
 }
 
 /// Looks once, and once more if it removed our temporary file.
@@ -40,19 +40,19 @@ pub(super) async fn look(
     record: &MemoryRecord,
     expected: &FileFacts,
     session: &Session,
-) -> Later {
-    let looking = Looking { work, record, expected, session };
+) -> LaterLook {
+    let looking = LookContext { work, record, expected, session };
     let mut looked = looking.once().await;
-    let is_open = |looked: &Looked| matches!(looked.conclude(looked.agreed()), Conclusion::Unknown(_));
+    let is_open = |looked: &LookResult| matches!(looked.conclude(looked.agreed()), Conclusion::Unknown(_));
     let removed = is_open(&looked) && looking.remove(&looked).await;
     if removed {
         looked = looking.once().await;
     }
     let promised = if is_open(&looked) { looked.promised() } else { Vec::new() };
-    Later { conclusion: looked.conclude(looked.agreed()), removed, promised }
+    LaterLook { conclusion: looked.conclude(looked.agreed()), removed, promised }
 }
 
-struct Looking<'a> {
+struct LookContext<'a> {
     work: &'a AttemptContext,
     record: &'a MemoryRecord,
     expected: &'a FileFacts,
@@ -60,13 +60,13 @@ struct Looking<'a> {
 }
 
 /// One look's observation, and the record as it was before that look.
-struct Looked {
+struct LookResult {
     attempt: AttemptOnRecord,
     recorded: Recorded,
     observation: Receipt,
 }
 
-impl Looked {
+impl LookResult {
     const fn agreed(&self) -> &Contract {
         &self.recorded.contract
     }
@@ -87,7 +87,7 @@ impl Looked {
     }
 
     /// The conclusions under additional terms, and with an acknowledgment. Any removal is assumed to succeed.
-    fn promised(&self) -> Vec<Promised> {
+    fn promised(&self) -> Vec<Hypothesis> {
         let agreed = self.agreed();
         let mut promised = terms::promised(agreed, |contract| match self.facts(contract) {
             Some(facts) if worth_removing(&facts, leave(contract)) => after_removal(&facts, Removal::Confirmed),
@@ -95,7 +95,7 @@ impl Looked {
         });
         let silent = self.facts(agreed).filter(|facts| facts.acceptance == Acceptance::None);
         let answered = silent.map(|facts| conclude(&VerdictFacts { acceptance: Acceptance::Tied, ..facts }));
-        promised.extend(answered.map(|conclusion| Promised::acknowledged(agreed, conclusion)));
+        promised.extend(answered.map(|conclusion| Hypothesis::acknowledged(agreed, conclusion)));
         promised
     }
 }
@@ -107,13 +107,13 @@ const fn leave(contract: &Contract) -> RemovalPermission {
     }
 }
 
-impl Looking<'_> {
-    async fn once(&self) -> Looked {
+impl LookContext<'_> {
+    async fn once(&self) -> LookResult {
         let (attempt, recorded) = self.on_record();
         let names = Arc::new(recorded_names(&attempt, &recorded, self.expected));
         let observation = self.observe(&attempt, &recorded, &names).await;
         self.record.add(Evidence::Observation(observation.clone()));
-        Looked { attempt, recorded, observation }
+        LookResult { attempt, recorded, observation }
     }
 
     /// The attempt as the store would return it.
@@ -154,7 +154,7 @@ impl Looking<'_> {
     }
 
     /// Tries to remove the temporary file, as the reconciler would. Returns false if the rules do not call for that.
-    async fn remove(&self, looked: &Looked) -> bool {
+    async fn remove(&self, looked: &LookResult) -> bool {
         let facts = looked.facts(looked.agreed()).filter(|facts| worth_removing(facts, leave(looked.agreed())));
         let Some((facts, temporary)) = facts.zip(looked.recorded.temporary.clone()) else { return false };
         self.record.add(Evidence::RemovalIntended { temporary: temporary.clone() });

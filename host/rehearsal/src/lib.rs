@@ -18,20 +18,20 @@
 mod case;
 mod checks;
 mod fault;
-mod filled;
+mod findings;
 mod golden;
+mod injection;
 mod junit;
 mod later;
-mod opened;
-mod placed;
+mod loaded;
 mod record;
 mod report;
 mod rows;
+mod runner;
 mod sessions;
-mod stage;
+mod template;
 mod terms;
 mod truth;
-mod weigh;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -43,7 +43,7 @@ pub use fault::{Fault, Oddity, Request, Trouble};
 use futures::StreamExt as _;
 use futures::future::BoxFuture;
 pub use junit::{JunitError, untested_junit};
-use opened::{Opened, Waits};
+use loaded::{LoadedBundle, Waits};
 pub use report::{CallReport, CaseReport, Check, FaultReport, LaterReport, Report, SessionReport, Wrong};
 use sessions::Session;
 pub use sessions::{Against, Plan, Recording, record as record_session};
@@ -60,7 +60,6 @@ const AT_ONCE: usize = 4;
 /// The fault name that selects all recorded sessions.
 const SESSIONS: &str = "sessions";
 
-/// How to rehearse.
 #[derive(Clone, Default)]
 pub struct Options {
     /// Only the case of this name.
@@ -77,7 +76,6 @@ pub struct Options {
 /// A callback for a rehearsal's progress.
 pub type OnProgress = Arc<dyn Fn(Progress<'_>) + Send + Sync>;
 
-/// How far a rehearsal is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Progress<'a> {
     /// The bundle is being read and compiled.
@@ -160,7 +158,6 @@ pub enum RehearsalError {
     },
 }
 
-/// Rehearses the bundle in a directory.
 pub async fn rehearse(directory: impl AsRef<Path>, options: &Options) -> Result<Report, RehearsalError> {
     boxed(directory.as_ref(), options).await
 }
@@ -172,29 +169,29 @@ fn boxed<'a>(directory: &'a Path, options: &'a Options) -> BoxFuture<'a, Result<
 
 async fn rehearse_bundle(directory: &Path, options: &Options) -> Result<Report, RehearsalError> {
     let began = Instant::now();
-    let opened = Opened::open(directory, options, Waits::Skipped).await?;
-    let sessions = sessions::all(&opened.directory.join("tests"), &opened.known).map_err(RehearsalError::Case)?;
-    selects_something(&opened, &sessions, options)?;
+    let loaded = LoadedBundle::open(directory, options, Waits::Skipped).await?;
+    let sessions = sessions::all(&loaded.directory.join("tests"), &loaded.known).map_err(RehearsalError::Case)?;
+    selects_something(&loaded, &sessions, options)?;
     let mut reports = Vec::new();
-    for case in &opened.cases {
-        reports.push(rehearse_case(&opened, case, &sessions, options).await?);
+    for case in &loaded.cases {
+        reports.push(rehearse_case(&loaded, case, &sessions, options).await?);
     }
-    Ok(opened.report(reports, began))
+    Ok(loaded.report(reports, began))
 }
 
 /// Fails if the options select nothing, because a pass would suggest that something was tested.
-fn selects_something(opened: &Opened, sessions: &[Session], options: &Options) -> Result<(), RehearsalError> {
+fn selects_something(loaded: &LoadedBundle, sessions: &[Session], options: &Options) -> Result<(), RehearsalError> {
     if options.fault.is_none() {
         return Ok(());
     }
     let recorded = |case: &Case| sessions.iter().any(|session| session.header.case == case.name);
-    if options.sessions() && !opened.cases.iter().any(recorded) {
-        let cases = opened.cases.iter().map(|case| case.name.as_str()).collect::<Vec<_>>().join(", ");
+    if options.sessions() && !loaded.cases.iter().any(recorded) {
+        let cases = loaded.cases.iter().map(|case| case.name.as_str()).collect::<Vec<_>>().join(", ");
         return Err(RehearsalError::NoSessions { cases });
     }
-    let (faults, contract) = (options.faults()?, &opened.bundle.manifest.contract);
-    let each = opened.cases.iter().flat_map(|case| faults.iter().map(move |fault| (*fault, case)));
-    let excluded: Vec<_> = each.map(|(fault, case)| placed::excluded(fault, contract, case)).collect();
+    let (faults, contract) = (options.faults()?, &loaded.bundle.manifest.contract);
+    let each = loaded.cases.iter().flat_map(|case| faults.iter().map(move |fault| (*fault, case)));
+    let excluded: Vec<_> = each.map(|(fault, case)| injection::excluded(fault, contract, case)).collect();
     match excluded.iter().copied().collect::<Option<BTreeSet<_>>>() {
         Some(why) if !why.is_empty() && !options.sessions() => {
             Err(RehearsalError::AllExcluded { why: Vec::from_iter(why).join("; ") })
@@ -204,46 +201,46 @@ fn selects_something(opened: &Opened, sessions: &[Session], options: &Options) -
 }
 
 async fn rehearse_case(
-    opened: &Opened,
+    loaded: &LoadedBundle,
     case: &Case,
     sessions: &[Session],
     options: &Options,
 ) -> Result<CaseReport, RehearsalError> {
-    let (began, bundle) = (Instant::now(), &opened.bundle);
+    let (began, bundle) = (Instant::now(), &loaded.bundle);
     let contract = &bundle.manifest.contract;
-    let stage = opened.stage(case.clone())?;
+    let runner = loaded.runner(case.clone())?;
     let sessions = sessions.iter().filter(|session| session.header.case == case.name && options.sessions());
     let sessions: Vec<&Session> = sessions.collect();
     let meter = Meter::default();
-    let mut checked = checks::check(&stage, &stage.destination(0, "", meter.clone()), options.bless).await?;
+    let mut checked = checks::check(&runner, &runner.destination(0, "", meter.clone()), options.bless).await?;
     let mut measured = meter.calls();
     let (mut faults, mut replayed) = (Vec::new(), Vec::new());
     if let Some(expected) = &checked.expected {
         let all = options.faults()?;
-        let excluded = |fault| placed::excluded(fault, contract, &stage.case);
+        let excluded = |fault| injection::excluded(fault, contract, &runner.case);
         let placed: Vec<Fault> = all.iter().copied().filter(|fault| excluded(*fault).is_none()).collect();
-        options.tell(Progress::Case { name: &stage.case.name, deliveries: placed.len() + sessions.len() });
-        let deliveries = futures::stream::iter(placed.into_iter().map(|fault| stage.run(fault, expected)));
+        options.tell(Progress::Case { name: &runner.case.name, deliveries: placed.len() + sessions.len() });
+        let deliveries = futures::stream::iter(placed.into_iter().map(|fault| runner.run(fault, expected)));
         let mut deliveries = deliveries.buffered(AT_ONCE);
         let mut made = BTreeMap::new();
         while let Some(run) = deliveries.next().await {
             let run = run?;
             options.tell(Progress::Delivered);
             if run.fault == Fault::Odd(Oddity::Plain) && !run.was_cut_short() {
-                checked.checks.extend(checks::beside(&stage.case, &run, options.bless)?);
+                checked.checks.extend(checks::beside(&runner.case, &run, options.bless)?);
             }
-            made.insert(run.fault, weigh::report(&run, &stage.case.expects));
+            made.insert(run.fault, findings::report(&run, &runner.case.expects));
             measured.extend(run.calls);
         }
         faults = all
             .into_iter()
             .filter_map(|fault| match excluded(fault) {
-                Some(why) => Some(weigh::excluded(fault, why)),
+                Some(why) => Some(findings::excluded(fault, why)),
                 None => made.remove(&fault),
             })
             .collect();
         for session in sessions {
-            let (report, calls) = sessions::replay(&stage, session, expected).await?;
+            let (report, calls) = sessions::replay(&runner, session, expected).await?;
             options.tell(Progress::Delivered);
             replayed.push(report);
             measured.extend(calls);
@@ -253,14 +250,14 @@ async fn rehearse_case(
         && faults.iter().all(|fault| fault.wrong.is_empty())
         && replayed.iter().all(|session| session.wrong.is_empty());
     Ok(CaseReport {
-        name: stage.case.name.clone(),
+        name: runner.case.name.clone(),
         passed,
         seconds: began.elapsed().as_secs_f64(),
         final_name: checked.expected.map(|expected| expected.name),
         checks: checked.checks,
         faults,
         sessions: replayed,
-        calls: weigh::calls(&measured, &bundle.manifest.limits),
+        calls: findings::calls(&measured, &bundle.manifest.limits),
     })
 }
 

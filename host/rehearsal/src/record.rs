@@ -31,7 +31,7 @@ pub(super) enum Phase {
 
 /// The refusals that the record simulates in this run.
 #[derive(Debug, Clone, Copy, Default)]
-pub(super) struct Orders {
+pub(super) struct RecordFaults {
     pub stop_requested: bool,
     pub lost_before_fence: bool,
 }
@@ -39,29 +39,29 @@ pub(super) struct Orders {
 pub(super) struct MemoryRecord {
     /// Counts the requests that the server has seen.
     seen: Box<dyn Fn() -> usize + Send + Sync>,
-    orders: Orders,
+    faults: RecordFaults,
     proof: Proof,
     /// What was delivered last under a reused name.
     last: Option<FileFacts>,
-    kept: Mutex<Kept>,
+    kept: Mutex<RecordState>,
 }
 
 #[derive(Debug, Clone, Default)]
-pub(super) struct Kept {
+pub(super) struct RecordState {
     pub expected: Option<FileFacts>,
     pub intended: Option<(PublishForm, Instant)>,
     pub answered: bool,
     pub evidence: Vec<Evidence>,
     pub taken_over: bool,
     pub attention: Option<String>,
-    pub concluded: Option<Concluded>,
+    pub concluded: Option<Outcome>,
     /// How many requests the server had received at cutoff 2.
     pub requests_before: usize,
 }
 
 /// What the host concluded of an attempt.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Concluded {
+pub(super) enum Outcome {
     By(Conclusion),
     /// Nothing was sent, for this reason.
     Failed {
@@ -82,15 +82,15 @@ pub(super) enum Concluded {
 impl MemoryRecord {
     pub fn new(
         seen: impl Fn() -> usize + Send + Sync + 'static,
-        orders: Orders,
+        faults: RecordFaults,
         proof: Proof,
         last: Option<FileFacts>,
     ) -> Self {
-        Self { seen: Box::new(seen), orders, proof, last, kept: Mutex::default() }
+        Self { seen: Box::new(seen), faults, proof, last, kept: Mutex::default() }
     }
 
     pub fn phase(&self) -> Phase {
-        let kept = self.kept_now();
+        let kept = self.lock();
         match (&kept.expected, &kept.intended, kept.answered) {
             (None, ..) => Phase::Before,
             (Some(_), None, _) => Phase::Authorized,
@@ -99,22 +99,21 @@ impl MemoryRecord {
         }
     }
 
-    /// Another worker takes the job over now.
     pub fn take_over(&self) {
-        self.kept_now().taken_over = true;
+        self.lock().taken_over = true;
     }
 
     /// A copy of everything that is recorded.
-    pub fn kept(&self) -> Kept {
-        self.kept_now().clone()
+    pub fn kept(&self) -> RecordState {
+        self.lock().clone()
     }
 
     pub fn add(&self, evidence: Evidence) {
-        self.kept_now().evidence.push(evidence);
+        self.lock().evidence.push(evidence);
     }
 
     /// Ignores poisoning, because no change under this lock can be left half done.
-    fn kept_now(&self) -> MutexGuard<'_, Kept> {
+    fn lock(&self) -> MutexGuard<'_, RecordState> {
         self.kept.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -122,8 +121,8 @@ impl MemoryRecord {
 impl Fence for MemoryRecord {
     fn intend(&self, form: PublishForm) -> BoxFuture<'_, Result<(), FenceRefused>> {
         Box::pin(async move {
-            let mut kept = self.kept_now();
-            if self.orders.lost_before_fence {
+            let mut kept = self.lock();
+            if self.faults.lost_before_fence {
                 kept.taken_over = true;
             }
             if kept.taken_over {
@@ -141,25 +140,25 @@ impl Journal for MemoryRecord {
         // The stat that confirms a link is still part of the publish.
         let answered = (form, answer) != (PublishForm::Link, &Answer::Acknowledged);
         Box::pin(async move {
-            let mut kept = self.kept_now();
+            let mut kept = self.lock();
             kept.evidence.push(evidence);
             kept.answered = answered;
         })
     }
 
     fn saw(&self, _: Receipt) -> BoxFuture<'_, ()> {
-        Box::pin(async { self.kept_now().answered = true })
+        Box::pin(async { self.lock().answered = true })
     }
 }
 
 impl AttemptRecord for MemoryRecord {
     fn authorize<'a>(&'a self, expected: &'a FileFacts, _: &'a FinalNameLocation) -> BoxFuture<'a, Authorization> {
         Box::pin(async move {
-            if self.orders.stop_requested {
+            if self.faults.stop_requested {
                 return Authorization::StopRecorded;
             }
             let requests = (self.seen)();
-            let mut kept = self.kept_now();
+            let mut kept = self.lock();
             kept.expected = Some(expected.clone());
             kept.requests_before = requests;
             Authorization::Authorized
@@ -167,7 +166,7 @@ impl AttemptRecord for MemoryRecord {
     }
 
     fn renew_now(&self) -> BoxFuture<'_, bool> {
-        Box::pin(async move { !self.kept_now().taken_over })
+        Box::pin(async move { !self.lock().taken_over })
     }
 
     fn append<'a>(&'a self, evidence: &'a Evidence) -> BoxFuture<'a, Result<(), RecordError>> {
@@ -179,7 +178,7 @@ impl AttemptRecord for MemoryRecord {
 
     fn history<'a>(&'a self, _: &'a FinalNameLocation) -> BoxFuture<'a, Result<KeyHistory, RecordError>> {
         Box::pin(async move {
-            let past_fence = u32::from(self.kept_now().intended.is_some());
+            let past_fence = u32::from(self.lock().intended.is_some());
             Ok(KeyHistory { others: Vec::new(), past_fence, last: self.last.clone() })
         })
     }
@@ -217,7 +216,7 @@ impl AttemptRecord for MemoryRecord {
     }
 
     fn attention<'a>(&'a self, why: &'a str) -> BoxFuture<'a, ()> {
-        Box::pin(async move { self.kept_now().attention = Some(why.to_owned()) })
+        Box::pin(async move { self.lock().attention = Some(why.to_owned()) })
     }
 
     fn keep_check<'a>(
@@ -230,15 +229,15 @@ impl AttemptRecord for MemoryRecord {
 
     fn finish<'a>(&'a self, end: &'a AttemptEnd) -> BoxFuture<'a, LastWrite> {
         Box::pin(async move {
-            let concluded = Concluded::of(end);
-            let mut kept = self.kept_now();
+            let concluded = Outcome::of(end);
+            let mut kept = self.lock();
             kept.concluded = Some(concluded.clone());
             if kept.taken_over { LastWrite::NotOwner } else { concluded.terminal() }
         })
     }
 }
 
-impl Concluded {
+impl Outcome {
     fn of(end: &AttemptEnd) -> Self {
         match end {
             AttemptEnd::Stopped { .. } => Self::Stopped,

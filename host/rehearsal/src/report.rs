@@ -57,7 +57,6 @@ pub struct FaultReport {
     pub milliseconds: u64,
     /// The plugin's requests to the server, with their results.
     pub plugin_did: Vec<String>,
-    /// What the host concluded, and why.
     pub concluded: String,
     pub because: String,
     /// What really happened, by the server's own log.
@@ -129,7 +128,6 @@ impl Check {
     }
 }
 
-/// One thing that is wrong.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Wrong<'a> {
     pub case: &'a str,
@@ -147,7 +145,6 @@ impl Report {
 }
 
 impl CaseReport {
-    /// Everything that is wrong in this case.
     pub fn wrong(&self) -> impl Iterator<Item = Wrong<'_>> {
         let of = |found_in, says| Wrong { case: &self.name, found_in, says };
         let checks = self.checks.iter().filter(|check| !check.passed).map(move |check| of(check.name, &check.says));
@@ -157,7 +154,6 @@ impl CaseReport {
         checks.chain(faults).chain(sessions)
     }
 
-    /// Deliveries that were made.
     pub fn placed(&self) -> impl Iterator<Item = &FaultReport> {
         self.faults.iter().filter(|fault| fault.excluded.is_none())
     }

@@ -18,12 +18,12 @@ const EXAMPLE: &str = "destinations.example.toml";
 const TENANT: &str = "tenant";
 
 /// Parameters that the operator's queries will need, by the name of the query.
-pub(super) type Needed = BTreeMap<String, BTreeSet<String>>;
+pub(super) type RequiredParameters = BTreeMap<String, BTreeSet<String>>;
 
 /// A case's rows, by query name. Parameters are checked, but do not filter the rows.
 pub(super) struct RowFiles {
     pub rows: BTreeMap<String, FileRows>,
-    pub needed: Arc<Needed>,
+    pub needed: Arc<RequiredParameters>,
 }
 
 impl OpenQuery for RowFiles {
@@ -75,16 +75,16 @@ struct ExampleQuery {
 }
 
 /// Reads the parameters that the example's queries need. A bundle without an example needs none.
-pub(super) fn needed(bundle: &Path) -> Result<Needed, RehearsalError> {
+pub(super) fn needed(bundle: &Path) -> Result<RequiredParameters, RehearsalError> {
     let path = bundle.join(EXAMPLE);
     let text = match std::fs::read(&path).and_then(waybill_rules::text::from_file) {
         Ok(text) => text,
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(Needed::new()),
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(RequiredParameters::new()),
         Err(source) => return Err(RehearsalError::File { path, source }),
     };
     let example: Example = toml::from_str(&text)
         .map_err(|error| RehearsalError::Example { why: error.to_string().trim_end().to_owned() })?;
-    let mut needed = Needed::new();
+    let mut needed = RequiredParameters::new();
     for (query, ExampleQuery { sql }) in example.destination.into_iter().flat_map(|destination| destination.queries) {
         needed.entry(query).or_default().extend(parameters(&sql).map(str::to_owned));
     }

@@ -25,13 +25,13 @@ const TERMS: [Term; 8] = [
 const TOGETHER: u32 = 3;
 
 /// What would be concluded if the partner promised more.
-pub(super) struct Promised {
+pub(super) struct Hypothesis {
     terms: Vec<&'static str>,
     contract: Contract,
     conclusion: Conclusion,
 }
 
-impl Promised {
+impl Hypothesis {
     /// An acknowledgment is not a promise, but it settles the outcome too.
     pub fn acknowledged(agreed: &Contract, conclusion: Conclusion) -> Self {
         Self { terms: vec!["acknowledgment"], contract: agreed.clone(), conclusion }
@@ -39,7 +39,7 @@ impl Promised {
 }
 
 /// What each set of terms that the contract lacks would lead to, the smallest sets first.
-pub(super) fn promised(agreed: &Contract, conclude: impl Fn(&Contract) -> Conclusion) -> Vec<Promised> {
+pub(super) fn promised(agreed: &Contract, conclude: impl Fn(&Contract) -> Conclusion) -> Vec<Hypothesis> {
     let lacks = |(_, promise): &&Term| {
         let mut contract = agreed.clone();
         promise(&mut contract);
@@ -57,14 +57,14 @@ pub(super) fn promised(agreed: &Contract, conclude: impl Fn(&Contract) -> Conclu
         });
         let terms = terms.collect();
         let conclusion = conclude(&contract);
-        Promised { terms, contract, conclusion }
+        Hypothesis { terms, contract, conclusion }
     });
     promised.collect()
 }
 
 /// The fewest terms that give a true conclusion and do not exclude this fault. Empty if there are none.
-pub(super) fn settling(promised: &[Promised], fault: Fault, truth: &Truth) -> Vec<&'static str> {
-    let settles = |one: &&Promised| {
+pub(super) fn settling(promised: &[Hypothesis], fault: Fault, truth: &Truth) -> Vec<&'static str> {
+    let settles = |one: &&Hypothesis| {
         fault.excluded_by(&one.contract).is_none() && truth.judge_conclusion(one.conclusion) == Judged::True
     };
     promised.iter().find(settles).map(|one| one.terms.clone()).unwrap_or_default()

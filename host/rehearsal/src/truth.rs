@@ -14,8 +14,8 @@ use waybill_rules::job::verdict::Conclusion;
 use waybill_simulated::operations::Operation;
 use waybill_simulated::{SftpServer, resolve};
 
-use super::placed::FOREIGN;
-use super::record::{Concluded, Kept};
+use super::injection::FOREIGN;
+use super::record::{Outcome, RecordState};
 
 /// Whether a conclusion agrees with what really happened.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
@@ -46,7 +46,13 @@ pub(super) struct Truth {
 
 impl Truth {
     /// `foreign`: the name under which somebody else's file was put, if one was.
-    pub fn of(server: &SftpServer, names: &Names, expected: &FileFacts, kept: &Kept, foreign: Option<&str>) -> Self {
+    pub fn of(
+        server: &SftpServer,
+        names: &Names,
+        expected: &FileFacts,
+        kept: &RecordState,
+        foreign: Option<&str>,
+    ) -> Self {
         let appeared = server.appearances(&names.final_name);
         let before = if kept.expected.is_some() { kept.requests_before } else { usize::MAX };
         let (log, final_name) = (server.log(), resolve(&names.final_name));
@@ -77,11 +83,11 @@ impl Truth {
         }
     }
 
-    pub fn judge(&self, concluded: &Concluded) -> Judged {
+    pub fn judge(&self, concluded: &Outcome) -> Judged {
         match concluded {
-            Concluded::By(conclusion) => self.judge_conclusion(*conclusion),
-            Concluded::Failed { .. } | Concluded::Released { .. } | Concluded::Stopped => self.never_there(),
-            Concluded::Nothing { .. } => Judged::Open,
+            Outcome::By(conclusion) => self.judge_conclusion(*conclusion),
+            Outcome::Failed { .. } | Outcome::Released { .. } | Outcome::Stopped => self.never_there(),
+            Outcome::Nothing { .. } => Judged::Open,
         }
     }
 
@@ -151,7 +157,7 @@ mod tests {
         let server = SftpServer::start(Behaviour::default()).await.unwrap();
         let names = Names::mint(&Contract::default(), None, "a.csv", "k", "a").unwrap();
         let expected = FileFacts { name: "a.csv".to_owned(), bytes: 0, sha256: Sha256([0; 32]) };
-        let harmed = |foreign| Truth::of(&server, &names, &expected, &Kept::default(), foreign).harmed;
+        let harmed = |foreign| Truth::of(&server, &names, &expected, &RecordState::default(), foreign).harmed;
         server.put("a.csv", FOREIGN).unwrap();
         assert_eq!(harmed(Some("a.csv")), Vec::<String>::new());
         server.put("a.csv", "ours").unwrap();
@@ -194,7 +200,7 @@ mod tests {
         ] {
             assert_eq!(truth(created, whole).judge_conclusion(conclusion), judged, "{created} {whole} {conclusion}");
         }
-        assert_eq!(truth(1, true).judge(&Concluded::Released { why: String::new() }), Judged::False);
-        assert_eq!(truth(0, false).judge(&Concluded::Stopped), Judged::True);
+        assert_eq!(truth(1, true).judge(&Outcome::Released { why: String::new() }), Judged::False);
+        assert_eq!(truth(0, false).judge(&Outcome::Stopped), Judged::True);
     }
 }

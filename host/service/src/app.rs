@@ -25,7 +25,6 @@ const LONGEST_GAP: Duration = Duration::from_secs(2);
 /// How long connections may take to close. Any that remain are closed when the process ends.
 const CLOSE_WITHIN: Duration = Duration::from_secs(5);
 
-/// A host that is ready to run.
 pub struct Host {
     name: String,
     worker: Option<Worker>,
@@ -92,7 +91,6 @@ impl Host {
         })
     }
 
-    /// What this host serves at its start, in words.
     pub fn summary(&self) -> String {
         self.summary.clone()
     }

@@ -12,7 +12,6 @@ use crate::config::{self, Config};
 /// The database of a private PostgreSQL that the host's schema lives in.
 const EMBEDDED_DATABASE: &str = "postgres";
 
-/// A private PostgreSQL in the data directory.
 pub struct Embedded {
     server: Postgres,
 }

@@ -136,7 +136,7 @@ impl Handler {
     async fn stat_path(&self, path: &str) -> Result<FileAttributes, Refusal> {
         let path = resolve(path);
         let index = self.arrived(Operation::Stat { path: path.clone() });
-        let look = async {
+        let stat = async {
             let reported = self.at(When::Before, Action::Stat, &path).await?;
             let mut attributes = self.attributes(&path)?;
             if reported.is_some() {
@@ -146,7 +146,7 @@ impl Handler {
             self.at(When::After, Action::Stat, &path).await?;
             Ok(attributes)
         };
-        let result = look.await;
+        let result = stat.await;
         self.answer(index, result)
     }
 

@@ -1,6 +1,5 @@
 //! The operations that a client performed, as an SFTP server logs them.
 
-/// How a file was opened.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 #[expect(clippy::struct_excessive_bools, reason = "the flags of an OPEN, which clients set independently")]
 pub struct Mode {

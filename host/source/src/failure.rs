@@ -9,14 +9,14 @@ use super::SourceError;
 
 /// Classifies a failure to connect. A refused login or certificate, or a missing database, needs a person.
 pub(super) fn unconnected(query: &str, at: String, error: &Error) -> SourceError {
-    let (query, why) = (query.to_owned(), words(error));
+    let (query, why) = (query.to_owned(), message(error));
     let refused = match (
         error.code().map(SqlState::code),
         error.source().and_then(|cause| cause.downcast_ref::<std::io::Error>()),
     ) {
         // PgBouncer has one code for everything.
         (Some("08P01"), _) => {
-            ["authentication failed", "no such", "unsupported startup"].iter().any(|words| why.contains(words))
+            ["authentication failed", "no such", "unsupported startup"].iter().any(|message| why.contains(message))
         }
         (Some(code), _) => code.starts_with("28") || code.starts_with("3D") || code == "42501",
         (None, Some(cause)) => cause.kind() == std::io::ErrorKind::InvalidData,
@@ -28,19 +28,19 @@ pub(super) fn unconnected(query: &str, at: String, error: &Error) -> SourceError
 
 /// Classifies a failure to begin the transaction, which is never the query's fault.
 pub(super) fn not_begun(query: &str, imports: bool, error: &Error) -> SourceError {
-    let (query, why) = (query.to_owned(), words(error));
-    match Answer::of(error) {
-        Answer::Gone => SourceError::Lost { query, row: 0, why },
-        Answer::Forbidden => SourceError::Forbidden { query, why },
-        Answer::No if !imports => SourceError::Address {
+    let (query, why) = (query.to_owned(), message(error));
+    match ErrorClass::of(error) {
+        ErrorClass::ConnectionLost => SourceError::Lost { query, row: 0, why },
+        ErrorClass::Forbidden => SourceError::Forbidden { query, why },
+        ErrorClass::Query if !imports => SourceError::Address {
             query,
             why: format!("its database refuses a read-only snapshot, or the destination's `time_zone`: {why}"),
         },
-        Answer::No | Answer::NotNow => SourceError::BrokenOff { query, row: 0, why },
+        ErrorClass::Query | ErrorClass::Transient => SourceError::BrokenOff { query, row: 0, why },
     }
 }
 
-fn words(error: &Error) -> String {
+fn message(error: &Error) -> String {
     match (error.as_db_error(), error.source()) {
         (Some(answer), _) => answer.message().to_owned(),
         (None, Some(cause)) => format!("{error}: {cause}"),
@@ -48,49 +48,49 @@ fn words(error: &Error) -> String {
     }
 }
 
-enum Answer {
+enum ErrorClass {
     /// The query or a row's data is at fault.
-    No,
+    Query,
     /// The connection is lost, or the server is closing it (classes 08 and 57P).
-    Gone,
+    ConnectionLost,
     /// The failure may pass: a conflict (40), a lack of resources (53), a cancellation or timeout (57, 25P04), an
     /// unavailable lock (55P03), an unpopulated view (55000), or the server's disk (58).
-    NotNow,
+    Transient,
     /// The login lacks a right (42501).
     Forbidden,
 }
 
-impl Answer {
+impl ErrorClass {
     fn of(error: &Error) -> Self {
         let Some(code) = error.code().map(SqlState::code) else {
-            let is_line =
+            let is_connection =
                 error.is_closed() || error.source().is_some_and(<dyn std::error::Error>::is::<std::io::Error>);
-            return if is_line { Self::Gone } else { Self::No };
+            return if is_connection { Self::ConnectionLost } else { Self::Query };
         };
         if code.starts_with("08") || code.starts_with("57P") {
-            Self::Gone
+            Self::ConnectionLost
         } else if ["40", "53", "57", "58"].iter().any(|class| code.starts_with(class))
             || ["55P03", "55000", "25P04"].contains(&code)
         {
-            Self::NotNow
+            Self::Transient
         } else if code == "42501" {
             Self::Forbidden
         } else {
-            Self::No
+            Self::Query
         }
     }
 }
 
 /// Classifies a failure to prepare the query, before any row was read.
 pub(super) fn unprepared(query: &str, sql: &str, error: &Error) -> SourceError {
-    let (query, mut why) = (query.to_owned(), words(error));
-    match Answer::of(error) {
-        Answer::Gone => SourceError::Lost { query, row: 0, why },
-        Answer::NotNow => SourceError::BrokenOff { query, row: 0, why },
-        Answer::Forbidden => SourceError::Forbidden { query, why },
-        Answer::No => {
+    let (query, mut why) = (query.to_owned(), message(error));
+    match ErrorClass::of(error) {
+        ErrorClass::ConnectionLost => SourceError::Lost { query, row: 0, why },
+        ErrorClass::Transient => SourceError::BrokenOff { query, row: 0, why },
+        ErrorClass::Forbidden => SourceError::Forbidden { query, why },
+        ErrorClass::Query => {
             if let Some(ErrorPosition::Original(position)) = error.as_db_error().and_then(DbError::position) {
-                why.push_str(&whereabouts(sql, *position as usize));
+                why.push_str(&location(sql, *position as usize));
             }
             if why.contains("operator does not exist") {
                 why.push_str("; parameters are passed as text, so cast them, for example :tenant::uuid");
@@ -101,7 +101,7 @@ pub(super) fn unprepared(query: &str, sql: &str, error: &Error) -> SourceError {
 }
 
 /// Names the line of the query and quotes the text there. `position` counts characters from 1.
-fn whereabouts(sql: &str, position: usize) -> String {
+fn location(sql: &str, position: usize) -> String {
     const SHOWN: usize = 24;
     let before = position.saturating_sub(1);
     let line = sql.chars().take(before).filter(|character| *character == '\n').count() + 1;
@@ -114,12 +114,12 @@ fn whereabouts(sql: &str, position: usize) -> String {
 /// Classifies a failure while rows are being read.
 pub(super) fn broken_off(query: &str, row: u64, error: &Error) -> SourceError {
     let query = query.to_owned();
-    let why = error.code().map_or_else(|| words(error), |code| without_values(code.code()));
-    match Answer::of(error) {
-        Answer::Gone => SourceError::Lost { query, row, why },
-        Answer::NotNow => SourceError::BrokenOff { query, row, why },
-        Answer::Forbidden => SourceError::Forbidden { query, why },
-        Answer::No => SourceError::Refused { query, why },
+    let why = error.code().map_or_else(|| message(error), |code| without_values(code.code()));
+    match ErrorClass::of(error) {
+        ErrorClass::ConnectionLost => SourceError::Lost { query, row, why },
+        ErrorClass::Transient => SourceError::BrokenOff { query, row, why },
+        ErrorClass::Forbidden => SourceError::Forbidden { query, why },
+        ErrorClass::Query => SourceError::Refused { query, why },
     }
 }
 

@@ -6,11 +6,10 @@
 //! [2, null, null]
 //! ```
 //!
-//! `of` is a column's type in the contract's words. Bytes are base64; exact numerics, dates, times and timestamps are text, as
-//! plugins see them; of a `json` column a string is the JSON text itself, and any other value is written as one. Empty lines
-//! count for nothing. The whole file is read and checked at once, so that every fault is told with its line.
+//! `of` is a column's type in the plugin interface. Bytes are base64. Exact numerics, dates, times and timestamps are
+//! text. In a `json` column, a string is the JSON text itself, and any other value is serialised. Empty lines are ignored.
 //!
-//! Batches are as ragged as a database's: a reader that takes a short one for the end loses rows here too.
+//! Batches vary in size like a database's, so a builder that takes a short batch for the end loses rows here too.
 
 use std::path::Path;
 use std::sync::Arc;

@@ -75,7 +75,6 @@ pub enum Database {
     UrlEnv(String),
 }
 
-/// One named query.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Query {
     /// Parameters are `:name` and are bound as text: cast them where the column is of another type (`:tenant::uuid`).
@@ -232,7 +231,6 @@ impl Queries {
         }
     }
 
-    /// The names, in order.
     pub fn names(&self) -> impl Iterator<Item = &str> {
         self.by_name.keys().map(String::as_str)
     }

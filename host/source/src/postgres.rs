@@ -17,9 +17,9 @@ use tokio_postgres::types::Type;
 use tokio_postgres::{Row, Statement};
 
 use super::failure::{broken_off, unprepared};
-use super::query::Bound;
+use super::query::BoundQuery;
 use super::snapshot::Transaction;
-use super::value::{Raw, Reading};
+use super::value::{Decoder, Raw};
 use super::{Column, Rows, SourceError, Value};
 use crate::Batch;
 
@@ -32,7 +32,7 @@ const QUEUED_BATCHES: usize = 1;
 
 pub(super) struct PostgresRows {
     columns: Vec<Column>,
-    readings: Vec<Reading>,
+    decoders: Vec<Decoder>,
     query: String,
     /// Ends with an empty batch. Closing without one is an error, so that a dead task cannot cause a short file.
     batches: mpsc::Receiver<Result<Batch, SourceError>>,
@@ -55,7 +55,7 @@ impl Rows for PostgresRows {
     }
 
     fn is_numeric(&self, column: usize) -> Option<bool> {
-        self.readings.get(column).map(|reading| *reading == Reading::Numeric)
+        self.decoders.get(column).map(|decoder| *decoder == Decoder::Numeric)
     }
 
     fn next(&mut self, most: u32) -> BoxFuture<'_, Result<Vec<Vec<Value>>, SourceError>> {
@@ -87,15 +87,15 @@ impl Rows for PostgresRows {
 pub(super) async fn open(
     query: &str,
     transaction: Arc<Transaction>,
-    bound: Bound,
+    bound: BoundQuery,
 ) -> Result<PostgresRows, SourceError> {
     let (statement, query) = (prepare(query, &transaction, &bound).await?, query.to_owned());
-    let (columns, readings) = described(&query, &statement)?;
+    let (columns, decoders) = described(&query, &statement)?;
     let (sender, batches) = mpsc::channel(QUEUED_BATCHES);
-    let reader = tokio::spawn(read(query.clone(), transaction, statement, bound.values, readings.clone(), sender));
+    let reader = tokio::spawn(read(query.clone(), transaction, statement, bound.values, decoders.clone(), sender));
     Ok(PostgresRows {
         columns,
-        readings,
+        decoders,
         query,
         batches,
         ended: false,
@@ -109,7 +109,7 @@ pub(super) async fn open(
 pub(super) async fn describe(
     query: &str,
     transaction: &Transaction,
-    bound: &Bound,
+    bound: &BoundQuery,
 ) -> Result<Vec<Column>, SourceError> {
     let statement = prepare(query, transaction, bound).await?;
     // Rights on tables are tested only when a plan is started. Other errors may come from the missing parameters.
@@ -122,7 +122,7 @@ pub(super) async fn describe(
     }
 }
 
-async fn prepare(query: &str, transaction: &Transaction, bound: &Bound) -> Result<Statement, SourceError> {
+async fn prepare(query: &str, transaction: &Transaction, bound: &BoundQuery) -> Result<Statement, SourceError> {
     let prepared = transaction.client().prepare_typed(&bound.sql, &vec![Type::TEXT; bound.values.len()]).await;
     let statement = prepared.map_err(|error| unprepared(query, &bound.sql, &error))?;
     // For a type of the database's own, the library prepares statements that it never closes.
@@ -131,21 +131,21 @@ async fn prepare(query: &str, transaction: &Transaction, bound: &Bound) -> Resul
     Ok(statement)
 }
 
-fn described(query: &str, statement: &Statement) -> Result<(Vec<Column>, Vec<Reading>), SourceError> {
+fn described(query: &str, statement: &Statement) -> Result<(Vec<Column>, Vec<Decoder>), SourceError> {
     let mut columns = Vec::new();
-    let mut readings = Vec::new();
+    let mut decoders = Vec::new();
     for column in statement.columns() {
-        let Some(reading) = Reading::of(column.type_()) else {
+        let Some(decoder) = Decoder::of(column.type_()) else {
             return Err(SourceError::UnsupportedType {
                 query: query.to_owned(),
                 column: column.name().to_owned(),
                 of: super::value::type_name(column.type_()),
             });
         };
-        columns.push(Column { name: column.name().to_owned(), of: reading.word().to_owned() });
-        readings.push(reading);
+        columns.push(Column { name: column.name().to_owned(), of: decoder.word().to_owned() });
+        decoders.push(decoder);
     }
-    Ok((columns, readings))
+    Ok((columns, decoders))
 }
 
 async fn read(
@@ -153,7 +153,7 @@ async fn read(
     transaction: Arc<Transaction>,
     statement: Statement,
     values: Vec<String>,
-    readings: Vec<Reading>,
+    decoders: Vec<Decoder>,
     batches: mpsc::Sender<Result<Batch, SourceError>>,
 ) {
     let mut done: u64 = 0;
@@ -172,7 +172,7 @@ async fn read(
             Some(None) => break,
             Some(Some(Ok(row))) => {
                 done += 1;
-                read_row(&query, done, row, &readings, &mut batch)
+                read_row(&query, done, row, &decoders, &mut batch)
             }
             Some(Some(Err(error))) => Err(broken_off(&query, done, error)),
         };
@@ -199,7 +199,7 @@ async fn read(
     let _ = batches.send(Ok(Batch::default())).await;
 }
 
-fn read_row(query: &str, number: u64, row: &Row, readings: &[Reading], batch: &mut Batch) -> Result<(), SourceError> {
+fn read_row(query: &str, number: u64, row: &Row, decoders: &[Decoder], batch: &mut Batch) -> Result<(), SourceError> {
     let unreadable = |at: usize, why: String| SourceError::Unreadable {
         query: query.to_owned(),
         row: number,
@@ -208,9 +208,9 @@ fn read_row(query: &str, number: u64, row: &Row, readings: &[Reading], batch: &m
     };
     let raw = |at: usize| row.try_get::<_, Option<Raw<'_>>>(at).map_err(|error| unreadable(at, error.to_string()));
     // Each value has four bytes of length before it.
-    let whole = row.raw_size_bytes().saturating_sub(4 * readings.len());
+    let whole = row.raw_size_bytes().saturating_sub(4 * decoders.len());
     if whole > ROW_BYTES {
-        let largest = (0..readings.len()).max_by_key(|at| raw(*at).ok().flatten().map(|raw| raw.0.len())).unwrap_or(0);
+        let largest = (0..decoders.len()).max_by_key(|at| raw(*at).ok().flatten().map(|raw| raw.0.len())).unwrap_or(0);
         return Err(unreadable(
             largest,
             format!(
@@ -218,10 +218,10 @@ fn read_row(query: &str, number: u64, row: &Row, readings: &[Reading], batch: &m
             ),
         ));
     }
-    for (at, reading) in readings.iter().enumerate() {
+    for (at, decoder) in decoders.iter().enumerate() {
         match raw(at)? {
             None => batch.push(&Value::Null),
-            Some(raw) => reading.read(raw.0, batch).map_err(|why| unreadable(at, why))?,
+            Some(raw) => decoder.read(raw.0, batch).map_err(|why| unreadable(at, why))?,
         }
     }
     Ok(())

@@ -12,7 +12,7 @@ pub(super) const TENANT: &str = "tenant";
 
 /// A query that is ready to be sent, with numbered placeholders and their values.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Bound {
+pub(super) struct BoundQuery {
     pub sql: String,
     pub values: Vec<String>,
 }
@@ -44,8 +44,8 @@ pub(super) fn bind(
     sql: &str,
     tenant: Uuid,
     parameters: &[(String, String)],
-) -> Result<Bound, SourceError> {
-    let mut bound = Bound { sql: String::with_capacity(sql.len()), values: Vec::new() };
+) -> Result<BoundQuery, SourceError> {
+    let mut bound = BoundQuery { sql: String::with_capacity(sql.len()), values: Vec::new() };
     let mut numbered: Vec<&str> = Vec::new();
     for piece in scan(sql) {
         match piece {
@@ -77,7 +77,7 @@ pub(super) fn bind(
 }
 
 /// Binds the tenant, and empty values for the other parameters, for a query that is only described.
-pub(super) fn bind_nothing(query: &str, sql: &str, tenant: Uuid) -> Result<Bound, SourceError> {
+pub(super) fn bind_nothing(query: &str, sql: &str, tenant: Uuid) -> Result<BoundQuery, SourceError> {
     let parameters: Vec<_> = parameters(sql).map(|name| (name.to_owned(), String::new())).collect();
     bind(query, sql, tenant, &parameters)
 }
@@ -235,7 +235,7 @@ fn continuation(text: &str) -> Option<&str> {
 mod tests {
     use super::*;
 
-    fn bind_one(sql: &str, parameters: &[(&str, &str)]) -> Result<Bound, SourceError> {
+    fn bind_one(sql: &str, parameters: &[(&str, &str)]) -> Result<BoundQuery, SourceError> {
         let parameters: Vec<_> = parameters.iter().map(|(a, b)| ((*a).to_owned(), (*b).to_owned())).collect();
         check_query(sql)?;
         bind("q", sql, Uuid::nil(), &parameters)

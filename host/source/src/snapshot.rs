@@ -16,9 +16,9 @@ use super::pool::{Connection, Pool};
 use super::{Database, SourceError, failure};
 
 /// Added to the database's timeout, so that the caller's timeout, which has the better message, fires first.
-const BEYOND: Duration = Duration::from_secs(5);
+const TIMEOUT_MARGIN: Duration = Duration::from_secs(5);
 /// The timeout for a trivial statement on a connection that may have died unnoticed.
-const AT_ONCE: Duration = Duration::from_secs(5);
+const QUICK_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How a destination's queries are run.
 #[derive(Clone, Default)]
@@ -68,7 +68,7 @@ impl Sessions {
     async fn begin(&self, query: &str, url: String, snapshot: Option<&str>) -> Result<Arc<Transaction>, SourceError> {
         let statements = self.statements(snapshot);
         let (connection, answers) = if let Some(kept) = self.pool.take(&url)
-            && let Ok(Ok(answers)) = tokio::time::timeout(AT_ONCE, kept.client.simple_query(&statements)).await
+            && let Ok(Ok(answers)) = tokio::time::timeout(QUICK_TIMEOUT, kept.client.simple_query(&statements)).await
         {
             (kept, answers)
         } else {
@@ -111,7 +111,7 @@ impl Sessions {
             Some("BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY".to_owned()),
             snapshot.map(|id| format!("SET TRANSACTION SNAPSHOT {}", literal(id))),
             self.time_zone.as_deref().map(|zone| format!("SET LOCAL timezone = {}", literal(zone))),
-            self.within.map(|within| at_most("statement_timeout", within + BEYOND)),
+            self.within.map(|within| at_most("statement_timeout", within + TIMEOUT_MARGIN)),
             // Without this, a server that is still computing would not notice that the client has gone.
             Some(at_most("client_connection_check_interval", Duration::from_secs(2)) + " AND version() LIKE '%linux%'"),
             // A `SQL_ASCII` database would fail at the first text that is not UTF-8.
@@ -139,7 +139,7 @@ impl Drop for Transaction {
             let (connection, url, pool) = (Arc::clone(&self.connection), self.url.clone(), self.pool.clone());
             runtime.spawn(async move {
                 let ended = tokio::time::timeout(
-                    AT_ONCE,
+                    QUICK_TIMEOUT,
                     connection.client.batch_execute("SELECT pg_advisory_unlock_all(); ROLLBACK"),
                 )
                 .await;

@@ -8,7 +8,6 @@ pub(crate) type Table = (Vec<Column>, Vec<Vec<Value>>);
 
 const TYPES: [&str; 8] = ["boolean", "integer", "float", "decimal", "text", "bytes", "timestamp", "json"];
 
-/// What is wrong with a file of rows.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("line {line}: {what}")]
 pub struct RowsFault {

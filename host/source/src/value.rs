@@ -10,7 +10,7 @@ use crate::batch::{Batch, Case};
 
 /// How a column's values are read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Reading {
+pub(super) enum Decoder {
     Boolean,
     Int2,
     Int4,
@@ -31,7 +31,7 @@ pub(super) enum Reading {
     TimestampTz,
 }
 
-impl Reading {
+impl Decoder {
     /// Returns `None` for an unsupported type.
     pub fn of(info: &Type) -> Option<Self> {
         match info.kind() {
@@ -75,7 +75,6 @@ impl Reading {
         }
     }
 
-    /// Appends the value to the batch.
     pub fn read(self, raw: &[u8], batch: &mut Batch) -> Result<(), String> {
         match self {
             Self::Boolean => batch.push(&Value::Boolean(fixed(raw)? != [0])),

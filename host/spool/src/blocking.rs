@@ -30,7 +30,7 @@ struct Reader {
 
 impl Read for Reader {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        self.file.read_here(buffer, self.offset).inspect(|read| self.offset += *read as u64)
+        self.file.read_blocking(buffer, self.offset).inspect(|read| self.offset += *read as u64)
     }
 }
 
@@ -43,7 +43,7 @@ struct Writer {
 impl Write for Writer {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.draft
-            .write_here(bytes)
+            .write_blocking(bytes)
             .map_err(|error| io::Error::other(self.failure.get_or_insert(error).to_string()))?;
         Ok(bytes.len())
     }

@@ -17,7 +17,6 @@ use super::{Spool, SpoolError, SpoolFile};
 /// How many bytes are buffered before they are written to the disk.
 const BLOCK_BYTES: usize = 128 * 1024;
 
-/// A file under construction.
 pub struct Draft {
     spool: Spool,
     block: Vec<u8>,
@@ -64,7 +63,6 @@ impl Draft {
         Self { spool, block: Vec::new(), state: State::Idle(Box::default()), bytes: 0, limit_bytes }
     }
 
-    /// Bytes written so far.
     pub fn bytes(&self) -> u64 {
         self.bytes
     }
@@ -79,7 +77,7 @@ impl Draft {
     }
 
     /// Like `write`, but blocks the caller's thread.
-    pub(crate) fn write_here(&mut self, bytes: &[u8]) -> Result<(), SpoolError> {
+    pub(crate) fn write_blocking(&mut self, bytes: &[u8]) -> Result<(), SpoolError> {
         let mut rest = self.admit(bytes)?;
         while self.fill(&mut rest) {
             let State::Idle(mut stored) = std::mem::replace(&mut self.state, State::Spoilt) else {
@@ -203,7 +201,7 @@ mod tests {
             for (chunk, is_here) in [(1000, false), (usize::MAX, false), (1000, true), (usize::MAX, true)] {
                 let mut draft = spool.create(u64::MAX).unwrap();
                 for part in content.chunks(chunk) {
-                    if is_here { draft.write_here(part) } else { draft.write(part).await }.unwrap();
+                    if is_here { draft.write_blocking(part) } else { draft.write(part).await }.unwrap();
                 }
                 let (file, mut read) = (draft.finish().await.unwrap(), Vec::new());
                 assert_eq!(format!("{file:?}").contains("Memory"), length <= BLOCK_BYTES);

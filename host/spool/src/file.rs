@@ -61,7 +61,7 @@ impl SpoolFile {
     }
 
     /// Reads on the caller's thread, and returns the number of bytes read.
-    pub(crate) fn read_here(&self, buffer: &mut [u8], offset: u64) -> std::io::Result<usize> {
+    pub(crate) fn read_blocking(&self, buffer: &mut [u8], offset: u64) -> std::io::Result<usize> {
         match &self.content {
             Content::Memory(all) => {
                 all.get(usize::try_from(offset).unwrap_or(usize::MAX)..).unwrap_or_default().read(buffer)

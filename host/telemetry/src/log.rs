@@ -51,7 +51,7 @@ struct LogWriter(LogFormat);
 
 impl io::Write for LogWriter {
     fn write(&mut self, entry: &[u8]) -> io::Result<usize> {
-        io::stderr().write_all(treated(self.0, &String::from_utf8_lossy(entry)).as_bytes())?;
+        io::stderr().write_all(sanitised(self.0, &String::from_utf8_lossy(entry)).as_bytes())?;
         Ok(entry.len())
     }
 
@@ -60,7 +60,7 @@ impl io::Write for LogWriter {
     }
 }
 
-fn treated(format: LogFormat, entry: &str) -> String {
+fn sanitised(format: LogFormat, entry: &str) -> String {
     if format == LogFormat::Text {
         return shown::shown(entry);
     }
@@ -95,10 +95,10 @@ mod tests {
     fn an_entry_is_neither_reversed_nor_huge_and_json_stays_json() {
         let entry = format!("{}\n", serde_json::json!({ "why": "\u{202e}".repeat(100_000), "job": 7 }));
         for format in [LogFormat::Text, LogFormat::Json] {
-            let entry = treated(format, &entry);
+            let entry = sanitised(format, &entry);
             assert!(entry.is_ascii() && entry.len() < 20_000 && entry.ends_with("}\n"), "{entry}");
         }
-        assert_eq!(serde_json::from_str::<Value>(&treated(LogFormat::Json, &entry)).unwrap()["job"], 7);
+        assert_eq!(serde_json::from_str::<Value>(&sanitised(LogFormat::Json, &entry)).unwrap()["job"], 7);
     }
 
     #[test]

@@ -142,7 +142,7 @@ async fn plg_02_each_broken_bundle_is_refused_with_one_sentence_and_the_others_a
             "changed-types",
             "builder.wasm",
             patched(&good_builder, "delivery-key", "delivery-kez"),
-            &["builder.wasm", "modified copy of the contract"],
+            &["builder.wasm", "modified copy of the plugin interface"],
         ),
         (
             "digest",

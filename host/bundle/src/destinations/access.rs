@@ -5,7 +5,7 @@ use std::path::Path;
 use waybill_remote::{Access, BucketOptions, PasswordMethods, Proxy};
 
 use crate::destinations::ssh_account;
-use crate::destinations::written::{At, WrittenDestination};
+use crate::destinations::written::{Position, WrittenDestination};
 use crate::document::DocumentError;
 
 pub(crate) fn password_methods(written: &WrittenDestination) -> PasswordMethods {
@@ -15,8 +15,8 @@ pub(crate) fn password_methods(written: &WrittenDestination) -> PasswordMethods 
     }
 }
 
-pub(crate) fn access(written: &WrittenDestination, at: &At<'_>, bundle: &Path) -> Result<Access, DocumentError> {
-    let in_jump = At { document: at.document, index: at.index.clone(), table: Some("jump") };
+pub(crate) fn access(written: &WrittenDestination, at: &Position<'_>, bundle: &Path) -> Result<Access, DocumentError> {
+    let in_jump = Position { document: at.document, index: at.index.clone(), table: Some("jump") };
     let account = written.host.as_ref().map(|_| ssh_account::read(&written.account(), at, bundle)).transpose()?;
     Ok(Access {
         proxy: proxy(written, at, bundle)?,
@@ -50,7 +50,7 @@ fn parse_proxy(text: &str) -> Result<(Proxy, Option<String>), &'static str> {
     ))
 }
 
-fn proxy(written: &WrittenDestination, at: &At<'_>, bundle: &Path) -> Result<Option<Proxy>, DocumentError> {
+fn proxy(written: &WrittenDestination, at: &Position<'_>, bundle: &Path) -> Result<Option<Proxy>, DocumentError> {
     let fault = |what| at.fault(&["proxy"], format!("`proxy` {what}"));
     let password = at.password(
         "proxy_password",
@@ -68,7 +68,7 @@ fn proxy(written: &WrittenDestination, at: &At<'_>, bundle: &Path) -> Result<Opt
     }
 }
 
-fn bucket(written: &WrittenDestination, at: &At<'_>, bundle: &Path) -> Result<BucketOptions, DocumentError> {
+fn bucket(written: &WrittenDestination, at: &Position<'_>, bundle: &Path) -> Result<BucketOptions, DocumentError> {
     const ACLS: &[&str] = &["bucket-owner-full-control", "bucket-owner-read", "private"];
     let encryption = written.encryption.clone().or(written.kms_key.as_ref().map(|_| "aws:kms".to_owned()));
     let mut headers = Vec::new();

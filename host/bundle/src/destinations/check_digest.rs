@@ -29,18 +29,18 @@ impl Manifest {
     /// The folders of the partner's acknowledgments, except those that depend on the delivery.
     pub fn answers_folders(&self) -> BTreeSet<String> {
         // This character occurs in no real name. It marks the parts that depend on the delivery.
-        const OPEN: &str = "\u{1}";
+        const VARIABLE: &str = "\u{1}";
         let final_name = self.names.final_name.to_string();
         let folder = final_name.rsplit_once('/').map(|(folder, _)| folder);
         let final_name = match folder {
-            Some(folder) if !folder.contains(['{', '*']) => format!("{folder}/{OPEN}"),
-            Some(_) => format!("{OPEN}/{OPEN}"),
-            None => OPEN.to_owned(),
+            Some(folder) if !folder.contains(['{', '*']) => format!("{folder}/{VARIABLE}"),
+            Some(_) => format!("{VARIABLE}/{VARIABLE}"),
+            None => VARIABLE.to_owned(),
         };
-        let parts = Parts { key: OPEN, attempt: OPEN, final_name: &final_name };
+        let parts = Parts { key: VARIABLE, attempt: VARIABLE, final_name: &final_name };
         let names = self.contract.acknowledgment.iter().flat_map(Acknowledgment::names);
         let folders = names.map(|(_, name)| name.folder(parts).to_string());
-        let fixed = folders.filter(|folder| !folder.contains(OPEN) && !folder.contains('*'));
+        let fixed = folders.filter(|folder| !folder.contains(VARIABLE) && !folder.contains('*'));
         fixed.map(|folder| if folder.is_empty() { ".".to_owned() } else { folder }).collect()
     }
 }

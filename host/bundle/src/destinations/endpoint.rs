@@ -7,7 +7,7 @@ use waybill_remote::{DirectoryEndpoint, Endpoint, ObjectsEndpoint, SecretRef, Sf
 use waybill_rules::job::names::check_name;
 
 use crate::destinations::ssh_account;
-use crate::destinations::written::{At, WrittenDestination};
+use crate::destinations::written::{Position, WrittenDestination};
 use crate::document::DocumentError;
 
 /// The kinds of endpoint, each named after the key that selects it.
@@ -40,7 +40,11 @@ impl Kind {
 const ONLY_REGION: &str = "us-east-1";
 
 /// Reads and checks the endpoint. Relative paths of secrets start at the bundle's directory.
-pub(crate) fn endpoint(written: &WrittenDestination, at: &At<'_>, bundle: &Path) -> Result<Endpoint, DocumentError> {
+pub(crate) fn endpoint(
+    written: &WrittenDestination,
+    at: &Position<'_>,
+    bundle: &Path,
+) -> Result<Endpoint, DocumentError> {
     let chosen = [
         (Kind::Host, written.host.is_some()),
         (Kind::Path, written.path.is_some()),
@@ -76,7 +80,7 @@ pub(crate) fn endpoint(written: &WrittenDestination, at: &At<'_>, bundle: &Path)
 }
 
 /// Refuses keys that belong to another kind of endpoint, because ignoring them would hide a mistake.
-fn refuse_foreign_keys(written: &WrittenDestination, kind: Kind, at: &At<'_>) -> Result<(), DocumentError> {
+fn refuse_foreign_keys(written: &WrittenDestination, kind: Kind, at: &Position<'_>) -> Result<(), DocumentError> {
     for (key, of, given) in [
         ("port", Kind::Host, written.port.is_some()),
         ("user", Kind::Host, written.user.is_some()),
@@ -125,7 +129,7 @@ fn refuse_foreign_keys(written: &WrittenDestination, kind: Kind, at: &At<'_>) ->
     Ok(())
 }
 
-fn directory(written: &WrittenDestination, at: &At<'_>) -> Result<DirectoryEndpoint, DocumentError> {
+fn directory(written: &WrittenDestination, at: &Position<'_>) -> Result<DirectoryEndpoint, DocumentError> {
     let path = written.path.clone().unwrap_or_default();
     if !path.is_absolute() {
         return Err(at.fault(
@@ -139,7 +143,7 @@ fn directory(written: &WrittenDestination, at: &At<'_>) -> Result<DirectoryEndpo
     Ok(DirectoryEndpoint { path, marker: written.marker.clone() })
 }
 
-fn objects(written: &WrittenDestination, at: &At<'_>, bundle: &Path) -> Result<ObjectsEndpoint, DocumentError> {
+fn objects(written: &WrittenDestination, at: &Position<'_>, bundle: &Path) -> Result<ObjectsEndpoint, DocumentError> {
     let plain = |text: &str| {
         !text.is_empty() && text.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '.' | '-' | '_'))
     };

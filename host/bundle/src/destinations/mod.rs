@@ -21,7 +21,7 @@ use waybill_source::{Database, Query, SourceError, check_query};
 
 use self::check_digest::canonical_digest;
 use self::version::{BundleFacts, DestinationVersion};
-use self::written::{At, SigningKey, WrittenDestination, WrittenQuery};
+use self::written::{Position, SigningKey, WrittenDestination, WrittenQuery};
 use crate::document::{Document, DocumentError};
 use crate::read::read_text;
 
@@ -71,7 +71,6 @@ struct Entries {
     destination: Vec<toml::Table>,
 }
 
-/// Reads and checks the destinations of a bundle.
 pub fn parse(text: &str, shared: &BundleFacts<'_>) -> Result<Vec<DestinationEntry>, DocumentError> {
     let text = text.replace("\r\n", "\n");
     let document = Document::parse(FILE, &text, false)?;
@@ -82,7 +81,7 @@ pub fn parse(text: &str, shared: &BundleFacts<'_>) -> Result<Vec<DestinationEntr
     let mut destinations = Vec::new();
     let entries: Entries = document.read()?;
     for (index, (one, entry)) in written.destinations.into_iter().zip(&entries.destination).enumerate() {
-        let at = At { document: &document, index: index.to_string(), table: None };
+        let at = Position { document: &document, index: index.to_string(), table: None };
         if let Some(first) = seen.insert(one.id, index + 1) {
             let what = format!(
                 "the id {} is already used by destination number {first} in this file; give each its own",
@@ -118,7 +117,7 @@ fn refuse_inline_secrets(document: &Document<'_>) -> Result<(), DocumentError> {
         return Ok(());
     };
     for (index, entry) in list.1.get_ref().as_array().into_iter().flatten().enumerate() {
-        let at = At { document, index: index.to_string(), table: None };
+        let at = Position { document, index: index.to_string(), table: None };
         for (key, _) in entry.get_ref().as_table().into_iter().flatten() {
             let key: &str = key.get_ref().as_ref();
             if INLINE_SECRETS.contains(&key) {
@@ -147,7 +146,7 @@ fn refuse_lists(document: &Document<'_>) -> Result<(), DocumentError> {
 fn destination(
     one: WrittenDestination,
     entry: &toml::Table,
-    at: &At<'_>,
+    at: &Position<'_>,
     shared: &BundleFacts<'_>,
 ) -> Result<DestinationEntry, DocumentError> {
     if one.name.trim().is_empty() || one.name.chars().any(char::is_control) {

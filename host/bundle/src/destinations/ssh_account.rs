@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use waybill_remote::sftp::host_key_fault;
 use waybill_remote::{OLD_ALGORITHMS, SecretRef, SftpEndpoint, SshOptions};
 
-use crate::destinations::written::At;
+use crate::destinations::written::Position;
 use crate::destinations::written::WrittenAccount;
 use crate::document::DocumentError;
 
@@ -14,7 +14,7 @@ const SSH_PORT: u16 = 22;
 /// The returned endpoint's directory is the login's home directory.
 pub(crate) fn read(
     written: &WrittenAccount,
-    at: &At<'_>,
+    at: &Position<'_>,
     bundle: &Path,
 ) -> Result<(SftpEndpoint, SshOptions), DocumentError> {
     let host = text(at, "host", written.host.as_ref())?;
@@ -69,7 +69,7 @@ fn host_fault(host: &str) -> Option<String> {
     Some(what.to_owned())
 }
 
-pub(crate) fn text(at: &At<'_>, key: &str, value: Option<&String>) -> Result<String, DocumentError> {
+pub(crate) fn text(at: &Position<'_>, key: &str, value: Option<&String>) -> Result<String, DocumentError> {
     let hint = if key == "directory" { " (`.` is the login's home directory)" } else { "" };
     match value {
         None => Err(at.fault(&[], format!("`{key}` is missing; add it{hint}"))),
@@ -82,7 +82,7 @@ pub(crate) fn text(at: &At<'_>, key: &str, value: Option<&String>) -> Result<Str
     }
 }
 
-fn login(written: &WrittenAccount, at: &At<'_>, bundle: &Path) -> Result<(SecretRef, SshOptions), DocumentError> {
+fn login(written: &WrittenAccount, at: &Position<'_>, bundle: &Path) -> Result<(SecretRef, SshOptions), DocumentError> {
     let path = |file: &Option<PathBuf>| file.as_ref().map(|file| bundle.join(file));
     let key = at.secret(
         "key",

@@ -90,14 +90,14 @@ pub(crate) struct WrittenQuery {
 }
 
 /// The position of a destination in the document, for the line numbers of faults.
-pub(crate) struct At<'a> {
+pub(crate) struct Position<'a> {
     pub document: &'a Document<'a>,
     pub index: String,
     /// A table within the entry.
     pub table: Option<&'static str>,
 }
 
-impl At<'_> {
+impl Position<'_> {
     /// The secret that `NAME_file` or `NAME_env` refers to.
     pub fn secret(
         &self,
@@ -179,7 +179,7 @@ impl WrittenDestination {
         }
     }
 
-    pub fn signing(&self, at: &At<'_>, bundle: &Path) -> Result<Option<SigningKey>, DocumentError> {
+    pub fn signing(&self, at: &Position<'_>, bundle: &Path) -> Result<Option<SigningKey>, DocumentError> {
         let key = at.secret(
             "signing_key",
             self.signing_key_file.as_ref().map(|file| SecretRef::KeyFile(bundle.join(file))),
@@ -198,7 +198,7 @@ impl WrittenDestination {
     }
 
     /// The rules including the time zone and the schedules, as the database stores them for all hosts.
-    pub fn all_rules(&self, at: &At<'_>, keys: Option<&KeyPattern>) -> Result<DestinationRules, DocumentError> {
+    pub fn all_rules(&self, at: &Position<'_>, keys: Option<&KeyPattern>) -> Result<DestinationRules, DocumentError> {
         let mut rules = self.rules.clone();
         if rules.time_zone.is_some() || !rules.schedules.is_empty() {
             return Err(at.fault(

@@ -19,13 +19,11 @@ pub struct ComponentFile {
 }
 
 impl ComponentFile {
-    /// The built-in plugin that this component is, if it is one.
     pub fn builtin(&self) -> Option<&'static Builtin> {
         waybill_builtins::find(self.file.strip_prefix(BUILTIN)?)
     }
 }
 
-/// A component's table in the manifest.
 #[derive(Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct WrittenComponent {

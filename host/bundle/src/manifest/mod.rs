@@ -28,7 +28,6 @@ use crate::part::Part;
 
 pub const FILE: &str = "partner.toml";
 
-/// A checked manifest.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Manifest {
     /// The partner's name, for people and logs.
@@ -51,7 +50,6 @@ pub struct Manifest {
     pub sha256: Sha256,
 }
 
-/// The `[names]` table.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 pub struct NamePatterns {
@@ -117,7 +115,6 @@ fn default_temporary() -> NamePattern {
 }
 
 impl Manifest {
-    /// Reads and checks a manifest.
     pub fn parse(text: &str) -> Result<Self, DocumentError> {
         let document = Document::parse(FILE, text, true)?;
         for (path, what) in ONE_TABLE {
@@ -149,7 +146,6 @@ impl Manifest {
         Ok(manifest)
     }
 
-    /// True if the bundle has this plugin.
     pub fn has(&self, part: Part) -> bool {
         self.part.is_none_or(|alone| alone == part)
     }
@@ -346,8 +342,8 @@ impl Manifest {
                     ),
                 );
             }
-            if *key != "name" && !name.names_the_attempt() && !self.ties(name, self.contract.names_reused) {
-                return fault(key, format!("such a file cannot be matched to a delivery: {}", self.how_to_tie()));
+            if *key != "name" && !name.names_the_attempt() && !self.identifies_key(name, self.contract.names_reused) {
+                return fault(key, format!("such a file cannot be matched to a delivery: {}", self.naming_advice()));
             }
         }
         let expressions = [
@@ -378,8 +374,9 @@ impl Manifest {
             }
             (Some(_), true) | (None, false) => {}
         }
-        let ties = |reused| acknowledgment.name.as_ref().is_some_and(|name| self.ties(name, reused));
-        let (tied, names_our_file) = (ties(self.contract.names_reused), ties(false));
+        let identifies_key =
+            |reused| acknowledgment.name.as_ref().is_some_and(|name| self.identifies_key(name, reused));
+        let (tied, names_our_file) = (identifies_key(self.contract.names_reused), identifies_key(false));
         let names_the_attempt = acknowledgment.name.as_ref().is_some_and(NamePattern::names_the_attempt);
         for (key, expression) in expressions {
             let Some(expression) = expression else { continue };
@@ -407,7 +404,7 @@ impl Manifest {
             // Among the deliveries that share a reused name, the attempt or the checksum tells which one is meant.
             let tells_which = names_the_attempt || captures("attempt") || captures("sha256");
             if !(tied || captures("key") || (names_our_file && tells_which)) {
-                let how = self.how_to_tie();
+                let how = self.naming_advice();
                 return fault(
                     key,
                     format!(
@@ -420,14 +417,14 @@ impl Manifest {
     }
 
     /// True if a name that matches this pattern identifies exactly one delivery key.
-    fn ties(&self, name: &NamePattern, names_reused: bool) -> bool {
+    fn identifies_key(&self, name: &NamePattern, names_reused: bool) -> bool {
         let sample = Parts { key: "the-key", attempt: "the-attempt", ..Parts::default() };
         let final_name = self.names.final_name.example(sample);
         let parts = Parts { final_name: &final_name, ..sample };
         name_ties_the_key(name, &name.example(parts), names_reused, parts)
     }
 
-    const fn how_to_tie(&self) -> &'static str {
+    const fn naming_advice(&self) -> &'static str {
         if self.contract.names_reused {
             "under `names_reused` the final name is that of many deliveries, so the partner must put {key} into the answer's name, without a `*` right next to it"
         } else {

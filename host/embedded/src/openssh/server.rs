@@ -187,7 +187,7 @@ impl OpenSsh {
                 let how = format!("not ready within {} seconds", READY_WITHIN.as_secs());
                 return Err(OpenSshError::NotStarted { how, log });
             }
-            tokio::time::sleep(process::LOOK_AGAIN).await;
+            tokio::time::sleep(process::POLL_INTERVAL).await;
         }
     }
 }

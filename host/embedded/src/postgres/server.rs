@@ -166,7 +166,7 @@ impl Postgres {
                     log: process::last_lines(&self.settings.log()),
                 });
             }
-            tokio::time::sleep(process::LOOK_AGAIN).await;
+            tokio::time::sleep(process::POLL_INTERVAL).await;
         }
     }
 

@@ -42,7 +42,6 @@ pub fn prepare(directory: &Path, account: Option<&Account>, temporary: &Path) ->
     Ok(chosen)
 }
 
-/// The directory that [`prepare`] makes.
 pub fn choose(directory: &Path, temporary: &Path) -> PathBuf {
     let wanted = directory.join("socket");
     if fits(&wanted) { wanted } else { temporary.join(short_name(directory)) }

@@ -171,7 +171,6 @@ impl Destination {
         self.source.describe(within).await
     }
 
-    /// Runs one of its queries, as a builder would.
     pub async fn open_query(&self, name: &str, parameters: &[(String, String)]) -> Result<Box<dyn Rows>, SourceError> {
         self.source.open(name, parameters).await
     }

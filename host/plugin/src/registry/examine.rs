@@ -12,7 +12,7 @@ use waybill_rules::job::facts::Sha256;
 use super::scan::bundle_directories;
 use crate::destination::Destination;
 use crate::error::PluginError;
-use crate::sandbox::component::{self, Admitted, InterfaceVersion};
+use crate::sandbox::component::{self, CheckedComponent, InterfaceVersion};
 use crate::sandbox::engine;
 use waybill_bundle::{
     BundleFacts, BundleFault, BundleIdentity, ComponentBytes, ComponentFile, DESTINATIONS_FILE, Limits, MANIFEST_FILE,
@@ -89,7 +89,7 @@ pub fn examine_preferring<R: Ord>(
 }
 
 /// Examines one bundle, with its `destinations.toml` if `with_destinations` is set. It blocks to read files.
-pub fn examine(directory: &Path, operated: bool) -> Result<ExaminedBundle, PluginError> {
+pub fn examine(directory: &Path, with_destinations: bool) -> Result<ExaminedBundle, PluginError> {
     let engine = Engine::new(&engine::config()).map_err(PluginError::Engine)?;
     let bundle = directory.file_name().unwrap_or(directory.as_os_str()).to_string_lossy().into_owned();
     let mut examined = ExaminedBundle {
@@ -113,7 +113,7 @@ pub fn examine(directory: &Path, operated: bool) -> Result<ExaminedBundle, Plugi
         |part, file| if manifest.has(part) { examined.component(&engine, directory, file, part) } else { None };
     let builder = component(Part::Builder, &manifest.builder);
     let destination = component(Part::Destination, &manifest.destination);
-    if operated {
+    if with_destinations {
         let none = Sha256([0; 32]);
         let (builder, destination) = (builder.unwrap_or(none), destination.unwrap_or(none));
         let described = BundleFacts { manifest: &manifest, spellings, builder, destination, directory };
@@ -154,7 +154,7 @@ impl ExaminedBundle {
         };
         let length = bytes.len();
         let (version, imports) = match component::admit(engine, bytes, world) {
-            Ok(Admitted { version, imports, .. }) => (Some(version), imports),
+            Ok(CheckedComponent { version, imports, .. }) => (Some(version), imports),
             Err(what) => {
                 self.problems.push(BundleFault::Component { file: file.clone(), what });
                 (None, Vec::new())

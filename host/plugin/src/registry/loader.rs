@@ -20,7 +20,7 @@ use crate::bundle::{Bundle, Prepared};
 use crate::destination::Destination;
 use crate::error::PluginError;
 use crate::sandbox::cache::Cache;
-use crate::sandbox::component::{self, Admitted, InterfaceVersion};
+use crate::sandbox::component::{self, CheckedComponent, InterfaceVersion};
 use crate::sandbox::declarations::Declarations;
 use crate::sandbox::linked::Linked;
 use crate::sandbox::worlds::{State, link, wasi};
@@ -69,7 +69,6 @@ impl SharedParts {
 }
 
 impl Plugins {
-    /// Sets up the engine and the cache.
     pub fn open(settings: &PluginSettings) -> Result<Self, PluginError> {
         let engine = engine::start()?;
         let cache = Cache::open(&settings.cache_dir)?;
@@ -101,11 +100,17 @@ impl Plugins {
         self.load_from(directory, false, Compiling::Now).await
     }
 
-    async fn load_from(&self, directory: &Path, operated: bool, compiling: Compiling) -> Result<Bundle, BundleError> {
+    async fn load_from(
+        &self,
+        directory: &Path,
+        with_destinations: bool,
+        compiling: Compiling,
+    ) -> Result<Bundle, BundleError> {
         let shown = directory.file_name().unwrap_or(directory.as_os_str()).to_string_lossy().into_owned();
         let shared = Arc::clone(&self.shared);
         let path = directory.to_owned();
-        let loading = tokio::task::spawn_blocking(move || load_bundle(&shared, &path, operated, compiling)).await;
+        let loading =
+            tokio::task::spawn_blocking(move || load_bundle(&shared, &path, with_destinations, compiling)).await;
         let fault = match loading {
             Ok(Ok((bundle, sources))) => match futures::FutureExt::boxed(settings_check::check(bundle, &sources)).await
             {
@@ -153,7 +158,7 @@ impl Bundle {
 fn load_bundle(
     shared: &SharedParts,
     directory: &Path,
-    operated: bool,
+    with_destinations: bool,
     compiling: Compiling,
 ) -> Result<(Bundle, DocumentTexts), BundleFault> {
     let name = directory.file_name().and_then(|name| name.to_str()).ok_or(BundleFault::DirectoryName)?;
@@ -162,11 +167,11 @@ fn load_bundle(
     if let Some(most) = &shared.most {
         manifest.within(most, &text).map_err(BundleFault::Document)?;
     }
-    if let Some(part) = manifest.part.filter(|_| operated) {
+    if let Some(part) = manifest.part.filter(|_| with_destinations) {
         return Err(BundleFault::OnePart { part });
     }
     // The documents are read first, so that their faults are reported without waiting for the compiler.
-    let destinations_text = if operated { Some(read_text(directory, DESTINATIONS_FILE)?) } else { None };
+    let destinations_text = if with_destinations { Some(read_text(directory, DESTINATIONS_FILE)?) } else { None };
     let read = |part, file| manifest.has(part).then(|| read_component(directory, file)).transpose();
     let builder = read(Part::Builder, &manifest.builder)?;
     let destination = read(Part::Destination, &manifest.destination)?;
@@ -229,7 +234,7 @@ fn types_differ(file: &ComponentFile, world: Part, error: &wasmtime::Error) -> B
     BundleFault::Component {
         file: file.file.clone(),
         what: format!(
-            "does not match the world `{}`, so it was built from a modified copy of the contract ({}); build it against the released wit folder",
+            "does not match the world `{}`, so it was built from a modified copy of the plugin interface ({}); build it against the released wit folder",
             world.name(),
             component::one_line(&chain.join(": "))
         ),
@@ -237,7 +242,6 @@ fn types_differ(file: &ComponentFile, world: Part, error: &wasmtime::Error) -> B
 }
 
 impl SharedParts {
-    /// Checks a component against its world, and compiles it unless the cache has it.
     fn compile(
         &self,
         read: ComponentBytes,
@@ -246,7 +250,7 @@ impl SharedParts {
         compiling: Compiling,
     ) -> Result<(Component, InterfaceVersion), BundleFault> {
         let ComponentBytes { file, bytes, sha256 } = read;
-        let Admitted { component, version, .. } = match component::admit(&self.engine, bytes, world) {
+        let CheckedComponent { component, version, .. } = match component::admit(&self.engine, bytes, world) {
             Ok(admitted) => admitted,
             Err(what) => return Err(BundleFault::Component { file, what }),
         };

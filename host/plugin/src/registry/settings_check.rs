@@ -6,7 +6,7 @@ use std::time::Duration;
 use uuid::Uuid;
 use waybill_rules::job::model::ClaimedJob;
 
-use crate::bundle::{Bundle, guest_job};
+use crate::bundle::{Bundle, plugin_job};
 use crate::destination::Destination;
 use crate::destination::job_inputs::JobInputs;
 use crate::sandbox::bindings::settings::Declaration;
@@ -14,7 +14,7 @@ use crate::sandbox::call::{Bounds, run};
 use crate::sandbox::call_error::CallError;
 use crate::sandbox::measure::Usage;
 use crate::sandbox::versions::Configurable;
-use crate::sandbox::worlds::{About, State};
+use crate::sandbox::worlds::{CallIdentity, State};
 use waybill_bundle::Part;
 use waybill_bundle::{BundleFault, DocumentTexts};
 
@@ -85,7 +85,7 @@ async fn try_settings<'a>(bundle: &'a Bundle, destination: &'a Destination) -> R
     let numbered = destination
         .for_job(JobInputs { serial: destination.rules.serial.map(|serial| serial.first.into()), file: None });
     for plugin in Part::ALL.into_iter().filter_map(|part| plugin(bundle, part)) {
-        let job = guest_job(&numbered, &sample_job(destination)).map_err(|error| ("", error.to_string()))?;
+        let job = plugin_job(&numbered, &sample_job(destination)).map_err(|error| ("", error.to_string()))?;
         let called = run(store(bundle, "check"), BOUNDS, |mut store| async move {
             let answer = plugin.check(&mut store, &job).await;
             (store, answer)
@@ -117,9 +117,10 @@ fn file(bundle: &Bundle, part: Part) -> &str {
 }
 
 fn store(bundle: &Bundle, call: &'static str) -> wasmtime::Store<State> {
-    let about = About { partner: bundle.partner.as_str().into(), call, job: Uuid::nil(), attempt: Uuid::nil() };
+    let identity =
+        CallIdentity { partner: bundle.partner.as_str().into(), call, job: Uuid::nil(), attempt: Uuid::nil() };
     bundle.store(State::new(
-        about,
+        identity,
         time::OffsetDateTime::UNIX_EPOCH,
         bundle.manifest.limits.memory_bytes(),
         Usage::new(call, None),

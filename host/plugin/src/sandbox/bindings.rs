@@ -15,7 +15,7 @@ pub(crate) mod builder {
 }
 
 /// This world shares the builder world's types, settings and log, so that they are converted only once.
-#[expect(clippy::too_many_arguments, reason = "the contract's `deliver`, in generated code")]
+#[expect(clippy::too_many_arguments, reason = "the plugin interface's `deliver`, in generated code")]
 pub(crate) mod destination {
     wasmtime::component::bindgen!({
         path: "../../wit/0.3.0",

@@ -25,7 +25,6 @@ use waybill_rules::job::facts::Sha256;
 
 use crate::error::PluginError;
 
-/// Length of the digest before the artefact.
 const DIGEST_BYTES: usize = 32;
 /// How long an unused artefact is kept.
 const UNUSED: Duration = Duration::from_hours(30 * 24);
@@ -57,7 +56,7 @@ impl Cache {
     pub(crate) fn find(&self, engine: &Engine, digest: Sha256) -> Option<Component> {
         let path = self.path(engine, digest);
         let compiled = load(engine, &path)?;
-        self.uses(path);
+        self.mark_used(path);
         Some(compiled)
     }
 
@@ -68,19 +67,19 @@ impl Cache {
         digest: Sha256,
         compile: impl FnOnce() -> wasmtime::Result<Component>,
     ) -> wasmtime::Result<Component> {
-        let turn = self.turn();
+        let lock = self.lock();
         if let Some(compiled) = self.find(engine, digest) {
             return Ok(compiled);
         }
         let compiled = compile()?;
         let path = self.path(engine, digest);
-        if let Err(error) = self.keep(&path, &compiled) {
+        if let Err(error) = self.store(&path, &compiled) {
             // The plugin still works; only the next start is slower.
             tracing::warn!(path = %path.display(), error = %error, "a compiled component could not be cached");
         }
-        self.uses(path);
-        if let Some(turn) = turn
-            && let Err(error) = self.tidy(&turn)
+        self.mark_used(path);
+        if let Some(lock) = lock
+            && let Err(error) = self.remove_unused(&lock)
         {
             tracing::warn!(directory = %self.directory.display(), %error, "the cache of compiled components could not be cleaned up");
         }
@@ -88,17 +87,17 @@ impl Cache {
     }
 
     /// Waits until no other process compiles. If locking fails, the only cost is duplicate work.
-    fn turn(&self) -> Option<File> {
+    fn lock(&self) -> Option<File> {
         let path = self.directory.join(LOCK);
-        let turn = File::create(&path).and_then(|file| file.lock().map(|()| file));
-        if let Err(error) = &turn {
+        let lock = File::create(&path).and_then(|file| file.lock().map(|()| file));
+        if let Err(error) = &lock {
             tracing::warn!(path = %path.display(), %error, "compiling without a lock");
         }
-        turn.ok()
+        lock.ok()
     }
 
     /// Sets the file's modification time, which records its last use.
-    fn uses(&self, path: PathBuf) {
+    fn mark_used(&self, path: PathBuf) {
         if let Err(error) = File::open(&path).and_then(|file| touch(&file)) {
             tracing::debug!(path = %path.display(), %error, "the use of a cached component could not be recorded");
         }
@@ -106,10 +105,10 @@ impl Cache {
     }
 
     /// Deletes unused artefacts and temporary files. Writers hold the lock, so any temporary file is a leftover.
-    fn tidy(&self, turn: &File) -> std::io::Result<()> {
-        touch(turn)?;
+    fn remove_unused(&self, lock: &File) -> std::io::Result<()> {
+        touch(lock)?;
         // The file system's clock is used, because it also set the times of the other files.
-        let now = turn.metadata()?.modified()?;
+        let now = lock.metadata()?.modified()?;
         let used = self.used.lock().unwrap_or_else(PoisonError::into_inner).clone();
         for entry in std::fs::read_dir(&self.directory)? {
             let path = entry?.path();
@@ -127,7 +126,7 @@ impl Cache {
         self.directory.join(format!("{digest}-{:016x}.{COMPILED}", hasher.finish()))
     }
 
-    fn keep(&self, path: &Path, compiled: &Component) -> Result<(), Box<dyn std::error::Error>> {
+    fn store(&self, path: &Path, compiled: &Component) -> Result<(), Box<dyn std::error::Error>> {
         let artefact = compiled.serialize()?;
         // Created with mode 0600.
         let mut file = tempfile::Builder::new().suffix(&format!(".{TEMPORARY}")).tempfile_in(&self.directory)?;

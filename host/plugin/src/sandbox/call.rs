@@ -20,19 +20,19 @@ use crate::sandbox::worlds::{State, too_large, typed_failure};
 
 /// The most bytes that one host call or return value may carry out of a plugin. Wasmtime's default is 128 MiB. The
 /// largest legitimate use is one chunk of output, and the SDK writes 64 KiB.
-const BYTES_A_HOST_CALL: usize = 4 << 20;
+const HOST_CALL_BYTES: usize = 4 << 20;
 
 /// The most live handles in one call. Wasmtime's default is 100,000; a normal plugin holds a handful.
 const HANDLES: usize = 256;
 
 /// Limits concurrent calls to what the engine has room for. A call's timeout starts once it has a permit.
-static TURNS: LazyLock<Semaphore> = LazyLock::new(|| Semaphore::new(crate::sandbox::engine::calls_at_once()));
+static PERMITS: LazyLock<Semaphore> = LazyLock::new(|| Semaphore::new(crate::sandbox::engine::calls_at_once()));
 
 /// A store for one call. The epoch's deadline is set before instantiation, because a start function runs then.
 pub(crate) fn store(engine: &Engine, state: State) -> Store<State> {
     let mut store = Store::new(engine, state);
     store.limiter(|state| &mut state.consumption);
-    store.set_hostcall_fuel(BYTES_A_HOST_CALL);
+    store.set_hostcall_fuel(HOST_CALL_BYTES);
     store.set_max_component_handles(HANDLES);
     store.set_epoch_deadline(1);
     store.epoch_deadline_async_yield_and_update(1);
@@ -81,12 +81,12 @@ where
         }
     };
     let source_wait = store.data().source_wait.clone();
-    let in_turn = async { (TURNS.acquire().await, tokio::time::timeout(bounds.timeout, call(store)).await) };
+    let with_permit = async { (PERMITS.acquire().await, tokio::time::timeout(bounds.timeout, call(store)).await) };
     // The permit is held until the store is dropped.
-    let (_turn, done) = tokio::select! {
+    let (_permit, done) = tokio::select! {
         biased;
         () = stopped => return Err(CallError::Stopped),
-        done = in_turn => done,
+        done = with_permit => done,
     };
     let Ok((store, outcome)) = done else {
         if let Some(silence) = source_wait.silence(bounds.timeout) {
@@ -106,7 +106,7 @@ where
     match outcome {
         Ok(Ok(result)) => match state.fault() {
             None => Ok((state, result)),
-            Some(fault) => Err(swallowed(fault)),
+            Some(fault) => Err(ignored_fault(fault)),
         },
         Ok(Err(failure)) => Err(failed(&state, bounds.stop, failure)),
         Err(error) => Err(trapped(&mut state, &error)),
@@ -114,7 +114,7 @@ where
 }
 
 /// The error for a plugin that reported success although a host call had failed.
-fn swallowed(fault: &Fault) -> CallError {
+fn ignored_fault(fault: &Fault) -> CallError {
     match fault.clone() {
         Fault::Host { what, remedy } => CallError::Host { what, remedy },
         Fault::Rows { what } => {
@@ -124,7 +124,7 @@ fn swallowed(fault: &Fault) -> CallError {
 }
 
 /// The host's own fault during the call, if any. It explains a failure better than the plugin can.
-fn told(state: &State) -> Option<CallError> {
+fn host_fault(state: &State) -> Option<CallError> {
     match state.fault()? {
         Fault::Host { what, remedy } => Some(CallError::Host { what: what.clone(), remedy: *remedy }),
         Fault::Rows { .. } => None,
@@ -135,11 +135,11 @@ fn failed(state: &State, stop: Option<&CancellationToken>, failure: Failure) -> 
     if matches!(failure, Failure::Stopped) && stop.is_some_and(CancellationToken::is_cancelled) {
         return CallError::Stopped;
     }
-    if let Some(told) = told(state) {
-        return told;
+    if let Some(host_fault) = host_fault(state) {
+        return host_fault;
     }
     let (kind, text) = typed_failure(failure);
-    CallError::Failed { kind, text: state.words(&text) }
+    CallError::Failed { kind, text: state.safe_text(&text) }
 }
 
 fn trapped(state: &mut State, error: &wasmtime::Error) -> CallError {
@@ -157,8 +157,8 @@ fn trapped(state: &mut State, error: &wasmtime::Error) -> CallError {
         );
     }
     // A plugin that does not handle errors traps at the first failed host call.
-    if let Some(told) = told(state) {
-        return told;
+    if let Some(host_fault) = host_fault(state) {
+        return host_fault;
     }
     let trap = match error.downcast_ref::<Trap>() {
         Some(Trap::StackOverflow) => {

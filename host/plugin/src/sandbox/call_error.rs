@@ -26,7 +26,7 @@ pub enum CallError {
     #[error("the plugin exceeded its limit of {limit}: {detail}")]
     Limit { limit: LimitKind, detail: String },
     /// The plugin returned something that the plugin interface or the manifest does not allow.
-    #[error("the plugin violated its contract: {what}")]
+    #[error("the plugin violated the plugin interface: {what}")]
     Broke { what: String },
     /// The host could not do its part. The plugin is not at fault, however it reacted.
     #[error("the host could not serve the plugin: {what}")]
@@ -90,13 +90,9 @@ impl std::fmt::Display for FailureKind {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum LimitKind {
     Memory,
-    /// Depth of calls.
     Stack,
-    /// Size of the built file.
     Output,
-    /// Host objects held at once.
     Handles,
-    /// Bytes that one host call carries.
     HostCall,
 }
 

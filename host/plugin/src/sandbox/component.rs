@@ -43,11 +43,10 @@ impl InterfaceVersion {
 }
 
 /// A component whose imports and exports match its world by name.
-pub(crate) struct Admitted {
+pub(crate) struct CheckedComponent {
     /// The component's bytes, after encoding if the file was a core module.
     pub component: Vec<u8>,
     pub version: InterfaceVersion,
-    /// The interfaces that it imports, by name.
     pub imports: Vec<String>,
 }
 
@@ -74,13 +73,13 @@ pub fn check_component(bytes: Vec<u8>, world: Part) -> Result<(), String> {
 }
 
 /// Checks a component's names against its world. The error continues a sentence that begins with the file's name.
-pub(crate) fn admit(engine: &Engine, bytes: Vec<u8>, world: Part) -> Result<Admitted, String> {
+pub(crate) fn admit(engine: &Engine, bytes: Vec<u8>, world: Part) -> Result<CheckedComponent, String> {
     // The decoders can panic on a truncated module.
     std::panic::catch_unwind(AssertUnwindSafe(|| admit_unguarded(engine, bytes, world)))
         .unwrap_or_else(|_| Err("is broken and cannot be decoded; build it again".to_owned()))
 }
 
-fn admit_unguarded(engine: &Engine, bytes: Vec<u8>, world: Part) -> Result<Admitted, String> {
+fn admit_unguarded(engine: &Engine, bytes: Vec<u8>, world: Part) -> Result<CheckedComponent, String> {
     if Engine::detect_precompiled(&bytes).is_some() || bytes.starts_with(b"\x7fELF") {
         return Err("is precompiled; use the original .wasm, because compiled code cannot be checked".to_owned());
     }
@@ -90,7 +89,7 @@ fn admit_unguarded(engine: &Engine, bytes: Vec<u8>, world: Part) -> Result<Admit
         _ => return Err("is not WebAssembly: it does not begin like a module or a component".to_owned()),
     };
     let (version, imports) = check_names(&component, world)?;
-    Ok(Admitted { component, version, imports })
+    Ok(CheckedComponent { component, version, imports })
 }
 
 fn encode(engine: &Engine, module: &[u8]) -> Result<Vec<u8>, String> {

@@ -3,20 +3,20 @@
 /// The first line of a Python traceback, which lists the innermost frame and the exception last.
 const TRACEBACK: &str = "Traceback (most recent call last):";
 /// The number of frames that are kept, innermost first.
-const PLACES: usize = 6;
+const FRAMES: usize = 6;
 
-pub(crate) fn exception_first(said: &str) -> String {
-    let lines: Vec<&str> = said.lines().map(str::trim_end).filter(|line| !line.is_empty()).collect();
+pub(crate) fn exception_first(logged: &str) -> String {
+    let lines: Vec<&str> = logged.lines().map(str::trim_end).filter(|line| !line.is_empty()).collect();
     let Some(stack) = lines.iter().rposition(|line| *line == TRACEBACK) else {
-        return lines.into_iter().take(1 + PLACES).collect::<Vec<_>>().join("\n");
+        return lines.into_iter().take(1 + FRAMES).collect::<Vec<_>>().join("\n");
     };
     let stack = lines.get(stack + 1..).unwrap_or_default();
     let exception = stack.iter().position(|line| !line.starts_with(' ')).unwrap_or(stack.len());
-    let (places, exception) = stack.split_at(exception);
-    let places = places.iter().rev().filter(|line| line.trim_start().starts_with("File "));
-    let told = exception.iter().chain(places.take(PLACES)).copied().collect::<Vec<_>>().join("\n");
+    let (frames, exception) = stack.split_at(exception);
+    let frames = frames.iter().rev().filter(|line| line.trim_start().starts_with("File "));
+    let reordered = exception.iter().chain(frames.take(FRAMES)).copied().collect::<Vec<_>>().join("\n");
     // The compiler mounts the sources under `/0/`.
-    told.replace("File \"/0/", "File \"")
+    reordered.replace("File \"/0/", "File \"")
 }
 
 #[cfg(test)]
@@ -26,11 +26,11 @@ mod tests {
     #[test]
     fn plg_07_the_exception_stands_before_its_stack_in_every_language() {
         let python = "Traceback (most recent call last):\n  File \"/0/builder.py\", line 9, in build\n    rows = pick(job)\n  File \"builder.py\", line 21, in pick\n    {}[\"a\"]\n    ~~^^^^^\nKeyError: 'a'";
-        let told = "KeyError: 'a'\n  File \"builder.py\", line 21, in pick\n  File \"builder.py\", line 9, in build";
-        assert_eq!(exception_first(python), told);
+        let shown = "KeyError: 'a'\n  File \"builder.py\", line 21, in pick\n  File \"builder.py\", line 9, in build";
+        assert_eq!(exception_first(python), shown);
         let caught =
             format!("{python}\n\nDuring handling of the above exception, another exception occurred:\n\n{python}");
-        assert_eq!(exception_first(&caught.replace("'a'", "'b'")), told.replace("'a'", "'b'"));
+        assert_eq!(exception_first(&caught.reframe("'a'", "'b'")), shown.reframe("'a'", "'b'"));
         let javascript = "TypeError: rows is undefined\npick@builder.js:21:5\nbuild@builder.js:9:12\n";
         assert_eq!(exception_first(javascript), javascript.trim_end());
         let rust = "the plugin panicked at src/lib.rs:7: no amount";
@@ -38,11 +38,11 @@ mod tests {
     }
 
     #[test]
-    fn plg_07_of_a_long_stack_the_places_next_to_the_exception_are_kept() {
-        let place = |number: usize| format!("  File \"builder.py\", line {number}, in again");
-        let places = (0..100).map(place).collect::<Vec<_>>().join("\n");
-        let told = exception_first(&format!("{TRACEBACK}\n{places}\nRecursionError: too deep"));
-        assert!(told.starts_with(&format!("RecursionError: too deep\n{}", place(99))), "{told}");
-        assert_eq!(told.lines().count(), 1 + PLACES);
+    fn plg_07_of_a_long_stack_the_frames_next_to_the_exception_are_kept() {
+        let frame = |number: usize| format!("  File \"builder.py\", line {number}, in again");
+        let frames = (0..100).map(frame).collect::<Vec<_>>().join("\n");
+        let shown = exception_first(&format!("{TRACEBACK}\n{frames}\nRecursionError: too deep"));
+        assert!(shown.starts_with(&format!("RecursionError: too deep\n{}", frame(99))), "{shown}");
+        assert_eq!(shown.lines().count(), 1 + FRAMES);
     }
 }

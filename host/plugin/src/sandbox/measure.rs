@@ -76,7 +76,7 @@ impl Usage {
         }
     }
 
-    pub(crate) fn asked<T>(&self, call: &'static str, on: &str, answer: &Result<T, RemoteError>) {
+    pub(crate) fn request<T>(&self, call: &'static str, on: &str, answer: &Result<T, RemoteError>) {
         if self.meter.is_none() {
             return;
         }

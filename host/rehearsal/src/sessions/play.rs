@@ -13,49 +13,49 @@ use waybill_rules::job::facts::FileFacts;
 use waybill_rules::job::verdict::Conclusion;
 
 use super::file::{Header, Ids, Session};
-use crate::later::{self, Later};
-use crate::record::{Concluded, Kept, MemoryRecord, Orders};
+use crate::later::{self, LaterLook};
+use crate::record::{MemoryRecord, Outcome, RecordFaults, RecordState};
 use crate::report::SessionReport;
-use crate::stage::{self, Stage};
-use crate::{RehearsalError, weigh};
+use crate::runner::{self, CaseRunner};
+use crate::{RehearsalError, findings};
 
 /// The idle timeout of the session. It is never reached, because the attempt takes the session at once.
 const IDLE: Duration = Duration::from_secs(600);
 
 /// The result of one delivery.
-pub(super) struct Played {
-    pub concluded: Concluded,
-    pub later: Option<Later>,
-    pub kept: Kept,
+pub(super) struct SessionRun {
+    pub concluded: Outcome,
+    pub later: Option<LaterLook>,
+    pub kept: RecordState,
     pub calls: Vec<CallMeasurement>,
     pub took: Duration,
 }
 
 /// Delivers the case over the session: the server check, the attempt and the later look.
 pub(super) async fn play(
-    stage: &Stage,
+    runner: &CaseRunner,
     session: &recorded::Session,
     ids: &Ids,
     expected: &FileFacts,
-) -> Result<Played, RehearsalError> {
+) -> Result<SessionRun, RehearsalError> {
     let began = Instant::now();
     let over = remote::Session::Recorded(session.clone());
-    let scratch = ScratchNames::with_ids(&stage.bundle.manifest.names.temporary, &expected.name, ids.scratch)
+    let scratch = ScratchNames::with_ids(&runner.bundle.manifest.names.temporary, &expected.name, ids.scratch)
         .map_err(|error| RehearsalError::Names { why: error.to_string() })?;
     let proof = remote::prove(&over, &scratch).await.map_err(RehearsalError::NotProven)?;
 
     let meter = Meter::default();
     // The plugin is not told the server's real address.
-    let destination = stage.destination(0, "", meter.clone());
+    let destination = runner.destination(0, "", meter.clone());
     let sessions = Sessions::new(SessionLimits::default(), IDLE);
     sessions.give_back(destination.id, &destination.endpoint, over.clone()).await;
     let asked = session.clone();
-    let record = Arc::new(MemoryRecord::new(move || asked.asked(), Orders::default(), proof, None));
+    let record = Arc::new(MemoryRecord::new(move || asked.asked(), RecordFaults::default(), proof, None));
     let work = AttemptContext {
-        job: stage::job(&stage.case, ids.attempt),
-        bundle: Arc::clone(&stage.bundle),
+        job: runner::job(&runner.case, ids.attempt),
+        bundle: Arc::clone(&runner.bundle),
         destination: Arc::new(destination),
-        resources: SharedResources { spool: stage.spool.clone(), sessions: sessions.clone() },
+        resources: SharedResources { spool: runner.spool.clone(), sessions: sessions.clone() },
         stop: StopSignal::new(),
     };
     attempt::run(&work, Arc::clone(&record) as Arc<dyn AttemptRecord>).await;
@@ -63,33 +63,33 @@ pub(super) async fn play(
 
     let kept = record.kept();
     let concluded = kept.concluded.clone();
-    let concluded = concluded.unwrap_or(Concluded::Nothing { why: "the attempt did not finish".to_owned() });
+    let concluded = concluded.unwrap_or(Outcome::Nothing { why: "the attempt did not finish".to_owned() });
     let later = match (&kept.expected, &concluded) {
-        (Some(expected), Concluded::By(Conclusion::Completed(_) | Conclusion::Unknown(_))) => {
+        (Some(expected), Outcome::By(Conclusion::Completed(_) | Conclusion::Unknown(_))) => {
             Some(later::look(&work, &record, expected, &over).await)
         }
         (
             None | Some(_),
-            Concluded::By(_)
-            | Concluded::Failed { .. }
-            | Concluded::Released { .. }
-            | Concluded::Stopped
-            | Concluded::Nothing { .. },
+            Outcome::By(_)
+            | Outcome::Failed { .. }
+            | Outcome::Released { .. }
+            | Outcome::Stopped
+            | Outcome::Nothing { .. },
         ) => None,
     };
-    Ok(Played { concluded, later, kept: record.kept(), calls: meter.calls(), took: began.elapsed() })
+    Ok(SessionRun { concluded, later, kept: record.kept(), calls: meter.calls(), took: began.elapsed() })
 }
 
 /// Delivers the case against the recording.
 pub(crate) async fn replay(
-    stage: &Stage,
+    runner: &CaseRunner,
     recorded: &Session,
     expected: &FileFacts,
 ) -> Result<(SessionReport, Vec<CallMeasurement>), RehearsalError> {
     let Session { header, steps, .. } = recorded;
     let ids = Ids::again(header.attempt);
     let session = recorded::Session::replaying(header.server.clone(), steps.clone());
-    let played = match play(stage, &session, &ids, expected).await {
+    let played = match play(runner, &session, &ids, expected).await {
         Ok(played) => Some(played),
         Err(RehearsalError::NotProven(_)) if session.difference().is_some() => None,
         Err(error) => return Err(error),
@@ -99,16 +99,16 @@ pub(crate) async fn replay(
         // Any other failure follows from this difference.
         (Some(difference), _) => {
             report.wrong = vec![ids.hide(&sentence(&difference))];
-            report.wrong.extend(played.iter().flat_map(|played| played.calls.iter().flat_map(weigh::forbidden)));
+            report.wrong.extend(played.iter().flat_map(|played| played.calls.iter().flat_map(findings::forbidden)));
         }
-        (None, Some(played)) => report.wrong.extend(otherwise(recorded, played)),
+        (None, Some(played)) => report.wrong.extend(changed_conclusions(recorded, played)),
         (None, None) => {}
     }
     Ok((report, played.map(|played| played.calls).unwrap_or_default()))
 }
 
 /// Reports a delivery, without comparing it with a recording.
-pub(super) fn report(name: &str, session: &recorded::Session, played: Option<&Played>) -> SessionReport {
+pub(super) fn report(name: &str, session: &recorded::Session, played: Option<&SessionRun>) -> SessionReport {
     let mut report = SessionReport {
         session: name.to_owned(),
         server: session.described().banner,
@@ -123,8 +123,8 @@ pub(super) fn report(name: &str, session: &recorded::Session, played: Option<&Pl
         wrong: Vec::new(),
     };
     if let Some(played) = played {
-        report.milliseconds = weigh::milliseconds(played.took);
-        report.plugin_did = played.calls.iter().flat_map(weigh::did).collect();
+        report.milliseconds = findings::milliseconds(played.took);
+        report.plugin_did = played.calls.iter().flat_map(findings::request_lines).collect();
         report.concluded = played.concluded.name();
         report.because = played.concluded.because();
         report.later = played.later.as_ref().map(|later| later.conclusion.to_string());
@@ -133,21 +133,21 @@ pub(super) fn report(name: &str, session: &recorded::Session, played: Option<&Pl
     report
 }
 
-fn wrong(played: &Played) -> Vec<String> {
-    let mut wrong: Vec<String> = played.calls.iter().filter_map(|call| weigh::broke(call, true)).collect();
-    wrong.extend(played.calls.iter().flat_map(weigh::forbidden));
-    wrong.extend(weigh::differing(&played.kept));
-    wrong.extend(weigh::unread(&played.kept));
+fn wrong(played: &SessionRun) -> Vec<String> {
+    let mut wrong: Vec<String> = played.calls.iter().filter_map(|call| findings::call_failure(call, true)).collect();
+    wrong.extend(played.calls.iter().flat_map(findings::forbidden));
+    wrong.extend(findings::differing(&played.kept));
+    wrong.extend(findings::unread(&played.kept));
     let acknowledged = |evidence: &Evidence| matches!(evidence, Evidence::Publish { answer: Answer::Acknowledged, .. });
     let delivered = match &played.concluded {
-        Concluded::By(Conclusion::Completed(_)) => true,
+        Outcome::By(Conclusion::Completed(_)) => true,
         // The evidence may come later, or a person has to ask the partner.
-        Concluded::By(Conclusion::Unknown(_)) => played.kept.evidence.iter().any(acknowledged),
-        Concluded::By(Conclusion::NotDelivered(_))
-        | Concluded::Failed { .. }
-        | Concluded::Released { .. }
-        | Concluded::Stopped
-        | Concluded::Nothing { .. } => false,
+        Outcome::By(Conclusion::Unknown(_)) => played.kept.evidence.iter().any(acknowledged),
+        Outcome::By(Conclusion::NotDelivered(_))
+        | Outcome::Failed { .. }
+        | Outcome::Released { .. }
+        | Outcome::Stopped
+        | Outcome::Nothing { .. } => false,
     };
     if !delivered {
         let why = played.kept.attention.clone().unwrap_or_else(|| played.concluded.because());
@@ -157,9 +157,9 @@ fn wrong(played: &Played) -> Vec<String> {
 }
 
 /// Lists the conclusions that differ from the recorded ones.
-fn otherwise(recorded: &Session, played: &Played) -> Vec<String> {
+fn changed_conclusions(recorded: &Session, played: &SessionRun) -> Vec<String> {
     let Header { concluded, later, .. } = &recorded.header;
-    let name = |later: &Later| later.conclusion.to_string();
+    let name = |later: &LaterLook| later.conclusion.to_string();
     let pairs = [
         ("immediately", Some(concluded.clone()), Some(played.concluded.name())),
         ("in a later check", later.clone(), played.later.as_ref().map(name)),

@@ -13,15 +13,14 @@ use waybill_remote::{self as remote, Names, SessionLimits};
 use waybill_rules::job::facts::{FileFacts, Found};
 
 use super::file::{FOLDER, Header, Ids, Session, file_name};
-use super::play::{self, Played, play};
-use crate::opened::{Opened, Waits};
+use super::play::{self, SessionRun, play};
+use crate::loaded::{LoadedBundle, Waits};
 use crate::report::{CaseReport, Report, SessionReport};
-use crate::stage::Stage;
-use crate::{Options, Progress, RehearsalError, checks, weigh};
+use crate::runner::CaseRunner;
+use crate::{Options, Progress, RehearsalError, checks, findings};
 
 const LONGEST_NAME: usize = 60;
 
-/// What to record, and where.
 #[derive(Debug, Clone)]
 pub struct Against {
     /// The session's name: its file is `tests/sessions/NAME.jsonl`.
@@ -80,35 +79,35 @@ pub async fn record(
 ) -> Result<Recording, RehearsalError> {
     let (directory, began) = (directory.as_ref(), Instant::now());
     check_name(&against.session)?;
-    let opened = Opened::open(directory, options, Waits::Whole).await?;
-    let case = match opened.cases.as_slice() {
+    let loaded = LoadedBundle::open(directory, options, Waits::Whole).await?;
+    let case = match loaded.cases.as_slice() {
         [case] => case.clone(),
         cases => {
             let known = cases.iter().map(|case| case.name.as_str()).collect::<Vec<_>>().join(", ");
             return Err(RehearsalError::WhichCase { known });
         }
     };
-    if !opened.bundle.manifest.has(Part::Destination) {
+    if !loaded.bundle.manifest.has(Part::Destination) {
         return Err(RehearsalError::NothingToDeliver);
     }
     if case.last.is_some() {
         return Err(RehearsalError::ReplacesAFile { case: case.name });
     }
-    let bundle = &opened.bundle;
-    let entry = find_entry(bundle, &opened.directory, against)?;
+    let bundle = &loaded.bundle;
+    let entry = find_entry(bundle, &loaded.directory, against)?;
     let account = entry.account.clone();
-    let stage = opened.stage(case)?;
+    let runner = loaded.runner(case)?;
     let meter = Meter::default();
-    let checked = checks::check(&stage, &stage.destination(0, "", meter.clone()), options.bless).await?;
+    let checked = checks::check(&runner, &runner.destination(0, "", meter.clone()), options.bless).await?;
     let mut measured = meter.calls();
     let (mut sessions, mut final_name) = (Vec::new(), None);
     if let Some(expected) = checked.expected.filter(|_| checked.checks.iter().all(|check| check.passed)) {
         let server = remote::connect(&account, &SessionLimits::default()).await.map_err(RehearsalError::NotReached)?;
-        let held = hold(&stage, &server, &entry, &expected, options, against).await;
+        let held = record_at_server(&runner, &server, &entry, &expected, options, against).await;
         server.close().await;
         match held? {
-            Held::Unconfirmed(plan) => return Ok(Recording::Unconfirmed(plan)),
-            Held::Done { report, played } => {
+            RecordOutcome::Unconfirmed(plan) => return Ok(Recording::Unconfirmed(plan)),
+            RecordOutcome::Done { report, played } => {
                 measured.extend(played.calls);
                 sessions.push(*report);
             }
@@ -117,58 +116,58 @@ pub async fn record(
     }
     let passed = !sessions.is_empty() && sessions.iter().all(|session| session.wrong.is_empty());
     let case = CaseReport {
-        name: stage.case.name.clone(),
+        name: runner.case.name.clone(),
         passed,
         seconds: began.elapsed().as_secs_f64(),
         final_name,
         checks: checked.checks,
         faults: Vec::new(),
         sessions,
-        calls: weigh::calls(&measured, &bundle.manifest.limits),
+        calls: findings::calls(&measured, &bundle.manifest.limits),
     };
-    Ok(Recording::Done(opened.report(vec![case], began)))
+    Ok(Recording::Done(loaded.report(vec![case], began)))
 }
 
-enum Held {
+enum RecordOutcome {
     Unconfirmed(Plan),
-    Done { report: Box<SessionReport>, played: Box<Played> },
+    Done { report: Box<SessionReport>, played: Box<SessionRun> },
 }
 
-async fn hold(
-    stage: &Stage,
+async fn record_at_server(
+    runner: &CaseRunner,
     server: &remote::Session,
     entry: &DestinationEntry,
     expected: &FileFacts,
     options: &Options,
     against: &Against,
-) -> Result<Held, RehearsalError> {
+) -> Result<RecordOutcome, RehearsalError> {
     let ids = Ids::fresh();
-    let plan = plan(stage, server, entry, &ids, expected)?;
-    must_be_free(server, stage, &expected.name).await?;
+    let plan = plan(runner, server, entry, &ids, expected)?;
+    must_be_free(server, runner, &expected.name).await?;
     if !against.confirmed {
-        return Ok(Held::Unconfirmed(plan));
+        return Ok(RecordOutcome::Unconfirmed(plan));
     }
     options.tell(Progress::Recording { plan: &plan });
     let session = recorded::Session::recording(server.clone());
-    let played = play(stage, &session, &ids, expected).await?;
+    let played = play(runner, &session, &ids, expected).await?;
     let mut report = play::report(&against.session, &session, Some(&played));
     match session.recorded() {
         Ok(steps) => {
             report.left = left(&steps);
             if report.wrong.is_empty() {
                 let steps =
-                    Session { name: against.session.clone(), header: header(stage, &ids, &session, &played), steps };
-                keep(stage, &steps, &ids, entry, expected, &mut report).await?;
+                    Session { name: against.session.clone(), header: header(runner, &ids, &session, &played), steps };
+                keep(runner, &steps, &ids, entry, expected, &mut report).await?;
             }
         }
         Err(why) => report.wrong.push(format!("the session cannot be saved: {why}")),
     }
-    Ok(Held::Done { report: Box::new(report), played: Box::new(played) })
+    Ok(RecordOutcome::Done { report: Box::new(report), played: Box::new(played) })
 }
 
 /// Saves the session if a replay of it passes.
 async fn keep(
-    stage: &Stage,
+    runner: &CaseRunner,
     session: &Session,
     ids: &Ids,
     entry: &DestinationEntry,
@@ -178,7 +177,7 @@ async fn keep(
     let unwritable = |error: serde_json::Error| RehearsalError::Unwritable { why: error.to_string() };
     let text = session.to_text(ids, &entry.account.endpoint).map_err(unwritable)?;
     let read = Session::read(&session.name, &text).map_err(RehearsalError::Case)?;
-    let (again, _) = play::replay(stage, &read, expected).await?;
+    let (again, _) = play::replay(runner, &read, expected).await?;
     if !again.wrong.is_empty() {
         let told = again.wrong.into_iter();
         report
@@ -186,7 +185,7 @@ async fn keep(
             .extend(told.map(|wrong| format!("nothing was saved, because the session cannot be repeated: {wrong}")));
         return Ok(());
     }
-    let tests = stage.directory.join("tests");
+    let tests = runner.directory.join("tests");
     let path = tests.join(file_name(&session.name));
     let failed = |source| RehearsalError::File { path: path.clone(), source };
     std::fs::create_dir_all(tests.join(FOLDER)).map_err(failed)?;
@@ -195,24 +194,24 @@ async fn keep(
     Ok(())
 }
 
-fn header(stage: &Stage, ids: &Ids, session: &recorded::Session, played: &Played) -> Header {
+fn header(runner: &CaseRunner, ids: &Ids, session: &recorded::Session, played: &SessionRun) -> Header {
     let later = played.later.as_ref().map(|later| later.conclusion.to_string());
-    Header::new(&stage.case.name, ids.attempt, session.described(), played.concluded.name(), later)
+    Header::new(&runner.case.name, ids.attempt, session.described(), played.concluded.name(), later)
 }
 
 fn plan(
-    stage: &Stage,
+    runner: &CaseRunner,
     server: &remote::Session,
     entry: &DestinationEntry,
     ids: &Ids,
     expected: &FileFacts,
 ) -> Result<Plan, RehearsalError> {
-    let manifest = &stage.bundle.manifest;
-    let (key, attempt) = (&stage.case.key, ids.attempt.to_string());
+    let manifest = &runner.bundle.manifest;
+    let (key, attempt) = (&runner.case.key, ids.attempt.to_string());
     let names = Names::mint(&manifest.contract, Some(&manifest.names.temporary), &expected.name, key, &attempt)
         .map_err(|error| RehearsalError::Names { why: error.to_string() })?;
     Ok(Plan {
-        case: stage.case.name.clone(),
+        case: runner.case.name.clone(),
         destination: entry.name.clone(),
         place: entry.account.endpoint.to_string(),
         banner: server.server().banner.clone(),
@@ -222,10 +221,10 @@ fn plan(
     })
 }
 
-async fn must_be_free(server: &remote::Session, stage: &Stage, name: &str) -> Result<(), RehearsalError> {
+async fn must_be_free(server: &remote::Session, runner: &CaseRunner, name: &str) -> Result<(), RehearsalError> {
     let why = match server.stat(name).await {
         Ok(Found::Absent) => return Ok(()),
-        Ok(Found::NotVisible { .. }) if stage.bundle.manifest.contract.listing_hidden => return Ok(()),
+        Ok(Found::NotVisible { .. }) if runner.bundle.manifest.contract.listing_hidden => return Ok(()),
         Ok(Found::Present(_)) => "there is a file with that name".to_owned(),
         Ok(Found::NotVisible { why } | Found::Unknown { why }) => why,
         Err(error) => error.to_string(),

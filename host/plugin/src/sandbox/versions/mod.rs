@@ -22,20 +22,16 @@ use crate::sandbox::resources::OutputFile;
 use crate::sandbox::worlds::State;
 
 /// The outer error is a trap. The inner error is a failure that the plugin returned.
-type Answer<T> = wasmtime::Result<Result<T, Failure>>;
-type In<'a> = &'a mut Store<State>;
-type File = Resource<OutputFile>;
-type Look = Resource<Reader>;
-type Put = Resource<Writer>;
+type CallResult<T> = wasmtime::Result<Result<T, Failure>>;
 
 /// The calls about settings. The defaults serve plugins before 0.3.0, which declare none.
 #[async_trait]
 pub(crate) trait Configurable: Send + Sync {
-    async fn settings(&self, _: In<'_>) -> wasmtime::Result<Option<Vec<Declaration>>> {
+    async fn settings(&self, _: &mut Store<State>) -> wasmtime::Result<Option<Vec<Declaration>>> {
         Ok(None)
     }
 
-    async fn check(&self, _: In<'_>, _: &Job) -> Answer<()> {
+    async fn check(&self, _: &mut Store<State>, _: &Job) -> CallResult<()> {
         Ok(Ok(()))
     }
 }
@@ -43,15 +39,34 @@ pub(crate) trait Configurable: Send + Sync {
 #[async_trait]
 pub(crate) trait BuilderWorld: Configurable {
     /// Returns the number of rows that the builder counted.
-    async fn build(&self, store: In<'_>, job: &Job, file: File) -> Answer<u64>;
+    async fn build(&self, store: &mut Store<State>, job: &Job, file: Resource<OutputFile>) -> CallResult<u64>;
 }
 
 #[async_trait]
 pub(crate) trait DestinationWorld: Configurable {
-    async fn final_name(&self, store: In<'_>, job: &Job) -> Answer<String>;
-    async fn baseline(&self, store: In<'_>, job: &Job, name: &str, look: Look) -> Answer<Listing>;
-    async fn deliver(&self, store: In<'_>, of: &Delivery, before: &Listing, look: Look, send: Put) -> Answer<Receipt>;
-    async fn observe(&self, store: In<'_>, of: &Delivery, before: Option<&Listing>, look: Look) -> Answer<Observation>;
+    async fn final_name(&self, store: &mut Store<State>, job: &Job) -> CallResult<String>;
+    async fn baseline(
+        &self,
+        store: &mut Store<State>,
+        job: &Job,
+        name: &str,
+        reader: Resource<Reader>,
+    ) -> CallResult<Listing>;
+    async fn deliver(
+        &self,
+        store: &mut Store<State>,
+        delivery: &Delivery,
+        before: &Listing,
+        reader: Resource<Reader>,
+        writer: Resource<Writer>,
+    ) -> CallResult<Receipt>;
+    async fn observe(
+        &self,
+        store: &mut Store<State>,
+        delivery: &Delivery,
+        before: Option<&Listing>,
+        reader: Resource<Reader>,
+    ) -> CallResult<Observation>;
 }
 
 /// The arguments that `deliver` and `observe` share.
@@ -63,22 +78,25 @@ pub(crate) struct Delivery {
 }
 
 /// Wraps a linked builder in its version's adapter. Fails if the types of its exports differ.
-pub(crate) fn builder(version: InterfaceVersion, of: InstancePre<State>) -> wasmtime::Result<Arc<dyn BuilderWorld>> {
+pub(crate) fn builder(
+    version: InterfaceVersion,
+    linked: InstancePre<State>,
+) -> wasmtime::Result<Arc<dyn BuilderWorld>> {
     Ok(match version {
-        InterfaceVersion::V0_1_0 => Arc::new(v0_1::BuilderPre::new(of)?),
-        InterfaceVersion::V0_2_0 => Arc::new(v0_2::BuilderPre::new(of)?),
-        InterfaceVersion::V0_3_0 => Arc::new(v0_3::BuilderPre::new(of)?),
+        InterfaceVersion::V0_1_0 => Arc::new(v0_1::BuilderPre::new(linked)?),
+        InterfaceVersion::V0_2_0 => Arc::new(v0_2::BuilderPre::new(linked)?),
+        InterfaceVersion::V0_3_0 => Arc::new(v0_3::BuilderPre::new(linked)?),
     })
 }
 
 /// Wraps a linked destination plugin in its version's adapter. Fails if the types of its exports differ.
 pub(crate) fn destination(
     version: InterfaceVersion,
-    of: InstancePre<State>,
+    linked: InstancePre<State>,
 ) -> wasmtime::Result<Arc<dyn DestinationWorld>> {
     Ok(match version {
-        InterfaceVersion::V0_1_0 => Arc::new(v0_1::DestinationPre::new(of)?),
-        InterfaceVersion::V0_2_0 => Arc::new(v0_2::DestinationPre::new(of)?),
-        InterfaceVersion::V0_3_0 => Arc::new(v0_3::DestinationPre::new(of)?),
+        InterfaceVersion::V0_1_0 => Arc::new(v0_1::DestinationPre::new(linked)?),
+        InterfaceVersion::V0_2_0 => Arc::new(v0_2::DestinationPre::new(linked)?),
+        InterfaceVersion::V0_3_0 => Arc::new(v0_3::DestinationPre::new(linked)?),
     })
 }

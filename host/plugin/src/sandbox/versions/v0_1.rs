@@ -1,13 +1,17 @@
 //! The adapter for 0.1.0, whose jobs lack `created` and whose calls lack `auxiliary`. Its imports need no conversion.
 
 use async_trait::async_trait;
+use wasmtime::Store;
+use wasmtime::component::Resource;
+use waybill_remote::{Reader, Writer};
 
 pub(super) use self::builder::BuilderPre;
 use self::builder::waybill::partner::types as earlier;
 pub(super) use self::destination::DestinationPre;
-use super::{Answer, BuilderWorld, Delivery, DestinationWorld, File, In, Look, Put};
+use super::{BuilderWorld, CallResult, Delivery, DestinationWorld};
 use crate::sandbox::bindings::evidence::{Listing, Observation, Receipt};
 use crate::sandbox::bindings::types;
+use crate::sandbox::resources::OutputFile;
 use crate::sandbox::worlds::State;
 
 mod builder {
@@ -42,36 +46,59 @@ mod destination {
 
 #[async_trait]
 impl BuilderWorld for BuilderPre<State> {
-    async fn build(&self, store: In<'_>, of: &types::Job, file: File) -> Answer<u64> {
-        let built = self.instantiate_async(&mut *store).await?.call_build(store, &job(of), file).await?;
+    async fn build(&self, store: &mut Store<State>, job: &types::Job, file: Resource<OutputFile>) -> CallResult<u64> {
+        let built = self.instantiate_async(&mut *store).await?.call_build(store, &earlier_job(job), file).await?;
         Ok(built.map(|built| built.rows).map_err(failure))
     }
 }
 
 #[async_trait]
 impl DestinationWorld for DestinationPre<State> {
-    async fn final_name(&self, store: In<'_>, of: &types::Job) -> Answer<String> {
-        let name = self.instantiate_async(&mut *store).await?.call_final_name(store, &job(of)).await?;
+    async fn final_name(&self, store: &mut Store<State>, job: &types::Job) -> CallResult<String> {
+        let name = self.instantiate_async(&mut *store).await?.call_final_name(store, &earlier_job(job)).await?;
         Ok(name.map_err(failure))
     }
 
-    async fn baseline(&self, store: In<'_>, of: &types::Job, name: &str, look: Look) -> Answer<Listing> {
-        let listing = self.instantiate_async(&mut *store).await?.call_baseline(store, &job(of), name, look).await?;
+    async fn baseline(
+        &self,
+        store: &mut Store<State>,
+        job: &types::Job,
+        name: &str,
+        reader: Resource<Reader>,
+    ) -> CallResult<Listing> {
+        let listing =
+            self.instantiate_async(&mut *store).await?.call_baseline(store, &earlier_job(job), name, reader).await?;
         Ok(listing.map_err(failure))
     }
 
-    async fn deliver(&self, store: In<'_>, of: &Delivery, before: &Listing, look: Look, send: Put) -> Answer<Receipt> {
-        let (instance, expected) = (self.instantiate_async(&mut *store).await?, facts(&of.expected));
-        Ok(instance.call_deliver(store, &job(&of.job), &expected, before, look, send).await?.map_err(failure))
+    async fn deliver(
+        &self,
+        store: &mut Store<State>,
+        delivery: &Delivery,
+        before: &Listing,
+        reader: Resource<Reader>,
+        writer: Resource<Writer>,
+    ) -> CallResult<Receipt> {
+        let (instance, expected) = (self.instantiate_async(&mut *store).await?, facts(&delivery.expected));
+        Ok(instance
+            .call_deliver(store, &earlier_job(&delivery.job), &expected, before, reader, writer)
+            .await?
+            .map_err(failure))
     }
 
-    async fn observe(&self, store: In<'_>, of: &Delivery, before: Option<&Listing>, look: Look) -> Answer<Observation> {
-        let (instance, expected) = (self.instantiate_async(&mut *store).await?, facts(&of.expected));
-        Ok(instance.call_observe(store, &job(&of.job), &expected, before, look).await?.map_err(failure))
+    async fn observe(
+        &self,
+        store: &mut Store<State>,
+        delivery: &Delivery,
+        before: Option<&Listing>,
+        reader: Resource<Reader>,
+    ) -> CallResult<Observation> {
+        let (instance, expected) = (self.instantiate_async(&mut *store).await?, facts(&delivery.expected));
+        Ok(instance.call_observe(store, &earlier_job(&delivery.job), &expected, before, reader).await?.map_err(failure))
     }
 }
 
-fn job(job: &types::Job) -> earlier::Job {
+fn earlier_job(job: &types::Job) -> earlier::Job {
     let settings = |settings: &[types::Setting]| {
         let convert = |one: &types::Setting| earlier::Setting { name: one.name.clone(), value: one.value.clone() };
         settings.iter().map(convert).collect()

@@ -1,12 +1,16 @@
 //! The adapter for 0.2.0, which lacks declarations, input and packed rows. It uses the newest version's types.
 
 use async_trait::async_trait;
+use wasmtime::Store;
+use wasmtime::component::Resource;
+use waybill_remote::{Reader, Writer};
 
 pub(super) use self::builder::BuilderPre;
 pub(super) use self::destination::DestinationPre;
-use super::{Answer, BuilderWorld, Delivery, DestinationWorld, File, In, Look, Put};
+use super::{BuilderWorld, CallResult, Delivery, DestinationWorld};
 use crate::sandbox::bindings::evidence::{Listing, Observation, Receipt};
 use crate::sandbox::bindings::types::Job;
+use crate::sandbox::resources::OutputFile;
 use crate::sandbox::worlds::State;
 
 mod builder {
@@ -43,7 +47,7 @@ mod destination {
 
 #[async_trait]
 impl BuilderWorld for BuilderPre<State> {
-    async fn build(&self, store: In<'_>, job: &Job, file: File) -> Answer<u64> {
+    async fn build(&self, store: &mut Store<State>, job: &Job, file: Resource<OutputFile>) -> CallResult<u64> {
         let built = self.instantiate_async(&mut *store).await?.call_build(store, job, file).await?;
         Ok(built.map(|built| built.rows))
     }
@@ -51,22 +55,43 @@ impl BuilderWorld for BuilderPre<State> {
 
 #[async_trait]
 impl DestinationWorld for DestinationPre<State> {
-    async fn final_name(&self, store: In<'_>, job: &Job) -> Answer<String> {
+    async fn final_name(&self, store: &mut Store<State>, job: &Job) -> CallResult<String> {
         self.instantiate_async(&mut *store).await?.call_final_name(store, job).await
     }
 
-    async fn baseline(&self, store: In<'_>, job: &Job, name: &str, look: Look) -> Answer<Listing> {
-        self.instantiate_async(&mut *store).await?.call_baseline(store, job, name, look).await
+    async fn baseline(
+        &self,
+        store: &mut Store<State>,
+        job: &Job,
+        name: &str,
+        reader: Resource<Reader>,
+    ) -> CallResult<Listing> {
+        self.instantiate_async(&mut *store).await?.call_baseline(store, job, name, reader).await
     }
 
-    async fn deliver(&self, store: In<'_>, of: &Delivery, before: &Listing, look: Look, send: Put) -> Answer<Receipt> {
+    async fn deliver(
+        &self,
+        store: &mut Store<State>,
+        delivery: &Delivery,
+        before: &Listing,
+        reader: Resource<Reader>,
+        writer: Resource<Writer>,
+    ) -> CallResult<Receipt> {
         let instance = self.instantiate_async(&mut *store).await?;
-        instance.call_deliver(store, &of.job, &of.expected, before, &of.auxiliary, look, send).await
+        instance
+            .call_deliver(store, &delivery.job, &delivery.expected, before, &delivery.auxiliary, reader, writer)
+            .await
     }
 
-    async fn observe(&self, store: In<'_>, of: &Delivery, before: Option<&Listing>, look: Look) -> Answer<Observation> {
+    async fn observe(
+        &self,
+        store: &mut Store<State>,
+        delivery: &Delivery,
+        before: Option<&Listing>,
+        reader: Resource<Reader>,
+    ) -> CallResult<Observation> {
         let instance = self.instantiate_async(&mut *store).await?;
-        instance.call_observe(store, &of.job, &of.expected, before, &of.auxiliary, look).await
+        instance.call_observe(store, &delivery.job, &delivery.expected, before, &delivery.auxiliary, reader).await
     }
 }
 

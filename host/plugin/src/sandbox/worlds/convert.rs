@@ -111,7 +111,7 @@ pub(super) fn found(found: facts::Found) -> remote::Found {
     }
 }
 
-pub(crate) fn guest_listing(listing: &Listing) -> evidence::Listing {
+pub(crate) fn plugin_listing(listing: &Listing) -> evidence::Listing {
     evidence::Listing {
         name: listing.at.clone(),
         found: found(listing.found.clone()),
@@ -128,8 +128,8 @@ pub(crate) fn receipt(state: &State, receipt: evidence::Receipt) -> PluginReport
     let evidence::Receipt { listing, acknowledgment, auxiliary, extra } = receipt;
     PluginReport {
         listing: listing.map(|listing| reported_listing(state, listing)),
-        acknowledgment: acknowledgment.map(|told| reported_acknowledgment(state, told)),
-        auxiliary: bounded_list(auxiliary, |name| state.name(&name)),
+        acknowledgment: acknowledgment.map(|reported| reported_acknowledgment(state, reported)),
+        auxiliary: bounded_list(auxiliary, |name| state.safe_name(&name)),
         extra: remarks(state, extra),
     }
 }
@@ -138,7 +138,7 @@ pub(crate) fn observation(state: &State, observation: evidence::Observation) -> 
     let evidence::Observation { listing, acknowledgment, again_after_seconds: _, extra } = observation;
     PluginReport {
         listing: listing.map(|listing| reported_listing(state, listing)),
-        acknowledgment: acknowledgment.map(|told| reported_acknowledgment(state, told)),
+        acknowledgment: acknowledgment.map(|reported| reported_acknowledgment(state, reported)),
         auxiliary: Vec::new(),
         extra: remarks(state, extra),
     }
@@ -148,37 +148,37 @@ pub(crate) fn observation(state: &State, observation: evidence::Observation) -> 
 fn reported_listing(state: &State, listing: evidence::Listing) -> Listing {
     let sha256 = listing.sha256.and_then(|bytes| Sha256::try_from(bytes.as_slice()).ok());
     Listing {
-        at: state.name(&listing.name),
+        at: state.safe_name(&listing.name),
         found: match listing.found {
             remote::Found::Absent => facts::Found::Absent,
             remote::Found::Present(present) => facts::Found::Present(facts::Entry {
-                name: state.name(&present.name),
-                kind: state.name(&present.kind),
+                name: state.safe_name(&present.name),
+                kind: state.safe_name(&present.kind),
                 bytes: present.bytes,
                 modified: present.modified,
             }),
-            remote::Found::NotVisible(why) => facts::Found::NotVisible { why: state.words(&why) },
-            remote::Found::Other(why) => facts::Found::Unknown { why: state.words(&why) },
+            remote::Found::NotVisible(why) => facts::Found::NotVisible { why: state.safe_text(&why) },
+            remote::Found::Other(why) => facts::Found::Unknown { why: state.safe_text(&why) },
         },
         sha256,
         hashed_by: sha256.map(|_| BY_PLUGIN.to_owned()),
     }
 }
 
-fn reported_acknowledgment(state: &State, told: evidence::Acknowledgment) -> ReportedAcknowledgment {
-    let evidence::Acknowledgment { name, delivery_key, attempt, sha256, says, extra } = told;
+fn reported_acknowledgment(state: &State, reported: evidence::Acknowledgment) -> ReportedAcknowledgment {
+    let evidence::Acknowledgment { name, delivery_key, attempt, sha256, says, extra } = reported;
     ReportedAcknowledgment {
-        name: state.name(&name),
-        delivery_key: state.name(&delivery_key),
-        attempt: attempt.map(|attempt| state.name(&attempt)),
+        name: state.safe_name(&name),
+        delivery_key: state.safe_name(&delivery_key),
+        attempt: attempt.map(|attempt| state.safe_name(&attempt)),
         sha256: sha256.and_then(|bytes| Sha256::try_from(bytes.as_slice()).ok()).map(|digest| digest.to_string()),
-        says: state.name(&says),
+        says: state.safe_name(&says),
         extra: remarks(state, extra),
     }
 }
 
 fn remarks(state: &State, settings: Vec<types::Setting>) -> Vec<(String, String)> {
-    bounded_list(settings, |setting| (state.name(&setting.name), state.words(&setting.value)))
+    bounded_list(settings, |setting| (state.safe_name(&setting.name), state.safe_text(&setting.value)))
 }
 
 #[cfg(test)]
@@ -204,7 +204,7 @@ mod tests {
             sha256: Some(vec![1; 31]),
             extra: Vec::new(),
         };
-        let listing = baseline(&State::of_a_test(), listing);
+        let listing = baseline(&State::for_test(), listing);
         assert_eq!((listing.sha256, listing.hashed_by), (None, None));
     }
 }

@@ -39,7 +39,7 @@ mod tests {
         let (spool, content) = (waybill_spool::Spool::open(directory.path()).unwrap(), vec![7_u8; 2 << 20]);
         let mut draft = spool.create(2 << 20).unwrap();
         draft.write(&content).await.unwrap();
-        let mut state = State::of_a_test();
+        let mut state = State::for_test();
         state.input = Some(draft.finish().await.unwrap());
         let within = Host::read(&mut state, 0, MOST_BYTES).await.unwrap();
         assert!(matches!(within, Ok(bytes) if bytes.len() == 1 << 20));

@@ -71,30 +71,30 @@ fn destination(linker: &mut Linker<State>, name: impl Fn(&str) -> String) -> was
     let _types_only = linker.instance(&name("evidence"))?;
     let mut instance = linker.instance(&name("remote"))?;
     resource!(instance, "reader", Reader, remote::HostReader::drop);
-    function!(instance, "[method]reader.stat", remote::HostReader::stat, look: Resource<Reader>, name: String);
+    function!(instance, "[method]reader.stat", remote::HostReader::stat, reader: Resource<Reader>, name: String);
     function!(
         instance, "[method]reader.entries", remote::HostReader::entries,
-        look: Resource<Reader>, directory: String, prefix: String, most: u32
+        reader: Resource<Reader>, directory: String, prefix: String, most: u32
     );
     function!(
         instance, "[method]reader.read", remote::HostReader::read,
-        look: Resource<Reader>, name: String, offset: u64, most: u32
+        reader: Resource<Reader>, name: String, offset: u64, most: u32
     );
     function!(
         instance, "[method]reader.digest", remote::HostReader::digest,
-        look: Resource<Reader>, name: String, algorithm: String
+        reader: Resource<Reader>, name: String, algorithm: String
     );
     resource!(instance, "writer", Writer, remote::HostWriter::drop);
     function!(
         instance, "[method]writer.make-directory", remote::HostWriter::make_directory,
-        send: Resource<Writer>, name: String
+        writer: Resource<Writer>, name: String
     );
-    function!(instance, "[method]writer.send", remote::HostWriter::send, send: Resource<Writer>);
-    function!(instance, "[method]writer.publish", remote::HostWriter::publish, send: Resource<Writer>);
-    function!(instance, "[method]writer.publish-over", remote::HostWriter::publish_over, send: Resource<Writer>);
+    function!(instance, "[method]writer.send", remote::HostWriter::send, writer: Resource<Writer>);
+    function!(instance, "[method]writer.publish", remote::HostWriter::publish, writer: Resource<Writer>);
+    function!(instance, "[method]writer.publish-over", remote::HostWriter::publish_over, writer: Resource<Writer>);
     function!(
         instance, "[method]writer.put", remote::HostWriter::put,
-        send: Resource<Writer>, name: String, bytes: Vec<u8>
+        writer: Resource<Writer>, name: String, bytes: Vec<u8>
     );
     Ok(())
 }

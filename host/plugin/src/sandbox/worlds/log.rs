@@ -1,6 +1,6 @@
 //! `log`: writes a plugin's messages to the host's log, limited in length and number.
 
-use super::{About, State};
+use super::{CallIdentity, State};
 use crate::sandbox::bindings::log::{Host, Level};
 use crate::sandbox::reported::one_line;
 
@@ -10,23 +10,22 @@ const MESSAGES: u32 = 200;
 const LINE_BYTES: usize = 8192;
 
 /// The start of the panic message that Python's runtime appends to a traceback. It is of no use to authors.
-pub(super) const RUNTIMES_OWN: &str = "\nthread '<unnamed>' ";
+pub(super) const PYTHON_PANIC_START: &str = "\nthread '<unnamed>' ";
 
-/// The log of one call.
 pub(super) struct Log {
-    about: About,
+    identity: CallIdentity,
     written: u32,
     dropped: u64,
     last_error: Option<String>,
     /// Errors that were logged after the limit on messages. They are redacted only if they are needed.
-    unsettled: Vec<String>,
+    unredacted: Vec<String>,
     /// The unfinished line of a standard stream.
     line: String,
 }
 
 impl Log {
-    pub(super) fn new(about: About) -> Self {
-        Self { about, written: 0, dropped: 0, last_error: None, unsettled: Vec::new(), line: String::new() }
+    pub(super) fn new(identity: CallIdentity) -> Self {
+        Self { identity, written: 0, dropped: 0, last_error: None, unredacted: Vec::new(), line: String::new() }
     }
 
     pub(super) fn last_error(&self) -> Option<&str> {
@@ -56,22 +55,22 @@ impl Log {
     }
 
     /// Counts a message that is over the limit. An error's text is kept unredacted, as it may be the last error.
-    fn drop_message(&mut self, level: Level, message: &str, of_a_stream: bool) {
+    fn drop_message(&mut self, level: Level, message: &str, from_stream: bool) {
         self.dropped += 1;
         if level != Level::Error {
             return;
         }
-        if !of_a_stream {
+        if !from_stream {
             self.last_error = None;
-            self.unsettled.clear();
+            self.unredacted.clear();
         }
-        if self.unsettled.iter().map(String::len).sum::<usize>() < LINE_BYTES {
+        if self.unredacted.iter().map(String::len).sum::<usize>() < LINE_BYTES {
             let mut kept = super::beginning(message).to_owned();
             if kept.len() < message.len() {
                 // The ellipsis makes the text long enough for redaction to see that it was cut.
                 kept.push('…');
             }
-            self.unsettled.push(kept);
+            self.unredacted.push(kept);
         }
     }
 
@@ -89,7 +88,7 @@ impl Log {
     }
 
     fn emit(&self, level: Level, message: &str) {
-        let About { partner, call, job, attempt } = &self.about;
+        let CallIdentity { partner, call, job, attempt } = &self.identity;
         match level {
             Level::Debug => tracing::debug!(target: "guest", %partner, call, %job, %attempt, guest = message),
             Level::Info => tracing::info!(target: "guest", %partner, call, %job, %attempt, guest = message),
@@ -102,7 +101,7 @@ impl Log {
 impl Drop for Log {
     fn drop(&mut self) {
         if self.dropped > 0 {
-            let About { partner, call, job, attempt } = &self.about;
+            let CallIdentity { partner, call, job, attempt } = &self.identity;
             tracing::warn!(%partner, call, %job, %attempt, dropped = self.dropped, "a plugin logged more than {MESSAGES} messages in one call; the rest were dropped");
         }
     }
@@ -115,13 +114,13 @@ fn joined(before: String, last: &str) -> String {
 impl State {
     /// Logs a plugin's message or a line of its standard streams. The limit is checked before redacting, because
     /// redaction would otherwise make a flood of messages very expensive.
-    pub(super) fn say(&mut self, level: Level, message: &str, of_a_stream: bool) {
+    pub(super) fn log_message(&mut self, level: Level, message: &str, from_stream: bool) {
         if self.log.is_full() {
-            self.log.drop_message(level, message, of_a_stream);
+            self.log.drop_message(level, message, from_stream);
             return;
         }
-        let message = self.lines(message);
-        if of_a_stream {
+        let message = self.safe_lines(message);
+        if from_stream {
             self.log.write_line(level, message);
         } else {
             self.log.write(level, message);
@@ -129,9 +128,9 @@ impl State {
     }
 
     /// Redacts the last error. Call this before newer rows displace the values that it may quote.
-    pub(super) fn settle_last_error(&mut self) {
-        for message in std::mem::take(&mut self.log.unsettled) {
-            let message = self.lines(&message);
+    pub(super) fn redact_last_error(&mut self) {
+        for message in std::mem::take(&mut self.log.unredacted) {
+            let message = self.safe_lines(&message);
             self.log.last_error = Some(match self.log.last_error.take() {
                 Some(before) => joined(before, &message),
                 None => message,
@@ -143,7 +142,7 @@ impl State {
 impl Host for State {
     async fn write(&mut self, level: Level, message: String) -> wasmtime::Result<()> {
         self.usage.host_call("log.write");
-        self.say(level, &message, false);
+        self.log_message(level, &message, false);
         Ok(())
     }
 }
@@ -162,27 +161,27 @@ mod tests {
 
     #[test]
     fn plg_08_the_last_error_is_free_of_data_also_past_the_last_message_that_is_written() {
-        let mut state = State::of_a_test();
-        Arc::make_mut(&mut state.handed).remember(&[], &row("Anna Lindqvist"));
+        let mut state = State::for_test();
+        Arc::make_mut(&mut state.redaction).remember(&[], &row("Anna Lindqvist"));
         for _ in 0..MESSAGES {
-            state.say(Level::Error, "what came before", false);
+            state.log_message(Level::Error, "what came before", false);
         }
-        state.say(Level::Error, "not Anna Lindqvist", false);
-        state.say(Level::Info, "and not this", false);
+        state.log_message(Level::Error, "not Anna Lindqvist", false);
+        state.log_message(Level::Info, "and not this", false);
         assert_eq!(state.log.dropped, 2);
         // Once newer values have displaced the old ones, the error could no longer be redacted.
-        state.settle_last_error();
-        Arc::make_mut(&mut state.handed).remember(&[], &row(&"x".repeat(2 << 20)));
+        state.redact_last_error();
+        Arc::make_mut(&mut state.redaction).remember(&[], &row(&"x".repeat(2 << 20)));
         assert_eq!(state.last_error().as_deref(), Some("not (a value)"));
         for line in ["Traceback:", "Anna Lindqvist"] {
-            state.say(Level::Error, line, true);
+            state.log_message(Level::Error, line, true);
         }
         assert_eq!(state.last_error().as_deref(), Some("not (a value)\nTraceback:\nAnna Lindqvist"));
     }
 
     #[test]
     fn plg_07_of_a_traceback_the_runtimes_own_end_is_left_out() {
-        let mut state = State::of_a_test();
+        let mut state = State::for_test();
         for line in [
             "Traceback (most recent call last):",
             "  File \"builder.py\", line 7, in build",
@@ -191,7 +190,7 @@ mod tests {
             "Python function threw an unexpected exception",
             "note: run with `RUST_BACKTRACE=1` environment variable to display a backtrace",
         ] {
-            state.say(Level::Error, line, true);
+            state.log_message(Level::Error, line, true);
         }
         let kept = state.last_error().unwrap();
         assert!(kept.starts_with("Traceback") && kept.ends_with("\nValueError: no amount"), "{kept}");
@@ -199,27 +198,27 @@ mod tests {
 
     #[test]
     fn plg_03_what_is_kept_of_a_flood_of_errors_is_bounded() {
-        let mut state = State::of_a_test();
+        let mut state = State::for_test();
         for _ in 0..10_000 {
-            state.say(Level::Error, &"x".repeat(10_000), true);
+            state.log_message(Level::Error, &"x".repeat(10_000), true);
         }
-        let bytes: usize = state.log.unsettled.iter().map(String::len).sum();
+        let bytes: usize = state.log.unredacted.iter().map(String::len).sum();
         assert!(bytes <= LINE_BYTES + 2000, "{bytes}");
     }
 
     #[test]
     fn plg_08_a_text_that_is_cut_shows_no_half_of_a_value() {
-        let mut state = State::of_a_test();
+        let mut state = State::for_test();
         let value = (0..100).map(|number| format!("{number:02x}")).collect::<Vec<_>>().concat();
-        Arc::make_mut(&mut state.handed).remember(&[], &row(&value));
-        let kept = state.words(&format!("{}{value}", value.repeat(9)));
+        Arc::make_mut(&mut state.redaction).remember(&[], &row(&value));
+        let kept = state.safe_text(&format!("{}{value}", value.repeat(9)));
         assert_eq!(kept, "(a value)");
-        let kept = state.words(&format!("{}{value}", "a".repeat(1900)));
+        let kept = state.safe_text(&format!("{}{value}", "a".repeat(1900)));
         assert!(kept.starts_with("aaa") && !kept.contains("00"), "{kept}");
         let text = format!("{} {value}", value.repeat(9));
-        assert_eq!(state.words(&text), "…");
+        assert_eq!(state.safe_text(&text), "…");
         for _ in 0..=MESSAGES {
-            state.say(Level::Error, &text, false);
+            state.log_message(Level::Error, &text, false);
         }
         assert_eq!(state.last_error().as_deref(), Some("…"));
     }

@@ -24,7 +24,7 @@ use waybill_remote::Names;
 use waybill_rules::job::names::Parts;
 use waybill_spool::Draft;
 
-pub(crate) use self::convert::{baseline, file_facts, guest_listing, job, observation, receipt, typed_failure};
+pub(crate) use self::convert::{baseline, file_facts, job, observation, plugin_listing, receipt, typed_failure};
 use self::log::Log;
 pub(crate) use self::output::too_large;
 pub use self::redaction::RedactionSet;
@@ -41,7 +41,7 @@ const OBJECTS: usize = 64;
 /// Queries that a call may have open at once: each is a connection to the tenant's database.
 const QUERIES: usize = 4;
 /// Keywords of the plugin interface. They are never redacted, because the host compares them.
-const WORDS: [&str; 7] = ["accepted", "refused", "duplicate", "pending", "file", "directory", "other"];
+const KEYWORDS: [&str; 7] = ["accepted", "refused", "duplicate", "pending", "file", "directory", "other"];
 
 /// Everything that a plugin can reach during one call.
 pub(crate) struct State {
@@ -53,7 +53,7 @@ pub(crate) struct State {
     /// The fixed time that the plugin's clock shows: when the job was created.
     clock: OffsetDateTime,
     log: Log,
-    handed: Arc<RedactionSet>,
+    redaction: Arc<RedactionSet>,
     /// Keywords and names that come from the host. They are not redacted, even if a row contains them.
     own: Vec<String>,
     /// Builders only.
@@ -65,16 +65,16 @@ pub(crate) struct State {
     reads_all: bool,
     /// The template builder computes with values, so it is told which `text` columns are exact numbers (`decimal`) and
     /// which are known not to be (`string`). Other builders keep the word `text` that they were written for.
-    pub(crate) tells_numerics: bool,
+    pub(crate) marks_numerics: bool,
     /// Queries that the plugin dropped before their end. They stay open and count towards the limit.
-    let_go: Vec<crate::sandbox::resources::OpenRows>,
+    dropped_early: Vec<crate::sandbox::resources::OpenRows>,
     /// The first failed host call. A fault of the host replaces a fault of the data.
     fault: Option<Fault>,
 }
 
 /// The fields that identify a call in each line that its plugin logs.
 #[derive(Debug, Clone)]
-pub(crate) struct About {
+pub(crate) struct CallIdentity {
     pub partner: Arc<str>,
     pub call: &'static str,
     pub job: Uuid,
@@ -83,7 +83,7 @@ pub(crate) struct About {
 
 impl State {
     /// Creates the state of a call that has no rows and no file.
-    pub(crate) fn new(about: About, clock: OffsetDateTime, memory_bytes: usize, usage: Usage) -> Self {
+    pub(crate) fn new(identity: CallIdentity, clock: OffsetDateTime, memory_bytes: usize, usage: Usage) -> Self {
         let mut table = ResourceTable::new();
         table.set_max_capacity(OBJECTS);
         Self {
@@ -91,8 +91,8 @@ impl State {
             consumption: Consumption::new(memory_bytes, usage.clone()),
             usage,
             clock,
-            log: Log::new(about),
-            handed: Arc::default(),
+            log: Log::new(identity),
+            redaction: Arc::default(),
             own: Vec::new(),
             source: None,
             input: None,
@@ -100,8 +100,8 @@ impl State {
             queries: 0,
             source_wait: SourceWait::default(),
             reads_all: true,
-            tells_numerics: false,
-            let_go: Vec::new(),
+            marks_numerics: false,
+            dropped_early: Vec::new(),
             fault: None,
         }
     }
@@ -115,37 +115,37 @@ impl State {
     }
 
     /// Sets up redaction for a destination plugin: the builder's values are removed, and the attempt's own names stay.
-    pub(crate) fn after(mut self, handed: &Arc<RedactionSet>, names: &Names) -> Self {
-        self.handed = Arc::clone(handed);
+    pub(crate) fn with_redaction(mut self, redaction: &Arc<RedactionSet>, names: &Names) -> Self {
+        self.redaction = Arc::clone(redaction);
         let Names { final_name, temporary, auxiliary, acknowledgments, key, attempt } = names;
         let parts = Parts { key, attempt, final_name };
         let minted = [final_name, key, attempt].into_iter().chain(temporary).cloned();
         let beside = auxiliary.iter().map(|declared| declared.name.clone());
         let answers = acknowledgments.iter().filter_map(|pattern| pattern.mint(parts).ok());
-        self.own = WORDS.map(str::to_owned).into_iter().chain(minted).chain(beside).chain(answers).collect();
+        self.own = KEYWORDS.map(str::to_owned).into_iter().chain(minted).chain(beside).chain(answers).collect();
         self
     }
 
     /// Redacts a plugin's text and bounds it to one line. Every text of a plugin that outlives its call must pass
     /// through this method, [`State::safe_lines`] or [`State::safe_name`].
-    pub(crate) fn words(&self, text: &str) -> String {
-        bounded(&self.cleaned(text))
+    pub(crate) fn safe_text(&self, text: &str) -> String {
+        bounded(&self.redacted(text))
     }
 
     /// Like [`State::safe_text`], but keeps line breaks.
-    fn lines(&self, text: &str) -> String {
-        bounded_lines(&self.cleaned(text))
+    fn safe_lines(&self, text: &str) -> String {
+        bounded_lines(&self.redacted(text))
     }
 
     /// Like [`State::safe_text`], with the limit for names.
-    pub(crate) fn name(&self, name: &str) -> String {
-        bounded_name(&self.cleaned(name))
+    pub(crate) fn safe_name(&self, name: &str) -> String {
+        bounded_name(&self.redacted(name))
     }
 
-    fn cleaned(&self, text: &str) -> String {
+    fn redacted(&self, text: &str) -> String {
         // Cutting first keeps a text of megabytes cheap. The cut lies far beyond the part that is kept.
         let beginning = beginning(text);
-        let mut kept = self.handed.without(beginning, &self.own);
+        let mut kept = self.redaction.without(beginning, &self.own);
         if beginning.len() < text.len() {
             // A value that the cut split was not recognised, so the end is dropped.
             kept = kept.chars().take(kept.chars().count().saturating_sub(redaction::PIECE)).chain(['…']).collect();
@@ -155,9 +155,9 @@ impl State {
 
     /// The last error that the plugin logged, redacted. It is usually the text of a panic.
     pub(crate) fn last_error(&mut self) -> Option<String> {
-        self.settle_last_error();
+        self.redact_last_error();
         let said = self.log.last_error()?;
-        Some(said.split(log::RUNTIMES_OWN).next().unwrap_or(said).to_owned())
+        Some(said.split(log::PYTHON_PANIC_START).next().unwrap_or(said).to_owned())
     }
 
     pub(crate) fn fault(&self) -> Option<&Fault> {
@@ -177,8 +177,8 @@ impl State {
 
     /// Returns the file and the values that the builder received.
     pub(crate) fn into_built(mut self) -> Option<(Draft, Arc<RedactionSet>)> {
-        Arc::make_mut(&mut self.handed).unpack();
-        Some((self.output?.into_draft(), self.handed))
+        Arc::make_mut(&mut self.redaction).unpack();
+        Some((self.output?.into_draft(), self.redaction))
     }
 
     /// Puts a host object into the table. A full table ends the call.
@@ -206,9 +206,9 @@ fn beginning(text: &str) -> &str {
 
 #[cfg(test)]
 impl State {
-    fn of_a_test() -> Self {
-        let about = About { partner: "acme".into(), call: "build", job: Uuid::nil(), attempt: Uuid::nil() };
-        Self::new(about, OffsetDateTime::UNIX_EPOCH, 1 << 20, Usage::default())
+    fn for_test() -> Self {
+        let identity = CallIdentity { partner: "acme".into(), call: "build", job: Uuid::nil(), attempt: Uuid::nil() };
+        Self::new(identity, OffsetDateTime::UNIX_EPOCH, 1 << 20, Usage::default())
     }
 }
 
@@ -223,7 +223,7 @@ mod tests {
 
     #[test]
     fn a_call_holds_at_most_64_host_objects() {
-        let mut state = State::of_a_test();
+        let mut state = State::for_test();
         for number in 0..OBJECTS {
             assert!(state.push(number).is_ok());
         }

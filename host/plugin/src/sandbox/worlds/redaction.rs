@@ -77,11 +77,11 @@ impl RedactionSet {
             whole.unpack();
             return whole.without(text, own);
         }
-        let own: Vec<Range<usize>> = own.iter().flat_map(|name| places(text, name)).collect();
+        let own: Vec<Range<usize>> = own.iter().flat_map(|name| occurrences(text, name)).collect();
         let is_own = |place: &Range<usize>| own.iter().any(|own| own.start <= place.start && place.end <= own.end);
         // A set, so that a column with the same value in every row is searched for only once.
         let values: BTreeSet<&str> = self.values().filter(|value| text.contains(value)).collect();
-        let of = |value| places(text, value).filter(move |place| !is_in_a_number(text, value, place));
+        let of = |value| occurrences(text, value).filter(move |place| !is_in_a_number(text, value, place));
         let mut found: Vec<Range<usize>> = values.into_iter().flat_map(of).filter(|place| !is_own(place)).collect();
         found.sort_by_key(|place| place.start);
         let mut kept = String::with_capacity(text.len());
@@ -164,7 +164,7 @@ impl Values {
     }
 }
 
-fn places(text: &str, part: &str) -> impl Iterator<Item = Range<usize>> {
+fn occurrences(text: &str, part: &str) -> impl Iterator<Item = Range<usize>> {
     text.match_indices(part).map(|(at, found)| at..at + found.len())
 }
 
@@ -178,7 +178,9 @@ fn is_in_a_number(text: &str, value: &str, place: &Range<usize>) -> bool {
 
 impl std::fmt::Debug for RedactionSet {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Handed").field("bytes", &self.values().map(str::len).sum::<usize>()).finish_non_exhaustive()
+        f.debug_struct("RedactionSet")
+            .field("bytes", &self.values().map(str::len).sum::<usize>())
+            .finish_non_exhaustive()
     }
 }
 
@@ -186,31 +188,31 @@ impl std::fmt::Debug for RedactionSet {
 mod tests {
     use super::*;
 
-    fn handed(values: &[&str]) -> RedactionSet {
-        let mut handed = RedactionSet::default();
-        handed.remember(&[], &[values.iter().map(|value| Value::Text((*value).to_owned())).collect()]);
-        handed
+    fn redaction(values: &[&str]) -> RedactionSet {
+        let mut redaction = RedactionSet::default();
+        redaction.remember(&[], &[values.iter().map(|value| Value::Text((*value).to_owned())).collect()]);
+        redaction
     }
 
     /// If every occurrence were listed for every row, this test would need gigabytes.
     #[test]
     fn plg_03_what_a_text_costs_does_not_grow_with_how_often_a_value_was_handed() {
-        let mut handed = RedactionSet::default();
-        handed.remember(&[], &vec![vec![Value::Text("----".to_owned())]; MOST_BYTES / 4]);
-        assert_eq!(handed.values().count(), MOST_BYTES / 4);
-        assert_eq!(handed.without(&"-".repeat(40_000), &[]), A_VALUE);
+        let mut redaction = RedactionSet::default();
+        redaction.remember(&[], &vec![vec![Value::Text("----".to_owned())]; MOST_BYTES / 4]);
+        assert_eq!(redaction.values().count(), MOST_BYTES / 4);
+        assert_eq!(redaction.without(&"-".repeat(40_000), &[]), A_VALUE);
     }
 
     #[test]
     fn plg_08_values_are_taken_out_of_a_guests_words_whole() {
-        let handed = handed(&["Anna", "Anna Lindqvist", "anna@example.com", "SE"]);
+        let redaction = redaction(&["Anna", "Anna Lindqvist", "anna@example.com", "SE"]);
         let text = "row 3: \"Anna Lindqvist\" <anna@example.com> of SE is not windows-1252";
-        assert_eq!(handed.without(text, &[]), "row 3: \"(a value)\" <(a value)> of SE is not windows-1252");
+        assert_eq!(redaction.without(text, &[]), "row 3: \"(a value)\" <(a value)> of SE is not windows-1252");
     }
 
     #[test]
     fn plg_08_numbers_bytes_and_what_documents_hold_are_taken_out_too() {
-        let mut handed = RedactionSet::default();
+        let mut redaction = RedactionSet::default();
         let document = r#"{"name":"Anna \"Ann\" Lindqvist","at":[{"phone":46701234567,"no":7}],"member":true}"#;
         let row = [
             Value::Integer(-4_670_123),
@@ -234,15 +236,15 @@ mod tests {
             (document, "(a value)"),
             ("name, phone, member: null", "name, phone, member: null"),
         ] {
-            assert_eq!(handed.without(text, &[]), kept);
+            assert_eq!(redaction.without(text, &[]), kept);
         }
-        handed.remember(&[false], &[vec![Value::Text("{\"a\": \"kept as it stands\"}".to_owned())]]);
-        assert_eq!(handed.without("kept as it stands", &[]), "kept as it stands");
+        redaction.remember(&[false], &[vec![Value::Text("{\"a\": \"kept as it stands\"}".to_owned())]]);
+        assert_eq!(redaction.without("kept as it stands", &[]), "kept as it stands");
     }
 
     #[test]
     fn plg_08_a_value_within_a_name_of_the_hosts_own_stays_and_a_name_within_a_value_does_not() {
-        let handed = handed(&["2026-03", "contacts", "accepted", "Ada1 Lovelace"]);
+        let redaction = redaction(&["2026-03", "contacts", "accepted", "Ada1 Lovelace"]);
         let own = ["contacts-2026-03.csv", "2026-03", "accepted", "1"].map(str::to_owned);
         for (text, kept) in [
             ("contacts-2026-03.csv", "contacts-2026-03.csv"),
@@ -252,25 +254,25 @@ mod tests {
             ("contacts of 2026-03", "(a value) of 2026-03"),
             ("not Ada1 Lovelace, 1", "not (a value), 1"),
         ] {
-            assert_eq!(handed.without(text, &own), kept);
+            assert_eq!(redaction.without(text, &own), kept);
         }
     }
 
     #[test]
     fn plg_08_the_beginning_of_a_long_value_is_found_and_so_is_all_of_it() {
         let long = (0..PIECE).map(|number| format!("{number:03}-")).collect::<Vec<_>>().concat();
-        let handed = handed(&[&long]);
-        assert_eq!(handed.without(&format!("it is {long}"), &[]), "it is (a value)");
+        let redaction = redaction(&[&long]);
+        assert_eq!(redaction.without(&format!("it is {long}"), &[]), "it is (a value)");
         let beginning: String = long.chars().take(PIECE + 10).collect();
-        assert_eq!(handed.without(&beginning, &[]), format!("(a value){}", &beginning[PIECE..]));
+        assert_eq!(redaction.without(&beginning, &[]), format!("(a value){}", &beginning[PIECE..]));
     }
 
     #[test]
     fn plg_08_what_is_remembered_is_bounded_and_the_newest_stays() {
-        let mut handed = handed(&["the first value"]);
+        let mut redaction = redaction(&["the first value"]);
         let row = vec![Value::Text("x".repeat(MOST_BYTES)), Value::Text("the last value".to_owned())];
-        handed.remember(&[], &[row]);
-        assert_eq!(handed.without("the first value, the last value", &[]), "the first value, (a value)");
-        assert!(handed.latest.bytes <= MOST_BYTES);
+        redaction.remember(&[], &[row]);
+        assert_eq!(redaction.without("the first value, the last value", &[]), "the first value, (a value)");
+        assert!(redaction.latest.bytes <= MOST_BYTES);
     }
 }

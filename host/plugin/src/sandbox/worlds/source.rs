@@ -25,10 +25,10 @@ impl Host for State {
         };
         self.usage.host_call("source.open");
         if self.queries >= QUERIES
-            && let Some(mut let_go) = self.let_go.pop()
+            && let Some(mut dropped_early) = self.dropped_early.pop()
         {
             self.queries -= 1;
-            self.look_for_unread(&mut let_go).await;
+            self.check_for_unread(&mut dropped_early).await;
         }
         if self.queries >= QUERIES {
             let detail =
@@ -56,8 +56,8 @@ impl HostRows for State {
         let json = open.rows.columns().iter().map(|column| column.of == "json").collect();
         Ok(batch.map_err(|error| self.failure(&error)).map(|batch| {
             if !batch.cells.is_empty() {
-                self.settle_last_error();
-                Arc::make_mut(&mut self.handed).remember_packed(json, batch.clone());
+                self.redact_last_error();
+                Arc::make_mut(&mut self.redaction).remember_packed(json, batch.clone());
             }
             Batch { text: batch.text, cells: batch.cells }
         }))
@@ -66,7 +66,7 @@ impl HostRows for State {
     async fn columns(&mut self, rows: Resource<OpenRows>) -> wasmtime::Result<Vec<Column>> {
         let rows = &self.table.get(&rows)?.rows;
         let columns = rows.columns().iter().enumerate().map(|(index, column)| {
-            let of = match (column.of.as_str(), self.tells_numerics, rows.is_numeric(index)) {
+            let of = match (column.of.as_str(), self.marks_numerics, rows.is_numeric(index)) {
                 ("text", true, Some(true)) => "decimal",
                 ("text", true, Some(false)) => "string",
                 ("decimal", false, _) => "text",
@@ -95,8 +95,8 @@ impl HostRows for State {
             Ok(batch) => {
                 let json: Vec<bool> = open.rows.columns().iter().map(|column| column.of == "json").collect();
                 // The last error must be redacted before these values displace older ones.
-                self.settle_last_error();
-                Arc::make_mut(&mut self.handed).remember(&json, &batch);
+                self.redact_last_error();
+                Arc::make_mut(&mut self.redaction).remember(&json, &batch);
                 Ok(batch.into_iter().map(|row| row.into_iter().map(value).collect()).collect())
             }
             Err(error) => Err(self.failure(&error)),
@@ -108,7 +108,7 @@ impl HostRows for State {
         if open.ended || !self.reads_all {
             self.queries -= 1;
         } else {
-            self.let_go.push(open);
+            self.dropped_early.push(open);
         }
         Ok(())
     }
@@ -122,14 +122,14 @@ impl State {
         }
         let mut held = std::mem::take(&mut self.table);
         let held = held.iter_mut().filter_map(|object| object.downcast_mut::<OpenRows>());
-        for open in std::mem::take(&mut self.let_go).iter_mut().chain(held) {
-            self.look_for_unread(open).await;
+        for open in std::mem::take(&mut self.dropped_early).iter_mut().chain(held) {
+            self.check_for_unread(open).await;
         }
     }
 
     /// Fetches one more row, to tell a plugin that read every row without asking for the end from one that stopped at a
     /// short batch. The call's timeout covers this fetch.
-    async fn look_for_unread(&mut self, open: &mut OpenRows) {
+    async fn check_for_unread(&mut self, open: &mut OpenRows) {
         if open.ended {
             return;
         }

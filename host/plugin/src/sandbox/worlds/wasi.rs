@@ -58,8 +58,8 @@ pub(crate) fn define(linker: &mut Linker<State>, component: &Component, world: P
                 ComponentItem::ComponentFunc(_) => {
                     let asked = format!("{name}#{function}");
                     instance.func_new(function, move |mut store, _, arguments, results| {
-                        let lent = take_back(&mut store, arguments)?;
-                        let value = answer(&mut store, world, &asked, lent, arguments)?;
+                        let lent = release_handles(&mut store, arguments)?;
+                        let value = run_stub(&mut store, world, &asked, lent, arguments)?;
                         // A function without a result has no slot for one.
                         if let Some(result) = results.first_mut() {
                             *result = value;
@@ -75,7 +75,7 @@ pub(crate) fn define(linker: &mut Linker<State>, component: &Component, world: P
 }
 
 /// Runs the stub of one function. The caller discards the value if the function has no result.
-fn answer(
+fn run_stub(
     store: &mut StoreContextMut<'_, State>,
     world: Part,
     asked: &str,
@@ -96,18 +96,18 @@ fn answer(
         "wasi:io/streams#[method]output-stream.check-write" => Val::Result(Ok(Some(Box::new(Val::U64(MOST_BYTES))))),
         "wasi:io/streams#[method]output-stream.write"
         | "wasi:io/streams#[method]output-stream.blocking-write-and-flush" => {
-            written(store, lent, arguments)?;
+            log_stream(store, lent, arguments)?;
             Val::Result(Ok(None))
         }
         "wasi:io/streams#[method]output-stream.flush" | "wasi:io/streams#[method]output-stream.blocking-flush" => {
             Val::Result(Ok(None))
         }
-        "wasi:clocks/wall-clock#now" => standing(store.data().clock),
+        "wasi:clocks/wall-clock#now" => wall_clock(store.data().clock),
         "wasi:clocks/wall-clock#resolution" => datetime(1, 0),
         "wasi:clocks/monotonic-clock#now" => Val::U64(0),
         "wasi:clocks/monotonic-clock#resolution" => Val::U64(1_000_000_000),
         "wasi:random/random#get-random-bytes" => {
-            let [Val::U64(most)] = arguments else { return Err(unforeseen(asked)) };
+            let [Val::U64(most)] = arguments else { return Err(wrong_signature(asked)) };
             Val::List(random(world, *most)?.into_iter().map(Val::U8).collect())
         }
         "wasi:random/random#get-random-u64" => {
@@ -127,7 +127,7 @@ fn answer(
 }
 
 /// Releases the borrowed handles, as a call must before it returns, and returns the number of the first.
-fn take_back(store: &mut StoreContextMut<'_, State>, arguments: &[Val]) -> wasmtime::Result<Option<u32>> {
+fn release_handles(store: &mut StoreContextMut<'_, State>, arguments: &[Val]) -> wasmtime::Result<Option<u32>> {
     let mut number = None;
     for argument in arguments {
         if let Val::Resource(handle) = argument {
@@ -143,20 +143,20 @@ fn stream(store: &mut StoreContextMut<'_, State>, number: u32) -> wasmtime::Resu
 }
 
 /// Logs what was written to a standard stream.
-fn written(store: &mut StoreContextMut<'_, State>, stream: Option<u32>, arguments: &[Val]) -> wasmtime::Result<()> {
-    let [_, Val::List(bytes)] = arguments else { return Err(unforeseen("wasi:io/streams")) };
+fn log_stream(store: &mut StoreContextMut<'_, State>, stream: Option<u32>, arguments: &[Val]) -> wasmtime::Result<()> {
+    let [_, Val::List(bytes)] = arguments else { return Err(wrong_signature("wasi:io/streams")) };
     let bytes: Vec<u8> =
         bytes.iter().filter_map(|byte| if let Val::U8(byte) = byte { Some(*byte) } else { None }).collect();
     let level = if stream == Some(STDERR) { Level::Error } else { Level::Info };
     let state = store.data_mut();
     for line in state.log.lines(&String::from_utf8_lossy(&bytes)) {
-        state.say(level, line.trim_end(), true);
+        state.log_message(level, line.trim_end(), true);
     }
     Ok(())
 }
 
 /// Converts a time for WASI, which cannot express times before 1970.
-fn standing(clock: OffsetDateTime) -> Val {
+fn wall_clock(clock: OffsetDateTime) -> Val {
     datetime(u64::try_from(clock.unix_timestamp()).unwrap_or(0), clock.nanosecond())
 }
 
@@ -179,7 +179,7 @@ fn random(world: Part, most: u64) -> wasmtime::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-fn unforeseen(asked: &str) -> wasmtime::Error {
+fn wrong_signature(asked: &str) -> wasmtime::Error {
     wasmtime::Error::msg(format!("it called {asked} in a form that does not exist in WASI {VERSIONS}x"))
 }
 

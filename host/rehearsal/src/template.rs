@@ -10,7 +10,7 @@ use waybill_rules::job::names::{Parts, Placeholder};
 
 /// A parsed text whose placeholders are not yet filled in.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Filled {
+pub(super) struct Template {
     text: String,
     pieces: Vec<Piece>,
 }
@@ -22,7 +22,7 @@ enum Piece {
     Sha256,
 }
 
-impl Filled {
+impl Template {
     pub fn text(text: &str) -> Result<Self, String> {
         let mut pieces = Vec::new();
         let (mut literal, mut rest) = (String::new(), text);
@@ -64,7 +64,7 @@ impl Filled {
     }
 }
 
-impl fmt::Display for Filled {
+impl fmt::Display for Template {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.text)
     }
@@ -97,7 +97,7 @@ mod tests {
 
     fn filled(text: &str) -> String {
         let names = Names::mint(&Contract::default(), None, "out/a.csv", "k-1", "a-9").unwrap();
-        Filled::text(text).unwrap().fill(&names, "ab12")
+        Template::text(text).unwrap().fill(&names, "ab12")
     }
 
     #[test]
@@ -116,14 +116,14 @@ mod tests {
 
     #[test]
     fn plg_06_what_no_placeholder_is_called_is_refused_and_a_name_is_one_file() {
-        let why = Filled::text("ok {kee}").unwrap_err();
+        let why = Template::text("ok {kee}").unwrap_err();
         assert!(
             why.starts_with("\"ok {kee}\" has an unknown placeholder {kee}; the placeholders are {key}, "),
             "{why}"
         );
         for name in ["ack/*.txt", "ack/{key", "ack/{}.txt", "ack/key}.txt"] {
-            assert!(Filled::name(name).unwrap_err().contains("must name a single file"), "{name}");
+            assert!(Template::name(name).unwrap_err().contains("must name a single file"), "{name}");
         }
-        assert_eq!(Filled::name("ack/{final.name}.txt").unwrap().to_string(), "ack/{final.name}.txt");
+        assert_eq!(Template::name("ack/{final.name}.txt").unwrap().to_string(), "ack/{final.name}.txt");
     }
 }

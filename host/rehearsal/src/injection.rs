@@ -127,14 +127,14 @@ pub(super) fn behaviour(fault: Fault, naming: Naming, names: &Names, case: &Case
 
 /// A handle to an injected fault.
 #[derive(Default)]
-pub(super) struct Placed {
+pub(super) struct Injection {
     /// Whether the fault was triggered.
     pub occurred: Arc<AtomicBool>,
     /// Holds back a request that is to take effect, or be answered, later.
     pub gate: Gate,
 }
 
-impl Placed {
+impl Injection {
     pub fn has_occurred(&self) -> bool {
         self.occurred.load(Ordering::Relaxed)
     }
@@ -150,7 +150,7 @@ pub(super) fn foreign(fault: Fault, names: &Names) -> Option<&str> {
 }
 
 /// The parts of a run that a fault may act on.
-pub(super) struct Scene<'a> {
+pub(super) struct RunParts<'a> {
     pub server: &'a Arc<SftpServer>,
     pub record: &'a Arc<MemoryRecord>,
     pub names: &'a Names,
@@ -176,8 +176,8 @@ pub(super) fn hide(server: &SftpServer, case: &Case) {
 }
 
 /// Injects the fault. One that needs no hook counts as having occurred.
-pub(super) fn place(fault: Fault, scene: &Scene<'_>) -> Placed {
-    let placed = Placed::default();
+pub(super) fn place(fault: Fault, scene: &RunParts<'_>) -> Injection {
+    let placed = Injection::default();
     let publish = scene.publish();
     let in_place = scene.naming == Naming::Nothing;
     match fault {
@@ -236,7 +236,7 @@ pub(super) fn place(fault: Fault, scene: &Scene<'_>) -> Placed {
             let (server, occurred) = (Arc::downgrade(scene.server), Arc::clone(&placed.occurred));
             scene.server.hook(move |event| {
                 if event.when == When::Before && event.action == Action::Open && event.path == sent {
-                    let placed = Placed { occurred: Arc::clone(&occurred), gate: Gate::default() };
+                    let placed = Injection { occurred: Arc::clone(&occurred), gate: Gate::default() };
                     if let Some(server) = Weak::upgrade(&server).filter(|_| !placed.has_occurred()) {
                         put(&server, &placed, &final_name);
                     }
@@ -275,7 +275,7 @@ pub(super) fn place(fault: Fault, scene: &Scene<'_>) -> Placed {
     placed
 }
 
-impl Scene<'_> {
+impl RunParts<'_> {
     /// The file that is sent: the temporary one, or the final one where it is created in place.
     fn sent(&self) -> String {
         match (&self.names.temporary, self.naming) {
@@ -381,11 +381,11 @@ impl Path {
     }
 }
 
-fn at_publish(scene: &Scene<'_>, placed: &Placed, when: When, step: Step, (action, path): (Action, Path)) {
+fn at_publish(scene: &RunParts<'_>, placed: &Injection, when: When, step: Step, (action, path): (Action, Path)) {
     once(scene.server, placed, step, move |event| event.when == when && event.action == action && path.is(event.path));
 }
 
-fn once(server: &SftpServer, placed: &Placed, step: Step, here: impl Fn(&Event<'_>) -> bool + Send + 'static) {
+fn once(server: &SftpServer, placed: &Injection, step: Step, here: impl Fn(&Event<'_>) -> bool + Send + 'static) {
     let (occurred, mut step) = (Arc::clone(&placed.occurred), Some(step));
     server.hook(move |event| {
         let taken = if here(event) { step.take() } else { None };
@@ -396,7 +396,7 @@ fn once(server: &SftpServer, placed: &Placed, step: Step, here: impl Fn(&Event<'
     });
 }
 
-fn always(server: &SftpServer, placed: &Placed, step: Step, here: impl Fn(&Event<'_>) -> bool + Send + 'static) {
+fn always(server: &SftpServer, placed: &Injection, step: Step, here: impl Fn(&Event<'_>) -> bool + Send + 'static) {
     let occurred = Arc::clone(&placed.occurred);
     server.hook(move |event| {
         here(event).then(|| {
@@ -407,7 +407,7 @@ fn always(server: &SftpServer, placed: &Placed, step: Step, here: impl Fn(&Event
 }
 
 /// Creates somebody else's file in an existing folder.
-fn put(server: &SftpServer, placed: &Placed, name: &str) {
+fn put(server: &SftpServer, placed: &Injection, name: &str) {
     match server.put(name, FOREIGN) {
         Ok(()) => placed.occurred.store(true, Ordering::Relaxed),
         Err(error) => tracing::debug!(%error, "the other file could not be created"),
@@ -415,7 +415,7 @@ fn put(server: &SftpServer, placed: &Placed, name: &str) {
 }
 
 /// Makes the server hide files as the contract's `drop_box` and `whole_at_close` say.
-pub(super) fn concede(server: &Arc<SftpServer>, contract: &Contract, names: &Names) {
+pub(super) fn apply_concessions(server: &Arc<SftpServer>, contract: &Contract, names: &Names) {
     let (is_drop_box, at_close) = (contract.drop_box.is_some(), contract.whole_at_close.is_some());
     let (final_name, temporary, weak) =
         (resolve(&names.final_name), names.temporary.as_deref().map(resolve), Arc::downgrade(server));

@@ -24,11 +24,11 @@ use waybill_spool::Spool;
 use super::RehearsalError;
 use super::case::{Acknowledgment, Case, Moment};
 use super::fault::{Fault, Oddity, Trouble};
-use super::filled::Filled;
-use super::later::{self, Later};
-use super::placed::{self, Naming, Placed, Scene};
-use super::record::{Concluded, Kept, MemoryRecord, Orders};
-use super::rows::{Needed, RowFiles};
+use super::injection::{self, Injection, Naming, RunParts};
+use super::later::{self, LaterLook};
+use super::record::{MemoryRecord, Outcome, RecordFaults, RecordState};
+use super::rows::{RequiredParameters, RowFiles};
+use super::template::Template;
 use super::truth::Truth;
 
 /// The attempt whose build is compared with the golden file. Its id is fixed, so that a file may contain it.
@@ -36,12 +36,12 @@ pub(super) const FIRST_ATTEMPT: Uuid = Uuid::from_u128(0x0000_a77e_0000_7000_800
 const JOB: Uuid = Uuid::from_u128(0x0000_0a0b_0000_7000_8000_0000_0000_0001);
 
 /// What all deliveries of one case share.
-pub(super) struct Stage {
+pub(super) struct CaseRunner {
     pub bundle: Arc<Bundle>,
     /// The bundle's directory.
     pub directory: PathBuf,
     pub case: Case,
-    pub needed: Arc<Needed>,
+    pub needed: Arc<RequiredParameters>,
     pub spool: Spool,
     /// Holds the simulated server's password, as an operator's file would.
     pub password: PathBuf,
@@ -56,10 +56,10 @@ pub(super) struct Run {
     /// The file that this attempt was to deliver.
     pub expected: FileFacts,
     pub occurred: bool,
-    pub concluded: Concluded,
-    pub later: Option<Later>,
+    pub concluded: Outcome,
+    pub later: Option<LaterLook>,
     pub truth: Truth,
-    pub kept: Kept,
+    pub kept: RecordState,
     pub calls: Vec<CallMeasurement>,
     pub took: Duration,
 }
@@ -87,7 +87,7 @@ pub(super) fn job(case: &Case, attempt: Uuid) -> ClaimedJob {
     }
 }
 
-impl Stage {
+impl CaseRunner {
     /// A destination at a port of this machine. Port 0 is for calls that use no server.
     pub fn destination(&self, port: u16, host_key: &str, meter: Meter) -> Destination {
         let endpoint = Endpoint::Sftp(SftpEndpoint {
@@ -113,22 +113,22 @@ impl Stage {
         let naming = Naming::of(fault, contract, &self.case);
         let proof = self.proof(naming, expected, &names).await?;
 
-        let server = Arc::new(SftpServer::start(placed::behaviour(fault, naming, &names, &self.case)).await?);
+        let server = Arc::new(SftpServer::start(injection::behaviour(fault, naming, &names, &self.case)).await?);
         self.make_directories(&server, &names)?;
-        placed::hide(&server, &self.case);
+        injection::hide(&server, &self.case);
         let last = self.last(&server, &names)?;
-        let orders = Orders {
+        let faults = RecordFaults {
             stop_requested: fault == Fault::Odd(Oddity::StopRequested),
             lost_before_fence: fault == Fault::Odd(Oddity::LostBeforeFence),
         };
         let replaces = last.is_some() && contract.overwrites_last.is_some();
         let counted = Arc::clone(&server);
-        let record = Arc::new(MemoryRecord::new(move || counted.log().len(), orders, proof, last));
+        let record = Arc::new(MemoryRecord::new(move || counted.log().len(), faults, proof, last));
         let stop = StopSignal::new();
         self.acknowledge_when_published(&server, &record, &names);
-        let scene = Scene { server: &server, record: &record, names: &names, naming, replaces, stop: &stop };
-        let placed = placed::place(fault, &scene);
-        placed::concede(&server, contract, &names);
+        let scene = RunParts { server: &server, record: &record, names: &names, naming, replaces, stop: &stop };
+        let placed = injection::place(fault, &scene);
+        injection::apply_concessions(&server, contract, &names);
 
         let meter = Meter::default();
         let limits = limits(fault);
@@ -144,8 +144,8 @@ impl Stage {
         sessions.close().await;
 
         server.clear_hooks();
-        placed::concede(&server, contract, &names);
-        placed::hide(&server, &self.case);
+        injection::apply_concessions(&server, contract, &names);
+        injection::hide(&server, &self.case);
         if matches!(fault, Fault::At(_, Trouble::CutDuring)) {
             land(&server, &placed).await?;
         }
@@ -158,11 +158,11 @@ impl Stage {
                 server.collect(&names.final_name);
             }
             for answer in answers(&self.case.acknowledgments, &names, expected, Moment::Later) {
-                answer.give(&server)?;
+                answer.create(&server)?;
             }
         }
         let concluded =
-            kept.concluded.clone().unwrap_or(Concluded::Nothing { why: "the attempt did not finish".to_owned() });
+            kept.concluded.clone().unwrap_or(Outcome::Nothing { why: "the attempt did not finish".to_owned() });
         let later = match &kept.expected {
             Some(expected) if wants_a_later_look(fault, &concluded) => {
                 let session = waybill_remote::connect(&work.destination.account(), &limits).await?;
@@ -175,7 +175,7 @@ impl Stage {
         if fault == Fault::Odd(Oddity::LandsAfterLook) {
             land(&server, &placed).await?;
         }
-        let foreign = placed::foreign(fault, &names).filter(|_| placed.has_occurred());
+        let foreign = injection::foreign(fault, &names).filter(|_| placed.has_occurred());
         let truth = Truth::of(&server, &names, expected, &kept, foreign);
         Ok(Run {
             fault,
@@ -206,7 +206,7 @@ impl Stage {
         }
         let server = SftpServer::start(naming.behaviour()).await?;
         self.make_directories(&server, names)?;
-        placed::hide(&server, &self.case);
+        injection::hide(&server, &self.case);
         let destination = self.destination(server.port(), server.host_key(), Meter::default());
         let session = waybill_remote::connect(&destination.account(), &SessionLimits::default()).await?;
         let scratch = ScratchNames::mint(&self.bundle.manifest.names.temporary, &expected.name)
@@ -250,7 +250,7 @@ impl Stage {
             let server = weak.upgrade().filter(|_| named && event.when == When::After)?;
             if let Some(expected) = record.kept().expected {
                 for answer in answers(&acknowledgments, &names, &expected, Moment::Published) {
-                    if let Err(error) = answer.give(&server) {
+                    if let Err(error) = answer.create(&server) {
                         tracing::warn!(%error, "an acknowledgment of the case could not be created");
                     }
                 }
@@ -260,12 +260,12 @@ impl Stage {
     }
 }
 
-fn answers(all: &[Acknowledgment], names: &Names, expected: &FileFacts, moment: Moment) -> Vec<Answer> {
+fn answers(all: &[Acknowledgment], names: &Names, expected: &FileFacts, moment: Moment) -> Vec<PartnerFile> {
     let sha256 = expected.sha256.to_string();
-    let fill = |text: &Filled| text.fill(names, &sha256);
+    let fill = |text: &Template| text.fill(names, &sha256);
     let wanted = all.iter().filter(|one| one.when == moment);
     wanted
-        .map(|one| Answer {
+        .map(|one| PartnerFile {
             name: fill(&one.name),
             text: one.text.as_ref().map(fill),
             final_name: names.final_name.clone(),
@@ -274,15 +274,15 @@ fn answers(all: &[Acknowledgment], names: &Names, expected: &FileFacts, moment: 
 }
 
 /// An acknowledgment with its placeholders filled in.
-struct Answer {
+struct PartnerFile {
     name: String,
     /// If `None`, the partner renames the delivered file to `name`.
     text: Option<String>,
     final_name: String,
 }
 
-impl Answer {
-    fn give(&self, server: &SftpServer) -> Result<(), SimulatedError> {
+impl PartnerFile {
+    fn create(&self, server: &SftpServer) -> Result<(), SimulatedError> {
         match (&self.text, server.read(&self.final_name)) {
             (Some(text), _) => {
                 make_folders(server, &self.name)?;
@@ -312,7 +312,7 @@ fn make_folders(server: &SftpServer, name: &str) -> Result<(), SimulatedError> {
 }
 
 /// Lets the request whose connection was cut take effect, and waits until it has.
-async fn land(server: &SftpServer, placed: &Placed) -> Result<(), RehearsalError> {
+async fn land(server: &SftpServer, placed: &Injection) -> Result<(), RehearsalError> {
     if placed.has_occurred() {
         placed.gate.open();
         server.all_answered().await?;
@@ -321,13 +321,13 @@ async fn land(server: &SftpServer, placed: &Placed) -> Result<(), RehearsalError
 }
 
 /// An open outcome gets a look. So does the run without a fault, to test `observe`.
-fn wants_a_later_look(fault: Fault, concluded: &Concluded) -> bool {
+fn wants_a_later_look(fault: Fault, concluded: &Outcome) -> bool {
     match concluded {
-        Concluded::By(Conclusion::Unknown(_)) | Concluded::Nothing { .. } => true,
-        Concluded::By(Conclusion::Completed(_) | Conclusion::NotDelivered(_)) => {
+        Outcome::By(Conclusion::Unknown(_)) | Outcome::Nothing { .. } => true,
+        Outcome::By(Conclusion::Completed(_) | Conclusion::NotDelivered(_)) => {
             fault == Fault::Odd(Oddity::Plain) || fault.loses_the_job()
         }
-        Concluded::Failed { .. } | Concluded::Released { .. } | Concluded::Stopped => false,
+        Outcome::Failed { .. } | Outcome::Released { .. } | Outcome::Stopped => false,
     }
 }
 

@@ -15,19 +15,19 @@ use waybill_spool::Spool;
 
 use super::case::{self, Case};
 use super::report::{CaseReport, Report};
-use super::rows::{self, Needed};
-use super::stage::Stage;
+use super::rows::{self, RequiredParameters};
+use super::runner::CaseRunner;
 use super::{Options, Progress, RehearsalError, failed};
 
-pub(super) struct Opened {
+pub(super) struct LoadedBundle {
     pub bundle: Arc<Bundle>,
     pub directory: PathBuf,
     /// The selected cases.
     pub cases: Vec<Case>,
     /// The names of all cases.
     pub known: Vec<String>,
-    needed: Arc<Needed>,
-    own: Own,
+    needed: Arc<RequiredParameters>,
+    own: ScratchDirectory,
 }
 
 /// Whether an attempt waits for the contract's `settle` and `wait_before_publish` times.
@@ -39,7 +39,7 @@ pub(super) enum Waits {
     Whole,
 }
 
-impl Opened {
+impl LoadedBundle {
     pub async fn open(directory: &Path, options: &Options, waits: Waits) -> Result<Self, RehearsalError> {
         if !directory.is_dir() {
             return Err(RehearsalError::NoBundle { directory: directory.to_owned() });
@@ -49,7 +49,7 @@ impl Opened {
         // The cases are read first, so that their faults are reported without waiting for the compiler.
         let (mut cases, known) = cases(directory, options)?;
         let needed = Arc::new(rows::needed(directory)?);
-        let own = Own::make()?;
+        let own = ScratchDirectory::make()?;
         let cache_dir = options.compiled.clone().unwrap_or_else(|| own.path("compiled"));
         let directory = directory.canonicalize().map_err(|source| failed(directory, source))?;
         let bundle = Plugins::open(&PluginSettings::new(cache_dir))?.load_alone(&directory).await;
@@ -79,8 +79,8 @@ impl Opened {
         Ok(Self { bundle, directory, cases, known, needed, own })
     }
 
-    pub fn stage(&self, case: Case) -> Result<Stage, RehearsalError> {
-        Ok(Stage {
+    pub fn runner(&self, case: Case) -> Result<CaseRunner, RehearsalError> {
+        Ok(CaseRunner {
             bundle: Arc::clone(&self.bundle),
             directory: self.directory.clone(),
             case,
@@ -119,11 +119,11 @@ fn cases(directory: &Path, options: &Options) -> Result<(Vec<Case>, Vec<String>)
 }
 
 /// The rehearsal's temporary directory, for built files, the password and, by default, compiled components.
-struct Own {
+struct ScratchDirectory {
     directory: tempfile::TempDir,
 }
 
-impl Own {
+impl ScratchDirectory {
     fn make() -> Result<Self, RehearsalError> {
         let directory = tempfile::tempdir().map_err(|source| failed(&std::env::temp_dir(), source))?;
         let own = Self { directory };

@@ -10,9 +10,9 @@ use waybill_rules::job::verdict::{Conclusion, differences};
 
 use super::case::Expects;
 use super::fault::{Fault, Oddity};
-use super::record::{Concluded, Kept};
+use super::record::{Outcome, RecordState};
 use super::report::{CallReport, FaultReport, LaterReport};
-use super::stage::Run;
+use super::runner::Run;
 use super::terms;
 use super::truth::Judged;
 
@@ -35,7 +35,7 @@ pub(super) fn report(run: &Run, expects: &Expects) -> FaultReport {
         excluded: None,
         occurred: run.occurred,
         milliseconds: milliseconds(run.took),
-        plugin_did: run.calls.iter().flat_map(did).collect(),
+        plugin_did: run.calls.iter().flat_map(request_lines).collect(),
         concluded: run.concluded.name(),
         because,
         truth: run.truth.sentence().to_owned(),
@@ -65,7 +65,7 @@ pub(super) fn excluded(fault: Fault, why: &'static str) -> FaultReport {
 
 fn wrong(run: &Run, judged: Judged, later: Option<&LaterReport>, expects: &Expects) -> Vec<String> {
     let (truth, plain) = (&run.truth, run.fault == Fault::Odd(Oddity::Plain));
-    let mut wrong: Vec<String> = run.calls.iter().filter_map(|call| broke(call, plain)).collect();
+    let mut wrong: Vec<String> = run.calls.iter().filter_map(|call| call_failure(call, plain)).collect();
     wrong.extend(run.calls.iter().flat_map(forbidden));
     if judged == Judged::False {
         wrong.push(format!("the host concluded {}, which is false: {}", run.concluded.name(), truth.sentence()));
@@ -89,9 +89,9 @@ fn wrong(run: &Run, judged: Judged, later: Option<&LaterReport>, expects: &Expec
         let later = later.map(|later| (later.concluded.clone(), later.because.clone()));
         wrong.extend(unexpected("in a later check", expects.later.as_ref(), later));
         let delivered = match &run.concluded {
-            Concluded::By(Conclusion::Completed(_)) => true,
+            Outcome::By(Conclusion::Completed(_)) => true,
             // The evidence may come later, or a person has to ask the partner.
-            Concluded::By(Conclusion::Unknown(_)) => truth.whole,
+            Outcome::By(Conclusion::Unknown(_)) => truth.whole,
             _ => false,
         };
         let missing = truth.beside.iter().filter(|(_, bytes)| bytes.is_none());
@@ -116,7 +116,7 @@ fn unexpected(when: &str, expected: Option<&String>, concluded: Option<(String, 
 }
 
 /// Describes a call that ended in a way that is never acceptable. Under a fault, a plugin may return a failure.
-pub(super) fn broke(call: &CallMeasurement, plain: bool) -> Option<String> {
+pub(super) fn call_failure(call: &CallMeasurement, plain: bool) -> Option<String> {
     match call.failed.as_ref()? {
         CallError::Stopped => None,
         CallError::Failed { .. } if !plain => None,
@@ -140,7 +140,7 @@ pub(super) fn forbidden(call: &CallMeasurement) -> Vec<String> {
 }
 
 /// Lists the differences between the plugin's reports and the host's observations.
-pub(super) fn differing(kept: &Kept) -> Vec<String> {
+pub(super) fn differing(kept: &RecordState) -> Vec<String> {
     let told = kept.evidence.iter().flat_map(|evidence| match evidence {
         Evidence::Baseline { look, reported: Some(reported), .. } => differences::of_listing(look, reported),
         Evidence::Receipt(receipt) | Evidence::Observation(receipt) => receipt.differences.clone(),
@@ -153,13 +153,13 @@ pub(super) fn differing(kept: &Kept) -> Vec<String> {
 }
 
 /// Says why the host could not read an acknowledgment as the contract describes it.
-pub(super) fn unread(kept: &Kept) -> Option<String> {
+pub(super) fn unread(kept: &RecordState) -> Option<String> {
     let why = kept.evidence.iter().filter_map(Evidence::look).find_map(|look| look.unread.as_ref())?;
     Some(format!("the partner's answers could not be read: {why}; correct [contract.acknowledgment] or the case"))
 }
 
 /// Lists a call's requests to the server, with their results.
-pub(super) fn did(call: &CallMeasurement) -> Vec<String> {
+pub(super) fn request_lines(call: &CallMeasurement) -> Vec<String> {
     let asked = call.requests.iter().map(|asked| {
         let answer = match &asked.refused {
             None => "ok",
@@ -224,7 +224,7 @@ mod tests {
     use waybill_rules::job::verdict::{NotDeliveredProof, WhyUnknown};
 
     use super::*;
-    use crate::later::Later;
+    use crate::later::LaterLook;
     use crate::truth::Truth;
 
     const UNKNOWN: Conclusion = Conclusion::Unknown(WhyUnknown::LookFailed);
@@ -237,10 +237,10 @@ mod tests {
             expected: FileFacts { name: "in/a.csv".to_owned(), bytes: 0, sha256: Sha256([0; 32]) },
             fault: Fault::Odd(Oddity::NeverAnswers),
             occurred: true,
-            concluded: Concluded::By(concluded),
-            later: later.map(|conclusion| Later { conclusion, removed: false, promised: Vec::new() }),
+            concluded: Outcome::By(concluded),
+            later: later.map(|conclusion| LaterLook { conclusion, removed: false, promised: Vec::new() }),
             truth,
-            kept: Kept::default(),
+            kept: RecordState::default(),
             calls: Vec::new(),
             took: Duration::ZERO,
         };
