@@ -30,7 +30,7 @@ mod tests {
         assert_eq!(exception_first(python), shown);
         let caught =
             format!("{python}\n\nDuring handling of the above exception, another exception occurred:\n\n{python}");
-        assert_eq!(exception_first(&caught.reframe("'a'", "'b'")), shown.reframe("'a'", "'b'"));
+        assert_eq!(exception_first(&caught.replace("'a'", "'b'")), shown.replace("'a'", "'b'"));
         let javascript = "TypeError: rows is undefined\npick@builder.js:21:5\nbuild@builder.js:9:12\n";
         assert_eq!(exception_first(javascript), javascript.trim_end());
         let rust = "the plugin panicked at src/lib.rs:7: no amount";

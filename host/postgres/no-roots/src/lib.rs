@@ -1,6 +1,4 @@
-//! An empty list of certificate authorities, which replaces the one that is built into sqlx.
-//!
-//! sqlx always trusts its built-in list in addition to `sslrootcert`. With `verify-ca`, any public certificate would
-//! then be accepted as the database's.
+//! sqlx adds the authority that an address names to a built-in list, and cannot be told not to. With `verify-ca`, any
+//! public certificate would then pass for the database's. The workspace puts this empty list in that one's place.
 
 pub const TLS_SERVER_ROOTS: &[rustls_pki_types::TrustAnchor<'static>] = &[];

@@ -166,7 +166,7 @@ mod tests {
             settings: vec![setting("setting")],
             extra: vec![setting("extra")],
         };
-        let earlier = job(&now);
+        let earlier = earlier_job(&now);
         // The two records differ only in the field that the later version added.
         let without_created = format!("{now:?}").replace(&format!("created: {:?}, ", now.created), "");
         assert_eq!(format!("{earlier:?}"), without_created);

@@ -226,7 +226,7 @@ mod tests {
             Value::Boolean(true),
             Value::Null,
         ];
-        handed.remember(&[false, false, false, false, false, false, false, true, false, false], &[row.to_vec()]);
+        redaction.remember(&[false, false, false, false, false, false, false, true, false, false], &[row.to_vec()]);
         for (text, kept) in [
             ("number -4670123 of 123", "number -(a value) of 123"),
             ("row 3355 of 33554432, 13355 and 3355", "row (a value) of 33554432, 13355 and (a value)"),
