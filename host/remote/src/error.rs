@@ -1,8 +1,8 @@
 //! What can go wrong at a partner's server, sorted by what it means for the delivery.
 //!
-//! The sorting happens where the cause is known, in [`super::sftp`], [`super::directory`] and [`super::objects`]; nothing above reads an error's text to decide.
+//! The sorting happens where the cause is known, in [`crate::sftp`], [`crate::directory`] and [`crate::objects`]; nothing above reads an error's text to decide.
 
-use super::endpoint::SecretRef;
+use crate::account::endpoint::SecretRef;
 
 /// A remote call that did not succeed. The variant says what is known about its effect.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -21,7 +21,7 @@ pub enum RemoteError {
     NotSent { why: String },
     /// The partner's server answered no. `code` is the raw status code of SFTP, which the other kinds answer in too; `None`
     /// where the host itself found the server's work wanting, such as a size that differs.
-    #[error("the partner's server refused{}: {text}", code_in_words(*.code))]
+    #[error("the partner's server refused{}: {text}", status_suffix(*.code))]
     Refused { code: Option<u32>, text: String },
     /// The request may have taken effect, now or later.
     #[error("it is not known whether it took effect: {why}")]
@@ -29,18 +29,18 @@ pub enum RemoteError {
 }
 
 /// `SSH_FX_NO_SUCH_FILE`: the one answer that proves absence.
-pub(super) const NO_SUCH_FILE: u32 = 2;
+pub(crate) const NO_SUCH_FILE: u32 = 2;
 /// `SSH_FX_PERMISSION_DENIED`.
-pub(super) const PERMISSION_DENIED: u32 = 3;
+pub(crate) const PERMISSION_DENIED: u32 = 3;
 /// `SSH_FX_FAILURE`: all that protocol version 3 can say of most faults.
-pub(super) const FAILURE: u32 = 4;
+pub(crate) const FAILURE: u32 = 4;
 /// `SSH_FX_OP_UNSUPPORTED`.
-pub(super) const OP_UNSUPPORTED: u32 = 8;
+pub(crate) const OP_UNSUPPORTED: u32 = 8;
 /// `SSH_FX_NO_SPACE_ON_FILESYSTEM` and `SSH_FX_QUOTA_EXCEEDED`, of later versions, which some servers send in version 3.
-pub(super) const NO_SPACE: u32 = 14;
-pub(super) const QUOTA_EXCEEDED: u32 = 15;
+pub(crate) const NO_SPACE: u32 = 14;
+pub(crate) const QUOTA_EXCEEDED: u32 = 15;
 /// `SSH_FX_FILE_ALREADY_EXISTS`, likewise.
-pub(super) const FILE_ALREADY_EXISTS: u32 = 11;
+pub(crate) const FILE_ALREADY_EXISTS: u32 = 11;
 
 impl RemoteError {
     /// True if the server said that the name does not exist.
@@ -54,7 +54,7 @@ impl RemoteError {
     }
 
     /// A file that the place cannot take whole; nothing of it was sent.
-    pub(super) fn too_large(bytes: u64, largest: u64) -> Self {
+    pub(crate) fn too_large(bytes: u64, largest: u64) -> Self {
         Self::NotSent {
             why: format!(
                 "the file has {bytes} bytes, but this store accepts at most {largest} in one request; split the export into smaller files, or agree on another place with the partner"
@@ -68,12 +68,21 @@ impl RemoteError {
         matches!(self, Self::Refused { code: Some(NO_SUCH_FILE | PERMISSION_DENIED | OP_UNSUPPORTED), .. })
     }
 
-    pub(super) fn forbidden(why: impl Into<String>) -> Self {
+    /// A read-back found more than the `most` bytes that were expected.
+    pub(crate) fn longer_than(most: u64) -> Self {
+        Self::Invalid { why: format!("the file is longer than {most} bytes") }
+    }
+
+    pub(crate) fn job_lost() -> Self {
+        Self::NotSent { why: "the attempt lost the job".to_owned() }
+    }
+
+    pub(crate) fn forbidden(why: impl Into<String>) -> Self {
         Self::Forbidden { why: why.into() }
     }
 }
 
-fn code_in_words(code: Option<u32>) -> String {
+fn status_suffix(code: Option<u32>) -> String {
     code.map_or_else(String::new, |code| format!(" with status {code}"))
 }
 
@@ -120,4 +129,11 @@ pub struct CreateError {
     pub error: RemoteError,
 }
 
-pub(super) const NO_LINKS: &str = "an object store has no links and no renames";
+impl CreateError {
+    /// The request that creates the name failed, so a file may exist only if the effect of that request is unknown.
+    pub(crate) fn of_create_request(error: RemoteError) -> Self {
+        Self { may_exist: matches!(error, RemoteError::Unknown { .. }), error }
+    }
+}
+
+pub(crate) const NO_LINKS: &str = "an object store has no links and no renames";

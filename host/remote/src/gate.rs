@@ -1,6 +1,6 @@
 //! The gate: is this call of a plugin allowed for this attempt, now, on this name?
 //!
-//! A pure state machine that the [`super::Writer`] asks before it does anything, and tells what came of it. It keeps
+//! A pure state machine that the [`crate::Writer`] asks before it does anything, and tells what came of it. It keeps
 //! five rules, whatever a plugin does:
 //! - only names that are declared or minted by the host exist;
 //! - nothing that the partner could act on is created before the publish fence is committed;
@@ -31,8 +31,8 @@ use std::sync::Arc;
 
 use waybill_rules::job::evidence::{Answer, PublishForm};
 
-use super::error::RemoteError;
-use super::names::Names;
+use crate::error::RemoteError;
+use crate::names::Names;
 
 /// What this attempt may do at all.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -47,7 +47,7 @@ pub struct PublishPermit {
 
 /// One call of a plugin that would change something.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Call<'a> {
+pub enum GateCall<'a> {
     MakeDirectory(&'a str),
     Send,
     Publish,
@@ -66,7 +66,7 @@ pub enum Grant {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Step {
+pub enum GateStep {
     /// Nothing was sent.
     Ready,
     Sending,
@@ -91,7 +91,7 @@ pub enum Step {
 pub struct Gate {
     names: Arc<Names>,
     permit: PublishPermit,
-    step: Step,
+    step: GateStep,
     fence_committed: bool,
     /// A granted call whose end the gate was not told yet.
     busy: bool,
@@ -105,7 +105,7 @@ impl Gate {
         Self {
             names,
             permit,
-            step: Step::Ready,
+            step: GateStep::Ready,
             fence_committed: false,
             busy: false,
             closed: false,
@@ -113,7 +113,7 @@ impl Gate {
         }
     }
 
-    pub fn step(&self) -> Step {
+    pub fn step(&self) -> GateStep {
         self.step
     }
 
@@ -122,16 +122,20 @@ impl Gate {
     }
 
     /// Allows the call, or says why not. An allowed call must be followed by [`Self::ended`] or one of its kin.
-    pub fn ask(&mut self, call: Call<'_>) -> Result<Grant, RemoteError> {
+    pub fn ask(&mut self, call: GateCall<'_>) -> Result<Grant, RemoteError> {
         // Names first: one that is not declared is refused always, with the same words.
         match call {
-            Call::MakeDirectory(name) if !self.names.may_make(name) => {
-                return Err(RemoteError::forbidden(format!("{} is not a directory of a declared name", shown(name))));
+            GateCall::MakeDirectory(name) if !self.names.may_make(name) => {
+                return Err(RemoteError::forbidden(format!("{} is not a directory of a declared name", quoted(name))));
             }
-            Call::Put(name) if self.auxiliary(name).is_none() => {
-                return Err(RemoteError::forbidden(format!("{} is not declared in the manifest", shown(name))));
+            GateCall::Put(name) if self.auxiliary(name).is_none() => {
+                return Err(RemoteError::forbidden(format!("{} is not declared in the manifest", quoted(name))));
             }
-            Call::MakeDirectory(_) | Call::Put(_) | Call::Send | Call::Publish | Call::PublishOver => {}
+            GateCall::MakeDirectory(_)
+            | GateCall::Put(_)
+            | GateCall::Send
+            | GateCall::Publish
+            | GateCall::PublishOver => {}
         }
         if self.closed {
             return Err(RemoteError::forbidden("the attempt has already ended"));
@@ -139,24 +143,24 @@ impl Gate {
         if self.busy {
             return Err(RemoteError::forbidden("another call of this attempt is still running"));
         }
-        if self.step == Step::Lost {
+        if self.step == GateStep::Lost {
             return Err(RemoteError::forbidden("the attempt lost the job"));
         }
         let grant = match call {
-            Call::MakeDirectory(_) => Grant::Go,
-            Call::Send => {
-                if self.step != Step::Ready {
+            GateCall::MakeDirectory(_) => Grant::Go,
+            GateCall::Send => {
+                if self.step != GateStep::Ready {
                     return Err(RemoteError::forbidden("the file can be sent only once per attempt"));
                 }
-                self.step = Step::Sending;
+                self.step = GateStep::Sending;
                 Grant::Go
             }
-            Call::Publish | Call::PublishOver => {
-                self.may_publish(call == Call::PublishOver)?;
-                self.step = Step::Publishing;
+            GateCall::Publish | GateCall::PublishOver => {
+                self.may_publish(call == GateCall::PublishOver)?;
+                self.step = GateStep::Publishing;
                 self.fence()
             }
-            Call::Put(name) => {
+            GateCall::Put(name) => {
                 self.may_put(name)?;
                 self.put.insert(name.to_owned(), false);
                 self.fence()
@@ -173,16 +177,16 @@ impl Gate {
 
     /// The fence was not committed: nothing of the granted call is sent, and nothing is ever sent again.
     pub fn lost(&mut self) {
-        self.step = Step::Lost;
+        self.step = GateStep::Lost;
         self.busy = false;
     }
 
     /// `send` ended; `whole` only if the file was closed and its size read back, `made` unless it is certain that we made none.
     pub fn sent(&mut self, whole: bool, made: bool) {
         self.step = match (whole, made) {
-            (true, _) => Step::Sent,
-            (false, true) => Step::NotSent,
-            (false, false) => Step::NotMade,
+            (true, _) => GateStep::Sent,
+            (false, true) => GateStep::NotSent,
+            (false, false) => GateStep::NotMade,
         };
         self.busy = false;
     }
@@ -190,10 +194,10 @@ impl Gate {
     /// The publish ended; `None` if its request provably never left.
     pub fn published(&mut self, answer: Option<&Answer>) {
         self.step = match answer {
-            Some(Answer::Acknowledged) => Step::Published,
-            Some(Answer::Refused { .. }) => Step::Refused,
-            Some(Answer::Unanswered { .. }) => Step::Unanswered,
-            None => Step::Withheld,
+            Some(Answer::Acknowledged) => GateStep::Published,
+            Some(Answer::Refused { .. }) => GateStep::Refused,
+            Some(Answer::Unanswered { .. }) => GateStep::Unanswered,
+            None => GateStep::Withheld,
         };
         self.busy = false;
     }
@@ -204,8 +208,8 @@ impl Gate {
     }
 
     /// An auxiliary call ended; `there` only if the server said so.
-    pub fn put(&mut self, name: &str, there: bool) {
-        self.put.insert(name.to_owned(), there);
+    pub fn put(&mut self, name: &str, exists: bool) {
+        self.put.insert(name.to_owned(), exists);
         self.busy = false;
     }
 
@@ -223,10 +227,17 @@ impl Gate {
             return Err(RemoteError::forbidden("a call of this attempt is still running"));
         }
         match self.step {
-            Step::Sent | Step::NotSent | Step::Published | Step::Refused | Step::Withheld | Step::Lost => Ok(temporary),
-            Step::Ready | Step::NotMade => Err(RemoteError::forbidden("no temporary file was sent")),
-            Step::Sending | Step::Publishing => Err(RemoteError::forbidden("a call of this attempt is still running")),
-            Step::Unanswered => Err(RemoteError::forbidden(
+            GateStep::Sent
+            | GateStep::NotSent
+            | GateStep::Published
+            | GateStep::Refused
+            | GateStep::Withheld
+            | GateStep::Lost => Ok(temporary),
+            GateStep::Ready | GateStep::NotMade => Err(RemoteError::forbidden("no temporary file was sent")),
+            GateStep::Sending | GateStep::Publishing => {
+                Err(RemoteError::forbidden("a call of this attempt is still running"))
+            }
+            GateStep::Unanswered => Err(RemoteError::forbidden(
                 "the publish was not answered and may still take effect; the reconciler removes the temporary file",
             )),
         }
@@ -234,19 +245,28 @@ impl Gate {
 
     fn may_publish(&self, over: bool) -> Result<(), RemoteError> {
         match self.step {
-            Step::Sent => {}
-            Step::Ready | Step::Sending => return Err(RemoteError::forbidden("the file has not been sent yet")),
-            Step::NotSent | Step::NotMade => return Err(RemoteError::forbidden("the file was not sent completely")),
-            Step::Publishing | Step::Published | Step::Refused | Step::Unanswered | Step::Withheld | Step::Lost => {
+            GateStep::Sent => {}
+            GateStep::Ready | GateStep::Sending => {
+                return Err(RemoteError::forbidden("the file has not been sent yet"));
+            }
+            GateStep::NotSent | GateStep::NotMade => {
+                return Err(RemoteError::forbidden("the file was not sent completely"));
+            }
+            GateStep::Publishing
+            | GateStep::Published
+            | GateStep::Refused
+            | GateStep::Unanswered
+            | GateStep::Withheld
+            | GateStep::Lost => {
                 return Err(RemoteError::forbidden("the file can be published only once per attempt"));
             }
         }
-        let lies_there = |name: &String| self.put.get(name) == Some(&true);
+        let exists = |name: &String| self.put.get(name) == Some(&true);
         let declared = self.names.auxiliary.iter().filter(|declared| declared.before_publish);
-        if let Some(missing) = declared.map(|declared| &declared.name).find(|name| !lies_there(name)) {
+        if let Some(missing) = declared.map(|declared| &declared.name).find(|name| !exists(name)) {
             return Err(RemoteError::forbidden(format!(
                 "by contract {} must be there before the data file, but it was not written",
-                shown(missing)
+                quoted(missing)
             )));
         }
         match (over, self.permit.form.overwrites()) {
@@ -266,17 +286,19 @@ impl Gate {
 
     fn may_put(&self, name: &str) -> Result<(), RemoteError> {
         if self.put.contains_key(name) {
-            return Err(RemoteError::forbidden(format!("{} was already written", shown(name))));
+            return Err(RemoteError::forbidden(format!("{} was already written", quoted(name))));
         }
         match self.step {
-            Step::Published => Ok(()),
-            Step::Sent if self.auxiliary(name).is_some_and(|auxiliary| auxiliary.before_publish) => Ok(()),
-            Step::Sent => Err(RemoteError::forbidden(format!("{} must be written after the publish", shown(name)))),
-            Step::Ready | Step::Sending | Step::NotSent | Step::NotMade => {
-                Err(RemoteError::forbidden(format!("{} must be written after the file was sent", shown(name))))
+            GateStep::Published => Ok(()),
+            GateStep::Sent if self.auxiliary(name).is_some_and(|auxiliary| auxiliary.before_publish) => Ok(()),
+            GateStep::Sent => {
+                Err(RemoteError::forbidden(format!("{} must be written after the publish", quoted(name))))
             }
-            Step::Publishing | Step::Refused | Step::Unanswered | Step::Withheld | Step::Lost => {
-                Err(RemoteError::forbidden(format!("{} must be written after an acknowledged publish", shown(name))))
+            GateStep::Ready | GateStep::Sending | GateStep::NotSent | GateStep::NotMade => {
+                Err(RemoteError::forbidden(format!("{} must be written after the file was sent", quoted(name))))
+            }
+            GateStep::Publishing | GateStep::Refused | GateStep::Unanswered | GateStep::Withheld | GateStep::Lost => {
+                Err(RemoteError::forbidden(format!("{} must be written after an acknowledged publish", quoted(name))))
             }
         }
     }
@@ -285,13 +307,13 @@ impl Gate {
         if self.fence_committed { Grant::Go } else { Grant::CommitFenceFirst }
     }
 
-    fn auxiliary(&self, name: &str) -> Option<&super::names::AuxiliaryName> {
+    fn auxiliary(&self, name: &str) -> Option<&crate::names::AuxiliaryName> {
         self.names.auxiliary.iter().find(|auxiliary| auxiliary.name == name)
     }
 }
 
 /// A name from a guest, bounded and quoted.
-pub(super) fn shown(name: &str) -> String {
+pub(crate) fn quoted(name: &str) -> String {
     let short: String = name.chars().take(100).collect();
     format!("{short:?}")
 }
@@ -315,20 +337,20 @@ mod tests {
         Gate::new(Arc::new(names), PublishPermit { form, overwrite_agreed: true, baseline_showed_file: true })
     }
 
-    fn at(step: Step) -> Gate {
+    fn at(step: GateStep) -> Gate {
         Gate {
             step,
-            fence_committed: !matches!(step, Step::Ready | Step::Sent | Step::NotSent | Step::NotMade),
+            fence_committed: !matches!(step, GateStep::Ready | GateStep::Sent | GateStep::NotSent | GateStep::NotMade),
             ..gate(PublishForm::Link)
         }
     }
 
     #[test]
     fn every_call_in_every_step() {
-        use Step::{Lost, NotMade, NotSent, Published, Ready, Refused, Sent, Unanswered, Withheld};
-        const SUM: Call<'static> = Call::Put("in/k.sum");
-        const DONE: Call<'static> = Call::Put("in/k.done");
-        const IN: Call<'static> = Call::MakeDirectory("in");
+        use GateStep::{Lost, NotMade, NotSent, Published, Ready, Refused, Sent, Unanswered, Withheld};
+        const SUM: GateCall<'static> = GateCall::Put("in/k.sum");
+        const DONE: GateCall<'static> = GateCall::Put("in/k.done");
+        const IN: GateCall<'static> = GateCall::MakeDirectory("in");
         let fence = Some(Grant::CommitFenceFirst);
         let go = Some(Grant::Go);
         // Step: make-directory, send, publish, put before-publish, put.
@@ -344,9 +366,9 @@ mod tests {
             (Lost, [None, None, None, None, None]),
         ];
         for (step, expected) in table {
-            for (call, expected) in [IN, Call::Send, Call::Publish, SUM, DONE].into_iter().zip(expected) {
+            for (call, expected) in [IN, GateCall::Send, GateCall::Publish, SUM, DONE].into_iter().zip(expected) {
                 let mut gate = at(step);
-                if call == Call::Publish {
+                if call == GateCall::Publish {
                     gate.put("in/k.sum", true);
                 }
                 assert_eq!(gate.ask(call).ok(), expected, "{call:?} in {step:?}");
@@ -356,13 +378,13 @@ mod tests {
 
     #[test]
     fn plg_04_a_name_that_is_not_declared_is_refused_in_every_step() {
-        for step in [Step::Ready, Step::Sent, Step::Published, Step::Lost] {
+        for step in [GateStep::Ready, GateStep::Sent, GateStep::Published, GateStep::Lost] {
             for name in ["in/k.csv", "in/.a.part", "in/other", "../in/k.sum", "/in/k.sum", "in//k.sum", "in/k.sum/", ""]
             {
-                assert!(matches!(at(step).ask(Call::Put(name)), Err(RemoteError::Forbidden { .. })), "{name}");
+                assert!(matches!(at(step).ask(GateCall::Put(name)), Err(RemoteError::Forbidden { .. })), "{name}");
             }
             for name in ["", ".", "..", "/", "out", "in/k.csv"] {
-                assert!(at(step).ask(Call::MakeDirectory(name)).is_err(), "{name}");
+                assert!(at(step).ask(GateCall::MakeDirectory(name)).is_err(), "{name}");
             }
         }
     }
@@ -370,31 +392,31 @@ mod tests {
     #[test]
     fn one_call_at_a_time_and_none_after_the_end() {
         let mut gate = gate(PublishForm::Link);
-        assert_eq!(gate.ask(Call::Send), Ok(Grant::Go));
-        assert!(gate.ask(Call::MakeDirectory("in")).is_err() && gate.ask(Call::Publish).is_err());
+        assert_eq!(gate.ask(GateCall::Send), Ok(Grant::Go));
+        assert!(gate.ask(GateCall::MakeDirectory("in")).is_err() && gate.ask(GateCall::Publish).is_err());
         gate.sent(true, true);
-        assert_eq!(gate.ask(Call::Put("in/k.sum")), Ok(Grant::CommitFenceFirst));
+        assert_eq!(gate.ask(GateCall::Put("in/k.sum")), Ok(Grant::CommitFenceFirst));
         gate.fenced();
         gate.put("in/k.sum", true);
-        assert!(gate.ask(Call::Put("in/k.sum")).is_err(), "a name is asked for once");
-        assert_eq!(gate.ask(Call::Publish), Ok(Grant::Go), "the fence is committed once");
+        assert!(gate.ask(GateCall::Put("in/k.sum")).is_err(), "a name is asked for once");
+        assert_eq!(gate.ask(GateCall::Publish), Ok(Grant::Go), "the fence is committed once");
         gate.published(Some(&Answer::Acknowledged));
         gate.close();
-        assert!(gate.ask(Call::Put("in/k.done")).is_err());
+        assert!(gate.ask(GateCall::Put("in/k.done")).is_err());
     }
 
     #[test]
     fn del_10_what_comes_before_the_data_lies_there_or_the_data_is_not_published() {
-        for call in [Call::Publish, Call::PublishOver] {
-            let form = if call == Call::Publish { PublishForm::Link } else { PublishForm::PosixRename };
-            let mut gate = Gate { step: Step::Sent, ..gate(form) };
+        for call in [GateCall::Publish, GateCall::PublishOver] {
+            let form = if call == GateCall::Publish { PublishForm::Link } else { PublishForm::PosixRename };
+            let mut gate = Gate { step: GateStep::Sent, ..gate(form) };
             let refused = gate.ask(call);
             assert!(matches!(&refused, Err(RemoteError::Forbidden { why }) if why.contains("in/k.sum")), "{refused:?}");
             // Asked for, and not there.
-            assert_eq!(gate.ask(Call::Put("in/k.sum")), Ok(Grant::CommitFenceFirst));
+            assert_eq!(gate.ask(GateCall::Put("in/k.sum")), Ok(Grant::CommitFenceFirst));
             gate.fenced();
             gate.put("in/k.sum", false);
-            assert!(gate.ask(call).is_err() && gate.step() == Step::Sent);
+            assert!(gate.ask(call).is_err() && gate.step() == GateStep::Sent);
             gate.put("in/k.sum", true);
             assert_eq!(gate.ask(call), Ok(Grant::Go));
         }
@@ -402,14 +424,14 @@ mod tests {
 
     #[test]
     fn a_fence_that_refuses_ends_all_writing() {
-        let mut gate = at(Step::Sent);
+        let mut gate = at(GateStep::Sent);
         gate.put("in/k.sum", true);
-        assert_eq!(gate.ask(Call::Publish), Ok(Grant::CommitFenceFirst));
+        assert_eq!(gate.ask(GateCall::Publish), Ok(Grant::CommitFenceFirst));
         gate.lost();
         assert!(
-            gate.ask(Call::Publish).is_err()
-                && gate.ask(Call::Put("in/k.sum")).is_err()
-                && gate.ask(Call::Send).is_err()
+            gate.ask(GateCall::Publish).is_err()
+                && gate.ask(GateCall::Put("in/k.sum")).is_err()
+                && gate.ask(GateCall::Send).is_err()
         );
     }
 
@@ -423,22 +445,30 @@ mod tests {
             (PublishForm::Link, true, true, false),
         ] {
             let mut gate = gate(form);
-            gate.step = Step::Sent;
+            gate.step = GateStep::Sent;
             gate.put("in/k.sum", true);
             gate.permit.overwrite_agreed = agreed;
             gate.permit.baseline_showed_file = showed;
-            assert_eq!(gate.clone().ask(Call::PublishOver).is_ok(), allowed, "{form:?} {agreed} {showed}");
-            assert_eq!(gate.ask(Call::Publish).is_ok(), !form.overwrites());
+            assert_eq!(gate.clone().ask(GateCall::PublishOver).is_ok(), allowed, "{form:?} {agreed} {showed}");
+            assert_eq!(gate.ask(GateCall::Publish).is_ok(), !form.overwrites());
         }
     }
 
     #[test]
     fn del_09_the_temporary_stays_while_its_publish_may_take_effect() {
-        let removable = [Step::Sent, Step::NotSent, Step::Published, Step::Refused, Step::Withheld, Step::Lost];
+        let removable = [
+            GateStep::Sent,
+            GateStep::NotSent,
+            GateStep::Published,
+            GateStep::Refused,
+            GateStep::Withheld,
+            GateStep::Lost,
+        ];
         for step in removable {
             assert_eq!(at(step).may_remove_temporary(), Ok("in/.a.part"), "{step:?}");
         }
-        for step in [Step::Ready, Step::NotMade, Step::Sending, Step::Publishing, Step::Unanswered] {
+        for step in [GateStep::Ready, GateStep::NotMade, GateStep::Sending, GateStep::Publishing, GateStep::Unanswered]
+        {
             assert!(at(step).may_remove_temporary().is_err(), "{step:?}");
         }
     }

@@ -49,7 +49,7 @@ impl Names {
             final_name: final_name.to_owned(),
             temporary,
             auxiliary: auxiliary.collect::<Result<_, _>>()?,
-            acknowledgments: answers(contract).collect(),
+            acknowledgments: acknowledgment_patterns(contract).collect(),
             key: key.to_owned(),
             attempt: attempt.to_owned(),
         };
@@ -71,9 +71,9 @@ impl Names {
         let parts = Parts { key, attempt, final_name };
         let mut acknowledgments = Vec::new();
         for contract in agreed {
-            for answer in answers(contract) {
-                if !acknowledgments.contains(&answer) {
-                    acknowledgments.push(answer);
+            for pattern in acknowledgment_patterns(contract) {
+                if !acknowledgments.contains(&pattern) {
+                    acknowledgments.push(pattern);
                 }
             }
         }
@@ -94,7 +94,7 @@ impl Names {
 
     /// True for a directory that holds a name that a reader may look at.
     pub fn may_list(&self, directory: &str) -> bool {
-        let directory = root_is_empty(directory);
+        let directory = dot_as_empty(directory);
         self.written().any(|name| parent(name) == directory)
             || self
                 .acknowledgments
@@ -161,11 +161,11 @@ fn auxiliary(declared: &Auxiliary, parts: Parts<'_>) -> Result<AuxiliaryName, Na
     Ok(AuxiliaryName { name: name.mint(parts)?, trigger, before_publish })
 }
 
-fn answers(contract: &Contract) -> impl Iterator<Item = NamePattern> {
+fn acknowledgment_patterns(contract: &Contract) -> impl Iterator<Item = NamePattern> {
     contract.acknowledgment.iter().flat_map(Acknowledgment::names).map(|(_, name)| name.clone())
 }
 
-fn root_is_empty(directory: &str) -> &str {
+fn dot_as_empty(directory: &str) -> &str {
     if directory == "." { "" } else { directory }
 }
 

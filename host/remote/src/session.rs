@@ -16,12 +16,12 @@ use tokio_util::sync::CancellationToken;
 use waybill_rules::job::facts::{Entry, Found, Sha256};
 use waybill_spool::SpoolFile;
 
-use super::endpoint::Endpoint;
-use super::error::{ConnectError, CreateError, NO_LINKS, RemoteError};
-use super::limits::SessionLimits;
-use super::server_facts::ServerFacts;
-use super::{directory, objects, recorded, sftp};
-use crate::access::Account;
+use crate::account::access::Account;
+use crate::account::endpoint::Endpoint;
+use crate::error::{ConnectError, CreateError, NO_LINKS, RemoteError};
+use crate::transport::limits::SessionLimits;
+use crate::transport::server_facts::ServerFacts;
+use crate::{directory, objects, recorded, sftp};
 
 /// A session. Clones share the connection, which ends with the last of them.
 #[derive(Debug, Clone)]
@@ -34,14 +34,14 @@ pub enum Session {
 
 /// When the partner gets a file that is being uploaded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Appears {
+pub(crate) enum UploadVisibility {
     /// The name is there from the first request on.
     AtOnce,
     /// Only the end of the upload gives the partner the file. That end is withheld after a failure, and after `not_after`.
     AtTheEnd { not_after: Option<Instant> },
 }
 
-impl Appears {
+impl UploadVisibility {
     /// True if the upload must not be ended any more.
     pub(crate) fn is_too_late(self) -> bool {
         matches!(self, Self::AtTheEnd { not_after: Some(latest) } if latest < Instant::now())
@@ -52,9 +52,27 @@ impl Appears {
 const SPOOL_BLOCK: usize = 128 * 1024;
 
 impl Session {
+    /// Opens a session. Boxed, so that the handshakes are compiled once, and are no part of each caller's future.
+    ///
+    /// This login is not rationed, so it is for a person's command. What a host does by itself goes through [`crate::LoginLimiter`].
+    pub fn open<'a>(account: &'a Account, limits: &'a SessionLimits) -> BoxFuture<'a, Result<Self, ConnectError>> {
+        Box::pin(async move {
+            let Account { endpoint, access, password_methods } = account;
+            match endpoint {
+                Endpoint::Sftp(endpoint) => {
+                    sftp::Session::open(endpoint, access, *password_methods, limits).await.map(Self::Sftp)
+                }
+                Endpoint::Directory(endpoint) => directory::Session::open(endpoint, limits).await.map(Self::Directory),
+                Endpoint::Objects(endpoint) => {
+                    objects::Session::open(endpoint, access, limits).await.map(Self::Objects)
+                }
+            }
+        })
+    }
+
     /// Opens a session at the endpoint's directory. Nothing is written there.
     pub async fn connect(endpoint: &Endpoint, limits: &SessionLimits) -> Result<Self, ConnectError> {
-        connect(&Account::plain(endpoint), limits).await
+        Self::open(&Account::plain(endpoint), limits).await
     }
 
     pub fn server(&self) -> &ServerFacts {
@@ -88,7 +106,7 @@ impl Session {
     }
 
     /// True if no clone and no request of this session is alive elsewhere.
-    pub(super) fn is_sole(&self) -> bool {
+    pub(crate) fn is_sole(&self) -> bool {
         match self {
             Self::Sftp(session) => session.is_sole(),
             Self::Directory(session) => session.is_sole(),
@@ -99,16 +117,16 @@ impl Session {
     }
 
     /// True if the session was opened in the way that the account says, with servers whose keys are still trusted.
-    pub(super) fn still_fits(&self, account: &Account) -> bool {
+    pub(crate) fn still_fits(&self, account: &Account) -> bool {
         match self {
-            Self::Sftp(session) => session.inner.own.access == account.access && session.trusts_its_host_keys(),
-            Self::Objects(session) => session.inner.own.access == account.access,
+            Self::Sftp(session) => session.inner.transport.access == account.access && session.trusts_its_host_keys(),
+            Self::Objects(session) => session.inner.transport.access == account.access,
             Self::Directory(_) | Self::Recorded(_) => true,
         }
     }
 
     /// How long ago the session was opened.
-    pub(super) fn age(&self) -> Duration {
+    pub(crate) fn age(&self) -> Duration {
         match self {
             Self::Sftp(session) => session.age(),
             Self::Directory(session) => session.age(),
@@ -118,7 +136,7 @@ impl Session {
     }
 
     /// Fails unless the server answers, and the destination's directory is still the folder that the session works in.
-    pub(super) async fn ping(&self) -> Result<(), RemoteError> {
+    pub(crate) async fn ping(&self) -> Result<(), RemoteError> {
         match self {
             Self::Sftp(session) => session.ping().await,
             Self::Directory(session) => session.ping().await,
@@ -214,7 +232,7 @@ impl Session {
     }
 
     /// Why a hard link is not even asked for; `None` if it can be.
-    pub(super) fn lacks_hardlink(&self) -> Option<&'static str> {
+    pub(crate) fn lacks_hardlink(&self) -> Option<&'static str> {
         match self {
             Self::Sftp(session) => {
                 session.lacks("hardlink@openssh.com", "the server does not offer hardlink@openssh.com")
@@ -226,7 +244,7 @@ impl Session {
     }
 
     /// Why a rename is not even asked for; `None` if it can be.
-    pub(super) fn lacks_rename(&self) -> Option<&'static str> {
+    pub(crate) fn lacks_rename(&self) -> Option<&'static str> {
         match self {
             Self::Sftp(_) | Self::Directory(_) => None,
             Self::Recorded(session) => session.lacks_rename(),
@@ -235,7 +253,7 @@ impl Session {
     }
 
     /// Why a POSIX rename is not even asked for; `None` if it can be.
-    pub(super) fn lacks_posix_rename(&self) -> Option<&'static str> {
+    pub(crate) fn lacks_posix_rename(&self) -> Option<&'static str> {
         match self {
             Self::Sftp(session) => {
                 session.lacks("posix-rename@openssh.com", "the server does not offer posix-rename@openssh.com")
@@ -247,7 +265,7 @@ impl Session {
     }
 
     /// True if a file that is created appears whole or not at all: nobody ever sees it grow.
-    pub(super) fn creates_whole(&self) -> bool {
+    pub(crate) fn creates_whole(&self) -> bool {
         match self {
             Self::Sftp(_) | Self::Directory(_) => false,
             Self::Recorded(session) => session.creates_whole(),
@@ -256,7 +274,7 @@ impl Session {
     }
 
     /// The largest file that can be created, where a single request carries it whole.
-    pub(super) fn largest_bytes(&self) -> Option<u64> {
+    pub(crate) fn largest_bytes(&self) -> Option<u64> {
         match self {
             Self::Sftp(_) | Self::Directory(_) => None,
             Self::Recorded(session) => session.largest_bytes(),
@@ -269,14 +287,15 @@ impl Session {
         if let Self::Recorded(session) = self {
             return session.create(name, content).await;
         }
-        let known = (content.len() as u64, Sha256(Hasher::digest(&content).into()));
-        self.create_from(name, known, stream::iter([Ok(Bytes::from(content))]), Appears::AtOnce).await
+        let size_and_digest = (content.len() as u64, Sha256(Hasher::digest(&content).into()));
+        self.create_from(name, size_and_digest, stream::iter([Ok(Bytes::from(content))]), UploadVisibility::AtOnce)
+            .await
     }
 
     /// Creates a file that must not exist yet from a built file, and brings it to the disk where that can be asked for. A yes
     /// proves nothing on a full disk: read the size back. When `lost` fires, no further block is sent.
     pub async fn upload(&self, name: &str, file: &SpoolFile, lost: &CancellationToken) -> Result<(), CreateError> {
-        self.upload_as(name, file, lost, Appears::AtOnce).await
+        self.upload_as(name, file, lost, UploadVisibility::AtOnce).await
     }
 
     /// The same, knowing when the partner gets the file.
@@ -285,12 +304,12 @@ impl Session {
         name: &str,
         file: &SpoolFile,
         lost: &CancellationToken,
-        appears: Appears,
+        visibility: UploadVisibility,
     ) -> Result<(), CreateError> {
         if let Self::Recorded(session) = self {
             return session.upload(name, file, lost).await;
         }
-        let known = (file.bytes(), file.sha256());
+        let size_and_digest = (file.bytes(), file.sha256());
         let (file, lost) = (file.clone(), lost.clone());
         let offsets = (0..file.bytes()).step_by(SPOOL_BLOCK);
         // One block is read ahead while the last one is sent.
@@ -299,7 +318,7 @@ impl Session {
                 let (file, lost) = (file.clone(), lost.clone());
                 async move {
                     if lost.is_cancelled() {
-                        return Err(RemoteError::NotSent { why: "the attempt lost the job".to_owned() });
+                        return Err(RemoteError::job_lost());
                     }
                     file.read_at(offset, SPOOL_BLOCK)
                         .await
@@ -307,23 +326,23 @@ impl Session {
                 }
             })
             .buffered(2);
-        self.create_from(name, known, blocks, appears).await
+        self.create_from(name, size_and_digest, blocks, visibility).await
     }
 
     /// `known`: how many bytes come, and their digest. Only an object store asks for it.
     async fn create_from(
         &self,
         name: &str,
-        known: (u64, Sha256),
+        size_and_digest: (u64, Sha256),
         blocks: impl stream::Stream<Item = Result<Bytes, RemoteError>> + Send + 'static,
-        appears: Appears,
+        visibility: UploadVisibility,
     ) -> Result<(), CreateError> {
         match self {
-            Self::Sftp(session) => session.create_from(name, blocks, appears).await,
+            Self::Sftp(session) => session.create_from(name, blocks, visibility).await,
             Self::Directory(session) => session.create_from(name, blocks).await,
             Self::Objects(session) => {
-                let (bytes, sha256) = known;
-                session.create_from(name, bytes, sha256, blocks, appears).await
+                let (bytes, sha256) = size_and_digest;
+                session.create_from(name, bytes, sha256, blocks, visibility).await
             }
             Self::Recorded(_) => Err(CreateError {
                 may_exist: false,
@@ -351,22 +370,6 @@ impl Session {
             Self::Recorded(session) => session.read_digest(name, most).await,
         }
     }
-}
-
-/// Opens a session. Boxed, so that the handshakes are compiled once, and are no part of each caller's future.
-///
-/// This login is not rationed, so it is for a person's command. What a host does by itself goes through [`crate::Logins`].
-pub fn connect<'a>(account: &'a Account, limits: &'a SessionLimits) -> BoxFuture<'a, Result<Session, ConnectError>> {
-    Box::pin(async move {
-        let Account { endpoint, access, password_methods } = account;
-        match endpoint {
-            Endpoint::Sftp(endpoint) => {
-                sftp::Session::open(endpoint, access, *password_methods, limits).await.map(Session::Sftp)
-            }
-            Endpoint::Directory(endpoint) => directory::Session::open(endpoint, limits).await.map(Session::Directory),
-            Endpoint::Objects(endpoint) => objects::Session::open(endpoint, access, limits).await.map(Session::Objects),
-        }
-    })
 }
 
 #[cfg(test)]

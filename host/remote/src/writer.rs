@@ -17,18 +17,18 @@ use waybill_rules::job::evidence::{Answer, AuxiliaryPut, PublishForm, Receipt};
 use waybill_rules::job::facts::{Entry, Found, Listing};
 use waybill_spool::SpoolFile;
 
-use super::error::{CreateError, RemoteError};
-use super::gate::{Call, Gate, Grant, PublishPermit, Step};
-use super::journal::{Fence, Journal};
-use super::names::Names;
-use super::session::{Appears, Session};
+use crate::error::{CreateError, RemoteError};
+use crate::gate::{Gate, GateCall, GateStep, Grant, PublishPermit};
+use crate::journal::{Fence, Journal};
+use crate::names::Names;
+use crate::session::{Session, UploadVisibility};
 
 /// The largest auxiliary file, as the contract says: done-files and checksums are small.
-const MOST_AUXILIARY_BYTES: usize = 64 * 1024;
+const MAX_AUXILIARY_BYTES: usize = 64 * 1024;
 
 /// What [`Writer::send`] did.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Sent {
+pub struct SentFile {
     /// The name that the host minted; none for the forms that send at the publish.
     pub temporary: Option<String>,
     pub bytes: u64,
@@ -39,8 +39,8 @@ pub struct Sent {
 
 /// What an attempt has written, for the verdict.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Sending {
-    pub sent: Option<Sent>,
+pub struct WriteOutcome {
+    pub sent: Option<SentFile>,
     /// None: the publish request was never sent, and never will be.
     pub publish: Option<(PublishForm, Answer)>,
     pub put: Vec<AuxiliaryPut>,
@@ -53,11 +53,12 @@ pub struct WriterParts {
     pub session: Session,
     pub names: Arc<Names>,
     pub file: SpoolFile,
-    pub licence: PublishPermit,
+    pub permit: PublishPermit,
     /// By contract the server does not let us see what we sent.
     pub listing_hidden: bool,
     /// Fires when the attempt has lost its job: what was not published yet is not sent to its end.
     pub lost: CancellationToken,
+    pub times: WriterTimes,
     pub fence: Arc<dyn Fence>,
     pub journal: Arc<dyn Journal>,
 }
@@ -79,22 +80,26 @@ pub struct Writer {
 
 struct Inner {
     parts: WriterParts,
-    times: WriterTimes,
     gate: Mutex<Gate>,
-    sending: Mutex<Sending>,
+    outcome: Mutex<WriteOutcome>,
     upload: OnceLock<Result<(), RemoteError>>,
     tasks: TaskTracker,
 }
 
 impl Writer {
-    pub fn new(parts: WriterParts) -> Self {
-        timed_writer(parts, WriterTimes::default())
+    pub fn new(parts: impl Into<WriterParts>) -> Self {
+        let parts = parts.into();
+        let gate = Mutex::new(Gate::new(Arc::clone(&parts.names), parts.permit));
+        // The writer cancels this token when it ends, which must not cancel the caller's.
+        let parts = WriterParts { lost: parts.lost.child_token(), ..parts };
+        let (outcome, upload, tasks) = (Mutex::default(), OnceLock::new(), TaskTracker::new());
+        Self { inner: Arc::new(Inner { parts, gate, outcome, upload, tasks }) }
     }
 
     /// Creates a directory of a declared name.
     pub async fn make_directory(&self, name: &str) -> Result<(), RemoteError> {
-        let _ = self.inner.gate().ask(Call::MakeDirectory(name))?;
-        if let Err(lost) = self.inner.still_ours() {
+        let _ = self.inner.gate().ask(GateCall::MakeDirectory(name))?;
+        if let Err(lost) = self.inner.require_job_owned() {
             self.inner.gate().ended();
             return Err(lost);
         }
@@ -108,13 +113,13 @@ impl Writer {
     }
 
     /// Sends the whole built file under the temporary name, closes it, and reads its size back.
-    pub async fn send(&self) -> Result<Sent, RemoteError> {
-        let _ = self.inner.gate().ask(Call::Send)?;
+    pub async fn send(&self) -> Result<SentFile, RemoteError> {
+        let _ = self.inner.gate().ask(GateCall::Send)?;
         self.run(|inner| async move {
             let mut made = false;
             let sent = inner.send(&mut made).await;
             if let Ok(sent) = &sent {
-                inner.sending().sent = Some(sent.clone());
+                inner.outcome().sent = Some(sent.clone());
             }
             inner.gate().sent(sent.is_ok(), made);
             sent
@@ -124,28 +129,28 @@ impl Writer {
 
     /// Gives the sent file its final name, in a form that replaces nothing.
     pub async fn publish(&self) -> Result<(), RemoteError> {
-        self.publish_as(Call::Publish).await
+        self.publish_as(GateCall::Publish).await
     }
 
     /// The same in a form that replaces the file of the baseline, by agreement.
     pub async fn publish_over(&self) -> Result<(), RemoteError> {
-        self.publish_as(Call::PublishOver).await
+        self.publish_as(GateCall::PublishOver).await
     }
 
     /// Creates a declared auxiliary file that must not exist yet.
     pub async fn put(&self, name: &str, content: Vec<u8>) -> Result<(), RemoteError> {
-        if content.len() > MOST_AUXILIARY_BYTES {
+        if content.len() > MAX_AUXILIARY_BYTES {
             return Err(RemoteError::Invalid {
-                why: format!("an auxiliary file can have at most {MOST_AUXILIARY_BYTES} bytes, not {}", content.len()),
+                why: format!("an auxiliary file can have at most {MAX_AUXILIARY_BYTES} bytes, not {}", content.len()),
             });
         }
-        let grant = self.inner.gate().ask(Call::Put(name))?;
+        let grant = self.inner.gate().ask(GateCall::Put(name))?;
         let name = name.to_owned();
         self.run(|inner| async move {
             inner.commit_fence(grant).await?;
             let result = inner.put(&name, content).await;
-            let there = inner.lies_there(&name, &result).await;
-            inner.gate().put(&name, there);
+            let exists = inner.auxiliary_exists(&name, &result).await;
+            inner.gate().put(&name, exists);
             result
         })
         .await
@@ -153,24 +158,24 @@ impl Writer {
 
     /// Host only: ends all writing and tells what was written. Waits for a call still at work, whose journal entry
     /// belongs to the verdict; one that outlasts `patience` counts as unanswered.
-    pub async fn outcome(&self, patience: Duration) -> Sending {
+    pub async fn outcome(&self, patience: Duration) -> WriteOutcome {
         self.inner.gate().close();
         // An upload that nobody waits for any more ends with its next block, so that its file can be removed.
         self.inner.parts.lost.cancel();
         self.inner.tasks.close();
         let ended = tokio::time::timeout(patience, self.inner.tasks.wait()).await.is_ok();
         // The step first: a publish that ends between the two is then in both, and never in neither.
-        let publishing = self.inner.gate().step() == Step::Publishing;
-        let mut sending = self.inner.sending().clone();
-        if publishing && sending.publish.is_none() {
+        let publishing = self.inner.gate().step() == GateStep::Publishing;
+        let mut outcome = self.inner.outcome().clone();
+        if publishing && outcome.publish.is_none() {
             let why = if ended {
                 "the publish ended abnormally".to_owned()
             } else {
                 format!("the publish was still running after {} s", patience.as_secs_f32())
             };
-            sending.publish = Some((self.inner.parts.licence.form, Answer::Unanswered { why }));
+            outcome.publish = Some((self.inner.parts.permit.form, Answer::Unanswered { why }));
         }
-        sending
+        outcome
     }
 
     /// Host only: the temporary file that may have been left, if its publish cannot take effect any more.
@@ -178,7 +183,12 @@ impl Writer {
         self.inner.gate().may_remove_temporary().ok().map(ToOwned::to_owned)
     }
 
-    async fn publish_as(&self, call: Call<'static>) -> Result<(), RemoteError> {
+    /// For the host: how the upload under the temporary name ended, or `None` if it has not begun or not ended.
+    pub fn upload_result(&self) -> Option<&Result<(), RemoteError>> {
+        self.inner.upload.get()
+    }
+
+    async fn publish_as(&self, call: GateCall<'static>) -> Result<(), RemoteError> {
         let grant = self.inner.gate().ask(call)?;
         self.run(|inner| async move {
             inner.commit_fence(grant).await?;
@@ -199,34 +209,12 @@ impl Writer {
     }
 }
 
-/// A writer that keeps these times.
-pub fn timed_writer(parts: WriterParts, times: WriterTimes) -> Writer {
-    let gate = Mutex::new(Gate::new(Arc::clone(&parts.names), parts.licence));
-    // One of its own, which fires at its end too.
-    let parts = WriterParts { lost: parts.lost.child_token(), ..parts };
-    Writer {
-        inner: Arc::new(Inner {
-            parts,
-            times,
-            gate,
-            sending: Mutex::default(),
-            upload: OnceLock::new(),
-            tasks: TaskTracker::new(),
-        }),
-    }
-}
-
-/// How the upload under the temporary name ended; none if it was not tried, or has not ended.
-pub fn upload_result(writer: &Writer) -> Option<&Result<(), RemoteError>> {
-    writer.inner.upload.get()
-}
-
 impl Inner {
     /// Commits the fence where the gate asks for it; after a refusal nothing is sent.
     async fn commit_fence(&self, grant: Grant) -> Result<(), RemoteError> {
         match grant {
             Grant::Go => Ok(()),
-            Grant::CommitFenceFirst => match self.parts.fence.intend(self.parts.licence.form).await {
+            Grant::CommitFenceFirst => match self.parts.fence.intend(self.parts.permit.form).await {
                 Ok(()) => {
                     self.gate().fenced();
                     Ok(())
@@ -240,60 +228,58 @@ impl Inner {
     }
 
     /// `made` becomes true with the first request that may have made the temporary file.
-    async fn send(&self, made: &mut bool) -> Result<Sent, RemoteError> {
-        self.still_ours()?;
+    async fn send(&self, made: &mut bool) -> Result<SentFile, RemoteError> {
+        self.require_job_owned()?;
         let bytes = self.parts.file.bytes();
-        let Some(temporary) = self.parts.names.temporary.clone().filter(|_| self.has_temporary()) else {
+        let Some(temporary) = self.parts.names.temporary.clone().filter(|_| self.parts.permit.form.has_temporary())
+        else {
             // Nothing may be created before the fence, so there is nothing to send yet: the file is only checked.
             self.check_spool().await?;
             self.check_size(bytes)?;
-            return Ok(Sent { temporary: None, bytes, read_back: false });
+            return Ok(SentFile { temporary: None, bytes, read_back: false });
         };
         let uploaded = self.parts.session.upload(&temporary, &self.parts.file, &self.parts.lost).await;
         *made = uploaded.as_ref().map_or_else(|failed| failed.may_exist, |()| true);
         let uploaded = uploaded.map_err(|failed| failed.error);
         self.upload.get_or_init(|| uploaded.clone());
         uploaded?;
-        if !self.times.wait.is_zero() {
-            self.parts.lost.run_until_cancelled(tokio::time::sleep(self.times.wait)).await;
+        if !self.parts.times.wait.is_zero() {
+            self.parts.lost.run_until_cancelled(tokio::time::sleep(self.parts.times.wait)).await;
         }
-        self.still_ours()?;
-        let read_back = self.read_back(&temporary, bytes).await?;
-        Ok(Sent { temporary: Some(temporary), bytes, read_back })
+        self.require_job_owned()?;
+        let read_back = self.confirm_size(&temporary, bytes).await?;
+        Ok(SentFile { temporary: Some(temporary), bytes, read_back })
     }
 
     /// What is not published yet is not begun or ended by an attempt that knows that it lost the job.
-    fn still_ours(&self) -> Result<(), RemoteError> {
-        if self.parts.lost.is_cancelled() {
-            return Err(RemoteError::NotSent { why: "the attempt lost the job".to_owned() });
-        }
-        Ok(())
+    fn require_job_owned(&self) -> Result<(), RemoteError> {
+        if self.parts.lost.is_cancelled() { Err(RemoteError::job_lost()) } else { Ok(()) }
     }
 
     async fn publish(&self) -> Result<(), RemoteError> {
-        let form = self.parts.licence.form;
+        let form = self.parts.permit.form;
         let (names, session) = (&self.parts.names, &self.parts.session);
         let temporary = names.temporary.as_deref().unwrap_or_default();
         let requested = match form {
             PublishForm::Link => session.hardlink(temporary, &names.final_name).await,
-            PublishForm::LookThenRename => self.if_free(session.rename(temporary, &names.final_name)).await,
-            PublishForm::LookThenCreate => self.if_free(self.create_final()).await,
+            PublishForm::LookThenRename => self.if_final_name_free(session.rename(temporary, &names.final_name)).await,
+            PublishForm::LookThenCreate => self.if_final_name_free(self.create_final()).await,
             PublishForm::Rename | PublishForm::LocalRename | PublishForm::RenameOver => {
                 session.rename(temporary, &names.final_name).await
             }
             PublishForm::PosixRename => session.posix_rename(temporary, &names.final_name).await,
             PublishForm::ExclusiveCreate | PublishForm::CreateWhole => self.create_final().await,
         };
-        let answer = answer(&requested);
+        let answer = recorded_reply(&requested);
         if let Some(answer) = &answer {
-            self.sending().publish = Some((form, answer.clone()));
+            self.outcome().publish = Some((form, answer.clone()));
             self.parts.journal.published(form, answer).await;
             info!(?form, ?answer, attempt = %names.attempt, "the publish was answered");
         }
         // A server was found that says yes to a link and makes none: its yes is recorded, but nothing follows it
         // until the name is seen.
         let requested = match (form, requested) {
-            (PublishForm::Link, Ok(())) => self.see_final().await,
+            (PublishForm::Link, Ok(())) => self.confirm_link().await,
             (_, requested) => requested,
         };
         if form == PublishForm::Link
@@ -302,12 +288,15 @@ impl Inner {
         {
             warn!(%error, attempt = %names.attempt, "the temporary name of a published file could not be removed");
         }
-        self.gate().published(self::answer(&requested).as_ref());
+        self.gate().published(recorded_reply(&requested).as_ref());
         requested
     }
 
     /// The last look before a request that the server might not refuse.
-    async fn if_free(&self, request: impl Future<Output = Result<(), RemoteError>>) -> Result<(), RemoteError> {
+    async fn if_final_name_free(
+        &self,
+        request: impl Future<Output = Result<(), RemoteError>>,
+    ) -> Result<(), RemoteError> {
         let why = match self.parts.session.stat(&self.parts.names.final_name).await {
             Ok(Found::Absent) => return request.await,
             Ok(Found::NotVisible { .. }) if self.parts.listing_hidden => return request.await,
@@ -321,36 +310,39 @@ impl Inner {
     /// The final name comes into being here: created exclusively, it is whole only at the end.
     async fn create_final(&self) -> Result<(), RemoteError> {
         let name = &self.parts.names.final_name;
-        let is_whole = self.parts.licence.form != PublishForm::ExclusiveCreate;
-        let appears = if is_whole { Appears::AtTheEnd { not_after: self.times.not_after } } else { Appears::AtOnce };
+        let is_whole = self.parts.permit.form != PublishForm::ExclusiveCreate;
+        let visibility = if is_whole {
+            UploadVisibility::AtTheEnd { not_after: self.parts.times.not_after }
+        } else {
+            UploadVisibility::AtOnce
+        };
         // Past the fence a lost job does not end it early: the name is there.
-        match self.parts.session.upload_as(name, &self.parts.file, &CancellationToken::new(), appears).await {
+        match self.parts.session.upload_as(name, &self.parts.file, &CancellationToken::new(), visibility).await {
             Ok(()) => {
-                let seen = match self.read_back(name, self.parts.file.bytes()).await {
+                let seen = match self.confirm_size(name, self.parts.file.bytes()).await {
                     // A store's yes means the whole object, whatever became of it since; the final look tells that.
                     Err(_) if is_whole => false,
-                    seen => seen.map_err(half_done)?,
+                    seen => seen.map_err(unfinished)?,
                 };
-                if let Some(sent) = &mut self.sending().sent {
+                if let Some(sent) = &mut self.outcome().sent {
                     sent.read_back = seen;
                 }
                 Ok(())
             }
-            Err(CreateError { may_exist: false, error }) => Err(error),
-            Err(CreateError { may_exist: true, error }) => Err(half_done(error)),
+            Err(failed) => Err(create_failure(failed)),
         }
     }
 
     /// After a link: the final name must show, with the size that was sent.
-    async fn see_final(&self) -> Result<(), RemoteError> {
+    async fn confirm_link(&self) -> Result<(), RemoteError> {
         let name = &self.parts.names.final_name;
         let why = match self.parts.session.stat(name).await {
             Ok(Found::Present(Entry { bytes: Some(bytes), .. })) if bytes != self.parts.file.bytes() => {
                 format!("the server linked the final name, but shows it with {bytes} bytes")
             }
             Ok(found @ Found::Present(_)) => {
-                let look = Listing { at: name.clone(), found, sha256: None, hashed_by: None };
-                self.parts.journal.saw(Receipt { look: Some(look), ..Receipt::default() }).await;
+                let listing = Listing { at: name.clone(), found, sha256: None, hashed_by: None };
+                self.parts.journal.saw(Receipt { look: Some(listing), ..Receipt::default() }).await;
                 return Ok(());
             }
             Ok(Found::Absent) => "the server confirmed the link, but shows no file under the final name".to_owned(),
@@ -369,17 +361,16 @@ impl Inner {
             // The partner acts on a trigger, and may take it at once. Only another size speaks against the server's yes.
             Ok(()) if trigger => match self.parts.session.stat(name).await {
                 Ok(Found::Present(Entry { bytes: Some(shown), .. })) if shown != bytes => {
-                    Err(half_done(wrong_size(shown, bytes)))
+                    Err(unfinished(wrong_size(shown, bytes)))
                 }
                 Ok(_) | Err(_) => Ok(()),
             },
-            Ok(()) => self.read_back(name, bytes).await.map(drop).map_err(half_done),
-            Err(CreateError { may_exist: false, error }) => Err(error),
-            Err(CreateError { may_exist: true, error }) => Err(half_done(error)),
+            Ok(()) => self.confirm_size(name, bytes).await.map(drop).map_err(unfinished),
+            Err(failed) => Err(create_failure(failed)),
         };
-        if let Some(answer) = answer(&result) {
+        if let Some(answer) = recorded_reply(&result) {
             let put = AuxiliaryPut { name: name.to_owned(), trigger, answer };
-            self.sending().put.push(put.clone());
+            self.outcome().put.push(put.clone());
             if trigger {
                 self.parts.journal.saw(Receipt { auxiliary: vec![put], ..Receipt::default() }).await;
             }
@@ -388,7 +379,7 @@ impl Inner {
     }
 
     /// Whether a file lies under an auxiliary name: put now, or found there, for its content is the plugin's to compare.
-    async fn lies_there(&self, name: &str, put: &Result<(), RemoteError>) -> bool {
+    async fn auxiliary_exists(&self, name: &str, put: &Result<(), RemoteError>) -> bool {
         match put {
             Ok(()) => true,
             Err(refusal) if refusal.is_refusal() => match self.parts.session.stat(name).await {
@@ -402,7 +393,7 @@ impl Inner {
     }
 
     /// True if the size was read back and matches; false if by contract it cannot be seen.
-    async fn read_back(&self, name: &str, bytes: u64) -> Result<bool, RemoteError> {
+    async fn confirm_size(&self, name: &str, bytes: u64) -> Result<bool, RemoteError> {
         let unseen = |why: String| {
             if self.parts.listing_hidden { Ok(false) } else { Err(RemoteError::Refused { code: None, text: why }) }
         };
@@ -434,18 +425,10 @@ impl Inner {
         }
     }
 
-    async fn remove_temporary(&self, temporary: &str) -> Result<bool, RemoteError> {
-        let removed = match self.parts.session.remove(temporary).await {
-            Ok(()) => Ok(true),
-            Err(refusal) if refusal.says_absent() => Ok(false),
-            Err(error) => Err(error),
-        };
-        self.sending().temporary_removed = Some(matches!(removed, Ok(true)));
-        removed
-    }
-
-    fn has_temporary(&self) -> bool {
-        self.parts.licence.form.has_temporary()
+    async fn remove_temporary(&self, temporary: &str) -> Result<(), RemoteError> {
+        let removed = self.parts.session.remove(temporary).await;
+        self.outcome().temporary_removed = Some(removed.is_ok());
+        removed.or_else(|error| if error.says_absent() { Ok(()) } else { Err(error) })
     }
 
     /// Every change under these locks is whole, so a panic elsewhere leaves the state usable.
@@ -453,13 +436,17 @@ impl Inner {
         self.gate.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn sending(&self) -> MutexGuard<'_, Sending> {
-        self.sending.lock().unwrap_or_else(PoisonError::into_inner)
+    fn outcome(&self) -> MutexGuard<'_, WriteOutcome> {
+        self.outcome.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
+fn create_failure(CreateError { may_exist, error }: CreateError) -> RemoteError {
+    if may_exist { unfinished(error) } else { error }
+}
+
 /// A failure after the name was created is no refusal: the name is there.
-fn half_done(error: RemoteError) -> RemoteError {
+fn unfinished(error: RemoteError) -> RemoteError {
     match error {
         RemoteError::Unknown { .. } => error,
         other => RemoteError::Unknown { why: format!("the file was created but not finished: {other}") },
@@ -467,7 +454,7 @@ fn half_done(error: RemoteError) -> RemoteError {
 }
 
 /// What is recorded of a request whose effect matters; none if it provably never left.
-fn answer(requested: &Result<(), RemoteError>) -> Option<Answer> {
+fn recorded_reply(requested: &Result<(), RemoteError>) -> Option<Answer> {
     match requested {
         Ok(()) => Some(Answer::Acknowledged),
         Err(RemoteError::Refused { code, text }) => Some(Answer::Refused { code: *code, text: text.clone() }),

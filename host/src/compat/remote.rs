@@ -1,35 +1,79 @@
 //! What version 0.2.0 exported as `waybill::remote`.
 
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use tokio_util::sync::CancellationToken;
 pub use waybill_remote::{
-    About, AuxiliaryName, Check, ConnectError, CreateError, DirectoryEndpoint, Endpoint, Fence, FenceRefused, Finding,
-    Journal, Names, ObjectsEndpoint, Proof, PublishPermit as Licence, Reader, RemoteError, ScratchNames, SecretRef,
-    Sending, Sent, ServerFacts, ServerVisibility as Seen, Session, SessionLimits, Sessions, SftpEndpoint, Shown,
-    Standing, StoreAddress, Writer, WriterParts, check, choose_form, contradictions, findings, look, prove,
+    AuxiliaryName, ConnectError, CreateError, DirectoryEndpoint, Endpoint, Fence, FenceRefused, Finding, FindingInputs as About,
+    FindingStatus as Standing, Journal, Names, ObjectsEndpoint, PublishPermit as Licence, Reader, RemoteError, ScratchNames,
+    SecretRef, SentFile as Sent, CheckResult as Check, ServerFacts, ServerProof as Proof, ServerVisibility as Seen, Session,
+    SessionCache as Sessions, SessionLimits, SftpEndpoint, StoreAddress, TrialResult as Shown, WriteOutcome as Sending, Writer,
+    choose_form, contradictions, findings, prove,
 };
+use waybill_remote::{CheckPlan, WriterTimes, check_server};
+use waybill_rules::job::facts::Listing;
+use waybill_spool::SpoolFile;
+
+/// The arguments of [`Writer::new`].
+pub struct WriterParts {
+    pub session: Session,
+    pub names: Arc<Names>,
+    pub file: SpoolFile,
+    pub licence: Licence,
+    pub listing_hidden: bool,
+    pub lost: CancellationToken,
+    pub fence: Arc<dyn Fence>,
+    pub journal: Arc<dyn Journal>,
+}
+
+impl From<WriterParts> for waybill_remote::WriterParts {
+    fn from(parts: WriterParts) -> Self {
+        let WriterParts { session, names, file, licence: permit, listing_hidden, lost, fence, journal } = parts;
+        Self { session, names, file, permit, listing_hidden, lost, times: WriterTimes::default(), fence, journal }
+    }
+}
+
+/// Checks the server. `answers` are the folders of the partner's acknowledgments.
+pub async fn check(
+    session: &Session,
+    scratch: &ScratchNames,
+    answers: &BTreeSet<String>,
+    stop: &CancellationToken,
+) -> Result<Check, RemoteError> {
+    let plan = CheckPlan { acknowledgment_folders: answers.clone(), ..CheckPlan::default() };
+    check_server(session, scratch, &plan, stop).await
+}
+
+/// Calls [`Session::observe`].
+pub async fn look(session: &Session, name: &str, read_back_up_to: u64) -> Listing {
+    session.observe(name, read_back_up_to).await
+}
 
 pub mod directory {
     pub use waybill_remote::directory::Session;
 }
 
 pub mod objects {
-    pub use waybill_remote::objects::{Session, StoreAddress};
+    pub use waybill_remote::StoreAddress;
+    pub use waybill_remote::objects::Session;
 }
 
 pub mod sftp {
     pub use waybill_remote::sftp::{Session, host_key_fault};
 
     pub mod normalise {
-        pub use waybill_remote::sftp::normalise::{Malformed, reply, request};
+        pub use waybill_remote::sftp::normalise::{MalformedPacket as Malformed, reply, request};
     }
 }
 
 pub mod gate {
-    pub use waybill_remote::gate::{Call, Gate, Grant, PublishPermit as Licence, Step};
+    pub use waybill_remote::gate::{Gate, GateCall as Call, GateStep as Step, Grant, PublishPermit as Licence};
 }
 
 pub mod recorded {
     pub use waybill_remote::recorded::{
-        Answer, Content, Difference, Kept, Lack, RecordedEntry as Seen, Request, Server, Session, Size, Step, unfounded,
+        MissingFeature as Lack, RecordedBytes as Kept, RecordedContent as Content, RecordedEntry as Seen, RecordedReply as Answer, RecordedRequest as Request, RecordedServer as Server, RecordedSize as Size, RecordedStep as Step, ReplayDifference as Difference, Session, first_invalid_step as unfounded,
     };
 }
 

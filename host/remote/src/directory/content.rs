@@ -14,9 +14,9 @@ use sha2::{Digest as _, Sha256 as Hasher};
 use tokio::time::Instant;
 use waybill_rules::job::facts::Sha256;
 
-use super::errno::{sorted, sorted_io};
-use super::place::{Purpose, kind};
-use super::session::{Inner, Session, on_disk};
+use super::errno::{classify, classify_io};
+use super::root::{FolderAccess, kind};
+use super::session::{Inner, Session, sync_folder};
 use crate::error::{CreateError, FAILURE, RemoteError};
 
 /// Written bytes are flushed this often: the flush of a large file at its end alone could outlast every bound.
@@ -33,19 +33,12 @@ impl Session {
         blocks: impl Stream<Item = Result<Bytes, RemoteError>> + Send + 'static,
     ) -> Result<(), CreateError> {
         let name = name.to_owned();
-        // It may take as long as it makes progress; each step has its own bound inside.
-        let ran = self
-            .run("an upload", Duration::MAX, |inner| async move { Ok(inner.create_and_write(name, blocks).await) })
-            .await;
-        match ran {
-            Ok(result) => result,
-            Err(error) => Err(CreateError { may_exist: !matches!(error, RemoteError::NotSent { .. }), error }),
-        }
+        self.run_upload(|inner| inner.create_and_write(name, blocks)).await
     }
 
     pub async fn read(&self, name: &str, offset: u64, most: u32) -> Result<Vec<u8>, RemoteError> {
         let name = name.to_owned();
-        self.ask("reading", move |inner| {
+        self.request_blocking("reading", move |inner| {
             let file = inner.open_to_read(&name)?;
             let mut content = vec![0; most as usize];
             let read = read_at(&file, &mut content, offset)?;
@@ -57,7 +50,7 @@ impl Session {
 
     pub async fn read_digest(&self, name: &str, most: u64) -> Result<(Sha256, u64), RemoteError> {
         let name = name.to_owned();
-        self.ask_within("reading back", self.inner.limits.reading_back(most), move |inner| {
+        self.run_blocking("reading back", self.inner.limits.local_read_back_limit(most), move |inner| {
             let began = Instant::now();
             let file = inner.open_to_read(&name)?;
             let (mut hash, mut bytes, mut block) = (Hasher::new(), 0, vec![0; READ_BYTES]);
@@ -66,15 +59,15 @@ impl Session {
                 hash.update(block.get(..read).unwrap_or_default());
                 bytes += read as u64;
                 if bytes > most {
-                    return Err(RemoteError::Invalid { why: format!("the file is longer than {most} bytes") });
+                    return Err(RemoteError::longer_than(most));
                 }
                 if read < READ_BYTES {
                     return Ok((Sha256(hash.finalize().into()), bytes));
                 }
-                inner.limits.check_reading_back(began, bytes)?;
+                inner.limits.check_read_back_time(began, bytes)?;
                 // Nobody waits any more for a reading that was late.
-                if !inner.line.is_up() {
-                    return Err(RemoteError::Unknown { why: inner.line.cause().to_owned() });
+                if !inner.connection.is_up() {
+                    return Err(RemoteError::Unknown { why: inner.connection.cause().to_owned() });
                 }
             }
         })
@@ -89,17 +82,17 @@ impl Inner {
         blocks: impl Stream<Item = Result<Bytes, RemoteError>> + Send,
     ) -> Result<(), CreateError> {
         let created = self
-            .within("creating a file", self.limits.request, move |inner| {
-                let (folder, last) = inner.root().folder_of(&name, Purpose::ListOrChange)?;
+            .step("creating a file", self.limits.request, move |inner| {
+                let (folder, last) = inner.root().folder_of(&name, FolderAccess::ListOrChange)?;
                 let how = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::NOFOLLOW | OFlags::CLOEXEC;
-                let file = openat(&folder, last, how, FILE_MODE).map_err(sorted)?;
+                let file = openat(&folder, last, how, FILE_MODE).map_err(classify)?;
                 Ok((Arc::new(File::from(file)), folder))
             })
             .await;
         let (file, folder) = match created {
             Ok(created) => created,
             Err(error) => {
-                return Err(CreateError { may_exist: matches!(error, RemoteError::Unknown { .. }), error });
+                return Err(CreateError::of_create_request(error));
             }
         };
         self.write(&file, folder, blocks).await.map_err(|error| CreateError { may_exist: true, error })
@@ -121,30 +114,30 @@ impl Inner {
                 unflushed = 0;
             }
             let file = Arc::clone(file);
-            self.within("writing", self.limits.stall, move |_| {
-                (&*file).write_all(&block).map_err(|error| sorted_io(&error))?;
-                if flush { file.sync_data().map_err(|error| sorted_io(&error)) } else { Ok(()) }
+            self.step("writing", self.limits.stall, move |_| {
+                (&*file).write_all(&block).map_err(|error| classify_io(&error))?;
+                if flush { file.sync_data().map_err(|error| classify_io(&error)) } else { Ok(()) }
             })
             .await?;
         }
         let file = Arc::clone(file);
-        self.within("flushing", self.limits.stall, move |_| {
-            file.sync_all().map_err(|error| sorted_io(&error))?;
-            on_disk(&folder)
+        self.step("flushing", self.limits.stall, move |_| {
+            file.sync_all().map_err(|error| classify_io(&error))?;
+            sync_folder(&folder)
         })
         .await
     }
 
     /// One step of an upload. A late one ends the session: it may still happen.
-    async fn within<T: Send + 'static>(
+    async fn step<T: Send + 'static>(
         self: &Arc<Self>,
         what: &str,
-        bound: Duration,
-        step: impl FnOnce(&Self) -> Result<T, RemoteError> + Send + 'static,
+        limit: Duration,
+        work: impl FnOnce(&Self) -> Result<T, RemoteError> + Send + 'static,
     ) -> Result<T, RemoteError> {
-        let Ok(result) = tokio::time::timeout(bound, Arc::clone(self).blocking(step)).await else {
-            let why = format!("{what} did not end within {} s", bound.as_secs_f32());
-            self.line.fail(why.clone());
+        let Ok(result) = tokio::time::timeout(limit, Arc::clone(self).blocking(work)).await else {
+            let why = format!("{what} did not end within {} s", limit.as_secs_f32());
+            self.connection.fail(why.clone());
             return Err(RemoteError::Unknown { why });
         };
         result
@@ -152,10 +145,10 @@ impl Inner {
 
     /// A regular file. One that somebody made a pipe or a device is refused, and waits for nobody.
     fn open_to_read(&self, name: &str) -> Result<File, RemoteError> {
-        let (folder, last) = self.root().folder_of(name, Purpose::Look)?;
+        let (folder, last) = self.root().folder_of(name, FolderAccess::Traverse)?;
         let how = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::NOCTTY | OFlags::CLOEXEC;
-        let file = openat(&folder, last, how, Mode::empty()).map_err(sorted)?;
-        if kind(fstat(&file).map_err(sorted)?.st_mode) != "file" {
+        let file = openat(&folder, last, how, Mode::empty()).map_err(classify)?;
+        if kind(fstat(&file).map_err(classify)?.st_mode) != "file" {
             return Err(RemoteError::Refused { code: Some(FAILURE), text: "it is not a regular file".to_owned() });
         }
         Ok(File::from(file))
@@ -170,7 +163,7 @@ fn read_at(file: &File, block: &mut [u8], offset: u64) -> Result<usize, RemoteEr
             Ok(0) => break,
             Ok(read) => filled += read,
             Err(error) if error.kind() == std::io::ErrorKind::Interrupted => {}
-            Err(error) => return Err(sorted_io(&error)),
+            Err(error) => return Err(classify_io(&error)),
         }
     }
     Ok(filled)

@@ -11,8 +11,8 @@ use crate::error::{
 };
 
 /// Sorts a failure of one call.
-pub(super) fn sorted(errno: Errno) -> RemoteError {
-    let refused = |code| RemoteError::Refused { code: Some(code), text: words(errno) };
+pub(super) fn classify(errno: Errno) -> RemoteError {
+    let refused = |code| RemoteError::Refused { code: Some(code), text: error_text(errno) };
     match errno {
         Errno::NOENT => refused(NO_SUCH_FILE),
         Errno::ACCESS | Errno::PERM | Errno::ROFS => refused(PERMISSION_DENIED),
@@ -33,17 +33,17 @@ pub(super) fn sorted(errno: Errno) -> RemoteError {
         | Errno::NXIO
         | Errno::ILSEQ => refused(FAILURE),
         // No descriptor was free in this process, or on this machine: the call did not begin.
-        Errno::MFILE | Errno::NFILE => RemoteError::NotSent { why: words(errno) },
-        _ => RemoteError::Unknown { why: words(errno) },
+        Errno::MFILE | Errno::NFILE => RemoteError::NotSent { why: error_text(errno) },
+        _ => RemoteError::Unknown { why: error_text(errno) },
     }
 }
 
 /// The same for an error of the standard library.
-pub(super) fn sorted_io(error: &std::io::Error) -> RemoteError {
-    Errno::from_io_error(error).map_or_else(|| RemoteError::Unknown { why: error.to_string() }, sorted)
+pub(super) fn classify_io(error: &std::io::Error) -> RemoteError {
+    Errno::from_io_error(error).map_or_else(|| RemoteError::Unknown { why: error.to_string() }, classify)
 }
 
-fn words(errno: Errno) -> String {
+fn error_text(errno: Errno) -> String {
     std::io::Error::from(errno).to_string()
 }
 
@@ -53,13 +53,13 @@ mod tests {
 
     #[test]
     fn only_what_says_so_by_itself_had_no_effect() {
-        assert!(sorted(Errno::NOENT).says_absent());
+        assert!(classify(Errno::NOENT).says_absent());
         for errno in [Errno::ACCESS, Errno::EXIST, Errno::NOSPC, Errno::XDEV, Errno::INVAL, Errno::LOOP] {
-            assert!(sorted(errno).is_refusal() && !sorted(errno).says_absent(), "{errno:?}");
+            assert!(classify(errno).is_refusal() && !classify(errno).says_absent(), "{errno:?}");
         }
         for errno in [Errno::IO, Errno::STALE, Errno::TIMEDOUT, Errno::INTR, Errno::NOMEM, Errno::NODEV] {
-            assert!(matches!(sorted(errno), RemoteError::Unknown { .. }), "{errno:?}");
+            assert!(matches!(classify(errno), RemoteError::Unknown { .. }), "{errno:?}");
         }
-        assert!(matches!(sorted(Errno::MFILE), RemoteError::NotSent { .. }));
+        assert!(matches!(classify(Errno::MFILE), RemoteError::NotSent { .. }));
     }
 }

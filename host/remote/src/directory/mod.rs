@@ -1,7 +1,7 @@
 //! A directory of the machine that the worker runs on: a local disk, or a share that is mounted there.
 //!
-//! From the disk up: [`place`] finds a name's folder without ever leaving the directory; [`errno`] says what is known of the
-//! effect of a call that failed; [`lane`] bounds how many are under way; [`session`] makes single requests, [`content`] moves bytes.
+//! From the disk up: [`root`] finds a name's folder without ever leaving the directory; [`errno`] says what is known of the
+//! effect of a call that failed; [`limiter`] bounds how many are under way; [`session`] makes single requests, [`content`] moves bytes.
 //!
 //! What is promised where the file system keeps POSIX (ext4, XFS, Btrfs, ZFS, tmpfs):
 //! - A hard link and an exclusive create refuse an existing name, whoever else writes there; a rename that refuses does so in one
@@ -24,8 +24,8 @@
 
 mod content;
 mod errno;
-mod lane;
-mod place;
+mod limiter;
+mod root;
 mod session;
 
 pub use session::Session;

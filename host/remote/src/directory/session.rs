@@ -12,70 +12,70 @@ use rustix::fs::{
 use rustix::io::Errno;
 use waybill_rules::job::facts::{Entry, Found};
 
-use super::errno::sorted;
-use super::lane::Lane;
-use super::place::{Purpose, Root, kind};
-use crate::endpoint::DirectoryEndpoint;
-use crate::error::{ConnectError, PERMISSION_DENIED, RemoteError};
-use crate::limits::SessionLimits;
-use crate::line::Line;
-use crate::opened::{self, Opened};
-use crate::readable::readable;
-use crate::server_facts::ServerFacts;
+use super::errno::classify;
+use super::limiter::DirectoryLimiter;
+use super::root::{FolderAccess, RootDirectory, kind};
+use crate::account::endpoint::DirectoryEndpoint;
+use crate::error::{ConnectError, RemoteError};
+use crate::transport::connection_state::ConnectionState;
+use crate::transport::limits::SessionLimits;
+use crate::transport::open_session::{self, OpenSession, found};
+use crate::transport::readable::readable;
+use crate::transport::server_facts::ServerFacts;
 
 /// A session in a destination's directory.
-pub type Session = Opened<Directory>;
+pub type Session = OpenSession<DirectoryTransport>;
 
-pub(super) type Inner = opened::Inner<Directory>;
+pub(super) type Inner = open_session::Inner<DirectoryTransport>;
 
-pub struct Directory {
-    root: Root,
-    lane: Lane,
+pub struct DirectoryTransport {
+    root: RootDirectory,
+    limiter: DirectoryLimiter,
 }
 
 /// A name in its folder.
-type Named<'a> = (&'a OwnedFd, &'a str);
+type NameInFolder<'a> = (&'a OwnedFd, &'a str);
 
 impl Session {
     /// Opens the directory. Nothing is written there.
     pub async fn open(endpoint: &DirectoryEndpoint, limits: &SessionLimits) -> Result<Self, ConnectError> {
         let server = endpoint.path.display().to_string();
-        let lane = Lane::of(&endpoint.path);
-        let place = match lane.enter(limits.connect).await {
-            Ok(place) => place,
+        let limiter = DirectoryLimiter::of(&endpoint.path);
+        let permit = match limiter.acquire(limits.connect).await {
+            Ok(permit) => permit,
             Err(why) => return Err(ConnectError::Unreachable { server, why }),
         };
         let wanted = endpoint.clone();
         let opening = tokio::task::spawn_blocking(move || {
             let opened = open(&wanted);
-            drop(place);
+            drop(permit);
             opened
         });
         let opened = match tokio::time::timeout(limits.connect, opening).await {
             Ok(Ok(opened)) => opened,
-            Ok(Err(error)) => Err(Closed::ForNow(format!("opening it was interrupted: {error}"))),
-            Err(_) => Err(Closed::ForNow(format!("it did not answer within {} s", limits.connect.as_secs()))),
+            Ok(Err(error)) => Err(OpenError::Transient(format!("opening it was interrupted: {error}"))),
+            Err(_) => Err(OpenError::Transient(format!("it did not answer within {} s", limits.connect.as_secs()))),
         };
         match opened {
-            Ok((root, facts)) => Ok(Self::new(Directory { root, lane }, Arc::new(Line::default()), facts, *limits)),
-            Err(Closed::ForNow(why)) => Err(ConnectError::Unreachable { server, why }),
-            Err(Closed::UntilMended(why)) => Err(ConnectError::Protocol { server, why }),
+            Ok((root, facts)) => Ok(Self::new(
+                DirectoryTransport { root, limiter },
+                Arc::new(ConnectionState::default()),
+                facts,
+                *limits,
+            )),
+            Err(OpenError::Transient(why)) => Err(ConnectError::Unreachable { server, why }),
+            Err(OpenError::Permanent(why)) => Err(ConnectError::Protocol { server, why }),
         }
     }
 
     pub(crate) async fn ping(&self) -> Result<(), RemoteError> {
-        self.ask("a look at the directory", |_| Ok(())).await
+        self.request_blocking("a look at the directory", |_| Ok(())).await
     }
 
     pub async fn stat(&self, name: &str) -> Result<Found, RemoteError> {
         let wanted = name.to_owned();
-        let looked = self.ask("a look", move |inner| inner.seen(&wanted)).await;
-        match looked {
-            Ok(found) => Ok(Found::Present(entry(name.to_owned(), &found))),
-            Err(refusal) if refusal.says_absent() => Ok(Found::Absent),
-            Err(RemoteError::Refused { code: Some(PERMISSION_DENIED), text }) => Ok(Found::NotVisible { why: text }),
-            Err(error) => Err(error),
-        }
+        let stat = self.request_blocking("a look", move |inner| inner.stat_blocking(&wanted)).await;
+        found(stat.map(|stat| entry(name.to_owned(), &stat)))
     }
 
     pub async fn list(
@@ -86,22 +86,22 @@ impl Session {
         wanted: impl Fn(&str) -> bool + Send + 'static,
     ) -> Result<Vec<Entry>, RemoteError> {
         let (directory, prefix) = (directory.trim_end_matches('/').to_owned(), prefix.to_owned());
-        self.ask_within("a listing", self.inner.limits.look, move |inner| {
-            let folder = inner.own.root.folder(&directory, Purpose::ListOrChange)?;
+        self.run_blocking("a listing", self.inner.limits.look, move |inner| {
+            let folder = inner.transport.root.folder(&directory, FolderAccess::ListOrChange)?;
             let mut entries = Vec::new();
-            for listed in Dir::read_from(&folder).map_err(sorted)? {
+            for listed in Dir::read_from(&folder).map_err(classify)? {
                 if entries.len() >= most {
                     break;
                 }
-                let listed = listed.map_err(sorted)?;
+                let listed = listed.map_err(classify)?;
                 let raw = listed.file_name();
-                let own = readable(raw.to_bytes());
-                if own == "." || own == ".." || !own.starts_with(&prefix) {
+                let file_name = readable(raw.to_bytes());
+                if file_name == "." || file_name == ".." || !file_name.starts_with(&prefix) {
                     continue;
                 }
                 let name = match directory.as_str() {
-                    "" | "." => own.clone().into_owned(),
-                    directory => format!("{directory}/{own}"),
+                    "" | "." => file_name.clone().into_owned(),
+                    directory => format!("{directory}/{file_name}"),
                 };
                 if !wanted(&name) {
                     continue;
@@ -110,9 +110,9 @@ impl Session {
                     Ok(found) => entry(name, &found),
                     // It went away since it was listed.
                     Err(Errno::NOENT) => continue,
-                    Err(errno) => return Err(sorted(errno)),
+                    Err(errno) => return Err(classify(errno)),
                 };
-                if matches!(own, std::borrow::Cow::Owned(_)) {
+                if matches!(file_name, std::borrow::Cow::Owned(_)) {
                     "other".clone_into(&mut entry.kind);
                 }
                 entries.push(entry);
@@ -124,18 +124,20 @@ impl Session {
 
     pub async fn make_directory(&self, name: &str) -> Result<(), RemoteError> {
         let name = name.to_owned();
-        self.ask("making a directory", move |inner| {
-            let (folder, last) = inner.own.root.folder_of(&name, Purpose::ListOrChange)?;
-            mkdirat(&folder, last, FOLDER_MODE).map_err(sorted)?;
-            on_disk(&folder)
+        self.request_blocking("making a directory", move |inner| {
+            let (folder, last) = inner.transport.root.folder_of(&name, FolderAccess::ListOrChange)?;
+            mkdirat(&folder, last, FOLDER_MODE).map_err(classify)?;
+            sync_folder(&folder)
         })
         .await
     }
 
     pub async fn free_bytes(&self) -> Result<Option<u64>, RemoteError> {
-        let told = self.ask("its free space", |inner| fstatvfs(inner.own.root.directory()).map_err(sorted)).await;
-        match told {
-            Ok(told) => Ok(Some(told.f_bavail.saturating_mul(told.f_frsize))),
+        let statistics = self
+            .request_blocking("its free space", |inner| fstatvfs(inner.transport.root.directory()).map_err(classify))
+            .await;
+        match statistics {
+            Ok(statistics) => Ok(Some(statistics.f_bavail.saturating_mul(statistics.f_frsize))),
             Err(error) if error.is_refusal() => Ok(None),
             Err(error) => Err(error),
         }
@@ -143,33 +145,34 @@ impl Session {
 
     pub async fn remove(&self, name: &str) -> Result<(), RemoteError> {
         let name = name.to_owned();
-        self.ask("a removal", move |inner| {
-            let (folder, last) = inner.own.root.folder_of(&name, Purpose::ListOrChange)?;
-            unlinkat(&folder, last, AtFlags::empty()).map_err(sorted)?;
-            on_disk(&folder)
+        self.request_blocking("a removal", move |inner| {
+            let (folder, last) = inner.transport.root.folder_of(&name, FolderAccess::ListOrChange)?;
+            unlinkat(&folder, last, AtFlags::empty()).map_err(classify)?;
+            sync_folder(&folder)
         })
         .await
     }
 
     /// A rename that refuses an existing target, in one step; not every file system knows it.
     pub async fn rename(&self, from: &str, to: &str) -> Result<(), RemoteError> {
-        self.two_names("a rename", from, to, |[(above, from), (below, to)]| {
-            renameat_with(above, from, below, to, RenameFlags::NOREPLACE)
+        self.two_names("a rename", from, to, |[(source, from), (target, to)]| {
+            renameat_with(source, from, target, to, RenameFlags::NOREPLACE)
         })
         .await
     }
 
     /// The same file under a second name; an existing one is refused.
     pub async fn hardlink(&self, from: &str, to: &str) -> Result<(), RemoteError> {
-        self.two_names("a hard link", from, to, |[(above, from), (below, to)]| {
-            linkat(above, from, below, to, AtFlags::empty())
+        self.two_names("a hard link", from, to, |[(source, from), (target, to)]| {
+            linkat(source, from, target, to, AtFlags::empty())
         })
         .await
     }
 
     /// A rename that replaces an existing target, in one step.
     pub async fn posix_rename(&self, from: &str, to: &str) -> Result<(), RemoteError> {
-        self.two_names("a rename over", from, to, |[(above, from), (below, to)]| renameat(above, from, below, to)).await
+        self.two_names("a rename over", from, to, |[(source, from), (target, to)]| renameat(source, from, target, to))
+            .await
     }
 
     async fn two_names(
@@ -177,36 +180,36 @@ impl Session {
         what: &'static str,
         from: &str,
         to: &str,
-        request: fn([Named<'_>; 2]) -> Result<(), Errno>,
+        request: fn([NameInFolder<'_>; 2]) -> Result<(), Errno>,
     ) -> Result<(), RemoteError> {
         let (from, to) = (from.to_owned(), to.to_owned());
-        self.ask(what, move |inner| {
-            let (above, from) = inner.own.root.folder_of(&from, Purpose::ListOrChange)?;
-            let (below, to) = inner.own.root.folder_of(&to, Purpose::ListOrChange)?;
-            request([(&above, from), (&below, to)]).map_err(sorted)?;
+        self.request_blocking(what, move |inner| {
+            let (source, from) = inner.transport.root.folder_of(&from, FolderAccess::ListOrChange)?;
+            let (target, to) = inner.transport.root.folder_of(&to, FolderAccess::ListOrChange)?;
+            request([(&source, from), (&target, to)]).map_err(classify)?;
             // The new name first: a power cut between the two leaves both, and not neither.
-            on_disk(&below)?;
-            on_disk(&above)
+            sync_folder(&target)?;
+            sync_folder(&source)
         })
         .await
     }
 
     /// One request within the usual bound.
-    pub(super) async fn ask<T: Send + 'static>(
+    pub(super) async fn request_blocking<T: Send + 'static>(
         &self,
         what: &'static str,
         request: impl FnOnce(&Inner) -> Result<T, RemoteError> + Send + 'static,
     ) -> Result<T, RemoteError> {
-        self.ask_within(what, self.inner.limits.request, request).await
+        self.run_blocking(what, self.inner.limits.request, request).await
     }
 
-    pub(super) async fn ask_within<T: Send + 'static>(
+    pub(super) async fn run_blocking<T: Send + 'static>(
         &self,
         what: &'static str,
-        bound: Duration,
+        limit: Duration,
         request: impl FnOnce(&Inner) -> Result<T, RemoteError> + Send + 'static,
     ) -> Result<T, RemoteError> {
-        self.run(what, bound, |inner| inner.blocking(request)).await
+        self.run(what, limit, |inner| inner.blocking(request)).await
     }
 }
 
@@ -214,8 +217,8 @@ impl Session {
 const FOLDER_MODE: Mode = Mode::RWXU.union(Mode::RGRP).union(Mode::XGRP);
 
 impl Inner {
-    pub(super) const fn root(&self) -> &Root {
-        &self.own.root
+    pub(super) const fn root(&self) -> &RootDirectory {
+        &self.transport.root
     }
 
     /// Makes a request where blocking is allowed. What is no clear answer ends the session.
@@ -223,48 +226,48 @@ impl Inner {
         self: Arc<Self>,
         request: impl FnOnce(&Self) -> Result<T, RemoteError> + Send + 'static,
     ) -> Result<T, RemoteError> {
-        let line = Arc::clone(&self.line);
-        let place = match self.own.lane.enter(self.limits.connect).await {
-            Ok(place) => place,
+        let connection = Arc::clone(&self.connection);
+        let permit = match self.transport.limiter.acquire(self.limits.connect).await {
+            Ok(permit) => permit,
             Err(why) => {
-                line.fail(why.clone());
+                connection.fail(why.clone());
                 return Err(RemoteError::NotSent { why });
             }
         };
-        let asked = tokio::task::spawn_blocking(move || {
-            let _place = place;
-            self.own.root.still_there().map_err(|why| {
-                self.line.fail(why.clone());
+        let task = tokio::task::spawn_blocking(move || {
+            let _permit = permit;
+            self.transport.root.verify().map_err(|why| {
+                self.connection.fail(why.clone());
                 RemoteError::NotSent { why }
             })?;
             request(&self)
         });
-        let answer = asked.await.unwrap_or_else(|error| Err(RemoteError::Unknown { why: error.to_string() }));
-        if let Err(RemoteError::Unknown { why }) = &answer {
-            line.fail(why.clone());
+        let result = task.await.unwrap_or_else(|error| Err(RemoteError::Unknown { why: error.to_string() }));
+        if let Err(RemoteError::Unknown { why }) = &result {
+            connection.fail(why.clone());
         }
-        answer
+        result
     }
 
-    fn seen(&self, name: &str) -> Result<Stat, RemoteError> {
-        let looked = self
-            .own
+    fn stat_blocking(&self, name: &str) -> Result<Stat, RemoteError> {
+        let stat = self
+            .transport
             .root
-            .folder_of(name, Purpose::Look)
-            .and_then(|(folder, last)| statat(&folder, last, AtFlags::SYMLINK_NOFOLLOW).map_err(sorted));
-        match looked {
+            .folder_of(name, FolderAccess::Traverse)
+            .and_then(|(folder, last)| statat(&folder, last, AtFlags::SYMLINK_NOFOLLOW).map_err(classify));
+        match stat {
             // It may have been unmounted since the request began; then its absence says nothing.
-            Err(refusal) if refusal.says_absent() => match self.own.root.still_there() {
+            Err(refusal) if refusal.says_absent() => match self.transport.root.verify() {
                 Ok(()) => Err(refusal),
                 Err(why) => Err(RemoteError::Unknown { why }),
             },
-            looked => looked,
+            stat => stat,
         }
     }
 }
 
 /// Brings a folder's names to the disk. After a change this is no refusal any more: the change may have taken effect.
-pub(super) fn on_disk(folder: &OwnedFd) -> Result<(), RemoteError> {
+pub(super) fn sync_folder(folder: &OwnedFd) -> Result<(), RemoteError> {
     match fsync(folder) {
         // A file system that has no such thing keeps names by itself, or not at all: its operator was told.
         Ok(()) | Err(Errno::INVAL | Errno::OPNOTSUPP) => Ok(()),
@@ -285,32 +288,33 @@ fn entry(name: String, found: &Stat) -> Entry {
 }
 
 /// Why the directory cannot be used.
-enum Closed {
+enum OpenError {
     /// Waiting may help.
-    ForNow(String),
-    UntilMended(String),
+    Transient(String),
+    Permanent(String),
 }
 
-fn open(endpoint: &DirectoryEndpoint) -> Result<(Root, ServerFacts), Closed> {
+fn open(endpoint: &DirectoryEndpoint) -> Result<(RootDirectory, ServerFacts), OpenError> {
     use std::io::ErrorKind;
-    let root = Root::open(&endpoint.path, endpoint.marker.clone()).map_err(|error| match error.kind() {
-        ErrorKind::NotFound => Closed::UntilMended(
+    let root = RootDirectory::open(&endpoint.path, endpoint.marker.clone()).map_err(|error| match error.kind() {
+        ErrorKind::NotFound => OpenError::Permanent(
             "it does not exist; create it, mount the share, or correct `path` in destinations.toml".to_owned(),
         ),
         ErrorKind::NotADirectory => {
-            Closed::UntilMended("it is not a directory; correct `path` in destinations.toml".to_owned())
+            OpenError::Permanent("it is not a directory; correct `path` in destinations.toml".to_owned())
         }
         ErrorKind::PermissionDenied => {
-            Closed::UntilMended("this process cannot access it; give its user access".to_owned())
+            OpenError::Permanent("this process cannot access it; give its user access".to_owned())
         }
-        _ => Closed::ForNow(error.to_string()),
+        _ => OpenError::Transient(error.to_string()),
     })?;
-    root.still_there().map_err(Closed::ForNow)?;
+    root.verify().map_err(OpenError::Transient)?;
     let Some(directory) = root.path().to_str().map(str::to_owned) else {
-        return Err(Closed::UntilMended("its path is not valid UTF-8; rename it".to_owned()));
+        return Err(OpenError::Permanent("its path is not valid UTF-8; rename it".to_owned()));
     };
-    let told = fstatfs(root.directory()).map_err(|errno| Closed::ForNow(std::io::Error::from(errno).to_string()))?;
-    let banner = format!("a directory on {}", file_system(i128::from(told.f_type)));
+    let statistics =
+        fstatfs(root.directory()).map_err(|errno| OpenError::Transient(std::io::Error::from(errno).to_string()))?;
+    let banner = format!("a directory on {}", file_system(i128::from(statistics.f_type)));
     Ok((root, ServerFacts { banner, extensions: BTreeMap::new(), directory }))
 }
 

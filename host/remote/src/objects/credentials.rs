@@ -11,14 +11,14 @@ use object_store::client::{
 };
 use object_store::{ClientOptions, RetryConfig};
 
-use super::answers::Failure;
 use super::connection;
-use super::trust::Trust;
-use crate::access::{Access, Proxy, RoleSource};
-use crate::endpoint::{ObjectsEndpoint, SecretRef};
+use super::failure::RequestFailure;
+use super::trust::TlsTrust;
+use crate::account::access::{Access, Proxy, RoleSource};
+use crate::account::endpoint::{ObjectsEndpoint, SecretRef};
+use crate::account::secret::read_variable;
 use crate::error::ConnectError;
-use crate::limits::SessionLimits;
-use crate::secret::{Secret, read_variable};
+use crate::transport::limits::SessionLimits;
 
 pub(super) enum Credentials {
     Keys { id: SecretRef, secret: SecretRef, token: Option<SecretRef> },
@@ -38,19 +38,21 @@ impl Credentials {
         Ok(Self::Keys { id, secret, token })
     }
 
-    pub async fn current(&self) -> Result<Arc<AwsCredential>, Failure> {
+    pub async fn current(&self) -> Result<Arc<AwsCredential>, RequestFailure> {
         match self {
-            Self::Keys { id, secret, token } => {
-                keys(id, secret, token.as_ref()).map(Arc::new).map_err(|error| Failure::Unfit(error.to_string()))
-            }
+            Self::Keys { id, secret, token } => keys(id, secret, token.as_ref())
+                .map(Arc::new)
+                .map_err(|error| RequestFailure::Misconfigured(error.to_string())),
             // The library's errors can repeat an address that has the identity's token in it.
             Self::Role(provider) => {
-                provider.get_credential().await.map_err(|error| match super::answers::failure(&error) {
-                    Some(Failure::NotSent(why)) => {
-                        Failure::NotSent(format!("the role's credentials did not come: {why}"))
+                provider.get_credential().await.map_err(|error| match super::failure::request_failure(&error) {
+                    Some(RequestFailure::NotSent(why)) => {
+                        RequestFailure::NotSent(format!("the role's credentials did not come: {why}"))
                     }
-                    Some(why) => Failure::Unfit(format!("the role's credentials were refused: {why}")),
-                    None => Failure::Unfit("the role's token file or its provider's answer cannot be read".to_owned()),
+                    Some(why) => RequestFailure::Misconfigured(format!("the role's credentials were refused: {why}")),
+                    None => RequestFailure::Misconfigured(
+                        "the role's token file or its provider's answer cannot be read".to_owned(),
+                    ),
                 })
             }
         }
@@ -58,13 +60,12 @@ impl Credentials {
 }
 
 fn keys(id: &SecretRef, secret: &SecretRef, token: Option<&SecretRef>) -> Result<AwsCredential, ConnectError> {
-    Ok(AwsCredential { key_id: word(id)?, secret_key: word(secret)?, token: token.map(word).transpose()? })
+    Ok(AwsCredential { key_id: read_key(id)?, secret_key: read_key(secret)?, token: token.map(read_key).transpose()? })
 }
 
 /// A key is one word; a line break at its end is the editor's.
-fn word(secret: &SecretRef) -> Result<String, ConnectError> {
-    let (Secret::Password(text) | Secret::Key(text)) = secret.fetch()?;
-    let text = text.trim().to_owned();
+fn read_key(secret: &SecretRef) -> Result<String, ConnectError> {
+    let text = secret.read()?.trim().to_owned();
     if text.chars().all(|c| c.is_ascii_graphic()) {
         return Ok(text);
     }
@@ -112,16 +113,18 @@ fn provider(source: RoleSource, endpoint: &ObjectsEndpoint, access: &Access) -> 
 struct ProviderClient(Option<Proxy>);
 
 impl ProviderClient {
-    async fn exchange(&self, request: HttpRequest) -> Result<HttpResponse, Failure> {
-        let lost = |error: &dyn std::fmt::Display| Failure::NotSent(error.to_string());
+    async fn exchange(&self, request: HttpRequest) -> Result<HttpResponse, RequestFailure> {
+        let lost = |error: &dyn std::fmt::Display| RequestFailure::NotSent(error.to_string());
         let (mut parts, body) = request.into_parts();
         let uri = std::mem::take(&mut parts.uri);
         let (authority, path) = uri
             .authority()
             .zip(uri.path_and_query())
-            .ok_or_else(|| Failure::Unfit("its provider's address is no URL".to_owned()))?;
-        let trust =
-            (uri.scheme_str() == Some("https")).then(|| Trust::load(None)).transpose().map_err(Failure::Unfit)?;
+            .ok_or_else(|| RequestFailure::Misconfigured("its provider's address is no URL".to_owned()))?;
+        let trust = (uri.scheme_str() == Some("https"))
+            .then(|| TlsTrust::load(None))
+            .transpose()
+            .map_err(RequestFailure::Misconfigured)?;
         let address = (
             authority.host().trim_matches(['[', ']']),
             uri.port_u16().unwrap_or(if trust.is_some() { 443 } else { 80 }),
@@ -136,11 +139,11 @@ impl ProviderClient {
             sender.send_request(HttpRequest::from_parts(parts, body)).await.map_err(|error| lost(&error))?.into_parts();
         let body = Limited::new(body, 1 << 20).collect().await.map_err(|error| lost(&error))?.to_bytes();
         let refusal =
-            || format!("{authority} answered {}", super::answers::Answered::read(parts.status.as_u16(), &body));
+            || format!("{authority} answered {}", super::failure::ErrorReply::read(parts.status.as_u16(), &body));
         match parts.status.as_u16() {
             200..300 => Ok(HttpResponse::from_parts(parts, body.into())),
-            408 | 429 | 500.. => Err(Failure::NotSent(refusal())),
-            _ => Err(Failure::Unfit(refusal())),
+            408 | 429 | 500.. => Err(RequestFailure::NotSent(refusal())),
+            _ => Err(RequestFailure::Misconfigured(refusal())),
         }
     }
 }
@@ -163,7 +166,7 @@ impl HttpService for ProviderClient {
         Box::pin(async {
             let answer = tokio::time::timeout(SessionLimits::default().connect, self.exchange(request)).await;
             answer
-                .unwrap_or_else(|_| Err(Failure::NotSent("its provider does not answer".to_owned())))
+                .unwrap_or_else(|_| Err(RequestFailure::NotSent("its provider does not answer".to_owned())))
                 .map_err(|failure| HttpError::new(HttpErrorKind::Unknown, failure))
         })
     }
@@ -177,7 +180,7 @@ mod tests {
 
     #[tokio::test]
     async fn the_answer_with_a_roles_credentials_has_at_most_1_mib() {
-        let (client, too_long) = (ProviderClient(None), Failure::NotSent("length limit exceeded".to_owned()));
+        let (client, too_long) = (ProviderClient(None), RequestFailure::NotSent("length limit exceeded".to_owned()));
         for (bytes, expected) in [(1_048_576_usize, None), (1_048_577, Some(too_long))] {
             let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
             let url = format!("http://{}/", listener.local_addr().unwrap());

@@ -1,7 +1,7 @@
 //! A bucket of an object store that speaks S3: Amazon's own, or one of the many that are compatible with it.
 //!
-//! From the wire up: [`address`] says where the store is; [`trust`] knows whom to believe that it is there; [`wire`] sends one
-//! signed request over one connection; [`answers`] says what is known of the effect of a request that failed; [`session`] makes single requests. The client library
+//! From the wire up: [`address`] says where the store is; [`trust`] knows whom to believe that it is there; [`client`] sends one
+//! signed request over one connection; [`failure`] says what is known of the effect of a request that failed; [`session`] makes single requests. The client library
 //! `object_store` builds requests and reads listings; it has no connection and sends nothing by itself.
 //!
 //! What is promised:
@@ -29,13 +29,11 @@
 //! - Listings beside keys that are no paths, such as `a//b`: the library cannot read them, and such a listing fails.
 //! - Removal for good where the bucket keeps versions: the scratch files of a check stay there as old versions.
 
-mod answers;
+mod client;
 mod connection;
 mod credentials;
+mod failure;
 mod session;
 mod trust;
-mod wire;
 
 pub use session::Session;
-
-pub use crate::store_address::StoreAddress;

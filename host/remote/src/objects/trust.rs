@@ -11,24 +11,24 @@ use tokio_rustls::rustls::pki_types::pem::PemObject as _;
 use tokio_rustls::rustls::pki_types::{CertificateDer, UnixTime};
 use tokio_rustls::rustls::{self, AlertDescription, CertificateError, ClientConfig, RootCertStore};
 
-use super::answers::plain;
+use super::failure::excerpt;
 
 /// Whom the connections to one store believe.
 #[derive(Clone)]
-pub(super) struct Trust {
+pub(super) struct TlsTrust {
     connector: TlsConnector,
     /// The destination's own authorities, in place of the machine's.
     ca_file: Option<PathBuf>,
 }
 
-impl Trust {
+impl TlsTrust {
     /// Reads the authorities: those of the file alone where there is one, else those that this machine trusts. An error says
     /// what to do.
     pub(super) fn load(ca_file: Option<&Path>) -> Result<Self, String> {
         let roots = match ca_file {
-            Some(path) => of_file(path)
+            Some(path) => roots_of_file(path)
                 .map_err(|why| format!("`ca_file` in destinations.toml names {}, and {why}", path.display()))?,
-            None => of_this_machine()?,
+            None => system_roots()?,
         };
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let config = ClientConfig::builder_with_provider(provider)
@@ -44,10 +44,10 @@ impl Trust {
     }
 
     /// What a person must do about a handshake that failed; `None` where it may pass by itself.
-    pub(super) fn needs(&self, error: &std::io::Error, host: &str) -> Option<String> {
+    pub(super) fn remedy(&self, error: &std::io::Error, host: &str) -> Option<String> {
         use AlertDescription::{HandshakeFailure, InsufficientSecurity, ProtocolVersion, UnrecognisedName};
         match error.get_ref().and_then(|cause| cause.downcast_ref::<rustls::Error>())? {
-            rustls::Error::InvalidCertificate(error) => Some(self.distrust(error, host)),
+            rustls::Error::InvalidCertificate(error) => Some(self.certificate_remedy(error, host)),
             rustls::Error::InvalidMessage(_) => {
                 Some("the server there does not use TLS; correct `store` in destinations.toml".to_owned())
             }
@@ -61,7 +61,7 @@ impl Trust {
         }
     }
 
-    fn distrust(&self, error: &CertificateError, host: &str) -> String {
+    fn certificate_remedy(&self, error: &CertificateError, host: &str) -> String {
         match (error, &self.ca_file) {
             (CertificateError::UnknownIssuer, Some(path)) => format!(
                 "its certificate is not signed by an authority in {} (`ca_file`); confirm the signing authority with the partner, and add its certificate there",
@@ -70,15 +70,15 @@ impl Trust {
             (CertificateError::UnknownIssuer, None) => "its certificate is not signed by an authority that this machine trusts; confirm the signing authority with the partner, and set `ca_file` in destinations.toml to its certificate".to_owned(),
             (CertificateError::ExpiredContext { not_after, .. }, _) => format!(
                 "its certificate expired at {}; have it renewed, or correct this machine's clock",
-                written(*not_after)
+                format_time(*not_after)
             ),
             (CertificateError::NotValidYetContext { not_before, .. }, _) => format!(
                 "its certificate is not valid before {}; correct this machine's clock, or have the certificate replaced",
-                written(*not_before)
+                format_time(*not_before)
             ),
             (CertificateError::NotValidForNameContext { presented, .. }, _) => format!(
                 "its certificate is for {}, not for {host}; use the certificate's name for `store` in destinations.toml, or have a certificate issued for this one",
-                if presented.is_empty() { "no name".to_owned() } else { plain(&presented.join(", ")) }
+                if presented.is_empty() { "no name".to_owned() } else { excerpt(&presented.join(", ")) }
             ),
             (error, _) => format!("its certificate is not valid ({error}); have it replaced"),
         }
@@ -86,7 +86,7 @@ impl Trust {
 }
 
 /// Whoever may write to the file decides whom the host believes.
-fn of_file(path: &Path) -> Result<RootCertStore, String> {
+fn roots_of_file(path: &Path) -> Result<RootCertStore, String> {
     let text =
         std::fs::File::open(path).and_then(waybill_rules::text::bounded).map_err(|error| match error.kind() {
             std::io::ErrorKind::NotFound => "the file does not exist; put the authority's certificate there".to_owned(),
@@ -104,7 +104,7 @@ fn of_file(path: &Path) -> Result<RootCertStore, String> {
             .map_err(|error| {
                 format!(
                     "not every certificate in it can be read ({}); put the authority's there, as PEM text",
-                    plain(&error)
+                    excerpt(&error)
                 )
             })?;
     }
@@ -114,7 +114,7 @@ fn of_file(path: &Path) -> Result<RootCertStore, String> {
     Ok(roots)
 }
 
-fn of_this_machine() -> Result<RootCertStore, String> {
+fn system_roots() -> Result<RootCertStore, String> {
     let found = rustls_native_certs::load_native_certs();
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(found.certs);
@@ -124,7 +124,7 @@ fn of_this_machine() -> Result<RootCertStore, String> {
     Ok(roots)
 }
 
-fn written(at: UnixTime) -> String {
+fn format_time(at: UnixTime) -> String {
     let seconds = i64::try_from(at.as_secs()).ok();
     let time = seconds.and_then(|seconds| OffsetDateTime::from_unix_timestamp(seconds).ok());
     time.and_then(|time| time.format(&Rfc3339).ok()).unwrap_or_else(|| format!("second {} of Unix time", at.as_secs()))
@@ -139,7 +139,7 @@ mod tests {
         let file = tempfile::NamedTempFile::new().unwrap();
         for (bytes, words) in [(1_048_576, "contains no certificate"), (1_048_577, "more than 1 MiB")] {
             std::fs::write(file.path(), "\n".repeat(bytes)).unwrap();
-            let why = of_file(file.path()).unwrap_err();
+            let why = roots_of_file(file.path()).unwrap_err();
             assert!(why.contains(words), "{why}");
         }
     }

@@ -14,12 +14,17 @@
 //!
 //! Not promised: that a server would answer the same again.
 
+mod server;
 mod session;
 mod state;
 mod step;
 #[cfg(test)]
 mod tests;
 
-pub use session::{Lack, Server, Session};
-pub use state::Difference;
-pub use step::{Answer, Content, Kept, RecordedEntry, Request, Size, Step, unfounded};
+pub use server::{MissingFeature, RecordedServer};
+pub use session::Session;
+pub use state::ReplayDifference;
+pub use step::{
+    RecordedBytes, RecordedContent, RecordedEntry, RecordedReply, RecordedRequest, RecordedSize, RecordedStep,
+    first_invalid_step,
+};

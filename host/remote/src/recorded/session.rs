@@ -1,47 +1,21 @@
 //! The session: requests go to a server and are written down, or are answered from what was written down.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use futures::future::BoxFuture;
-use serde::{Deserialize, Serialize};
 use sha2::Digest as _;
 use tokio_util::sync::CancellationToken;
 use waybill_rules::job::facts::{Entry, Found, Sha256};
 use waybill_spool::SpoolFile;
 
-use super::state::{Difference, State};
-use super::step::{Answer, Content, Kept, Request, Step};
+use super::server::{MissingFeature, RecordedServer};
+use super::state::{RecordingState, ReplayDifference};
+use super::step::{RecordedBytes, RecordedContent, RecordedReply, RecordedRequest, RecordedStep};
 use crate::error::{CreateError, RemoteError};
-use crate::server_facts::ServerFacts;
+use crate::transport::server_facts::ServerFacts;
 
 /// The most of a file that was read that is kept: an acknowledgment is small.
-const MOST_KEPT: usize = 64 * 1024;
-
-/// What is kept of the server itself.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct Server {
-    pub banner: String,
-    pub extensions: BTreeMap<String, String>,
-    pub directory: String,
-    /// What is not even asked for.
-    pub lacks: BTreeSet<Lack>,
-    /// A created file appears whole or not at all.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub creates_whole: bool,
-    /// The largest file that can be created, where there is a bound.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub largest_bytes: Option<u64>,
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum Lack {
-    HardLinks,
-    Renames,
-    PosixRenames,
-}
+const MAX_RECORDED_BYTES: usize = 64 * 1024;
 
 /// A recorded session. Clones are the same session; whoever records one closes the server's.
 #[derive(Clone)]
@@ -51,10 +25,10 @@ pub struct Session {
 
 struct Inner {
     facts: ServerFacts,
-    described: Server,
+    described: RecordedServer,
     /// `None`: the record answers.
     server: Option<crate::Session>,
-    state: Mutex<State>,
+    state: Mutex<RecordingState>,
 }
 
 impl std::fmt::Debug for Session {
@@ -68,12 +42,12 @@ impl Session {
     pub fn recording(server: crate::Session) -> Self {
         let facts = server.server().clone();
         let lacks = [
-            (Lack::HardLinks, server.lacks_hardlink()),
-            (Lack::Renames, server.lacks_rename()),
-            (Lack::PosixRenames, server.lacks_posix_rename()),
+            (MissingFeature::HardLinks, server.lacks_hardlink()),
+            (MissingFeature::Renames, server.lacks_rename()),
+            (MissingFeature::PosixRenames, server.lacks_posix_rename()),
         ];
         let ServerFacts { banner, extensions, directory } = facts.clone();
-        let described = Server {
+        let described = RecordedServer {
             banner,
             extensions,
             directory,
@@ -85,15 +59,15 @@ impl Session {
     }
 
     /// Answers from a record.
-    pub fn replaying(server: Server, steps: Vec<Step>) -> Self {
-        let Server { banner, extensions, directory, .. } = server.clone();
+    pub fn replaying(server: RecordedServer, steps: Vec<RecordedStep>) -> Self {
+        let RecordedServer { banner, extensions, directory, .. } = server.clone();
         let facts = ServerFacts { banner, extensions, directory };
-        let state = Mutex::new(State { steps, ..State::default() });
+        let state = Mutex::new(RecordingState { steps, ..RecordingState::default() });
         Self { inner: Arc::new(Inner { facts, described: server, server: None, state }) }
     }
 
     /// What is to be kept of the server.
-    pub fn described(&self) -> Server {
+    pub fn described(&self) -> RecordedServer {
         self.inner.described.clone()
     }
 
@@ -103,21 +77,21 @@ impl Session {
     }
 
     /// What was written down, or why it is no record.
-    pub fn recorded(&self) -> Result<Vec<Step>, String> {
+    pub fn recorded(&self) -> Result<Vec<RecordedStep>, String> {
         let state = self.state();
-        match &state.spoiled {
+        match &state.invalid_because {
             Some(why) => Err(why.clone()),
-            None if state.asking => Err("a request was not waited for".to_owned()),
+            None if state.awaits_reply => Err("a request was not waited for".to_owned()),
             None => Ok(state.steps.clone()),
         }
     }
 
     /// Where the session and the record part; after the session's end also a request that was never made.
-    pub fn difference(&self) -> Option<Difference> {
+    pub fn difference(&self) -> Option<ReplayDifference> {
         let state = self.state();
         let left = || {
             let recorded = state.steps.get(state.asked)?.request.clone();
-            Some(Difference { number: state.asked + 1, recorded: Some(recorded), asked: None })
+            Some(ReplayDifference { number: state.asked + 1, recorded: Some(recorded), asked: None })
         };
         state.difference.clone().or_else(left)
     }
@@ -140,18 +114,18 @@ impl Session {
     }
 
     pub(crate) fn lacks_hardlink(&self) -> Option<&'static str> {
-        self.lacks(Lack::HardLinks, "the recorded server offers no hard link")
+        self.lacks(MissingFeature::HardLinks, "the recorded server offers no hard link")
     }
 
     pub(crate) fn lacks_rename(&self) -> Option<&'static str> {
-        self.lacks(Lack::Renames, "the recorded server offers no rename")
+        self.lacks(MissingFeature::Renames, "the recorded server offers no rename")
     }
 
     pub(crate) fn lacks_posix_rename(&self) -> Option<&'static str> {
-        self.lacks(Lack::PosixRenames, "the recorded server offers no POSIX rename")
+        self.lacks(MissingFeature::PosixRenames, "the recorded server offers no POSIX rename")
     }
 
-    fn lacks(&self, what: Lack, why: &'static str) -> Option<&'static str> {
+    fn lacks(&self, what: MissingFeature, why: &'static str) -> Option<&'static str> {
         self.inner.described.lacks.contains(&what).then_some(why)
     }
 
@@ -165,21 +139,21 @@ impl Session {
 
     pub(crate) fn stat<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<Found, RemoteError>> {
         Box::pin(async move {
-            let Some(server) = self.asks(Request::Stat { name: name.to_owned() })? else {
-                return match self.answer()? {
-                    Answer::Absent => Ok(Found::Absent),
-                    Answer::Present(seen) => Ok(Found::Present(seen.into_entry(self.built_bytes()))),
-                    Answer::NotVisible { why } => Ok(Found::NotVisible { why }),
-                    Answer::Unknown { why } => Ok(Found::Unknown { why }),
+            let Some(server) = self.begin(RecordedRequest::Stat { name: name.to_owned() })? else {
+                return match self.replayed_reply()? {
+                    RecordedReply::Absent => Ok(Found::Absent),
+                    RecordedReply::Present(entry) => Ok(Found::Present(entry.into_entry(self.built_bytes()))),
+                    RecordedReply::NotVisible { why } => Ok(Found::NotVisible { why }),
+                    RecordedReply::Unknown { why } => Ok(Found::Unknown { why }),
                     other => Err(other.into_error()),
                 };
             };
             let found = server.stat(name).await;
-            self.keep(&found, |found, state| match found.clone() {
-                Found::Present(entry) => Ok(Answer::Present(state.seen(entry))),
-                Found::Absent => Ok(Answer::Absent),
-                Found::NotVisible { why } => Ok(Answer::NotVisible { why }),
-                Found::Unknown { why } => Ok(Answer::Unknown { why }),
+            self.record_result(&found, |found, state| match found.clone() {
+                Found::Present(entry) => Ok(RecordedReply::Present(state.recorded_entry(entry))),
+                Found::Absent => Ok(RecordedReply::Absent),
+                Found::NotVisible { why } => Ok(RecordedReply::NotVisible { why }),
+                Found::Unknown { why } => Ok(RecordedReply::Unknown { why }),
             });
             found
         })
@@ -193,70 +167,70 @@ impl Session {
         wanted: Box<dyn Fn(&str) -> bool + Send>,
     ) -> BoxFuture<'a, Result<Vec<Entry>, RemoteError>> {
         Box::pin(async move {
-            let request = Request::List { directory: directory.to_owned(), prefix: prefix.to_owned(), most };
-            let Some(server) = self.asks(request)? else {
-                return match self.answer()? {
-                    Answer::Entries(entries) => {
+            let request = RecordedRequest::List { directory: directory.to_owned(), prefix: prefix.to_owned(), most };
+            let Some(server) = self.begin(request)? else {
+                return match self.replayed_reply()? {
+                    RecordedReply::Entries(entries) => {
                         let built = self.built_bytes();
-                        Ok(entries.into_iter().map(|seen| seen.into_entry(built)).collect())
+                        Ok(entries.into_iter().map(|entry| entry.into_entry(built)).collect())
                     }
                     other => Err(other.into_error()),
                 };
             };
             // Names that are not declared are never seen here, so no record holds what others keep there.
             let entries = server.list(directory, prefix, most, wanted).await;
-            self.keep(&entries, |entries, state| {
-                Ok(Answer::Entries(entries.iter().map(|entry| state.seen(entry.clone())).collect()))
+            self.record_result(&entries, |entries, state| {
+                Ok(RecordedReply::Entries(entries.iter().map(|entry| state.recorded_entry(entry.clone())).collect()))
             });
             entries
         })
     }
 
     pub(crate) fn make_directory<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<(), RemoteError>> {
-        let request = Request::MakeDirectory { name: name.to_owned() };
+        let request = RecordedRequest::MakeDirectory { name: name.to_owned() };
         self.change(request, move |server| Box::pin(async move { server.make_directory(name).await }))
     }
 
     pub(crate) fn remove<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<(), RemoteError>> {
-        let request = Request::Remove { name: name.to_owned() };
+        let request = RecordedRequest::Remove { name: name.to_owned() };
         self.change(request, move |server| Box::pin(async move { server.remove(name).await }))
     }
 
     pub(crate) fn rename<'a>(&'a self, from: &'a str, to: &'a str) -> BoxFuture<'a, Result<(), RemoteError>> {
-        let request = Request::Rename { from: from.to_owned(), to: to.to_owned() };
+        let request = RecordedRequest::Rename { from: from.to_owned(), to: to.to_owned() };
         self.change(request, move |server| Box::pin(async move { server.rename(from, to).await }))
     }
 
     pub(crate) fn hardlink<'a>(&'a self, from: &'a str, to: &'a str) -> BoxFuture<'a, Result<(), RemoteError>> {
-        let request = Request::Hardlink { from: from.to_owned(), to: to.to_owned() };
+        let request = RecordedRequest::Hardlink { from: from.to_owned(), to: to.to_owned() };
         self.change(request, move |server| Box::pin(async move { server.hardlink(from, to).await }))
     }
 
     pub(crate) fn posix_rename<'a>(&'a self, from: &'a str, to: &'a str) -> BoxFuture<'a, Result<(), RemoteError>> {
-        let request = Request::PosixRename { from: from.to_owned(), to: to.to_owned() };
+        let request = RecordedRequest::PosixRename { from: from.to_owned(), to: to.to_owned() };
         self.change(request, move |server| Box::pin(async move { server.posix_rename(from, to).await }))
     }
 
     pub(crate) fn free_bytes(&self) -> BoxFuture<'_, Result<Option<u64>, RemoteError>> {
         Box::pin(async move {
-            let Some(server) = self.asks(Request::FreeBytes)? else {
-                return match self.answer()? {
-                    Answer::FreeBytes(bytes) => Ok(bytes),
+            let Some(server) = self.begin(RecordedRequest::FreeBytes)? else {
+                return match self.replayed_reply()? {
+                    RecordedReply::FreeBytes(bytes) => Ok(bytes),
                     other => Err(other.into_error()),
                 };
             };
-            let told = server.free_bytes().await;
-            self.keep(&told, |bytes, _| Ok(Answer::FreeBytes(*bytes)));
-            told
+            let result = server.free_bytes().await;
+            self.record_result(&result, |bytes, _| Ok(RecordedReply::FreeBytes(*bytes)));
+            result
         })
     }
 
     /// Creates a small file.
     pub(crate) fn create<'a>(&'a self, name: &'a str, content: Vec<u8>) -> BoxFuture<'a, Result<(), CreateError>> {
         let sha256 = Sha256(sha2::Sha256::digest(&content).into());
-        let other = Content::Other { bytes: content.len() as u64, sha256 };
+        let other = RecordedContent::Other { bytes: content.len() as u64, sha256 };
         self.state().small.insert(name.to_owned());
-        self.creates(name, other, move |server| Box::pin(async move { server.create(name, content).await }))
+        self.create_with(name, other, move |server| Box::pin(async move { server.create(name, content).await }))
     }
 
     /// Creates a file from the one that the attempt built.
@@ -271,7 +245,9 @@ impl Session {
             state.built = Some(file.clone());
             state.small.remove(name);
         }
-        self.creates(name, Content::Built, move |server| Box::pin(async move { server.upload(name, file, lost).await }))
+        self.create_with(name, RecordedContent::Built, move |server| {
+            Box::pin(async move { server.upload(name, file, lost).await })
+        })
     }
 
     pub(crate) fn read<'a>(
@@ -281,26 +257,26 @@ impl Session {
         most: u32,
     ) -> BoxFuture<'a, Result<Vec<u8>, RemoteError>> {
         Box::pin(async move {
-            let Some(server) = self.asks(Request::Read { name: name.to_owned(), offset, most })? else {
-                return match self.answer()? {
-                    Answer::Read(Kept::Text(text)) => Ok(text.into_bytes()),
-                    Answer::Read(Kept::Base64(text)) => data_encoding::BASE64
+            let Some(server) = self.begin(RecordedRequest::Read { name: name.to_owned(), offset, most })? else {
+                return match self.replayed_reply()? {
+                    RecordedReply::Read(RecordedBytes::Text(text)) => Ok(text.into_bytes()),
+                    RecordedReply::Read(RecordedBytes::Base64(text)) => data_encoding::BASE64
                         .decode(text.as_bytes())
                         .map_err(|error| RemoteError::Unknown { why: format!("the record is broken: {error}") }),
-                    Answer::Read(Kept::Built) => self.of_the_built_file(offset, most).await,
+                    RecordedReply::Read(RecordedBytes::Built) => self.read_built_file(offset, most).await,
                     other => Err(other.into_error()),
                 };
             };
             let read = server.read(name, offset, most).await;
             let built = match &read {
-                Ok(bytes) => !self.is_small(name) && self.is_the_built_files(bytes, offset, most).await,
+                Ok(bytes) => !self.is_small(name) && self.matches_built_file(bytes, offset, most).await,
                 Err(_) => false,
             };
-            self.keep(&read, |bytes, _| match bytes {
-                _ if built => Ok(Answer::Read(Kept::Built)),
-                bytes if bytes.len() <= MOST_KEPT => Ok(Answer::Read(Kept::of(bytes))),
+            self.record_result(&read, |bytes, _| match bytes {
+                _ if built => Ok(RecordedReply::Read(RecordedBytes::Built)),
+                bytes if bytes.len() <= MAX_RECORDED_BYTES => Ok(RecordedReply::Read(RecordedBytes::of(bytes))),
                 bytes => Err(format!(
-                    "{} bytes were read of {name:?}, and a record keeps at most {MOST_KEPT} of a file that is not ours",
+                    "{} bytes were read of {name:?}, and a record keeps at most {MAX_RECORDED_BYTES} of a file that is not ours",
                     bytes.len()
                 )),
             });
@@ -315,10 +291,10 @@ impl Session {
     ) -> BoxFuture<'a, Result<(Sha256, u64), RemoteError>> {
         Box::pin(async move {
             let size = self.state().size(name, most);
-            let Some(server) = self.asks(Request::Digest { name: name.to_owned(), most: size })? else {
-                return match self.answer()? {
-                    Answer::Digest(Content::Other { bytes, sha256 }) => Ok((sha256, bytes)),
-                    answer @ Answer::Digest(Content::Built) => match &self.state().built {
+            let Some(server) = self.begin(RecordedRequest::Digest { name: name.to_owned(), most: size })? else {
+                return match self.replayed_reply()? {
+                    RecordedReply::Digest(RecordedContent::Other { bytes, sha256 }) => Ok((sha256, bytes)),
+                    answer @ RecordedReply::Digest(RecordedContent::Built) => match &self.state().built {
                         Some(file) => Ok((file.sha256(), file.bytes())),
                         None => Err(answer.into_error()),
                     },
@@ -326,11 +302,11 @@ impl Session {
                 };
             };
             let digest = server.read_digest(name, most).await;
-            self.keep(&digest, |(sha256, bytes), state| {
+            self.record_result(&digest, |(sha256, bytes), state| {
                 let built = state.built.as_ref().filter(|file| (file.sha256(), file.bytes()) == (*sha256, *bytes));
-                Ok(Answer::Digest(match built {
-                    Some(_) => Content::Built,
-                    None => Content::Other { bytes: *bytes, sha256: *sha256 },
+                Ok(RecordedReply::Digest(match built {
+                    Some(_) => RecordedContent::Built,
+                    None => RecordedContent::Other { bytes: *bytes, sha256: *sha256 },
                 }))
             });
             digest
@@ -340,67 +316,67 @@ impl Session {
     /// A request that is answered by yes or no.
     fn change<'a>(
         &'a self,
-        request: Request,
+        request: RecordedRequest,
         ask: impl FnOnce(&'a crate::Session) -> BoxFuture<'a, Result<(), RemoteError>> + Send + 'a,
     ) -> BoxFuture<'a, Result<(), RemoteError>> {
         Box::pin(async move {
-            let Some(server) = self.asks(request)? else {
-                return match self.answer()? {
-                    Answer::Done => Ok(()),
+            let Some(server) = self.begin(request)? else {
+                return match self.replayed_reply()? {
+                    RecordedReply::Done => Ok(()),
                     other => Err(other.into_error()),
                 };
             };
-            let answered = ask(server).await;
-            self.keep(&answered, |(), _| Ok(Answer::Done));
-            answered
+            let result = ask(server).await;
+            self.record_result(&result, |(), _| Ok(RecordedReply::Done));
+            result
         })
     }
 
-    fn creates<'a>(
+    fn create_with<'a>(
         &'a self,
         name: &str,
-        content: Content,
+        content: RecordedContent,
         ask: impl FnOnce(&'a crate::Session) -> BoxFuture<'a, Result<(), CreateError>> + Send + 'a,
     ) -> BoxFuture<'a, Result<(), CreateError>> {
-        let request = Request::Create { name: name.to_owned(), content };
+        let request = RecordedRequest::Create { name: name.to_owned(), content };
         Box::pin(async move {
-            let nothing = |error| CreateError { may_exist: false, error };
-            let Some(server) = self.asks(request).map_err(nothing)? else {
-                return match self.answer().map_err(nothing)? {
-                    Answer::Done => Ok(()),
-                    Answer::Refused { code, text, may_exist } => {
+            let not_created = |error| CreateError { may_exist: false, error };
+            let Some(server) = self.begin(request).map_err(not_created)? else {
+                return match self.replayed_reply().map_err(not_created)? {
+                    RecordedReply::Done => Ok(()),
+                    RecordedReply::Refused { code, text, may_exist } => {
                         Err(CreateError { may_exist, error: RemoteError::Refused { code, text } })
                     }
-                    other => Err(nothing(other.into_error())),
+                    other => Err(not_created(other.into_error())),
                 };
             };
             let created = ask(server).await;
             let answer = match &created {
-                Ok(()) => Ok(Answer::Done),
-                Err(failed) => Answer::failed(&failed.error, failed.may_exist),
+                Ok(()) => Ok(RecordedReply::Done),
+                Err(failed) => RecordedReply::failed(&failed.error, failed.may_exist),
             };
-            self.write_down(answer);
+            self.record_reply(answer);
             created
         })
     }
 
-    /// Makes a request: of the server that is handed out, or of the record, whose [`Self::answer`] it then is.
-    fn asks(&self, request: Request) -> Result<Option<&crate::Session>, RemoteError> {
+    /// Makes a request: of the server that is handed out, or of the record, whose [`Self::replayed_reply`] it then is.
+    fn begin(&self, request: RecordedRequest) -> Result<Option<&crate::Session>, RemoteError> {
         let mut state = self.state();
-        let elsewhere = || RemoteError::NotSent { why: "the recorded session has no such request here".to_owned() };
+        let not_recorded = || RemoteError::NotSent { why: "the recorded session has no such request here".to_owned() };
         if state.difference.is_some() {
-            return Err(elsewhere());
+            return Err(not_recorded());
         }
-        state.moved(&request);
+        state.track_rename(&request);
         let number = state.asked + 1;
         if let Some(server) = &self.inner.server {
-            if state.asking && state.spoiled.is_none() {
-                state.spoiled = Some(format!("request {number} was made before an earlier one was answered"));
+            if state.awaits_reply && state.invalid_because.is_none() {
+                state.invalid_because = Some(format!("request {number} was made before an earlier one was answered"));
             }
             // Kept with its answer; one whose answer nobody waited for makes no record.
-            state.asking = true;
+            state.awaits_reply = true;
             state.asked = number;
-            state.steps.push(Step { request, answer: Answer::Done });
+            state.steps.push(RecordedStep { request, answer: RecordedReply::Done });
             return Ok(Some(server));
         }
         let recorded = state.steps.get(state.asked).map(|step| step.request.clone());
@@ -408,12 +384,12 @@ impl Session {
             state.asked = number;
             return Ok(None);
         }
-        state.difference = Some(Difference { number, recorded, asked: Some(request) });
-        Err(elsewhere())
+        state.difference = Some(ReplayDifference { number, recorded, asked: Some(request) });
+        Err(not_recorded())
     }
 
     /// What the record answers to the request that was just made.
-    fn answer(&self) -> Result<Answer, RemoteError> {
+    fn replayed_reply(&self) -> Result<RecordedReply, RemoteError> {
         let state = self.state();
         let step = state.asked.checked_sub(1).and_then(|at| state.steps.get(at));
         step.map(|step| step.answer.clone())
@@ -421,22 +397,26 @@ impl Session {
     }
 
     /// Writes the server's answer down.
-    fn keep<T>(&self, answered: &Result<T, RemoteError>, answer: impl FnOnce(&T, &State) -> Result<Answer, String>) {
-        let answer = match answered {
-            Ok(answered) => answer(answered, &self.state()),
-            Err(error) => Answer::failed(error, false),
+    fn record_result<T>(
+        &self,
+        result: &Result<T, RemoteError>,
+        answer: impl FnOnce(&T, &RecordingState) -> Result<RecordedReply, String>,
+    ) {
+        let answer = match result {
+            Ok(result) => answer(result, &self.state()),
+            Err(error) => RecordedReply::failed(error, false),
         };
-        self.write_down(answer);
+        self.record_reply(answer);
     }
 
-    fn write_down(&self, answer: Result<Answer, String>) {
+    fn record_reply(&self, answer: Result<RecordedReply, String>) {
         let mut state = self.state();
-        state.asking = false;
+        state.awaits_reply = false;
         match (answer, state.steps.last_mut()) {
             (Ok(answer), Some(step)) => step.answer = answer,
             (Ok(_), None) => {}
             (Err(why), _) => {
-                state.spoiled.get_or_insert(why);
+                state.invalid_because.get_or_insert(why);
             }
         }
     }
@@ -450,9 +430,9 @@ impl Session {
     }
 
     /// What a read of the built file would have shown.
-    async fn of_the_built_file(&self, offset: u64, most: u32) -> Result<Vec<u8>, RemoteError> {
+    async fn read_built_file(&self, offset: u64, most: u32) -> Result<Vec<u8>, RemoteError> {
         let Some(file) = self.state().built.clone() else {
-            return Err(Answer::Read(Kept::Built).into_error());
+            return Err(RecordedReply::Read(RecordedBytes::Built).into_error());
         };
         let left = file.bytes().saturating_sub(offset).min(u64::from(most));
         let mut bytes = Vec::new();
@@ -469,15 +449,15 @@ impl Session {
         Ok(bytes)
     }
 
-    async fn is_the_built_files(&self, read: &[u8], offset: u64, most: u32) -> bool {
+    async fn matches_built_file(&self, read: &[u8], offset: u64, most: u32) -> bool {
         // A server may answer with less than was asked for; a few bytes could be anybody's.
         const ENOUGH: usize = 16;
         let same = |bytes: Vec<u8>| bytes.starts_with(read) && (bytes.len() == read.len() || read.len() >= ENOUGH);
-        !read.is_empty() && self.of_the_built_file(offset, most).await.is_ok_and(same)
+        !read.is_empty() && self.read_built_file(offset, most).await.is_ok_and(same)
     }
 
     /// Every change under this lock is whole, so a panic elsewhere leaves it usable.
-    fn state(&self) -> MutexGuard<'_, State> {
+    fn state(&self) -> MutexGuard<'_, RecordingState> {
         self.inner.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -5,40 +5,41 @@ use std::collections::BTreeSet;
 use waybill_rules::job::facts::Entry;
 use waybill_spool::SpoolFile;
 
-use super::step::{RecordedEntry, Request, Size, Step};
+use super::step::{RecordedEntry, RecordedRequest, RecordedSize, RecordedStep};
 
 /// Why a record has no answer.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Difference {
+pub struct ReplayDifference {
     /// Counted from 1.
     pub number: usize,
     /// `None`: the record ends before it.
-    pub recorded: Option<Request>,
+    pub recorded: Option<RecordedRequest>,
     /// `None`: the session ended before it.
-    pub asked: Option<Request>,
+    pub asked: Option<RecordedRequest>,
 }
 
 #[derive(Default)]
-pub(super) struct State {
-    pub steps: Vec<Step>,
+pub(super) struct RecordingState {
+    pub steps: Vec<RecordedStep>,
     /// Requests that were made.
     pub asked: usize,
     /// One of them is not answered yet.
-    pub asking: bool,
+    pub awaits_reply: bool,
     /// The file that the attempt built, once it is sent.
     pub built: Option<SpoolFile>,
     /// Names of small files that we made: one of them may be as long as the built file and is another.
     pub small: BTreeSet<String>,
-    pub difference: Option<Difference>,
+    pub difference: Option<ReplayDifference>,
     /// Why no record can be made of this session.
-    pub spoiled: Option<String>,
+    pub invalid_because: Option<String>,
 }
 
-impl State {
+impl RecordingState {
     /// A file keeps being a small one under its new name.
-    pub fn moved(&mut self, request: &Request) {
-        if let Request::Rename { from, to } | Request::Hardlink { from, to } | Request::PosixRename { from, to } =
-            request
+    pub fn track_rename(&mut self, request: &RecordedRequest) {
+        if let RecordedRequest::Rename { from, to }
+        | RecordedRequest::Hardlink { from, to }
+        | RecordedRequest::PosixRename { from, to } = request
         {
             if self.small.contains(from) {
                 self.small.insert(to.clone());
@@ -48,12 +49,12 @@ impl State {
         }
     }
 
-    pub fn size(&self, name: &str, bytes: u64) -> Size {
+    pub fn size(&self, name: &str, bytes: u64) -> RecordedSize {
         let built = self.built.as_ref().is_some_and(|file| file.bytes() == bytes);
-        if built && !self.small.contains(name) { Size::Built } else { Size::Bytes(bytes) }
+        if built && !self.small.contains(name) { RecordedSize::Built } else { RecordedSize::Bytes(bytes) }
     }
 
-    pub fn seen(&self, entry: Entry) -> RecordedEntry {
+    pub fn recorded_entry(&self, entry: Entry) -> RecordedEntry {
         RecordedEntry::of(entry, |name, bytes| self.size(name, bytes))
     }
 }

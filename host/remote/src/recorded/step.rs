@@ -10,15 +10,15 @@ use crate::error::RemoteError;
 /// A request and the answer to it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Step {
-    pub request: Request,
-    pub answer: Answer,
+pub struct RecordedStep {
+    pub request: RecordedRequest,
+    pub answer: RecordedReply,
 }
 
 /// What was asked. Names are relative to the destination's directory.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
-pub enum Request {
+pub enum RecordedRequest {
     Stat { name: String },
     List { directory: String, prefix: String, most: usize },
     MakeDirectory { name: String },
@@ -26,16 +26,16 @@ pub enum Request {
     Rename { from: String, to: String },
     Hardlink { from: String, to: String },
     PosixRename { from: String, to: String },
-    Create { name: String, content: Content },
+    Create { name: String, content: RecordedContent },
     Read { name: String, offset: u64, most: u32 },
-    Digest { name: String, most: Size },
+    Digest { name: String, most: RecordedSize },
     FreeBytes,
 }
 
 /// A file's content, by what can be compared.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
-pub enum Content {
+pub enum RecordedContent {
     /// The file that the attempt built.
     Built,
     Other {
@@ -47,7 +47,7 @@ pub enum Content {
 /// A length.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
-pub enum Size {
+pub enum RecordedSize {
     /// That of the file that the attempt built.
     Built,
     Bytes(u64),
@@ -60,7 +60,7 @@ pub struct RecordedEntry {
     pub name: String,
     pub kind: String,
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub size: Option<Size>,
+    pub size: Option<RecordedSize>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub modified: Option<u64>,
 }
@@ -68,7 +68,7 @@ pub struct RecordedEntry {
 /// Bytes that were read.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
-pub enum Kept {
+pub enum RecordedBytes {
     /// What the file that the attempt built has there.
     Built,
     Text(String),
@@ -78,7 +78,7 @@ pub enum Kept {
 /// What was answered.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
-pub enum Answer {
+pub enum RecordedReply {
     Done,
     Absent,
     Present(RecordedEntry),
@@ -89,8 +89,8 @@ pub enum Answer {
         why: String,
     },
     Entries(Vec<RecordedEntry>),
-    Read(Kept),
-    Digest(Content),
+    Read(RecordedBytes),
+    Digest(RecordedContent),
     FreeBytes(Option<u64>),
     Refused {
         #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -105,67 +105,70 @@ pub enum Answer {
     },
 }
 
-impl Step {
+impl RecordedStep {
     /// False if no request of its kind is answered so.
-    fn fits(&self) -> bool {
+    fn reply_fits_request(&self) -> bool {
         match (&self.request, &self.answer) {
-            (_, Answer::Refused { .. } | Answer::NotSent { .. }) => true,
-            (Request::Stat { .. }, answer) => matches!(
+            (_, RecordedReply::Refused { .. } | RecordedReply::NotSent { .. }) => true,
+            (RecordedRequest::Stat { .. }, answer) => matches!(
                 answer,
-                Answer::Absent | Answer::Present(_) | Answer::NotVisible { .. } | Answer::Unknown { .. }
+                RecordedReply::Absent
+                    | RecordedReply::Present(_)
+                    | RecordedReply::NotVisible { .. }
+                    | RecordedReply::Unknown { .. }
             ),
-            (Request::List { .. }, answer) => matches!(answer, Answer::Entries(_)),
-            (Request::Read { .. }, answer) => matches!(answer, Answer::Read(_)),
-            (Request::Digest { .. }, answer) => matches!(answer, Answer::Digest(_)),
-            (Request::FreeBytes, answer) => matches!(answer, Answer::FreeBytes(_)),
+            (RecordedRequest::List { .. }, answer) => matches!(answer, RecordedReply::Entries(_)),
+            (RecordedRequest::Read { .. }, answer) => matches!(answer, RecordedReply::Read(_)),
+            (RecordedRequest::Digest { .. }, answer) => matches!(answer, RecordedReply::Digest(_)),
+            (RecordedRequest::FreeBytes, answer) => matches!(answer, RecordedReply::FreeBytes(_)),
             (
-                Request::MakeDirectory { .. }
-                | Request::Remove { .. }
-                | Request::Rename { .. }
-                | Request::Hardlink { .. }
-                | Request::PosixRename { .. }
-                | Request::Create { .. },
+                RecordedRequest::MakeDirectory { .. }
+                | RecordedRequest::Remove { .. }
+                | RecordedRequest::Rename { .. }
+                | RecordedRequest::Hardlink { .. }
+                | RecordedRequest::PosixRename { .. }
+                | RecordedRequest::Create { .. },
                 answer,
-            ) => matches!(answer, Answer::Done),
+            ) => matches!(answer, RecordedReply::Done),
         }
     }
 
-    fn sends_the_file(&self) -> bool {
-        matches!(self.request, Request::Create { content: Content::Built, .. })
+    fn sends_built_file(&self) -> bool {
+        matches!(self.request, RecordedRequest::Create { content: RecordedContent::Built, .. })
     }
 
-    fn speaks_of_the_file(&self) -> bool {
-        let request = matches!(self.request, Request::Digest { most: Size::Built, .. });
-        let built = |seen: &RecordedEntry| seen.size == Some(Size::Built);
+    fn mentions_built_file(&self) -> bool {
+        let request = matches!(self.request, RecordedRequest::Digest { most: RecordedSize::Built, .. });
+        let built = |entry: &RecordedEntry| entry.size == Some(RecordedSize::Built);
         request
             || match &self.answer {
-                Answer::Present(seen) => built(seen),
-                Answer::Entries(entries) => entries.iter().any(built),
-                Answer::Read(kept) => *kept == Kept::Built,
-                Answer::Digest(content) => *content == Content::Built,
-                Answer::Done
-                | Answer::Absent
-                | Answer::NotVisible { .. }
-                | Answer::Unknown { .. }
-                | Answer::FreeBytes(_)
-                | Answer::Refused { .. }
-                | Answer::NotSent { .. } => false,
+                RecordedReply::Present(entry) => built(entry),
+                RecordedReply::Entries(entries) => entries.iter().any(built),
+                RecordedReply::Read(kept) => *kept == RecordedBytes::Built,
+                RecordedReply::Digest(content) => *content == RecordedContent::Built,
+                RecordedReply::Done
+                | RecordedReply::Absent
+                | RecordedReply::NotVisible { .. }
+                | RecordedReply::Unknown { .. }
+                | RecordedReply::FreeBytes(_)
+                | RecordedReply::Refused { .. }
+                | RecordedReply::NotSent { .. } => false,
             }
     }
 }
 
 /// The position of the first step that no session could hold, and why; of a record that somebody wrote in.
-pub fn unfounded(steps: &[Step]) -> Option<(usize, &'static str)> {
+pub fn first_invalid_step(steps: &[RecordedStep]) -> Option<(usize, &'static str)> {
     let mut sent = false;
     for (at, step) in steps.iter().enumerate() {
-        if !step.fits() {
+        if !step.reply_fits_request() {
             return Some((at, "a request of this kind has no such answer"));
         }
-        sent |= step.sends_the_file();
-        if step.speaks_of_the_file() && !sent {
+        sent |= step.sends_built_file();
+        if step.mentions_built_file() && !sent {
             return Some((at, "it speaks of the built file, which no request before it has sent"));
         }
-        if let Answer::Read(Kept::Base64(text)) = &step.answer
+        if let RecordedReply::Read(RecordedBytes::Base64(text)) = &step.answer
             && data_encoding::BASE64.decode(text.as_bytes()).is_err()
         {
             return Some((at, "what was read is not base64"));
@@ -174,7 +177,7 @@ pub fn unfounded(steps: &[Step]) -> Option<(usize, &'static str)> {
     None
 }
 
-impl Answer {
+impl RecordedReply {
     /// What a server said in its own words; it may name the account, a path or a host.
     pub fn words_mut(&mut self) -> Option<&mut String> {
         match self {
@@ -203,7 +206,7 @@ impl Answer {
         }
     }
 
-    /// The failure that it stands for; any other answer does not belong here, and [`unfounded`] has told so before.
+    /// The failure that it stands for; any other answer does not belong here, and [`first_invalid_step`] has told so before.
     pub(super) fn into_error(self) -> RemoteError {
         match self {
             Self::Refused { code, text, .. } => RemoteError::Refused { code, text },
@@ -214,7 +217,7 @@ impl Answer {
 }
 
 impl RecordedEntry {
-    pub(super) fn of(entry: Entry, size: impl FnOnce(&str, u64) -> Size) -> Self {
+    pub(super) fn of(entry: Entry, size: impl FnOnce(&str, u64) -> RecordedSize) -> Self {
         let Entry { name, kind, bytes, modified } = entry;
         let size = bytes.map(|bytes| size(&name, bytes));
         Self { name, kind, size, modified }
@@ -222,14 +225,14 @@ impl RecordedEntry {
 
     pub(super) fn into_entry(self, built: Option<u64>) -> Entry {
         let bytes = self.size.and_then(|size| match size {
-            Size::Built => built,
-            Size::Bytes(bytes) => Some(bytes),
+            RecordedSize::Built => built,
+            RecordedSize::Bytes(bytes) => Some(bytes),
         });
         Entry { name: self.name, kind: self.kind, bytes, modified: self.modified }
     }
 }
 
-impl Kept {
+impl RecordedBytes {
     pub(super) fn of(bytes: &[u8]) -> Self {
         match std::str::from_utf8(bytes) {
             Ok(text) => Self::Text(text.to_owned()),
@@ -239,7 +242,7 @@ impl Kept {
 }
 
 /// As a person reads it where a request differs.
-impl fmt::Display for Request {
+impl fmt::Display for RecordedRequest {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Stat { name } => write!(f, "a look at {name:?}"),
@@ -251,8 +254,8 @@ impl fmt::Display for Request {
             Self::Rename { from, to } => write!(f, "renaming {from:?} to {to:?}"),
             Self::Hardlink { from, to } => write!(f, "linking {from:?} to {to:?}"),
             Self::PosixRename { from, to } => write!(f, "renaming {from:?} over {to:?}"),
-            Self::Create { name, content: Content::Built } => write!(f, "sending the built file as {name:?}"),
-            Self::Create { name, content: Content::Other { bytes, sha256 } } => {
+            Self::Create { name, content: RecordedContent::Built } => write!(f, "sending the built file as {name:?}"),
+            Self::Create { name, content: RecordedContent::Other { bytes, sha256 } } => {
                 write!(f, "creating {name:?} with {bytes} bytes of SHA-256 {sha256}")
             }
             Self::Read { name, offset, most } => write!(f, "reading {name:?} from byte {offset}, at most {most}"),
@@ -266,21 +269,21 @@ impl fmt::Display for Request {
 mod tests {
     use super::*;
 
-    fn step(text: &str) -> Step {
+    fn step(text: &str) -> RecordedStep {
         serde_json::from_str(text).unwrap()
     }
 
     #[test]
     fn plg_06_a_record_in_which_somebody_wrote_nonsense_is_found_out() {
         let sent = r#"{"request":{"create":{"name":"t","content":"built"}},"answer":"done"}"#;
-        let seen =
+        let entry =
             r#"{"request":{"stat":{"name":"t"}},"answer":{"present":{"name":"t","kind":"file","size":"built"}}}"#;
         let odd = r#"{"request":{"remove":{"name":"t"}},"answer":"absent"}"#;
         let read = r#"{"request":{"read":{"name":"a","offset":0,"most":9}},"answer":{"read":{"base64":"%"}}}"#;
-        assert_eq!(unfounded(&[step(sent), step(seen)]), None);
-        assert_eq!(unfounded(&[step(seen), step(sent)]).map(|(at, _)| at), Some(0));
-        assert_eq!(unfounded(&[step(sent), step(odd)]).map(|(at, _)| at), Some(1));
-        assert_eq!(unfounded(&[step(read)]), Some((0, "what was read is not base64")));
-        assert!(serde_json::from_str::<Step>(r#"{"request":"stat","answer":"done"}"#).is_err());
+        assert_eq!(first_invalid_step(&[step(sent), step(entry)]), None);
+        assert_eq!(first_invalid_step(&[step(entry), step(sent)]).map(|(at, _)| at), Some(0));
+        assert_eq!(first_invalid_step(&[step(sent), step(odd)]).map(|(at, _)| at), Some(1));
+        assert_eq!(first_invalid_step(&[step(read)]), Some((0, "what was read is not base64")));
+        assert!(serde_json::from_str::<RecordedStep>(r#"{"request":"stat","answer":"done"}"#).is_err());
     }
 }

@@ -12,7 +12,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 
 /// Reads end with end-of-file and writes fail once the token has fired.
-pub(super) struct Cancellable<S> {
+pub(super) struct CancellableStream<S> {
     inner: S,
     // One wait for each half: they are polled by different tasks, and a future wakes only the last that polled it.
     reading: Pin<Box<WaitForCancellationFutureOwned>>,
@@ -21,7 +21,7 @@ pub(super) struct Cancellable<S> {
     has_read: bool,
 }
 
-impl<S> Cancellable<S> {
+impl<S> CancellableStream<S> {
     pub(super) fn new(inner: S, token: &CancellationToken) -> Self {
         let wait = || Box::pin(token.clone().cancelled_owned());
         Self { inner, reading: wait(), writing: wait(), token: token.clone(), has_read: false }
@@ -32,7 +32,7 @@ impl<S> Cancellable<S> {
     }
 }
 
-impl<S: AsyncRead + Unpin> AsyncRead for Cancellable<S> {
+impl<S: AsyncRead + Unpin> AsyncRead for CancellableStream<S> {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         if self.token.is_cancelled() || self.reading.as_mut().poll(cx).is_ready() {
             return Poll::Ready(Ok(()));
@@ -46,7 +46,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for Cancellable<S> {
     }
 }
 
-impl<S: AsyncWrite + Unpin> AsyncWrite for Cancellable<S> {
+impl<S: AsyncWrite + Unpin> AsyncWrite for CancellableStream<S> {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
         if self.writing_ended(cx) {
             return Poll::Ready(Err(io::ErrorKind::BrokenPipe.into()));
@@ -79,7 +79,7 @@ mod tests {
     async fn a_blocked_write_and_a_blocked_read_end_when_the_token_fires() {
         let (near, _far) = tokio::io::duplex(8);
         let token = CancellationToken::new();
-        let (mut read, mut write) = tokio::io::split(Cancellable::new(near, &token));
+        let (mut read, mut write) = tokio::io::split(CancellableStream::new(near, &token));
         let writing = tokio::spawn(async move { write.write_all(&[0; 64]).await });
         let reading = tokio::spawn(async move { read.read(&mut [0; 8]).await });
         tokio::task::yield_now().await;
@@ -93,9 +93,9 @@ mod tests {
     async fn an_end_before_the_first_byte_waits_for_the_token() {
         use futures::FutureExt as _;
         let token = CancellationToken::new();
-        let mut silent = Cancellable::new(tokio::io::empty(), &token);
+        let mut silent = CancellableStream::new(tokio::io::empty(), &token);
         assert!(silent.read(&mut [0; 8]).now_or_never().is_none());
-        assert_eq!(Cancellable::new(&b"a"[..], &token).read_to_end(&mut Vec::new()).await.unwrap(), 1);
+        assert_eq!(CancellableStream::new(&b"a"[..], &token).read_to_end(&mut Vec::new()).await.unwrap(), 1);
         token.cancel();
         assert_eq!(silent.read(&mut [0; 8]).await.unwrap(), 0);
     }

@@ -12,21 +12,21 @@ use russh::{ChannelMsg, client};
 use russh_sftp::client::RawSftpSession;
 use russh_sftp::client::rawsession::Limits;
 
-use super::cancel::Cancellable;
+use super::cancel::CancellableStream;
+use super::context::ConnectContext;
 use super::credentials::Credentials;
 use super::handshake::{Connection, Route, disconnect_when_down, handshake};
-use super::listener::{Listener, Observed};
-use super::login::{LoggedIn, log_in};
-use super::normalise::{ESCAPED, Normalised};
-use super::opening::Opening;
-use super::pins::{Pins, PresentedKey};
-use super::session::{Session, Sftp};
-use crate::access::{Access, PasswordMethod, PasswordMethods, SshOptions};
-use crate::endpoint::{SecretRef, SftpEndpoint};
+use super::listener::{SshEvents, SshListener};
+use super::login::{LoginOutcome, log_in};
+use super::normalise::{ESCAPED, NormalisingStream};
+use super::pins::{HostKeyPins, PresentedKey};
+use super::session::{Session, SftpTransport};
+use crate::account::access::{Access, PasswordMethod, PasswordMethods, SshOptions};
+use crate::account::endpoint::{SecretRef, SftpEndpoint};
 use crate::error::{ConnectError, RemoteError};
-use crate::limits::SessionLimits;
-use crate::line::Line;
-use crate::server_facts::ServerFacts;
+use crate::transport::connection_state::ConnectionState;
+use crate::transport::limits::SessionLimits;
+use crate::transport::server_facts::ServerFacts;
 
 /// The library's own timer for a request, in seconds. It starts when a request is queued, so that a slow line with
 /// many writes in flight would trip it; the session's own timers are the ones that count.
@@ -47,62 +47,64 @@ impl Session {
         let mut route = Route::Tcp(access.proxy.as_ref());
         let mut host_keys = Vec::new();
         if let Some((endpoint, options)) = &access.jump {
-            let opening = Opening { endpoint, options, password_method: methods.jump, limits, is_jump: true };
-            let connection = opening.enter(&route).await?;
-            host_keys.push(opening.presented_key(&connection));
+            let context = ConnectContext { endpoint, options, password_method: methods.jump, limits, is_jump: true };
+            let connection = context.connect_and_log_in(&route).await?;
+            host_keys.push(context.presented_key(&connection));
             route = Route::Jump(connection);
         }
-        let opening =
-            Opening { endpoint, options: &access.ssh, password_method: methods.server, limits, is_jump: false };
-        let connection = opening.enter(&route).await?;
-        host_keys.push(opening.presented_key(&connection));
-        let (line, seen) = (Arc::clone(&connection.line), Arc::clone(&connection.seen));
-        let stream = match opening.subsystem(&connection.handle).await {
-            Err(error) if !error.needs_attention() => return Err(opening.without_sftp(&line, &seen, error).await),
+        let context =
+            ConnectContext { endpoint, options: &access.ssh, password_method: methods.server, limits, is_jump: false };
+        let connection = context.connect_and_log_in(&route).await?;
+        host_keys.push(context.presented_key(&connection));
+        let (state, events) = (Arc::clone(&connection.state), Arc::clone(&connection.events));
+        let stream = match context.subsystem(&connection.handle).await {
+            Err(error) if !error.needs_attention() => {
+                return Err(context.explain_missing_sftp(&state, &events, error).await);
+            }
             stream => stream?,
         };
         let jump = if let Route::Jump(jump) = route { Some(jump) } else { None };
         tokio::spawn(disconnect_when_down(connection, jump, *limits));
-        let ended_early = EndOnDrop(Some(Arc::clone(&line)));
-        let stream = Normalised::new(Cancellable::new(stream, line.down()), Arc::clone(&line));
+        let ended_early = EndOnDrop(Some(Arc::clone(&state)));
+        let stream = NormalisingStream::new(CancellableStream::new(stream, state.down()), Arc::clone(&state));
         let mut raw = RawSftpSession::new(stream);
         raw.set_timeout(LIBRARY_TIMER_SECONDS);
-        let version = match opening.within("the SFTP greeting", raw.init()).await {
+        let version = match context.within("the SFTP greeting", raw.init()).await {
             Ok(version) => version,
-            Err(error) => return Err(opening.without_sftp(&line, &seen, error).await),
+            Err(error) => return Err(context.explain_missing_sftp(&state, &events, error).await),
         };
         let mut extensions: BTreeMap<_, _> = version.extensions.into_iter().collect();
         extensions.retain(|name, _| !(access.without_fsync && name == "fsync@openssh.com"));
         let (mut write_length, mut read_length) = (None, None);
         if extensions.contains_key("limits@openssh.com")
-            && let Ok(told) = opening.answered("the SFTP limits", raw.limits()).await?
+            && let Ok(reported) = context.refusable("the SFTP limits", raw.limits()).await?
         {
-            let told = Limits::from(told);
-            (write_length, read_length) = (told.write_len, told.read_len);
-            raw.set_limits(told);
+            let reported = Limits::from(reported);
+            (write_length, read_length) = (reported.write_len, reported.read_len);
+            raw.set_limits(reported);
         }
-        let directory = opening.directory(&raw).await?;
-        let facts = ServerFacts { banner: seen.banner.get().cloned().unwrap_or_default(), extensions, directory };
+        let directory = context.directory(&raw).await?;
+        let facts = ServerFacts { banner: events.banner.get().cloned().unwrap_or_default(), extensions, directory };
         ended_early.disarm();
-        let directory = opening.configured_directory().to_owned();
-        let sftp = Sftp { access: access.clone(), directory, host_keys, raw, write_length, read_length };
-        Ok(Self::new(sftp, line, facts, *limits))
+        let directory = context.configured_directory().to_owned();
+        let sftp = SftpTransport { access: access.clone(), directory, host_keys, raw, write_length, read_length };
+        Ok(Self::new(sftp, state, facts, *limits))
     }
 }
 
-impl Opening<'_> {
-    fn enter<'a>(&'a self, route: &'a Route<'a>) -> BoxFuture<'a, Result<Connection, ConnectError>> {
+impl ConnectContext<'_> {
+    fn connect_and_log_in<'a>(&'a self, route: &'a Route<'a>) -> BoxFuture<'a, Result<Connection, ConnectError>> {
         Box::pin(async {
             let credentials = Credentials::read(&self.endpoint.secret, self.options).await?;
-            let pins =
-                Pins::of(self.endpoint, self.options.known_hosts.as_deref()).map_err(|why| self.protocol(why))?;
+            let pins = HostKeyPins::of(self.endpoint, self.options.known_hosts.as_deref())
+                .map_err(|why| self.protocol(why))?;
             let mut method = self.password_method;
             loop {
                 let mut connection = handshake(self, route, &pins).await?;
                 match log_in(self, &mut connection, &credentials, method).await? {
-                    LoggedIn::Yes => return Ok(connection),
+                    LoginOutcome::LoggedIn => return Ok(connection),
                     // Our SSH library cannot leave a question unanswered, so the other method needs a new connection.
-                    LoggedIn::NotByDialog => method = Some(PasswordMethod::Password),
+                    LoginOutcome::RetryByPassword => method = Some(PasswordMethod::Password),
                 }
             }
         })
@@ -110,7 +112,7 @@ impl Opening<'_> {
 
     fn presented_key(&self, connection: &Connection) -> PresentedKey {
         PresentedKey {
-            key: connection.seen.host_key.get().cloned(),
+            key: connection.events.host_key.get().cloned(),
             endpoint: self.endpoint.clone(),
             known_hosts: self.options.known_hosts.clone(),
         }
@@ -121,27 +123,39 @@ impl Opening<'_> {
     }
 
     /// Why SFTP did not begin after the login, if the server showed more than that.
-    async fn without_sftp(&self, line: &Line, seen: &Observed, noticed: ConnectError) -> ConnectError {
+    async fn explain_missing_sftp(
+        &self,
+        state: &ConnectionState,
+        events: &SshEvents,
+        noticed: ConnectError,
+    ) -> ConnectError {
         // The listener hears of the server's last words a moment after the channel.
         tokio::time::sleep(std::time::Duration::from_millis(200)).await;
-        match (seen.printed.get(), seen.exit_status.get()) {
-(Some(Some(text)), _) => self.protocol(format!("the login prints text before SFTP begins: {text:?}; have the partner make the account's login script silent")),
-(_, Some(status)) => {
-let words = seen.complaint.get().map(|text| format!(", saying {text:?}")).unwrap_or_default();
-self.protocol(format!("after the login, its SFTP process ended with status {status}{words}; have the partner check the account")) }
-_ if line.is_up() => noticed,
-_ => self.unreachable(format!("SFTP did not begin after the login: {}{}", line.cause(), seen.notice())),
-}
+        if let Some(Some(text)) = events.stray_output.get() {
+            return self.protocol(format!(
+                "the login prints text before SFTP begins: {text:?}; have the partner make the account's login script silent"
+            ));
+        }
+        if let Some(status) = events.exit_status.get() {
+            let words = events.stderr.get().map(|text| format!(", saying {text:?}")).unwrap_or_default();
+            return self.protocol(format!(
+                "after the login, its SFTP process ended with status {status}{words}; have the partner check the account"
+            ));
+        }
+        if state.is_up() {
+            return noticed;
+        }
+        self.unreachable(format!("SFTP did not begin after the login: {}{}", state.cause(), events.notice()))
     }
 
     /// Opens the SFTP channel and waits for the server's word: the request itself returns before the answer.
     async fn subsystem(
         &self,
-        handle: &client::Handle<Listener>,
+        handle: &client::Handle<SshListener>,
     ) -> Result<russh::ChannelStream<client::Msg>, ConnectError> {
         let mut channel = self.within("an SSH channel", handle.channel_open_session()).await?;
         self.within("the SFTP subsystem", channel.request_subsystem(true, "sftp")).await?;
-        let answer = async {
+        let reply = async {
             loop {
                 match channel.wait().await {
                     Some(ChannelMsg::Success) => return Ok(()),
@@ -155,7 +169,7 @@ _ => self.unreachable(format!("SFTP did not begin after the login: {}{}", line.c
                 }
             }
         };
-        self.bounded("the SFTP subsystem", answer).await??;
+        self.bounded("the SFTP subsystem", reply).await??;
         Ok(channel.into_stream())
     }
 
@@ -167,7 +181,7 @@ _ => self.unreachable(format!("SFTP did not begin after the login: {}{}", line.c
                 "the directory {wanted:?} {why}; create it at the partner or correct `directory` in destinations.toml"
             ))
         };
-        let resolved = match self.answered("REALPATH", raw.realpath(self.configured_directory())).await? {
+        let resolved = match self.refusable("REALPATH", raw.realpath(self.configured_directory())).await? {
             Ok(names) => names.files.into_iter().next().ok_or_else(|| missing("cannot be resolved".to_owned()))?,
             Err(refusal) => return Err(missing(format!("cannot be resolved: {refusal}"))),
         };
@@ -175,7 +189,7 @@ _ => self.unreachable(format!("SFTP did not begin after the login: {}{}", line.c
         if resolved.longname == ESCAPED || !path.starts_with('/') || path.chars().any(char::is_control) {
             return Err(missing(format!("resolves to {path:?}, which is not an absolute UTF-8 path")));
         }
-        match self.answered("STAT", raw.stat(resolved.filename.clone())).await? {
+        match self.refusable("STAT", raw.stat(resolved.filename.clone())).await? {
             Ok(found) if found.attrs.permissions.is_some() && !found.attrs.is_dir() => {
                 Err(missing("is not a directory".to_owned()))
             }
@@ -189,24 +203,24 @@ _ => self.unreachable(format!("SFTP did not begin after the login: {}{}", line.c
     }
 
     /// The same for a request that the server may refuse in words.
-    async fn answered<T>(
+    async fn refusable<T>(
         &self,
         what: &str,
         request: impl Future<Output = Result<T, russh_sftp::client::error::Error>>,
     ) -> Result<Result<T, RemoteError>, ConnectError> {
-        let answer = async {
+        let reply = async {
             match request.await {
                 Ok(value) => Ok(Ok(value)),
                 Err(russh_sftp::client::error::Error::Status(status)) => Ok(Err(super::session::refused(&status))),
                 Err(error) => Err(error),
             }
         };
-        self.within(&format!("an answer to {what}"), answer).await
+        self.within(&format!("an answer to {what}"), reply).await
     }
 }
 
 /// Ends the line when opening fails half-way.
-struct EndOnDrop(Option<Arc<Line>>);
+struct EndOnDrop(Option<Arc<ConnectionState>>);
 
 impl EndOnDrop {
     fn disarm(mut self) {
@@ -216,8 +230,8 @@ impl EndOnDrop {
 
 impl Drop for EndOnDrop {
     fn drop(&mut self) {
-        if let Some(line) = &self.0 {
-            line.fail("the session could not be opened");
+        if let Some(state) = &self.0 {
+            state.fail("the session could not be opened");
         }
     }
 }
@@ -239,11 +253,12 @@ pub fn presented_host_key<'a>(
             secret: SecretRef::KeyEnv(String::new()),
         };
         let options = SshOptions::default();
-        let opening = Opening { endpoint: &endpoint, options: &options, password_method: None, limits, is_jump: false };
-        match handshake(&opening, &Route::Tcp(None), &Pins::default()).await {
+        let context =
+            ConnectContext { endpoint: &endpoint, options: &options, password_method: None, limits, is_jump: false };
+        match handshake(&context, &Route::Tcp(None), &HostKeyPins::default()).await {
             Err(ConnectError::HostKey { fingerprint, line, .. }) => Ok((fingerprint, line)),
             Err(error) => Err(error),
-            Ok(_) => Err(opening.protocol("it presented no host key")),
+            Ok(_) => Err(context.protocol("it presented no host key")),
         }
     })
 }

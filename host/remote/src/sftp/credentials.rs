@@ -7,10 +7,10 @@ use russh::keys::signature::Signer as _;
 use russh::keys::ssh_encoding::Encode as _;
 use russh::keys::{Certificate, HashAlg, PrivateKey, PublicKey};
 
-use crate::access::SshOptions;
-use crate::endpoint::SecretRef;
+use crate::account::access::SshOptions;
+use crate::account::endpoint::SecretRef;
+use crate::account::secret::Secret;
 use crate::error::ConnectError;
-use crate::secret::{Secret, read_secret};
 
 /// It has no `Debug`, so that it cannot be logged by accident.
 pub(super) struct Credentials {
@@ -26,7 +26,7 @@ impl Credentials {
             Secret::Key(text) => text,
         };
         let unusable = |why| ConnectError::SecretMissing { secret: secret.clone(), why };
-        let passphrase = options.passphrase.as_ref().map(read_secret).transpose()?;
+        let passphrase = options.passphrase.as_ref().map(SecretRef::read).transpose()?;
         // Opening a key with its passphrase is slow on purpose.
         let key = tokio::task::spawn_blocking(move || decode(&text, passphrase.as_deref())).await;
         let key = key.unwrap_or(Err("it could not be decoded")).map_err(|why| unusable(why.to_owned()))?;
@@ -36,7 +36,7 @@ impl Credentials {
         Ok(Self {
             certificate: certificate.transpose()?,
             key: Some(Arc::new(key)),
-            password: options.password.as_ref().map(read_secret).transpose()?,
+            password: options.password.as_ref().map(SecretRef::read).transpose()?,
         })
     }
 }

@@ -7,22 +7,22 @@ use russh::{ChannelOpenFailure, Disconnect, Preferred, client};
 use tracing::debug;
 
 use super::algorithms;
-use super::listener::{Listener, Observed};
-use super::opening::Opening;
-use super::pins::{self, Pins};
-use crate::access::Proxy;
-use crate::dial::{Transport, dial};
+use super::context::ConnectContext;
+use super::listener::{SshEvents, SshListener};
+use super::pins::{self, HostKeyPins};
+use crate::account::access::Proxy;
 use crate::error::ConnectError;
-use crate::limits::SessionLimits;
-use crate::line::Line;
+use crate::transport::connection_state::ConnectionState;
+use crate::transport::dial::{ByteStream, dial};
+use crate::transport::limits::SessionLimits;
 
 /// Keepalives that may go unanswered before the connection counts as lost.
 const KEEPALIVES: usize = 3;
 
 pub(super) struct Connection {
-    pub handle: client::Handle<Listener>,
-    pub line: Arc<Line>,
-    pub seen: Arc<Observed>,
+    pub handle: client::Handle<SshListener>,
+    pub state: Arc<ConnectionState>,
+    pub events: Arc<SshEvents>,
 }
 
 pub(super) enum Route<'a> {
@@ -32,23 +32,23 @@ pub(super) enum Route<'a> {
 
 /// A fingerprint does not say which type its key has, so the server is asked for one type after the other.
 pub(super) async fn handshake(
-    opening: &Opening<'_>,
+    context: &ConnectContext<'_>,
     route: &Route<'_>,
-    pins: &Pins,
+    pins: &HostKeyPins,
 ) -> Result<Connection, ConnectError> {
-    let mut offered = algorithms::offered(&opening.options.old_algorithms);
+    let mut offered = algorithms::offered(&context.options.old_algorithms);
     offered.key = pins.order(&offered.key).into();
     let mut first_refused: Option<PublicKey> = None;
     loop {
-        let (line, seen) = (Arc::<Line>::default(), Arc::<Observed>::default());
-        let listener = Listener { line: Arc::clone(&line), pins: pins.clone(), seen: Arc::clone(&seen) };
+        let (state, events) = (Arc::<ConnectionState>::default(), Arc::<SshEvents>::default());
+        let listener = SshListener { state: Arc::clone(&state), pins: pins.clone(), events: Arc::clone(&events) };
         let greeting =
-            client::connect_stream(config(opening.limits, offered.clone()), stream(opening, route).await?, listener);
-        let error = match opening.bounded("the SSH handshake", greeting).await? {
-            Ok(handle) => return Ok(Connection { handle, line, seen }),
+            client::connect_stream(config(context.limits, offered.clone()), stream(context, route).await?, listener);
+        let error = match context.bounded("the SSH handshake", greeting).await? {
+            Ok(handle) => return Ok(Connection { handle, state, events }),
             Err(error) => error,
         };
-        if let (russh::Error::UnknownKey, Some(key)) = (&error, seen.host_key.get()) {
+        if let (russh::Error::UnknownKey, Some(key)) = (&error, events.host_key.get()) {
             first_refused.get_or_insert_with(|| key.clone());
             let before = offered.key.len();
             offered.key.to_mut().retain(|one| pins::family(one) != pins::family(&key.algorithm()));
@@ -57,33 +57,33 @@ pub(super) async fn handshake(
             }
         }
         return Err(match (error, first_refused) {
-            (_, Some(key)) if pins.revokes(&key) => opening.protocol(format!(
+            (_, Some(key)) if pins.revokes(&key) => context.protocol(format!(
                 "it presented the host key {}, which `known_hosts_file` marks as revoked; ask the partner for its new key",
                 pins::fingerprint(&key)
             )),
             (_, Some(key)) => ConnectError::HostKey {
-                server: opening.server(),
+                server: context.server(),
                 fingerprint: pins::fingerprint(&key),
                 line: key.to_openssh().unwrap_or_default(),
             },
-            (russh::Error::NoCommonAlgo { theirs, .. }, _) => opening.protocol(algorithms::advice(&theirs)),
+            (russh::Error::NoCommonAlgo { theirs, .. }, _) => context.protocol(algorithms::advice(&theirs)),
             (error, _) if is_transport(&error) => {
-                opening.unreachable(format!("the SSH handshake was cut short ({error})"))
+                context.unreachable(format!("the SSH handshake was cut short ({error})"))
             }
-            (error, _) => opening.protocol(format!("the SSH handshake failed: {error}")),
+            (error, _) => context.protocol(format!("the SSH handshake failed: {error}")),
         });
     }
 }
 
-async fn stream(opening: &Opening<'_>, route: &Route<'_>) -> Result<Box<dyn Transport>, ConnectError> {
-    let (host, port) = (&opening.endpoint.host, opening.endpoint.port);
+async fn stream(context: &ConnectContext<'_>, route: &Route<'_>) -> Result<Box<dyn ByteStream>, ConnectError> {
+    let (host, port) = (&context.endpoint.host, context.endpoint.port);
     match route {
-        Route::Tcp(proxy) => match opening.bounded("a TCP connection", dial(host, port, *proxy)).await? {
-            Err(error) if error.lasts => Err(opening.protocol(error.why)),
+        Route::Tcp(proxy) => match context.bounded("a TCP connection", dial(host, port, *proxy)).await? {
+            Err(error) if error.is_permanent => Err(context.protocol(error.why)),
             dialed => dialed
-                .map_err(|error| opening.unreachable(format!("waiting for a TCP connection failed ({})", error.why))),
+                .map_err(|error| context.unreachable(format!("waiting for a TCP connection failed ({})", error.why))),
         },
-        Route::Jump(jump) => match opening
+        Route::Jump(jump) => match context
             .bounded(
                 "the jump host to connect",
                 jump.handle.channel_open_direct_tcpip(host, port.into(), "127.0.0.1", 0),
@@ -92,9 +92,9 @@ async fn stream(opening: &Opening<'_>, route: &Route<'_>) -> Result<Box<dyn Tran
         {
             Ok(channel) => Ok(Box::new(channel.into_stream())),
             Err(russh::Error::ChannelOpenFailure(ChannelOpenFailure::AdministrativelyProhibited)) => {
-                Err(opening.protocol("the jump host forbids forwarding to it; have that allowed for our account there"))
+                Err(context.protocol("the jump host forbids forwarding to it; have that allowed for our account there"))
             }
-            Err(error) => Err(opening.unreachable(format!("the jump host did not reach it ({error})"))),
+            Err(error) => Err(context.unreachable(format!("the jump host did not reach it ({error})"))),
         },
     }
 }
@@ -116,7 +116,7 @@ fn config(limits: &SessionLimits, preferred: Preferred) -> Arc<client::Config> {
 
 /// Dropping the handle would leave the connection open: the line's end is what ends it, from any side.
 pub(super) async fn disconnect_when_down(connection: Connection, jump: Option<Connection>, limits: SessionLimits) {
-    connection.line.down().cancelled().await;
+    connection.state.down().cancelled().await;
     for Connection { handle, .. } in std::iter::once(connection).chain(jump) {
         let goodbye = async {
             handle.disconnect(Disconnect::ByApplication, "", "en").await?;

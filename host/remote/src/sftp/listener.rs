@@ -5,23 +5,23 @@ use std::sync::{Arc, OnceLock};
 use russh::keys::{PublicKey, PublicKeyOrCertificate};
 use russh::{ChannelId, Disconnect, client};
 
-use super::pins::Pins;
-use crate::line::Line;
+use super::pins::HostKeyPins;
+use crate::transport::connection_state::ConnectionState;
 
 #[derive(Default)]
-pub(super) struct Observed {
+pub(super) struct SshEvents {
     pub host_key: OnceLock<PublicKey>,
     pub banner: OnceLock<String>,
     /// The server ended the connection because of the login.
     pub login_refused: OnceLock<()>,
     /// The channel's first bytes, if they were no packet.
-    pub printed: OnceLock<Option<String>>,
-    pub complaint: OnceLock<String>,
+    pub stray_output: OnceLock<Option<String>>,
+    pub stderr: OnceLock<String>,
     pub exit_status: OnceLock<u32>,
     notice: OnceLock<String>,
 }
 
-impl Observed {
+impl SshEvents {
     /// What the server shows people before their login, as the end of a sentence.
     pub fn notice(&self) -> String {
         self.notice.get().map(|text| format!("; it says {text:?}")).unwrap_or_default()
@@ -32,20 +32,20 @@ pub(super) fn excerpt(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).chars().take_while(|c| *c != '\0').take(300).collect::<String>().trim().to_owned()
 }
 
-pub(super) struct Listener {
-    pub line: Arc<Line>,
-    pub pins: Pins,
-    pub seen: Arc<Observed>,
+pub(super) struct SshListener {
+    pub state: Arc<ConnectionState>,
+    pub pins: HostKeyPins,
+    pub events: Arc<SshEvents>,
 }
 
-impl client::Handler for Listener {
+impl client::Handler for SshListener {
     type Error = russh::Error;
 
     async fn check_server_key(&mut self, presented: &PublicKeyOrCertificate) -> Result<bool, Self::Error> {
         let key = presented.public_key();
-        let held = self.pins.hold(&key);
-        self.seen.host_key.get_or_init(|| key);
-        Ok(held)
+        let is_accepted = self.pins.accepts(&key);
+        self.events.host_key.get_or_init(|| key);
+        Ok(is_accepted)
     }
 
     async fn kex_done(
@@ -54,18 +54,18 @@ impl client::Handler for Listener {
         _names: &russh::Names,
         session: &mut client::Session,
     ) -> Result<(), Self::Error> {
-        self.seen.banner.get_or_init(|| String::from_utf8_lossy(session.remote_sshid()).trim_end().to_owned());
+        self.events.banner.get_or_init(|| String::from_utf8_lossy(session.remote_sshid()).trim_end().to_owned());
         Ok(())
     }
 
     async fn auth_banner(&mut self, text: &str, _: &mut client::Session) -> Result<(), Self::Error> {
-        let text = self.seen.notice.get_or_init(|| excerpt(text.as_bytes()));
+        let text = self.events.notice.get_or_init(|| excerpt(text.as_bytes()));
         tracing::debug!(?text, "the server's login banner");
         Ok(())
     }
 
     async fn data(&mut self, _: ChannelId, data: &[u8], _: &mut client::Session) -> Result<(), Self::Error> {
-        self.seen.printed.get_or_init(|| (!data.starts_with(&[0])).then(|| excerpt(data)));
+        self.events.stray_output.get_or_init(|| (!data.starts_with(&[0])).then(|| excerpt(data)));
         Ok(())
     }
 
@@ -76,12 +76,12 @@ impl client::Handler for Listener {
         data: &[u8],
         _: &mut client::Session,
     ) -> Result<(), Self::Error> {
-        self.seen.complaint.get_or_init(|| excerpt(data));
+        self.events.stderr.get_or_init(|| excerpt(data));
         Ok(())
     }
 
     async fn channel_close(&mut self, _channel: ChannelId, _session: &mut client::Session) -> Result<(), Self::Error> {
-        self.line.fail("the server closed the SFTP channel");
+        self.state.fail("the server closed the SFTP channel");
         Ok(())
     }
 
@@ -91,8 +91,8 @@ impl client::Handler for Listener {
         status: u32,
         _session: &mut client::Session,
     ) -> Result<(), Self::Error> {
-        self.seen.exit_status.get_or_init(|| status);
-        self.line.fail(format!("the server's SFTP process ended with status {status}"));
+        self.events.exit_status.get_or_init(|| status);
+        self.state.fail(format!("the server's SFTP process ended with status {status}"));
         Ok(())
     }
 
@@ -105,7 +105,7 @@ impl client::Handler for Listener {
         _language: &str,
         _session: &mut client::Session,
     ) -> Result<(), Self::Error> {
-        self.line.fail(format!("the server's SFTP process was killed by the signal {signal:?}"));
+        self.state.fail(format!("the server's SFTP process was killed by the signal {signal:?}"));
         Ok(())
     }
 
@@ -117,16 +117,16 @@ impl client::Handler for Listener {
                 if matches!(goodbye.reason_code, Disconnect::NoMoreAuthMethodsAvailable | Disconnect::IllegalUserName)
                     || words.to_lowercase().contains("authentication fail")
                 {
-                    self.seen.login_refused.get_or_init(|| ());
+                    self.events.login_refused.get_or_init(|| ());
                 }
-                self.line.fail(format!("the server ended the connection ({:?}: {words:?})", goodbye.reason_code));
+                self.state.fail(format!("the server ended the connection ({:?}: {words:?})", goodbye.reason_code));
                 Ok(())
             }
             client::DisconnectReason::Error(error) => {
                 if matches!(error, russh::Error::NoAuthMethod) {
-                    self.seen.login_refused.get_or_init(|| ());
+                    self.events.login_refused.get_or_init(|| ());
                 }
-                self.line.fail(format!("the connection was lost: {error}"));
+                self.state.fail(format!("the connection was lost: {error}"));
                 Err(error)
             }
         }

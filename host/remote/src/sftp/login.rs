@@ -10,26 +10,26 @@ use russh::client::{AuthResult, KeyboardInteractiveAuthResponse as Dialog};
 use russh::keys::{HashAlg, PrivateKeyWithHashAlg};
 use russh::{MethodKind, MethodSet};
 
+use super::context::ConnectContext;
 use super::credentials::{Credentials, KeySigner};
 use super::handshake::Connection;
 use super::listener::excerpt;
-use super::opening::Opening;
-use crate::access::PasswordMethod;
+use crate::account::access::PasswordMethod;
 use crate::error::ConnectError;
 
-const ANSWER: &str = "an answer to the login";
+const LOGIN_REPLY: &str = "an answer to the login";
 /// Some servers send rounds without a question.
-const MOST_ROUNDS: usize = 5;
+const MAX_ROUNDS: usize = 5;
 
 /// How a login ended that the server did not reject.
-pub(super) enum LoggedIn {
-    Yes,
+pub(super) enum LoginOutcome {
+    LoggedIn,
     /// The dialog asks for something else than the password, which has not been sent. The method `password` is offered too.
-    NotByDialog,
+    RetryByPassword,
 }
 
 struct Login<'a> {
-    opening: &'a Opening<'a>,
+    context: &'a ConnectContext<'a>,
     connection: &'a mut Connection,
     /// What may explain a rejection.
     hint: &'static str,
@@ -38,12 +38,12 @@ struct Login<'a> {
 }
 
 pub(super) async fn log_in(
-    opening: &Opening<'_>,
+    context: &ConnectContext<'_>,
     connection: &mut Connection,
     credentials: &Credentials,
     chosen: Option<PasswordMethod>,
-) -> Result<LoggedIn, ConnectError> {
-    let mut login = Login { opening, connection, hint: "", password_sent_by: None };
+) -> Result<LoginOutcome, ConnectError> {
+    let mut login = Login { context, connection, hint: "", password_sent_by: None };
     let mut left = Vec::from_iter(credentials.key.is_some().then_some(MethodKind::PublicKey));
     if credentials.password.is_some() {
         left.extend_from_slice(match chosen {
@@ -64,12 +64,14 @@ pub(super) async fn log_in(
                 let has_other_way = left.contains(&MethodKind::Password) && offered.contains(&MethodKind::Password);
                 match login.by_dialog(password, has_other_way, &offered).await? {
                     Some(result) => result,
-                    None => return Ok(LoggedIn::NotByDialog),
+                    None => return Ok(LoginOutcome::RetryByPassword),
                 }
             }
-            _ => opening.within(ANSWER, login.connection.handle.authenticate_none(&opening.endpoint.user)).await?,
+            _ => context.within(LOGIN_REPLY, login.connection.handle.authenticate_none(&context.endpoint.user)).await?,
         };
-        let AuthResult::Failure { remaining_methods, partial_success } = result else { return Ok(LoggedIn::Yes) };
+        let AuthResult::Failure { remaining_methods, partial_success } = result else {
+            return Ok(LoginOutcome::LoggedIn);
+        };
         if login.password_sent_by == Some(method) && !partial_success {
             left.retain(|one| *one == MethodKind::PublicKey);
         }
@@ -94,42 +96,42 @@ impl Login<'_> {
         key: &Arc<russh::keys::PrivateKey>,
         credentials: &Credentials,
     ) -> Result<AuthResult, ConnectError> {
-        let (opening, handle) = (self.opening, &mut self.connection.handle);
-        let (user, mut hash) = (&opening.endpoint.user, key.algorithm().is_rsa().then_some(HashAlg::Sha512));
+        let (context, handle) = (self.context, &mut self.connection.handle);
+        let (user, mut hash) = (&context.endpoint.user, key.algorithm().is_rsa().then_some(HashAlg::Sha512));
         if let Some(certificate) = credentials.certificate.clone() {
             self.hint = " (`ssh-keygen -Lf` shows for whom and until when the certificate is valid)";
-            return opening
-                .within(ANSWER, handle.authenticate_certificate_with(user, certificate, hash, &mut KeySigner(key)))
+            return context
+                .within(LOGIN_REPLY, handle.authenticate_certificate_with(user, certificate, hash, &mut KeySigner(key)))
                 .await;
         }
         if hash.is_some() {
-            match opening.within("the server's signature algorithms", handle.best_supported_rsa_hash()).await? {
+            match context.within("the server's signature algorithms", handle.best_supported_rsa_hash()).await? {
                 Some(announced) => hash = announced,
-                None if opening.options.old_algorithms.iter().any(|name| name == "ssh-rsa") => hash = None,
+                None if context.options.old_algorithms.iter().any(|name| name == "ssh-rsa") => hash = None,
                 None => {
                     self.hint = " (it may be too old for our signature: if the key is right, add \"ssh-rsa\" to `old_algorithms`)";
                 }
             }
         }
-        opening
-            .within(ANSWER, handle.authenticate_publickey(user, PrivateKeyWithHashAlg::new(Arc::clone(key), hash)))
+        context
+            .within(LOGIN_REPLY, handle.authenticate_publickey(user, PrivateKeyWithHashAlg::new(Arc::clone(key), hash)))
             .await
     }
 
     async fn by_password(&mut self, password: &str) -> Result<AuthResult, ConnectError> {
         self.password_sent_by = Some(MethodKind::Password);
-        let (opening, handle) = (self.opening, &mut self.connection.handle);
-        let silence = match opening.within(ANSWER, handle.authenticate_password(&opening.endpoint.user, password)).await
-        {
-            Ok(result) => return Ok(result),
-            Err(silence) => silence,
-        };
+        let (context, handle) = (self.context, &mut self.connection.handle);
+        let silence =
+            match context.within(LOGIN_REPLY, handle.authenticate_password(&context.endpoint.user, password)).await {
+                Ok(result) => return Ok(result),
+                Err(silence) => silence,
+            };
         // The library drops a demand to change the password. A server that answers the next request was not silent.
-        match tokio::time::timeout(opening.limits.goodbye, handle.authenticate_none(&opening.endpoint.user)).await {
+        match tokio::time::timeout(context.limits.goodbye, handle.authenticate_none(&context.endpoint.user)).await {
             Ok(Ok(AuthResult::Success)) => Ok(AuthResult::Success),
-            Ok(Ok(AuthResult::Failure { remaining_methods, .. })) if !remaining_methods.is_empty() => Err(opening.protocol(format!(
+            Ok(Ok(AuthResult::Failure { remaining_methods, .. })) if !remaining_methods.is_empty() => Err(context.protocol(format!(
                 "it neither accepts nor rejects the password, as servers do when the password has expired{}; log in with `sftp` to change it",
-                self.connection.seen.notice()
+                self.connection.events.notice()
             ))),
             _ => Err(silence),
         }
@@ -143,13 +145,13 @@ impl Login<'_> {
         has_other_way: bool,
         offered: &MethodSet,
     ) -> Result<Option<AuthResult>, ConnectError> {
-        let (opening, handle) = (self.opening, &mut self.connection.handle);
-        let is_chosen = opening.password_method == Some(PasswordMethod::KeyboardInteractive);
+        let (context, handle) = (self.context, &mut self.connection.handle);
+        let is_chosen = context.password_method == Some(PasswordMethod::KeyboardInteractive);
         let mut answered: Option<String> = None;
-        let mut step = opening
-            .within(ANSWER, handle.authenticate_keyboard_interactive_start(&opening.endpoint.user, None))
+        let mut step = context
+            .within(LOGIN_REPLY, handle.authenticate_keyboard_interactive_start(&context.endpoint.user, None))
             .await?;
-        for _ in 0..MOST_ROUNDS {
+        for _ in 0..MAX_ROUNDS {
             let (prompts, instructions) = match step {
                 Dialog::Success => return Ok(Some(AuthResult::Success)),
                 Dialog::Failure { remaining_methods, partial_success } => {
@@ -179,17 +181,17 @@ impl Login<'_> {
                         (_, None) => "it is given only to a single question, so",
                         (_, Some(_)) => "change an expired password with `sftp`, or",
                     };
-                    return Err(opening.protocol(format!("its login asks {asked:?}, which the password does not answer; {advice} ask the partner for a login by key")));
+                    return Err(context.protocol(format!("its login asks {asked:?}, which the password does not answer; {advice} ask the partner for a login by key")));
                 }
             };
-            step = opening.within(ANSWER, handle.authenticate_keyboard_interactive_respond(answers)).await?;
+            step = context.within(LOGIN_REPLY, handle.authenticate_keyboard_interactive_respond(answers)).await?;
         }
-        Err(opening.protocol("its login's questions do not end; ask the partner for a login by key"))
+        Err(context.protocol("its login's questions do not end; ask the partner for a login by key"))
     }
 
     /// What to set where the server offers a method for the password that was not used.
     fn other_method(&self, methods: &MethodSet, offered_before: &MethodSet) -> Option<String> {
-        let (used, other) = match (self.password_sent_by, self.opening.password_method) {
+        let (used, other) = match (self.password_sent_by, self.context.password_method) {
             (Some(MethodKind::KeyboardInteractive), _) | (None, Some(PasswordMethod::KeyboardInteractive)) => {
                 ("keyboard-interactive", MethodKind::Password)
             }
@@ -203,25 +205,25 @@ impl Login<'_> {
     }
 
     async fn rejection(&self, methods: &MethodSet, is_partial: bool, offered_before: &MethodSet) -> ConnectError {
-        let (Connection { line, seen, .. }, endpoint) = (&*self.connection, self.opening.endpoint);
+        let (Connection { state, events, .. }, endpoint) = (&*self.connection, self.context.endpoint);
         let mut accepts = methods.iter().map(Into::into).collect::<Vec<&'static str>>().join(", ");
         // The library reports the end of the connection as a rejection without methods.
         if methods.is_empty() {
-            let cause = line.cause_or("no reason was given").await;
-            if seen.login_refused.get().is_none() {
+            let cause = state.cause_or("no reason was given").await;
+            if events.login_refused.get().is_none() {
                 return self
-                    .opening
-                    .unreachable(format!("the connection ended during the login: {cause}{}", seen.notice()));
+                    .context
+                    .unreachable(format!("the connection ended during the login: {cause}{}", events.notice()));
             }
             accepts = format!("nothing else ({cause})");
         }
         let hint = if is_partial { " in addition (a key and a password can be set together)" } else { self.hint };
         let other_method = self.other_method(methods, offered_before).filter(|_| !is_partial).unwrap_or_default();
         ConnectError::Credential {
-            server: self.opening.server(),
+            server: self.context.server(),
             user: endpoint.user.clone(),
             secret: endpoint.secret.clone(),
-            accepts: accepts + hint + &other_method + &seen.notice(),
+            accepts: accepts + hint + &other_method + &events.notice(),
         }
     }
 }

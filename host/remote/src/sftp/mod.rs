@@ -10,12 +10,12 @@
 pub(crate) mod algorithms;
 mod cancel;
 pub(crate) mod connect;
+mod context;
 mod credentials;
 mod handshake;
 mod listener;
 mod login;
 pub mod normalise;
-mod opening;
 mod pins;
 mod session;
 mod transfer;

@@ -7,7 +7,7 @@
 //! - a handle that is not text is `hex:` and its bytes, and is turned back on the way out;
 //! - a name that is not UTF-8 is percent-escaped, and its long name, of no use either, says [`ESCAPED`].
 //!
-//! The functions over packets are pure; [`Normalised`] applies them to a stream.
+//! The functions over packets are pure; [`NormalisingStream`] applies them to a stream.
 
 use std::borrow::Cow;
 use std::io;
@@ -19,8 +19,9 @@ use bytes::{Buf, Bytes, BytesMut};
 use data_encoding::HEXLOWER_PERMISSIVE;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-use crate::line::Line;
-use crate::readable::readable;
+use crate::error::FAILURE;
+use crate::transport::connection_state::ConnectionState;
+use crate::transport::readable::readable;
 
 /// The largest packet that is accepted: what OpenSSH sends and takes at most, and what the library accepts.
 pub(super) const LARGEST_PACKET: usize = 256 * 1024;
@@ -42,14 +43,13 @@ const ATTRS: u8 = 105;
 const EXTENDED: u8 = 200;
 const FSYNC: &[u8] = b"fsync@openssh.com";
 
-/// The highest status code of protocol version 3, and the one that stands for "failure".
+/// The highest status code of protocol version 3.
 const HIGHEST_CODE: u32 = 8;
-const FAILURE: u32 = 4;
 const ATTR_EXTENDED: u32 = 0x8000_0000;
 
 /// What cannot be mended: the stream is out of step, and the session ends.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum Malformed {
+pub enum MalformedPacket {
     #[error("the server announced a packet of {bytes} bytes; {LARGEST_PACKET} are accepted")]
     TooLong { bytes: usize },
     #[error("the server sent a packet without content")]
@@ -59,19 +59,19 @@ pub enum Malformed {
 }
 
 /// A packet from the server, without its length; `None` if it can stay as it is.
-pub fn reply(packet: &[u8]) -> Result<Option<Vec<u8>>, Malformed> {
-    let (&kind, body) = packet.split_first().ok_or(Malformed::Empty)?;
+pub fn reply(packet: &[u8]) -> Result<Option<Vec<u8>>, MalformedPacket> {
+    let (&kind, body) = packet.split_first().ok_or(MalformedPacket::Empty)?;
     let fields = Fields(body);
     let normal = match kind {
-        STATUS => status(fields).map(Normal::Rewritten),
+        STATUS => status(fields).map(Normalisation::Rewritten),
         HANDLE => handle(fields),
-        NAME => names(fields).map(Normal::Rewritten),
+        NAME => names(fields).map(Normalisation::Rewritten),
         ATTRS => attributes_alone(fields),
-        _ => Some(Normal::AsItIs),
+        _ => Some(Normalisation::Unchanged),
     };
-    match normal.ok_or(Malformed::CutShort { kind })? {
-        Normal::AsItIs => Ok(None),
-        Normal::Rewritten(packet) => Ok(Some(packet)),
+    match normal.ok_or(MalformedPacket::CutShort { kind })? {
+        Normalisation::Unchanged => Ok(None),
+        Normalisation::Rewritten(packet) => Ok(Some(packet)),
     }
 }
 
@@ -110,8 +110,8 @@ pub(super) fn raw_code(language_tag: &str) -> Option<u32> {
 }
 
 /// What a reply that was not cut short becomes.
-enum Normal {
-    AsItIs,
+enum Normalisation {
+    Unchanged,
     Rewritten(Vec<u8>),
 }
 
@@ -130,15 +130,15 @@ fn status(mut fields: Fields<'_>) -> Option<Vec<u8>> {
     Some(out)
 }
 
-fn handle(mut fields: Fields<'_>) -> Option<Normal> {
+fn handle(mut fields: Fields<'_>) -> Option<Normalisation> {
     let (id, raw) = (fields.u32()?, fields.string()?);
     if std::str::from_utf8(raw).is_ok_and(|text| !text.starts_with(HEX)) {
-        return Some(Normal::AsItIs);
+        return Some(Normalisation::Unchanged);
     }
     let mut out = vec![HANDLE];
     put_u32(&mut out, id);
     put_string(&mut out, format!("{HEX}{}", HEXLOWER_PERMISSIVE.encode(raw)).as_bytes());
-    Some(Normal::Rewritten(out))
+    Some(Normalisation::Rewritten(out))
 }
 
 fn raw_handle(handle: &[u8]) -> Option<Vec<u8>> {
@@ -153,23 +153,23 @@ fn names(mut fields: Fields<'_>) -> Option<Vec<u8>> {
     for _ in 0..count {
         let name = fields.string()?;
         fields.string()?;
-        let shown = readable(name);
-        put_string(&mut out, shown.as_bytes());
-        put_string(&mut out, if matches!(shown, Cow::Owned(_)) { ESCAPED.as_bytes() } else { b"" });
+        let escaped_name = readable(name);
+        put_string(&mut out, escaped_name.as_bytes());
+        put_string(&mut out, if matches!(escaped_name, Cow::Owned(_)) { ESCAPED.as_bytes() } else { b"" });
         attributes(&mut fields, &mut out)?;
     }
     Some(out)
 }
 
-fn attributes_alone(mut fields: Fields<'_>) -> Option<Normal> {
+fn attributes_alone(mut fields: Fields<'_>) -> Option<Normalisation> {
     let id = fields.u32()?;
     if Fields(fields.0).u32()? & ATTR_EXTENDED == 0 {
-        return Some(Normal::AsItIs);
+        return Some(Normalisation::Unchanged);
     }
     let mut out = vec![ATTRS];
     put_u32(&mut out, id);
     attributes(&mut fields, &mut out)?;
-    Some(Normal::Rewritten(out))
+    Some(Normalisation::Rewritten(out))
 }
 
 /// Copies one set of attributes without its extended pairs, which the library would take for the next entry.
@@ -234,44 +234,44 @@ fn announced(bytes: &[u8]) -> Option<usize> {
 }
 
 /// How far the packet that is being written has come.
-enum Writing {
+enum WriteProgress {
     /// Between two packets.
     Between,
     /// A packet that stays as it is goes straight through.
     Through { left: usize },
     /// A packet that arrives in pieces is collected.
-    Collecting { held: Vec<u8> },
+    Collecting { collected: Vec<u8> },
     /// A mended packet goes out; `taken` bytes are reported as written once it is gone.
     Sending { packet: Bytes, taken: usize },
 }
 
 /// A stream of SFTP packets, mended in both directions.
-pub(super) struct Normalised<S> {
+pub(super) struct NormalisingStream<S> {
     inner: S,
-    line: Arc<Line>,
+    state: Arc<ConnectionState>,
     arrived: BytesMut,
     ready: Bytes,
     scratch: Box<[u8]>,
-    writing: Writing,
+    writing: WriteProgress,
 }
 
-impl<S> Normalised<S> {
-    pub(super) fn new(inner: S, line: Arc<Line>) -> Self {
+impl<S> NormalisingStream<S> {
+    pub(super) fn new(inner: S, state: Arc<ConnectionState>) -> Self {
         Self {
             inner,
-            line,
+            state,
             arrived: BytesMut::new(),
             ready: Bytes::new(),
             scratch: vec![0; 32 * 1024].into_boxed_slice(),
-            writing: Writing::Between,
+            writing: WriteProgress::Between,
         }
     }
 
     /// Takes the next whole packet out of what has arrived, mended; false if it is not yet whole.
-    fn take_packet(&mut self) -> Result<bool, Malformed> {
+    fn take_packet(&mut self) -> Result<bool, MalformedPacket> {
         let Some(length) = announced(&self.arrived) else { return Ok(false) };
         if length > LARGEST_PACKET {
-            return Err(Malformed::TooLong { bytes: length });
+            return Err(MalformedPacket::TooLong { bytes: length });
         }
         if self.arrived.len() < 4 + length {
             return Ok(false);
@@ -285,7 +285,7 @@ impl<S> Normalised<S> {
     }
 }
 
-impl<S: AsyncRead + Unpin> AsyncRead for Normalised<S> {
+impl<S: AsyncRead + Unpin> AsyncRead for NormalisingStream<S> {
     fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let this = self.get_mut();
         loop {
@@ -298,7 +298,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for Normalised<S> {
                 Ok(true) => continue,
                 Ok(false) => {}
                 Err(malformed) => {
-                    this.line.fail(malformed.to_string());
+                    this.state.fail(malformed.to_string());
                     return Poll::Ready(Err(io::Error::new(io::ErrorKind::InvalidData, malformed)));
                 }
             }
@@ -312,45 +312,47 @@ impl<S: AsyncRead + Unpin> AsyncRead for Normalised<S> {
     }
 }
 
-impl<S: AsyncWrite + Unpin> AsyncWrite for Normalised<S> {
+impl<S: AsyncWrite + Unpin> AsyncWrite for NormalisingStream<S> {
     /// A write reports its last bytes only once the packet is handed on: the library never flushes.
     fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
         let this = self.get_mut();
         loop {
             match &mut this.writing {
-                Writing::Between => {
+                WriteProgress::Between => {
                     let whole = announced(buf).and_then(|length| buf.get(..4 + length));
                     this.writing = match whole {
-                        None => Writing::Collecting { held: Vec::new() },
+                        None => WriteProgress::Collecting { collected: Vec::new() },
                         Some(whole) => match request(whole.get(4..).unwrap_or_default()) {
-                            None => Writing::Through { left: whole.len() },
-                            Some(mended) => Writing::Sending { packet: framed(&mended).into(), taken: whole.len() },
+                            None => WriteProgress::Through { left: whole.len() },
+                            Some(mended) => {
+                                WriteProgress::Sending { packet: framed(&mended).into(), taken: whole.len() }
+                            }
                         },
                     };
                 }
-                Writing::Through { left } => {
+                WriteProgress::Through { left } => {
                     let part = buf.get(..*left).unwrap_or(buf);
                     let written = ready!(Pin::new(&mut this.inner).poll_write(cx, part))?;
                     *left = left.saturating_sub(written);
                     if *left == 0 {
-                        this.writing = Writing::Between;
+                        this.writing = WriteProgress::Between;
                     }
                     return Poll::Ready(Ok(written));
                 }
-                Writing::Collecting { held } => {
-                    let wanted = announced(held).map_or(4, |length| 4 + length).saturating_sub(held.len());
+                WriteProgress::Collecting { collected } => {
+                    let wanted = announced(collected).map_or(4, |length| 4 + length).saturating_sub(collected.len());
                     let part = buf.get(..wanted).unwrap_or(buf);
-                    held.extend_from_slice(part);
-                    if announced(held).is_none_or(|length| held.len() < 4 + length) {
+                    collected.extend_from_slice(part);
+                    if announced(collected).is_none_or(|length| collected.len() < 4 + length) {
                         return Poll::Ready(Ok(part.len()));
                     }
-                    let packet = match request(held.get(4..).unwrap_or_default()) {
+                    let packet = match request(collected.get(4..).unwrap_or_default()) {
                         Some(mended) => framed(&mended).into(),
-                        None => std::mem::take(held).into(),
+                        None => std::mem::take(collected).into(),
                     };
-                    this.writing = Writing::Sending { packet, taken: part.len() };
+                    this.writing = WriteProgress::Sending { packet, taken: part.len() };
                 }
-                Writing::Sending { packet, taken } => {
+                WriteProgress::Sending { packet, taken } => {
                     while packet.has_remaining() {
                         let written = ready!(Pin::new(&mut this.inner).poll_write(cx, packet))?;
                         if written == 0 {
@@ -359,7 +361,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Normalised<S> {
                         packet.advance(written);
                     }
                     let taken = *taken;
-                    this.writing = Writing::Between;
+                    this.writing = WriteProgress::Between;
                     return Poll::Ready(Ok(taken));
                 }
             }

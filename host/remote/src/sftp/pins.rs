@@ -6,7 +6,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use russh::keys::{Algorithm, HashAlg, PublicKey};
 
-use crate::endpoint::SftpEndpoint;
+use crate::account::endpoint::SftpEndpoint;
 
 /// One pinned key: in full, or by its fingerprint.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -16,7 +16,7 @@ enum Pin {
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(super) struct Pins {
+pub(super) struct HostKeyPins {
     trusted: Vec<Pin>,
     /// What `known_hosts_file` marks as revoked. It outweighs `host_keys` too.
     revoked: Vec<PublicKey>,
@@ -32,8 +32,8 @@ pub(super) struct PresentedKey {
 impl PresentedKey {
     /// True if a new connection would accept the key.
     pub(super) fn is_trusted(&self) -> bool {
-        let pins = Pins::of(&self.endpoint, self.known_hosts.as_deref());
-        pins.is_ok_and(|pins| self.key.as_ref().is_some_and(|key| pins.hold(key)))
+        let pins = HostKeyPins::of(&self.endpoint, self.known_hosts.as_deref());
+        pins.is_ok_and(|pins| self.key.as_ref().is_some_and(|key| pins.accepts(key)))
     }
 }
 
@@ -44,7 +44,7 @@ fn types() -> MutexGuard<'static, BTreeMap<String, Algorithm>> {
     TYPES.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-impl Pins {
+impl HostKeyPins {
     /// Those of `host_keys`, and those that the file has for this server and does not revoke.
     pub(super) fn of(endpoint: &SftpEndpoint, known_hosts: Option<&Path>) -> Result<Self, String> {
         let (SftpEndpoint { host, port, .. }, mut lines) = (endpoint, endpoint.host_keys.clone());
@@ -90,7 +90,7 @@ impl Pins {
         Ok(Self { trusted: lines.iter().map(pin).collect::<Result<_, _>>()?, revoked: Vec::new() })
     }
 
-    pub(super) fn hold(&self, presented: &PublicKey) -> bool {
+    pub(super) fn accepts(&self, presented: &PublicKey) -> bool {
         if self.revokes(presented) {
             return false;
         }
@@ -185,18 +185,18 @@ mod tests {
             fingerprint(&key),
             format!("256 {} [a.example]:22 (ED25519)", fingerprint(&key)),
         ] {
-            assert!(Pins::parse(&[line]).unwrap().hold(&key));
+            assert!(HostKeyPins::parse(&[line]).unwrap().accepts(&key));
         }
         let other = "SHA256:AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA".to_owned();
-        assert!(!Pins::parse(&[other]).unwrap().hold(&key));
+        assert!(!HostKeyPins::parse(&[other]).unwrap().accepts(&key));
     }
 
     #[test]
     fn what_is_no_key_is_named() {
         assert!(host_key_fault(&format!("{KEY} a\n{KEY} b")).unwrap().contains("several lines"));
-        assert!(Pins::parse(&[]).unwrap_err().contains("host_keys"));
-        assert!(Pins::parse(&["SHA256:short".to_owned()]).unwrap_err().contains("SHA256:short"));
-        assert!(Pins::parse(&["ssh-ed25519 AAAA".to_owned()]).unwrap_err().contains("ssh-ed25519 AAAA"));
+        assert!(HostKeyPins::parse(&[]).unwrap_err().contains("host_keys"));
+        assert!(HostKeyPins::parse(&["SHA256:short".to_owned()]).unwrap_err().contains("SHA256:short"));
+        assert!(HostKeyPins::parse(&["ssh-ed25519 AAAA".to_owned()]).unwrap_err().contains("ssh-ed25519 AAAA"));
     }
 
     #[test]
@@ -217,7 +217,7 @@ mod tests {
     #[test]
     fn pinned_kinds_of_keys_are_asked_for_first() {
         let all = [Algorithm::Rsa { hash: Some(HashAlg::Sha512) }, Algorithm::Ed25519];
-        let pins = Pins::parse(&[KEY.to_owned()]).unwrap();
+        let pins = HostKeyPins::parse(&[KEY.to_owned()]).unwrap();
         assert_eq!(pins.order(&all).first(), Some(&Algorithm::Ed25519));
     }
 }

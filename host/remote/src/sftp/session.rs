@@ -12,16 +12,16 @@ use russh_sftp::protocol::{FileAttributes, FileMode, Packet, Status, StatusCode}
 use waybill_rules::job::facts::{Entry, Found};
 
 use super::normalise::{ESCAPED, raw_code};
-use crate::error::{PERMISSION_DENIED, RemoteError};
-use crate::opened::{self, Opened};
+use crate::error::RemoteError;
+use crate::transport::open_session::{self, OpenSession, found};
 
 /// A session at one destination's directory on an SFTP server.
-pub type Session = Opened<Sftp>;
+pub type Session = OpenSession<SftpTransport>;
 
-pub(super) type Inner = opened::Inner<Sftp>;
+pub(super) type Inner = open_session::Inner<SftpTransport>;
 
-pub struct Sftp {
-    pub(crate) access: crate::access::Access,
+pub struct SftpTransport {
+    pub(crate) access: crate::account::access::Access,
     /// The destination's directory as it is configured, before the server resolved it.
     pub(super) directory: String,
     /// The keys that the server and its jump host presented.
@@ -37,7 +37,7 @@ impl Session {
     /// Fails unless the server still resolves the destination's directory to the folder that this session works in.
     pub(crate) async fn ping(&self) -> Result<(), RemoteError> {
         self.request("REALPATH", |inner| async move {
-            let resolved = inner.ask(inner.own.raw.realpath(inner.own.directory.clone())).await?;
+            let resolved = inner.await_reply(inner.transport.raw.realpath(inner.transport.directory.clone())).await?;
             if resolved.files.first().is_some_and(|folder| folder.filename == inner.facts.directory) {
                 return Ok(());
             }
@@ -48,16 +48,16 @@ impl Session {
 
     /// False once `known_hosts_file` has lost or revoked a key that was presented for this session.
     pub(crate) fn trusts_its_host_keys(&self) -> bool {
-        self.inner.own.host_keys.iter().all(super::pins::PresentedKey::is_trusted)
+        self.inner.transport.host_keys.iter().all(super::pins::PresentedKey::is_trusted)
     }
 
     /// Looks at a name, and changes nothing. Absent only if the server said so.
     pub async fn stat(&self, name: &str) -> Result<Found, RemoteError> {
-        let is_vague = |answer: &Result<Found, RemoteError>| {
-            matches!(answer, Err(RemoteError::Refused { code: Some(crate::error::FAILURE), .. }))
+        let is_vague = |reply: &Result<Found, RemoteError>| {
+            matches!(reply, Err(RemoteError::Refused { code: Some(crate::error::FAILURE), .. }))
         };
-        let answer = self.stat_once(name).await;
-        if is_vague(&answer) {
+        let reply = self.stat_once(name).await;
+        if is_vague(&reply) {
             // Some servers have no other word for a missing file. It counts if the listing lacks the name and they repeat it.
             let ((folder, _), wanted) = (name.rsplit_once('/').unwrap_or_default(), name.to_lowercase());
             let listed = self.list(folder, "", 1, move |one| one.to_lowercase() == wanted).await;
@@ -65,23 +65,23 @@ impl Session {
                 return Ok(Found::Absent);
             }
         }
-        answer
+        reply
     }
 
     pub(crate) async fn file_system(&self, name: &str) -> Result<u64, RemoteError> {
         let path = self.path(name);
-        self.request("STATVFS", |inner| async move { Ok(inner.ask(inner.own.raw.statvfs(path)).await?.fs_id) }).await
+        self.request(
+            "STATVFS",
+            |inner| async move { Ok(inner.await_reply(inner.transport.raw.statvfs(path)).await?.fs_id) },
+        )
+        .await
     }
 
     async fn stat_once(&self, name: &str) -> Result<Found, RemoteError> {
         let (path, name) = (self.path(name), name.to_owned());
-        let answer = self.request("STAT", |inner| async move { inner.ask(inner.own.raw.stat(path)).await }).await;
-        match answer {
-            Ok(found) => Ok(Found::Present(entry(name, &found.attrs))),
-            Err(refusal) if refusal.says_absent() => Ok(Found::Absent),
-            Err(RemoteError::Refused { code: Some(PERMISSION_DENIED), text }) => Ok(Found::NotVisible { why: text }),
-            Err(error) => Err(error),
-        }
+        let reply =
+            self.request("STAT", |inner| async move { inner.await_reply(inner.transport.raw.stat(path)).await }).await;
+        found(reply.map(|stat| entry(name, &stat.attrs)))
     }
 
     /// At most `most` entries of a directory whose own names begin with `prefix` and that `wanted` lets pass. Names
@@ -96,13 +96,13 @@ impl Session {
         let path = self.path(directory);
         let (directory, prefix) = (directory.trim_end_matches('/').to_owned(), prefix.to_owned());
         self.run("READDIR", self.inner.limits.look, move |inner| async move {
-            let handle = inner.ask(inner.own.raw.opendir(path)).await?.handle;
+            let handle = inner.await_reply(inner.transport.raw.opendir(path)).await?.handle;
             let mut entries = Vec::new();
             let read = loop {
                 if entries.len() >= most {
                     break Ok(());
                 }
-                match inner.ask(inner.own.raw.readdir(handle.clone())).await {
+                match inner.await_reply(inner.transport.raw.readdir(handle.clone())).await {
                     Ok(names) => entries.extend(names.files.into_iter().filter_map(|file| {
                         if file.filename == "." || file.filename == ".." || !file.filename.starts_with(&prefix) {
                             return None;
@@ -117,7 +117,7 @@ impl Session {
                         }
                         wanted(&entry.name).then_some(entry)
                     })),
-                    Err(RemoteError::Refused { code: Some(END), .. }) => break Ok(()),
+                    Err(RemoteError::Refused { code: Some(END_OF_FILE), .. }) => break Ok(()),
                     Err(error) => break Err(error),
                 }
             };
@@ -132,7 +132,7 @@ impl Session {
     pub async fn make_directory(&self, name: &str) -> Result<(), RemoteError> {
         let path = self.path(name);
         self.request("MKDIR", |inner| async move {
-            inner.ask(inner.own.raw.mkdir(path, FileAttributes::empty())).await.map(drop)
+            inner.await_reply(inner.transport.raw.mkdir(path, FileAttributes::empty())).await.map(drop)
         })
         .await
     }
@@ -143,9 +143,11 @@ impl Session {
             return Ok(None);
         }
         let path = self.path("");
-        let told = self.request("STATVFS", |inner| async move { inner.ask(inner.own.raw.statvfs(path)).await }).await;
-        match told {
-            Ok(told) => Ok(Some(told.blocks_avail.saturating_mul(told.fragment_size))),
+        let reported = self
+            .request("STATVFS", |inner| async move { inner.await_reply(inner.transport.raw.statvfs(path)).await })
+            .await;
+        match reported {
+            Ok(reported) => Ok(Some(reported.blocks_avail.saturating_mul(reported.fragment_size))),
             Err(error) if error.is_refusal() => Ok(None),
             Err(error) => Err(error),
         }
@@ -153,13 +155,20 @@ impl Session {
 
     pub async fn remove(&self, name: &str) -> Result<(), RemoteError> {
         let path = self.path(name);
-        self.request("REMOVE", |inner| async move { inner.ask(inner.own.raw.remove(path)).await.map(drop) }).await
+        self.request(
+            "REMOVE",
+            |inner| async move { inner.await_reply(inner.transport.raw.remove(path)).await.map(drop) },
+        )
+        .await
     }
 
     /// `SSH_FXP_RENAME`: what it does to an existing target differs from server to server.
     pub async fn rename(&self, from: &str, to: &str) -> Result<(), RemoteError> {
         let (from, to) = (self.path(from), self.path(to));
-        self.request("RENAME", |inner| async move { inner.ask(inner.own.raw.rename(from, to)).await.map(drop) }).await
+        self.request("RENAME", |inner| async move {
+            inner.await_reply(inner.transport.raw.rename(from, to)).await.map(drop)
+        })
+        .await
     }
 
     /// `hardlink@openssh.com`: a second name, never over an existing one; some servers say yes and make none.
@@ -183,9 +192,9 @@ impl Session {
             Err(error) => return Err(RemoteError::NotSent { why: error.to_string() }),
         };
         self.request(extension, move |inner| async move {
-            match inner.ask(inner.own.raw.extended(extension, data)).await? {
+            match inner.await_reply(inner.transport.raw.extended(extension, data)).await? {
                 Packet::Status(status) if status.status_code == StatusCode::Ok => Ok(()),
-                Packet::Status(status) => Err(inner.answered_no(&status).await),
+                Packet::Status(status) => Err(inner.classify_status(&status).await),
                 _ => Err(inner.lost("the server answered with an unexpected packet").await),
             }
         })
@@ -210,29 +219,32 @@ impl Session {
 }
 
 /// `SSH_FX_EOF`.
-pub(super) const END: u32 = 1;
+pub(super) const END_OF_FILE: u32 = 1;
 /// `SSH_FX_NO_CONNECTION` and `SSH_FX_CONNECTION_LOST`, which a gateway sends for a server behind it.
 const NO_CONNECTION: u32 = 6;
 const CONNECTION_LOST: u32 = 7;
 
 impl Inner {
     /// Waits for one answer and sorts its failure.
-    pub(super) async fn ask<T>(&self, request: impl Future<Output = Result<T, SftpError>>) -> Result<T, RemoteError> {
+    pub(super) async fn await_reply<T>(
+        &self,
+        request: impl Future<Output = Result<T, SftpError>>,
+    ) -> Result<T, RemoteError> {
         match request.await {
-            Ok(answer) => Ok(answer),
-            Err(SftpError::Status(status)) => Err(self.answered_no(&status).await),
+            Ok(reply) => Ok(reply),
+            Err(SftpError::Status(status)) => Err(self.classify_status(&status).await),
             // These two are raised before the request is queued.
             Err(SftpError::Limited(why)) => Err(RemoteError::NotSent { why }),
             Err(SftpError::UnexpectedBehavior(text)) if text == "session closed" => {
-                self.line.fail("the SFTP channel is closed");
-                Err(RemoteError::NotSent { why: self.line.cause().to_owned() })
+                self.connection.fail("the SFTP channel is closed");
+                Err(RemoteError::NotSent { why: self.connection.cause().to_owned() })
             }
             Err(error) => Err(self.lost(&error.to_string()).await),
         }
     }
 
     /// The server's no. Two of its codes are none: what stands behind the server may have done the request.
-    async fn answered_no(&self, status: &Status) -> RemoteError {
+    async fn classify_status(&self, status: &Status) -> RemoteError {
         match refused(status) {
             RemoteError::Refused { code: Some(NO_CONNECTION | CONNECTION_LOST), text } => {
                 self.lost(&format!("the server lost its connection to the storage behind it: {text}")).await
@@ -243,20 +255,20 @@ impl Inner {
 
     /// An answer that will not come, or cannot be read.
     pub(super) async fn lost(&self, noticed: &str) -> RemoteError {
-        let why = self.line.cause_or(noticed).await;
-        self.line.fail(why.clone());
+        let why = self.connection.cause_or(noticed).await;
+        self.connection.fail(why.clone());
         RemoteError::Unknown { why }
     }
 
     /// Closes a handle whose closing proves nothing.
     pub(super) async fn close_quietly(&self, handle: String) {
         // On a line that is down an answer would be waited for in vain.
-        if !self.line.is_up() {
+        if !self.connection.is_up() {
             return;
         }
-        let answer = tokio::time::timeout(self.limits.goodbye, self.ask(self.own.raw.close(handle))).await;
-        if !matches!(answer, Ok(Ok(_))) {
-            tracing::debug!(?answer, "a handle that was only read from was not closed");
+        let reply = tokio::time::timeout(self.limits.goodbye, self.await_reply(self.transport.raw.close(handle))).await;
+        if !matches!(reply, Ok(Ok(_))) {
+            tracing::debug!(?reply, "a handle that was only read from was not closed");
         }
     }
 }

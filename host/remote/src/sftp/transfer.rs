@@ -14,10 +14,10 @@ use tokio::time::Instant;
 use waybill_rules::job::facts::Sha256;
 
 use super::normalise::handle_length;
-use super::session::{END, Inner, Session};
-use super::window::Window;
+use super::session::{END_OF_FILE, Inner, Session};
+use super::window::TransferWindow;
 use crate::error::{CreateError, FAILURE, NO_SPACE, OP_UNSUPPORTED, QUOTA_EXCEEDED, RemoteError};
-use crate::session::Appears;
+use crate::session::UploadVisibility;
 
 /// Bytes of a WRITE packet beside its handle and data; with them it is 32 KiB, one SSH packet of OpenSSH's.
 const WRITE_OVERHEAD: usize = 25;
@@ -33,26 +33,20 @@ impl Session {
         &self,
         name: &str,
         blocks: impl stream::Stream<Item = Result<Bytes, RemoteError>> + Send + 'static,
-        appears: Appears,
+        visibility: UploadVisibility,
     ) -> Result<(), CreateError> {
         let path = self.path(name);
-        // An upload may take as long as it makes progress; each answer has its own bound inside.
-        let ran =
-            self.run("an upload", Duration::MAX, |inner| async move {
-                Ok(inner.create_and_write(path, blocks, appears).await)
-            })
-            .await;
-        match ran {
-            Ok(result) => result,
-            Err(error) => Err(CreateError { may_exist: !matches!(error, RemoteError::NotSent { .. }), error }),
-        }
+        self.run_upload(|inner| inner.create_and_write(path, blocks, visibility)).await
     }
 
     /// At most `most` bytes from `offset`.
     pub async fn read(&self, name: &str, offset: u64, most: u32) -> Result<Vec<u8>, RemoteError> {
         let path = self.path(name);
         self.request("READ", move |inner| async move {
-            let handle = inner.ask(inner.own.raw.open(path, OpenFlags::READ, FileAttributes::empty())).await?.handle;
+            let handle = inner
+                .await_reply(inner.transport.raw.open(path, OpenFlags::READ, FileAttributes::empty()))
+                .await?
+                .handle;
             let content = inner.read_whole(&handle, offset, most).await;
             inner.close_quietly(handle).await;
             content
@@ -65,10 +59,10 @@ impl Session {
         let path = self.path(name);
         self.run("READ", Duration::MAX, move |inner| async move {
             let handle = inner
-                .answer_within(
+                .reply_within(
                     "OPEN",
                     inner.limits.stall,
-                    inner.own.raw.open(path, OpenFlags::READ, FileAttributes::empty()),
+                    inner.transport.raw.open(path, OpenFlags::READ, FileAttributes::empty()),
                 )
                 .await?
                 .handle;
@@ -82,7 +76,7 @@ impl Session {
 
 impl Inner {
     fn read_bytes(&self) -> u32 {
-        self.own
+        self.transport
             .read_length
             .and_then(|most| u32::try_from(most).ok())
             .map_or(READ_BYTES, |most| most.clamp(1, 4 * READ_BYTES))
@@ -92,43 +86,43 @@ impl Inner {
         self: Arc<Self>,
         path: String,
         blocks: impl stream::Stream<Item = Result<Bytes, RemoteError>> + Send,
-        appears: Appears,
+        visibility: UploadVisibility,
     ) -> Result<(), CreateError> {
         let flags = OpenFlags::WRITE | OpenFlags::CREATE | OpenFlags::EXCLUDE;
-        let open = self.own.raw.open(path, flags, FileAttributes::empty());
-        let asked = Instant::now();
-        let opened = self.answer_within("OPEN", self.limits.request, open).await;
+        let open = self.transport.raw.open(path, flags, FileAttributes::empty());
+        let started = Instant::now();
+        let opened = self.reply_within("OPEN", self.limits.request, open).await;
         let handle = match opened {
             Ok(opened) => opened.handle,
             Err(error) => {
-                return Err(CreateError { may_exist: matches!(error, RemoteError::Unknown { .. }), error });
+                return Err(CreateError::of_create_request(error));
             }
         };
         let exists = |error| CreateError { may_exist: true, error };
-        let written = self.write_blocks(&handle, blocks, Window::for_writing(asked.elapsed())).await;
+        let written = self.write_blocks(&handle, blocks, TransferWindow::for_writing(started.elapsed())).await;
         let flushed = match written {
             Ok(()) => self.flush(&handle).await,
             Err(error) => Err(error),
         };
         // Only now, when every byte is there: a server that takes the end of a connection for a close gets no half file.
         let flushed = flushed.and_then(|()| {
-            if !appears.is_too_late() {
+            if !visibility.is_too_late() {
                 return Ok(());
             }
             let why =
                 "the job's `not_after` passed during the upload, so the connection was ended without closing the file";
             Err(RemoteError::Unknown { why: why.to_owned() })
         });
-        if flushed.is_err() && appears != Appears::AtOnce {
-            self.line.fail("the connection was ended, so that the partner does not take an unfinished file");
+        if flushed.is_err() && visibility != UploadVisibility::AtOnce {
+            self.connection.fail("the connection was ended, so that the partner does not take an unfinished file");
         }
         // On a line that is down nothing can be closed, and an answer would be waited for in vain.
-        if flushed.is_err() && !self.line.is_up() {
+        if flushed.is_err() && !self.connection.is_up() {
             return flushed.map_err(exists);
         }
         // The handle is closed also after a refused write: no write may arrive later.
         // A server may bring the content to its disk only now.
-        let closed = self.answer_within("CLOSE", self.limits.stall, self.own.raw.close(handle)).await.map(drop);
+        let closed = self.reply_within("CLOSE", self.limits.stall, self.transport.raw.close(handle)).await.map(drop);
         flushed.and(closed).map_err(exists)
     }
 
@@ -137,12 +131,12 @@ impl Inner {
         &self,
         handle: &str,
         blocks: impl stream::Stream<Item = Result<Bytes, RemoteError>> + Send,
-        window: Window,
+        window: TransferWindow,
     ) -> Result<(), RemoteError> {
-        let packet = if self.own.write_length.is_some() { LARGE_PACKET } else { SSH_PACKET };
+        let packet = if self.transport.write_length.is_some() { LARGE_PACKET } else { SSH_PACKET };
         let piece = packet.saturating_sub(WRITE_OVERHEAD + handle_length(handle));
         let piece = self
-            .own
+            .transport
             .write_length
             .and_then(|most| usize::try_from(most).ok())
             .map_or(piece, |most| piece.min(most))
@@ -157,7 +151,7 @@ impl Inner {
             // Full pieces only, except for the last: a block's end is no reason for a short packet.
             while waiting.is_empty() && failed.is_none() {
                 match blocks.next().await {
-                    Some(Ok(block)) => carried = cut(&carried, block, piece, &mut waiting),
+                    Some(Ok(block)) => carried = split_into_pieces(&carried, block, piece, &mut waiting),
                     Some(Err(error)) => failed = Some(error),
                     None => {
                         let last = std::mem::take(&mut carried);
@@ -175,7 +169,7 @@ impl Inner {
                 let Some(data) = waiting.pop_front() else { break };
                 let at = offset;
                 offset += data.len() as u64;
-                let mut write = self.own.raw.write(handle, at, data.to_vec()).boxed();
+                let mut write = self.transport.raw.write(handle, at, data.to_vec()).boxed();
                 // Queued now, so that the order of the packets is the order of the offsets: one server refuses another.
                 in_flight.push_back(match (&mut write).now_or_never() {
                     None => write,
@@ -190,9 +184,9 @@ impl Inner {
             }
             let next =
                 async { in_flight.next().await.unwrap_or(Err(russh_sftp::client::error::Error::UnexpectedPacket)) };
-            if let Err(error) = self.answer_within("WRITE", self.limits.stall, next).await {
+            if let Err(error) = self.reply_within("WRITE", self.limits.stall, next).await {
                 let ended = matches!(error, RemoteError::Unknown { .. });
-                failed.get_or_insert_with(|| while_writing(error));
+                failed.get_or_insert_with(|| with_full_disk_hint(error));
                 if ended {
                     break;
                 }
@@ -206,7 +200,7 @@ impl Inner {
         if !self.facts.extensions.contains_key("fsync@openssh.com") {
             return Ok(());
         }
-        match self.answer_within("fsync", self.limits.stall, self.own.raw.fsync(handle)).await {
+        match self.reply_within("fsync", self.limits.stall, self.transport.raw.fsync(handle)).await {
             Err(RemoteError::Refused { code: Some(OP_UNSUPPORTED), .. }) | Ok(_) => Ok(()),
             Err(RemoteError::Refused { code: Some(code @ (FAILURE | crate::error::PERMISSION_DENIED)), text }) => {
                 Err(RemoteError::Refused {
@@ -226,12 +220,12 @@ impl Inner {
             let left = u32::try_from(most as usize - content.len()).unwrap_or(u32::MAX);
 
             let at_once = left.min(self.read_bytes());
-            let read = self.own.raw.read(handle, offset + content.len() as u64, at_once);
-            match self.ask(read).await {
+            let read = self.transport.raw.read(handle, offset + content.len() as u64, at_once);
+            match self.await_reply(read).await {
                 Ok(data) if data.data.is_empty() => break,
                 Ok(data) if content.is_empty() => content = data.data,
                 Ok(data) => content.extend_from_slice(&data.data),
-                Err(RemoteError::Refused { code: Some(END), .. }) => break,
+                Err(RemoteError::Refused { code: Some(END_OF_FILE), .. }) => break,
                 Err(error) => return Err(error),
             }
         }
@@ -243,7 +237,7 @@ impl Inner {
         let began = Instant::now();
         let mut hash = Hasher::new();
         let mut bytes: u64 = 0;
-        let (window, length) = (Window::for_reading(), self.read_bytes().max(READ_BYTES));
+        let (window, length) = (TransferWindow::for_reading(), self.read_bytes().max(READ_BYTES));
         // The byte after the last is asked for with the others, to see that the file ends there.
         let wanted = move |offset| u32::try_from(most - offset).unwrap_or(length).clamp(1, length);
         let mut offsets = (0..most).step_by(length as usize).chain([most]);
@@ -258,23 +252,23 @@ impl Inner {
             if is_short {
                 break;
             }
-            self.limits.check_reading_back(began, bytes)?;
+            self.limits.check_read_back_time(began, bytes)?;
         }
         if bytes > most {
-            return Err(RemoteError::Invalid { why: format!("the file is longer than {most} bytes") });
+            return Err(RemoteError::longer_than(most));
         }
         Ok((Sha256(hash.finalize().into()), bytes))
     }
 
-    async fn answer_within<T>(
+    async fn reply_within<T>(
         &self,
         what: &str,
-        bound: Duration,
+        limit: Duration,
         request: impl Future<Output = Result<T, russh_sftp::client::error::Error>>,
     ) -> Result<T, RemoteError> {
-        let Ok(result) = tokio::time::timeout(bound, self.ask(request)).await else {
-            let why = format!("no answer to {what} within {} s", bound.as_secs_f32());
-            self.line.fail(why.clone());
+        let Ok(result) = tokio::time::timeout(limit, self.await_reply(request)).await else {
+            let why = format!("no answer to {what} within {} s", limit.as_secs_f32());
+            self.connection.fail(why.clone());
             return Err(RemoteError::Unknown { why });
         };
         result
@@ -282,7 +276,7 @@ impl Inner {
 }
 
 /// Servers say of a full disk only that the write failed, so the words name the most likely cause.
-fn while_writing(error: RemoteError) -> RemoteError {
+fn with_full_disk_hint(error: RemoteError) -> RemoteError {
     match error {
         RemoteError::Refused { code: code @ Some(FAILURE | NO_SPACE | QUOTA_EXCEEDED), text } => RemoteError::Refused {
             code,
@@ -295,7 +289,7 @@ fn while_writing(error: RemoteError) -> RemoteError {
 }
 
 /// Cuts a block, after what the last one left over, into whole pieces; returns what is left over now.
-fn cut(carried: &Bytes, block: Bytes, piece: usize, into: &mut VecDeque<Bytes>) -> Bytes {
+fn split_into_pieces(carried: &Bytes, block: Bytes, piece: usize, into: &mut VecDeque<Bytes>) -> Bytes {
     let mut block = block;
     if !carried.is_empty() {
         let missing = block.split_to(block.len().min(piece.saturating_sub(carried.len())));
@@ -321,7 +315,7 @@ mod tests {
         for (piece, block) in [(7, 64), (64, 7), (64, 64), (1000, 1), (1, 1000)] {
             let (mut into, mut carried) = (VecDeque::new(), Bytes::new());
             for block in content.chunks(block) {
-                carried = cut(&carried, Bytes::copy_from_slice(block), piece, &mut into);
+                carried = split_into_pieces(&carried, Bytes::copy_from_slice(block), piece, &mut into);
             }
             assert!(into.iter().all(|bytes| bytes.len() == piece) && carried.len() < piece);
             into.push_back(carried);

@@ -4,30 +4,30 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 /// For all transfers of the process together: what is unanswered may lie in our memory.
-const TOGETHER: usize = 16 << 20;
+const TOTAL_BYTES: usize = 16 << 20;
 /// A little more than OpenSSH's own window, so that this one is not what a distant server waits for.
-const LARGEST: usize = 5 << 19;
+const MAX_BYTES: usize = 5 << 19;
 /// Until a line has shown that it is fast. Keep-alives queue behind these bytes.
-const CAUTIOUS: usize = 1 << 20;
+const INITIAL_BYTES: usize = 1 << 20;
 /// To a server this near, more only fills its buffers, which then no longer fit into the processor's cache.
 const NEAR: (Duration, usize) = (Duration::from_millis(2), 512 << 10);
-const SMALLEST: usize = 256 << 10;
+const MIN_BYTES: usize = 256 << 10;
 
 static TRANSFERS: AtomicUsize = AtomicUsize::new(0);
 
-pub(super) struct Window {
+pub(super) struct TransferWindow {
     opened: Instant,
     largest: usize,
 }
 
-impl Window {
+impl TransferWindow {
     pub fn for_reading() -> Self {
-        Self::up_to(LARGEST)
+        Self::up_to(MAX_BYTES)
     }
 
     /// `round_trip`: how long the server took to open the file.
     pub fn for_writing(round_trip: Duration) -> Self {
-        Self::up_to(if round_trip < NEAR.0 { NEAR.1 } else { LARGEST })
+        Self::up_to(if round_trip < NEAR.0 { NEAR.1 } else { MAX_BYTES })
     }
 
     fn up_to(largest: usize) -> Self {
@@ -41,15 +41,15 @@ impl Window {
     }
 }
 
-impl Drop for Window {
+impl Drop for TransferWindow {
     fn drop(&mut self) {
         TRANSFERS.fetch_sub(1, Ordering::Relaxed);
     }
 }
 
 fn bytes(transfers: usize, sent: u64, elapsed: Duration) -> usize {
-    let is_fast = sent / CAUTIOUS as u64 > elapsed.as_secs() + 1;
-    (TOGETHER / transfers.max(1)).clamp(SMALLEST, if is_fast { LARGEST } else { CAUTIOUS })
+    let is_fast = sent / INITIAL_BYTES as u64 > elapsed.as_secs() + 1;
+    (TOTAL_BYTES / transfers.max(1)).clamp(MIN_BYTES, if is_fast { MAX_BYTES } else { INITIAL_BYTES })
 }
 
 #[cfg(test)]
@@ -58,15 +58,15 @@ mod tests {
 
     #[test]
     fn it_grows_on_a_fast_line_and_is_shared() {
-        assert_eq!(bytes(1, 1 << 20, Duration::ZERO), CAUTIOUS);
-        assert_eq!(bytes(1, 9 << 20, Duration::from_secs(60)), CAUTIOUS);
-        assert_eq!(bytes(1, 9 << 20, Duration::ZERO), LARGEST);
-        assert_eq!(bytes(64, 9 << 20, Duration::ZERO) * 64, TOGETHER);
+        assert_eq!(bytes(1, 1 << 20, Duration::ZERO), INITIAL_BYTES);
+        assert_eq!(bytes(1, 9 << 20, Duration::from_secs(60)), INITIAL_BYTES);
+        assert_eq!(bytes(1, 9 << 20, Duration::ZERO), MAX_BYTES);
+        assert_eq!(bytes(64, 9 << 20, Duration::ZERO) * 64, TOTAL_BYTES);
     }
 
     #[test]
     fn it_stays_small_for_a_near_server() {
-        let requests = |round_trip| Window::for_writing(round_trip).requests(128 << 10, 1 << 30);
+        let requests = |round_trip| TransferWindow::for_writing(round_trip).requests(128 << 10, 1 << 30);
         assert_eq!([Duration::from_micros(300), Duration::from_millis(20)].map(requests), [4, 20]);
     }
 }

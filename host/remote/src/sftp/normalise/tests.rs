@@ -37,8 +37,8 @@ fn del_12_a_status_without_its_strings_is_completed() {
 #[test]
 fn del_12_handles_are_spelt_in_text_and_come_back_as_they_were() {
     for raw in [&b"\x00\x85\xff"[..], b"hex:00", b"", b"h1", b"\0\0\0\x05"] {
-        let told = packet(HANDLE, &[&1_u32.to_be_bytes(), &string(raw)]);
-        let mended = reply(&told).unwrap().unwrap_or_else(|| told.clone());
+        let reported = packet(HANDLE, &[&1_u32.to_be_bytes(), &string(raw)]);
+        let mended = reply(&reported).unwrap().unwrap_or_else(|| reported.clone());
         let spelt = Fields(&mended[5..]).string().unwrap();
         let text = std::str::from_utf8(spelt).unwrap();
         assert_eq!(handle_length(text), raw.len());
@@ -57,7 +57,7 @@ fn del_12_a_name_that_is_not_utf_8_is_escaped_and_marked() {
         [&0x8000_0001_u32.to_be_bytes()[..], &5_u64.to_be_bytes(), &1_u32.to_be_bytes(), &string(b"x"), &string(b"y")]
             .concat();
     let entry = |name: &[u8], long: &[u8]| [string(name), string(long), attributes.clone()].concat();
-    let told = packet(
+    let reported = packet(
         NAME,
         &[
             &1_u32.to_be_bytes(),
@@ -80,11 +80,11 @@ fn del_12_a_name_that_is_not_utf_8_is_escaped_and_marked() {
             &plain,
         ],
     );
-    assert_eq!(reply(&told).unwrap(), Some(mended));
+    assert_eq!(reply(&reported).unwrap(), Some(mended));
 }
 
 /// A server that answers each request as `answer` says.
-fn serve(mut stream: DuplexStream, answer: impl Fn(u8, &[u8]) -> Vec<u8> + Send + 'static) {
+fn serve(mut stream: DuplexStream, reply: impl Fn(u8, &[u8]) -> Vec<u8> + Send + 'static) {
     tokio::spawn(async move {
         while let Ok(length) = stream.read_u32().await {
             let mut request = vec![0; length as usize];
@@ -93,7 +93,7 @@ fn serve(mut stream: DuplexStream, answer: impl Fn(u8, &[u8]) -> Vec<u8> + Send 
             }
             let bytes = match request[0] {
                 1 => framed(&packet(2, &[&3_u32.to_be_bytes()])),
-                kind => answer(kind, &request[1..]),
+                kind => reply(kind, &request[1..]),
             };
             if stream.write_all(&bytes).await.is_err() {
                 return;
@@ -102,19 +102,19 @@ fn serve(mut stream: DuplexStream, answer: impl Fn(u8, &[u8]) -> Vec<u8> + Send 
     });
 }
 
-async fn session(answer: impl Fn(u8, &[u8]) -> Vec<u8> + Send + 'static) -> (RawSftpSession, Arc<Line>) {
+async fn session(reply: impl Fn(u8, &[u8]) -> Vec<u8> + Send + 'static) -> (RawSftpSession, Arc<ConnectionState>) {
     // Narrow, so that packets arrive and leave in pieces.
     let (near, far) = tokio::io::duplex(7);
-    serve(far, answer);
-    let line = Arc::new(Line::default());
-    let raw = RawSftpSession::new(Normalised::new(near, Arc::clone(&line)));
+    serve(far, reply);
+    let state = Arc::new(ConnectionState::default());
+    let raw = RawSftpSession::new(NormalisingStream::new(near, Arc::clone(&state)));
     raw.init().await.unwrap();
-    (raw, line)
+    (raw, state)
 }
 
 #[tokio::test]
 async fn del_12_the_session_survives_what_the_library_cannot_read() {
-    let (raw, line) = session(|kind, body| {
+    let (raw, state) = session(|kind, body| {
         let id = &body[..4];
         framed(&match kind {
             3 => packet(HANDLE, &[id, &string(b"\x00\x85\xff")]),
@@ -131,14 +131,14 @@ async fn del_12_the_session_survives_what_the_library_cannot_read() {
     let attributes = russh_sftp::protocol::FileAttributes::empty();
     let handle = raw.open("a", russh_sftp::protocol::OpenFlags::WRITE, attributes).await.unwrap().handle;
     raw.write(handle, 0, vec![7; 100]).await.unwrap();
-    assert!(line.is_up());
+    assert!(state.is_up());
 }
 
 #[tokio::test]
 async fn del_12_a_giant_packet_ends_the_session_with_its_cause() {
     for bytes in [u32::try_from(LARGEST_PACKET + 1).unwrap(), u32::MAX] {
-        let (raw, line) = session(move |_, _| bytes.to_be_bytes().to_vec()).await;
+        let (raw, state) = session(move |_, _| bytes.to_be_bytes().to_vec()).await;
         assert!(raw.stat("a").await.is_err());
-        assert_eq!(line.cause(), Malformed::TooLong { bytes: bytes as usize }.to_string());
+        assert_eq!(state.cause(), MalformedPacket::TooLong { bytes: bytes as usize }.to_string());
     }
 }

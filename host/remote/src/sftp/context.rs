@@ -3,12 +3,12 @@
 use std::fmt::Display;
 use std::future::Future;
 
-use crate::access::{PasswordMethod, SshOptions};
-use crate::endpoint::SftpEndpoint;
+use crate::account::access::{PasswordMethod, SshOptions};
+use crate::account::endpoint::SftpEndpoint;
 use crate::error::ConnectError;
-use crate::limits::SessionLimits;
+use crate::transport::limits::SessionLimits;
 
-pub(super) struct Opening<'a> {
+pub(super) struct ConnectContext<'a> {
     pub endpoint: &'a SftpEndpoint,
     pub options: &'a SshOptions,
     pub password_method: Option<PasswordMethod>,
@@ -16,7 +16,7 @@ pub(super) struct Opening<'a> {
     pub is_jump: bool,
 }
 
-impl Opening<'_> {
+impl ConnectContext<'_> {
     pub async fn bounded<T>(&self, what: &str, step: impl Future<Output = T>) -> Result<T, ConnectError> {
         tokio::time::timeout(self.limits.connect, step).await.map_err(|_| self.unreachable(self.late(what)))
     }

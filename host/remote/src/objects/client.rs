@@ -25,17 +25,17 @@ use object_store::client::{
 };
 use waybill_rules::job::facts::Sha256;
 
-use super::answers::{Answered, Failure, plain};
 use super::credentials::Credentials;
-use super::trust::Trust;
-use crate::access::Access;
-use crate::endpoint::ObjectsEndpoint;
+use super::failure::{ErrorReply, RequestFailure, excerpt};
+use super::trust::TlsTrust;
+use crate::account::access::Access;
+use crate::account::endpoint::ObjectsEndpoint;
+use crate::account::store_address::StoreAddress;
 use crate::error::RemoteError;
-use crate::limits::SessionLimits;
-use crate::store_address::StoreAddress;
+use crate::transport::limits::SessionLimits;
 
 /// What an answer that is taken whole may have at most: a page of a listing has 1000 names.
-const MOST_ANSWERED: usize = 8 * 1024 * 1024;
+const MAX_LISTING_BYTES: usize = 8 * 1024 * 1024;
 
 type Blocks = BoxStream<'static, Result<Bytes, RemoteError>>;
 type Body = UnsyncBoxBody<Bytes, RemoteError>;
@@ -43,13 +43,13 @@ type Body = UnsyncBoxBody<Bytes, RemoteError>;
 /// What a request carries, handed past the client library, which would hold it in memory whole. Its length and digest are
 /// known before, and signed.
 #[derive(Clone)]
-pub(super) struct Content {
+pub(super) struct RequestContent {
     bytes: u64,
     sha256: Sha256,
     blocks: Arc<Mutex<Option<Blocks>>>,
 }
 
-impl Content {
+impl RequestContent {
     pub(super) fn new(bytes: u64, sha256: Sha256, blocks: Blocks) -> Self {
         Self { bytes, sha256, blocks: Arc::new(Mutex::new(Some(blocks))) }
     }
@@ -62,7 +62,7 @@ impl Content {
 
 /// The way to one store.
 #[derive(Clone)]
-pub(super) struct Wire(Arc<Inner>);
+pub(super) struct StoreClient(Arc<Inner>);
 
 struct Inner {
     address: StoreAddress,
@@ -70,20 +70,20 @@ struct Inner {
     access: Access,
     credentials: Credentials,
     /// `None`: without TLS, which is for this machine only.
-    tls: Option<Trust>,
+    tls: Option<TlsTrust>,
     limits: SessionLimits,
     /// What the store calls itself.
     software: OnceLock<String>,
 }
 
 /// Without the credential.
-impl fmt::Debug for Wire {
+impl fmt::Debug for StoreClient {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Wire").field("address", &self.0.address).finish_non_exhaustive()
     }
 }
 
-impl Wire {
+impl StoreClient {
     pub(super) fn new(
         endpoint: &ObjectsEndpoint,
         access: &Access,
@@ -91,7 +91,7 @@ impl Wire {
         limits: SessionLimits,
     ) -> Result<Self, String> {
         let ObjectsEndpoint { address, region, ca_file, .. } = endpoint;
-        let tls = if address.secure { Some(Trust::load(ca_file.as_deref())?) } else { None };
+        let tls = if address.secure { Some(TlsTrust::load(ca_file.as_deref())?) } else { None };
         let (address, region) = (address.clone(), region.clone());
         Ok(Self(Arc::new(Inner {
             address,
@@ -110,16 +110,19 @@ impl Wire {
     }
 }
 
-impl HttpConnector for Wire {
+impl HttpConnector for StoreClient {
     fn connect(&self, _: &ClientOptions) -> object_store::Result<HttpClient> {
         Ok(HttpClient::new(self.clone()))
     }
 }
 
-impl HttpService for Wire {
-    fn call<'wire, 'called>(&'wire self, request: HttpRequest) -> BoxFuture<'called, Result<HttpResponse, HttpError>>
+impl HttpService for StoreClient {
+    fn call<'client, 'called>(
+        &'client self,
+        request: HttpRequest,
+    ) -> BoxFuture<'called, Result<HttpResponse, HttpError>>
     where
-        'wire: 'called,
+        'client: 'called,
         Self: 'called,
     {
         // The kind is for the library's retries, which are off.
@@ -130,10 +133,10 @@ impl HttpService for Wire {
 }
 
 impl Inner {
-    async fn exchange(&self, mut request: HttpRequest) -> Result<HttpResponse, Failure> {
-        let content = request.extensions_mut().remove::<Content>();
+    async fn exchange(&self, mut request: HttpRequest) -> Result<HttpResponse, RequestFailure> {
+        let content = request.extensions_mut().remove::<RequestContent>();
         let digest = content.as_ref().map(|content| content.sha256.0);
-        if let Some(uri) = with_plain_spaces(request.uri()) {
+        if let Some(uri) = with_escaped_spaces(request.uri()) {
             *request.uri_mut() = uri;
         }
         if let Some(digest) = &digest {
@@ -142,17 +145,18 @@ impl Inner {
             for (name, value) in self.access.bucket.headers.iter().chain(&checksum) {
                 request.headers_mut().insert(
                     *name,
-                    HeaderValue::try_from(value).map_err(|error| Failure::Unfit(format!("{name}: {error}")))?,
+                    HeaderValue::try_from(value)
+                        .map_err(|error| RequestFailure::Misconfigured(format!("{name}: {error}")))?,
                 );
             }
         }
         AwsAuthorizer::new(&*self.credentials.current().await?, "s3", &self.region)
             .try_authorize(&mut request, digest.as_ref().map(<[u8; 32]>::as_slice))
-            .map_err(|error| Failure::NotSent(format!("the request could not be signed: {error}")))?;
+            .map_err(|error| RequestFailure::NotSent(format!("the request could not be signed: {error}")))?;
         // The content of one object is taken as it comes, and bounded by whoever takes it.
-        let whole = request.uri().query().is_some();
-        let moved = Arc::new(AtomicU64::new(0));
-        let request = self.as_sent(request, content.as_ref(), &moved)?;
+        let is_listing = request.uri().query().is_some();
+        let bytes_sent = Arc::new(AtomicU64::new(0));
+        let request = self.wire_request(request, content.as_ref(), &bytes_sent)?;
         let mut sender = super::connection::open(
             (self.address.bare_host(), self.address.port),
             self.tls.as_ref(),
@@ -160,18 +164,18 @@ impl Inner {
             self.limits.connect,
         )
         .await?;
-        let response = while_it_moves(sender.send_request(request), &moved, self.limits.stall).await?;
-        self.answered(response, whole).await
+        let response = await_response(sender.send_request(request), &bytes_sent, self.limits.stall).await?;
+        self.receive(response, is_listing).await
     }
 
     /// The request as HTTP/1.1 has it on the wire.
-    fn as_sent(
+    fn wire_request(
         &self,
         request: HttpRequest,
-        content: Option<&Content>,
-        moved: &Arc<AtomicU64>,
-    ) -> Result<Request<Body>, Failure> {
-        let unusable = |what: &str| Failure::NotSent(format!("the request has no usable {what}"));
+        content: Option<&RequestContent>,
+        bytes_sent: &Arc<AtomicU64>,
+    ) -> Result<Request<Body>, RequestFailure> {
+        let unusable = |what: &str| RequestFailure::NotSent(format!("the request has no usable {what}"));
         let (mut parts, _) = request.into_parts();
         let path = parts.uri.path_and_query().cloned().ok_or_else(|| unusable("path"))?;
         parts.uri = Uri::from(path);
@@ -181,12 +185,13 @@ impl Inner {
             None => Empty::new().map_err(|never| match never {}).boxed_unsync(),
             Some(content) => {
                 // Were one ever repeated, the first may have taken effect.
-                let blocks =
-                    content.take().ok_or_else(|| Failure::Cut("it would have been sent a second time".to_owned()))?;
+                let blocks = content
+                    .take()
+                    .ok_or_else(|| RequestFailure::Interrupted("it would have been sent a second time".to_owned()))?;
                 parts.headers.insert(CONTENT_LENGTH, HeaderValue::from(content.bytes));
-                let moved = Arc::clone(moved);
+                let bytes_sent = Arc::clone(bytes_sent);
                 let frames = blocks.map_ok(move |block| {
-                    moved.fetch_add(block.len() as u64, Ordering::Relaxed);
+                    bytes_sent.fetch_add(block.len() as u64, Ordering::Relaxed);
                     Frame::data(block)
                 });
                 StreamBody::new(frames).boxed_unsync()
@@ -195,30 +200,30 @@ impl Inner {
         Ok(Request::from_parts(parts, body))
     }
 
-    async fn answered(&self, response: Response<Incoming>, whole: bool) -> Result<HttpResponse, Failure> {
+    async fn receive(&self, response: Response<Incoming>, is_listing: bool) -> Result<HttpResponse, RequestFailure> {
         if let Some(software) = response.headers().get(SERVER).and_then(|value| value.to_str().ok()) {
-            self.software.get_or_init(|| plain(software));
+            self.software.get_or_init(|| excerpt(software));
         }
         let status = response.status();
         if !status.is_success() {
             // The status is an answer, whether or not all of its words arrive.
-            let words = beginning(response.into_body(), self.limits.request).await;
-            return Err(Failure::Answered(Answered::read(status.as_u16(), &words)));
+            let text = body_start(response.into_body(), self.limits.request).await;
+            return Err(RequestFailure::Reply(ErrorReply::read(status.as_u16(), &text)));
         }
         Ok(response.map(|body| {
-            let lost = |why| HttpError::new(HttpErrorKind::Unknown, Failure::Cut(why));
-            if whole {
-                let bounded = Limited::new(body, MOST_ANSWERED);
+            let lost = |why| HttpError::new(HttpErrorKind::Unknown, RequestFailure::Interrupted(why));
+            if is_listing {
+                let bounded = Limited::new(body, MAX_LISTING_BYTES);
                 return HttpResponseBody::new(bounded.map_err(move |error| lost(error.to_string())));
             }
-            HttpResponseBody::new(body.map_err(move |error| lost(in_words(&error))))
+            HttpResponseBody::new(body.map_err(move |error| lost(error_text(&error))))
         }))
     }
 }
 
 /// Each space of a query as `%20`. Some stores check the signature over the query as it arrived, where the library's `+` is
 /// another letter; a `+` that was meant is `%2B`.
-fn with_plain_spaces(uri: &Uri) -> Option<Uri> {
+fn with_escaped_spaces(uri: &Uri) -> Option<Uri> {
     uri.query().filter(|query| query.contains('+'))?;
     uri.to_string()
         .split_once('?')
@@ -226,44 +231,47 @@ fn with_plain_spaces(uri: &Uri) -> Option<Uri> {
 }
 
 /// Waits for the answer as long as the request's bytes move, and then for as long again.
-async fn while_it_moves(
-    answer: impl Future<Output = hyper::Result<Response<Incoming>>>,
-    moved: &AtomicU64,
+async fn await_response(
+    response: impl Future<Output = hyper::Result<Response<Incoming>>>,
+    bytes_sent: &AtomicU64,
     stall: Duration,
-) -> Result<Response<Incoming>, Failure> {
-    let mut answer = std::pin::pin!(answer);
+) -> Result<Response<Incoming>, RequestFailure> {
+    let mut response = std::pin::pin!(response);
     let (mut before, mut idle) = (0, 0_u32);
     loop {
-        if let Ok(answer) = tokio::time::timeout(stall, &mut answer).await {
-            return answer.map_err(|error| Failure::Cut(in_words(&error)));
+        if let Ok(response) = tokio::time::timeout(stall, &mut response).await {
+            return response.map_err(|error| RequestFailure::Interrupted(error_text(&error)));
         }
-        let now = moved.load(Ordering::Relaxed);
+        let now = bytes_sent.load(Ordering::Relaxed);
         idle = if now == before { idle + 1 } else { 0 };
         // What was handed over may still be leaving the sockets' buffers: each MiB that they can hold gets the time once more.
         if u64::from(idle) > (now >> 20).min(8) {
-            return Err(Failure::Cut(format!("no data and no answer for {} s", (stall * idle).as_secs_f32())));
+            return Err(RequestFailure::Interrupted(format!(
+                "no data and no answer for {} s",
+                (stall * idle).as_secs_f32()
+            )));
         }
         before = now;
     }
 }
 
 /// The first bytes of a body, as far as they arrive in time.
-async fn beginning(mut body: Incoming, within: Duration) -> Vec<u8> {
-    const MOST: usize = 16 * 1024;
-    let mut words = Vec::new();
+async fn body_start(mut body: Incoming, within: Duration) -> Vec<u8> {
+    const MAX_BYTES: usize = 16 * 1024;
+    let mut text = Vec::new();
     let reading = async {
-        while words.len() < MOST {
+        while text.len() < MAX_BYTES {
             let Some(Ok(frame)) = body.frame().await else { break };
-            words.extend(frame.into_data().unwrap_or_default());
+            text.extend(frame.into_data().unwrap_or_default());
         }
     };
     if tokio::time::timeout(within, reading).await.is_err() {
         tracing::debug!("the text of a refusal did not arrive in time");
     }
-    words
+    text
 }
 
-fn in_words(error: &hyper::Error) -> String {
+fn error_text(error: &hyper::Error) -> String {
     let cause = std::error::Error::source(error).map_or_else(String::new, |cause| format!(": {cause}"));
     format!("{error}{cause}")
 }
@@ -274,7 +282,7 @@ mod tests {
 
     #[test]
     fn a_space_of_a_query_is_spelled_in_one_way_and_the_rest_is_left() {
-        let spelled = |uri: &'static str| with_plain_spaces(&Uri::from_static(uri)).map(|uri| uri.to_string());
+        let spelled = |uri: &'static str| with_escaped_spaces(&Uri::from_static(uri)).map(|uri| uri.to_string());
         let twice = spelled("https://store.example/b/a+b?prefix=in%2Fa+b%2Bc+d&max-keys=1");
         assert_eq!(twice.as_deref(), Some("https://store.example/b/a+b?prefix=in%2Fa%20b%2Bc%20d&max-keys=1"));
         assert_eq!(spelled("https://store.example/b/a+b?prefix=in%2F"), None);

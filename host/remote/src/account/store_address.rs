@@ -13,13 +13,14 @@ pub struct StoreAddress {
     pub port: u16,
 }
 
-const HTTPS: u16 = 443;
-const HTTP: u16 = 80;
+const fn default_port(secure: bool) -> u16 {
+    if secure { 443 } else { 80 }
+}
 
 impl StoreAddress {
     /// Amazon's own store in a region.
     pub fn of_region(region: &str) -> Self {
-        Self { secure: true, host: format!("s3.{region}.amazonaws.com"), port: HTTPS }
+        Self { secure: true, host: format!("s3.{region}.amazonaws.com"), port: default_port(true) }
     }
 
     /// Reads `https://host:port`. Says what is wrong, without the text itself: someone may have put a secret there.
@@ -45,13 +46,7 @@ impl StoreAddress {
             return Err(SHAPE);
         }
         let port = match port.map(str::parse) {
-            None => {
-                if secure {
-                    HTTPS
-                } else {
-                    HTTP
-                }
-            }
+            None => default_port(secure),
             Some(Ok(port)) if port != 0 => port,
             Some(_) => return Err(SHAPE),
         };
@@ -65,17 +60,13 @@ impl StoreAddress {
     }
 
     /// The host as a socket's address needs it.
-    pub(super) fn bare_host(&self) -> &str {
+    pub(crate) fn bare_host(&self) -> &str {
         self.host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(&self.host)
     }
 
     /// The value of `Host`, which the signature covers.
-    pub(super) fn authority(&self) -> String {
-        if self.port == if self.secure { HTTPS } else { HTTP } {
-            self.host.clone()
-        } else {
-            format!("{}:{}", self.host, self.port)
-        }
+    pub(crate) fn authority(&self) -> String {
+        if self.port == default_port(self.secure) { self.host.clone() } else { format!("{}:{}", self.host, self.port) }
     }
 
     fn is_this_machine(&self) -> bool {

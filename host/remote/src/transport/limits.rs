@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::error::RemoteError;
+use crate::error::RemoteError;
 
 /// Bounds of a session.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -29,22 +29,22 @@ pub struct SessionLimits {
 
 impl SessionLimits {
     /// When the reading back of a local file is late.
-    pub(super) fn reading_back(&self, bytes: u64) -> Duration {
-        self.look_for_each(256 << 20, bytes).saturating_add(self.stall)
+    pub(crate) fn local_read_back_limit(&self, bytes: u64) -> Duration {
+        self.time_for(256 << 20, bytes).saturating_add(self.stall)
     }
 
-    pub(super) async fn next_read<T>(&self, read: impl Future<Output = T>) -> Result<T, RemoteError> {
+    pub(crate) async fn next_read<T>(&self, read: impl Future<Output = T>) -> Result<T, RemoteError> {
         let late = |_| RemoteError::Unknown { why: format!("no answer to READ within {} s", self.stall.as_secs_f32()) };
         tokio::time::timeout(self.stall, read).await.map_err(late)
     }
 
-    fn look_for_each(&self, unit: u64, bytes: u64) -> Duration {
+    fn time_for(&self, unit: u64, bytes: u64) -> Duration {
         self.look.saturating_mul(u32::try_from(1 + bytes / unit).unwrap_or(u32::MAX))
     }
 
     /// Gives up a reading back that takes too long. The session goes on: every answer came.
-    pub(super) fn check_reading_back(&self, began: Instant, bytes: u64) -> Result<(), RemoteError> {
-        if began.elapsed() < self.look_for_each(4 << 20, bytes) {
+    pub(crate) fn check_read_back_time(&self, began: Instant, bytes: u64) -> Result<(), RemoteError> {
+        if began.elapsed() < self.time_for(4 << 20, bytes) {
             return Ok(());
         }
         Err(RemoteError::Invalid {
@@ -63,10 +63,10 @@ impl Default for SessionLimits {
             keepalive: Duration::from_secs(15),
             inactivity: Duration::from_secs(90),
             goodbye: Duration::from_secs(3),
-            largest_object: LARGEST_BYTES,
+            largest_object: MAX_PUT_BYTES,
         }
     }
 }
 
 /// What one PUT carries at most, by S3's rules.
-const LARGEST_BYTES: u64 = 5 * 1024 * 1024 * 1024;
+const MAX_PUT_BYTES: u64 = 5 * 1024 * 1024 * 1024;

@@ -4,11 +4,11 @@ use std::io::Read;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
-use super::endpoint::SecretRef;
-use super::error::ConnectError;
+use crate::account::endpoint::SecretRef;
+use crate::error::ConnectError;
 
 /// A credential in hand. It has no `Debug`, so that it cannot be logged by accident.
-pub(super) enum Secret {
+pub(crate) enum Secret {
     /// A private key's text.
     Key(String),
     Password(String),
@@ -18,8 +18,13 @@ pub(super) enum Secret {
 const LONGEST_SECRET_BYTES: u64 = 64 * 1024;
 
 impl SecretRef {
+    /// Reads the secret's text, whether it is a key or a password.
+    pub fn read(&self) -> Result<String, ConnectError> {
+        self.fetch().map(|(Secret::Key(text) | Secret::Password(text))| text)
+    }
+
     /// Fetches the credential; an error names the file or variable and never its content.
-    pub(super) fn fetch(&self) -> Result<Secret, ConnectError> {
+    pub(crate) fn fetch(&self) -> Result<Secret, ConnectError> {
         let missing = |why: String| ConnectError::SecretMissing { secret: self.clone(), why };
         let text = match self {
             Self::KeyFile(path) | Self::PasswordFile(path) | Self::StoreKeyFile(path) => {
@@ -77,11 +82,6 @@ pub(crate) fn read_variable(variable: &str) -> Result<String, String> {
         std::env::VarError::NotPresent => "the variable is not set for this process; set it for the service".to_owned(),
         std::env::VarError::NotUnicode(_) => "the variable's value is not valid text".to_owned(),
     })
-}
-
-/// The text of a secret that is not for a login.
-pub fn read_secret(secret: &SecretRef) -> Result<String, ConnectError> {
-    secret.fetch().map(|(Secret::Key(text) | Secret::Password(text))| text)
 }
 
 #[cfg(test)]

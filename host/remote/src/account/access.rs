@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use serde::Deserialize;
 
-use crate::endpoint::{Endpoint, SecretRef, SftpEndpoint};
+use crate::account::endpoint::{Endpoint, SecretRef, SftpEndpoint};
 
 /// Everything that is needed to open a session for one destination.
 #[derive(Debug, Clone, PartialEq, Eq)]

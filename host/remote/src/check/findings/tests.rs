@@ -1,17 +1,17 @@
-use super::super::prove::Shown;
 use super::*;
+use crate::check::proof::TrialResult;
 
 const OPENSSH: &str = "SSH-2.0-OpenSSH_9.2";
 const OTHER: &str = "SSH-2.0-Other";
 
-fn shown(shown: bool) -> Shown {
+fn shown(shown: bool) -> TrialResult {
     let seen = if shown { "answered yes; it was seen" } else { "answered no; nothing happened" };
-    Shown { shown, seen: seen.to_owned(), code: (!shown).then_some(4) }
+    TrialResult { shown, seen: seen.to_owned(), code: (!shown).then_some(4) }
 }
 
-fn proof(kept_names: &[&str]) -> Proof {
+fn proof(kept_names: &[&str]) -> ServerProof {
     let kept = |name: &str| shown(kept_names.contains(&name));
-    Proof {
+    ServerProof {
         fingerprint: String::new(),
         size_after_close: kept("size"),
         create_refuses: kept("create refuses"),
@@ -39,18 +39,18 @@ fn seen(shows: bool, reads: bool) -> ServerVisibility {
 }
 
 /// The words that are contradicted, in order.
-fn against(banner: &str, proof: &Proof, seen: &ServerVisibility, contract: &str) -> Vec<String> {
+fn contradicted_terms(banner: &str, proof: &ServerProof, seen: &ServerVisibility, contract: &str) -> Vec<String> {
     let contract: Contract = toml::from_str(contract).unwrap();
-    let about = About { banner, proof, seen: Some(seen), contract: &contract, one_folder: true };
-    let found = findings(&about);
+    let inputs = FindingInputs { banner, proof, seen: Some(seen), contract: &contract, one_folder: true };
+    let found = findings(&inputs);
     for finding in &found {
         assert_eq!(
-            finding.stands == Standing::Contradicts,
+            finding.stands == FindingStatus::Contradicts,
             finding.next.is_some() && !proof.left_behind.iter().any(|_| finding.about == "temporaries"),
             "{finding:?}"
         );
     }
-    found.into_iter().filter(|one| one.stands == Standing::Contradicts).map(|one| one.about).collect()
+    found.into_iter().filter(|one| one.stands == FindingStatus::Contradicts).map(|one| one.about).collect()
 }
 
 const LINKS: &[&str] = &["size", "create refuses", "link", "rename", "rename refuses", "posix"];
@@ -60,13 +60,18 @@ const REPLACES: &[&str] = &["size", "create refuses", "rename", "rename replaces
 
 #[test]
 fn a_check_of_0_2_0_is_repeated_only_if_its_own_reads_may_have_falsified_it() {
-    let reads_back = Shown { shown: true, seen: "the bytes are those that were written".to_owned(), code: None };
+    let reads_back = TrialResult { shown: true, seen: "the bytes are those that were written".to_owned(), code: None };
     let (old, falsified) = (ServerVisibility { reads_back, ..seen(true, true) }, proof(&["size"]));
-    assert!(is_outdated_check(&falsified, &old));
-    assert!(!is_outdated_check(&proof(LINKS), &old) && !is_outdated_check(&falsified, &seen(true, true)));
+    assert!(old.is_outdated(&falsified));
+    assert!(!old.is_outdated(&proof(LINKS)) && !seen(true, true).is_outdated(&falsified));
     let contract = Contract::default();
-    let found =
-        findings(&About { banner: OTHER, proof: &falsified, seen: Some(&old), contract: &contract, one_folder: true });
+    let found = findings(&FindingInputs {
+        banner: OTHER,
+        proof: &falsified,
+        seen: Some(&old),
+        contract: &contract,
+        one_folder: true,
+    });
     assert_eq!(found[0].next.as_deref(), Some("check the server again"));
 }
 
@@ -110,7 +115,7 @@ fn del_05_what_contradicts_a_contract_is_named_by_its_word() {
         (OTHER, LINKS, &seen(true, false), "publishes_whole = true", &[]),
     ];
     for (banner, kept, seen, contract, words) in cases {
-        assert_eq!(against(banner, &proof(kept), seen, contract), *words, "{kept:?} {contract}");
+        assert_eq!(contradicted_terms(banner, &proof(kept), seen, contract), *words, "{kept:?} {contract}");
     }
 }
 
@@ -136,16 +141,17 @@ fn del_05_a_contract_that_counts_on_answers_sizes_or_times_is_held_against_what_
         (&timeless, &format!("{size}\n{time}"), &["time_proves_overwrite"]),
     ];
     for (seen, contract, words) in cases {
-        assert_eq!(against(OTHER, &proof(LINKS), seen, contract), *words, "{contract}\n{seen:#?}");
+        assert_eq!(contradicted_terms(OTHER, &proof(LINKS), seen, contract), *words, "{contract}\n{seen:#?}");
     }
     let contract: Contract = toml::from_str(ANSWERED).unwrap();
     let stands = |seen: &ServerVisibility| {
         let proof = proof(LINKS);
-        let about = About { banner: OTHER, proof: &proof, seen: Some(seen), contract: &contract, one_folder: true };
-        findings(&about).into_iter().find(|one| one.about == "acknowledgment").map(|one| (one.stands, one.sentence))
+        let inputs =
+            FindingInputs { banner: OTHER, proof: &proof, seen: Some(seen), contract: &contract, one_folder: true };
+        findings(&inputs).into_iter().find(|one| one.about == "acknowledgment").map(|one| (one.stands, one.sentence))
     };
     let (agrees, listed) = stands(&answers(true)).unwrap();
-    assert!(agrees == Standing::Agrees && listed.contains("answers/{key}.txt"), "{listed}");
+    assert!(agrees == FindingStatus::Agrees && listed.contains("answers/{key}.txt"), "{listed}");
     let (_, refused) = stands(&answers(false)).unwrap();
     assert!(refused.contains("answered no; nothing happened"), "{refused}");
     assert_eq!(stands(&seen(true, true)), None, "where nobody tried, nothing is said");
@@ -154,12 +160,12 @@ fn del_05_a_contract_that_counts_on_answers_sizes_or_times_is_held_against_what_
 #[test]
 fn del_05_a_server_that_says_yes_to_a_link_and_makes_none_is_named() {
     let mut lying = proof(REPLACES);
-    lying.link_creates = Shown { seen: "answered yes; the new name is not there".to_owned(), ..shown(false) };
+    lying.link_creates = TrialResult { seen: "answered yes; the new name is not there".to_owned(), ..shown(false) };
     let contract = Contract::default();
-    let about = About { banner: OTHER, proof: &lying, seen: None, contract: &contract, one_folder: true };
-    let found = findings(&about);
+    let inputs = FindingInputs { banner: OTHER, proof: &lying, seen: None, contract: &contract, one_folder: true };
+    let found = findings(&inputs);
     let publish = &found[0];
-    assert_eq!(publish.stands, Standing::Contradicts);
+    assert_eq!(publish.stands, FindingStatus::Contradicts);
     for part in ["a hard link is confirmed but not created", "RENAME replaces an existing file"] {
         assert!(publish.sentence.contains(part), "{publish:?}");
     }
@@ -171,8 +177,8 @@ fn a_share_that_remembers_is_noted_unless_the_contract_waits() {
     let (proof, seen) = (proof(LINKS), seen(true, true));
     let noted = |banner: &str, contract: &str| {
         let contract: Contract = toml::from_str(contract).unwrap();
-        let about = About { banner, proof: &proof, seen: Some(&seen), contract: &contract, one_folder: true };
-        findings(&about).iter().any(|one| one.about == "settle_seconds" && one.stands == Standing::Noted)
+        let inputs = FindingInputs { banner, proof: &proof, seen: Some(&seen), contract: &contract, one_folder: true };
+        findings(&inputs).iter().any(|one| one.about == "settle_seconds" && one.stands == FindingStatus::Noted)
     };
     assert!(noted("a directory on NFS", ""));
     assert!(!noted("a directory on NFS", "settle_seconds = 60") && !noted("a directory on ext4", ""));
@@ -180,9 +186,12 @@ fn a_share_that_remembers_is_noted_unless_the_contract_waits() {
 
 #[test]
 fn del_05_scratch_files_that_stay_contradict_the_leave_to_remove() {
-    let left = Proof { left_behind: vec![".a.part".to_owned()], ..proof(LINKS) };
-    assert_eq!(against(OTHER, &left, &seen(true, true), "may_remove_temporaries = true"), ["may_remove_temporaries"]);
-    assert!(against(OTHER, &left, &seen(true, true), "").is_empty());
+    let left = ServerProof { left_behind: vec![".a.part".to_owned()], ..proof(LINKS) };
+    assert_eq!(
+        contradicted_terms(OTHER, &left, &seen(true, true), "may_remove_temporaries = true"),
+        ["may_remove_temporaries"]
+    );
+    assert!(contradicted_terms(OTHER, &left, &seen(true, true), "").is_empty());
 }
 
 #[test]
@@ -190,11 +199,11 @@ fn del_07_a_hidden_folder_is_not_judged_by_the_visible_one_of_the_temporary_name
     let (proof, seen) = (proof(LINKS), seen(true, true));
     let contract: Contract = toml::from_str("listing_hidden = true\nname_and_size_identify = true").unwrap();
     let stands = |one_folder| {
-        let about = About { banner: OTHER, proof: &proof, seen: Some(&seen), contract: &contract, one_folder };
+        let inputs = FindingInputs { banner: OTHER, proof: &proof, seen: Some(&seen), contract: &contract, one_folder };
         let of = |about: &str, one: &Finding| (one.about == about).then_some(one.stands);
-        let found = findings(&about);
+        let found = findings(&inputs);
         ["listing_hidden", "reading back"].map(|about| found.iter().find_map(|one| of(about, one)))
     };
-    assert_eq!(stands(true), [Some(Standing::Noted), Some(Standing::Agrees)]);
-    assert_eq!(stands(false), [Some(Standing::NotShown); 2]);
+    assert_eq!(stands(true), [Some(FindingStatus::Noted), Some(FindingStatus::Agrees)]);
+    assert_eq!(stands(false), [Some(FindingStatus::NotShown); 2]);
 }

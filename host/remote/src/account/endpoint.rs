@@ -7,7 +7,7 @@ use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 
-use super::store_address::StoreAddress;
+use crate::account::store_address::StoreAddress;
 
 /// One destination's place, as the operator's `destinations.toml` names it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -67,7 +67,7 @@ impl Endpoint {
 }
 
 impl SftpEndpoint {
-    pub(super) fn server(&self) -> String {
+    pub(crate) fn server(&self) -> String {
         // An address has many spellings, and is one server.
         let host = self
             .host
@@ -78,7 +78,7 @@ impl SftpEndpoint {
 }
 
 impl ObjectsEndpoint {
-    pub(super) fn server(&self) -> String {
+    pub(crate) fn server(&self) -> String {
         format!("{}/{}", self.address, self.bucket)
     }
 }

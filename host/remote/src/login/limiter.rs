@@ -13,11 +13,11 @@ use futures::future::BoxFuture;
 use tokio::time::Instant;
 use uuid::Uuid;
 
-use crate::access::Account;
-use crate::endpoint::Endpoint;
+use crate::account::access::Account;
+use crate::account::endpoint::Endpoint;
 use crate::error::ConnectError;
-use crate::limits::SessionLimits;
-use crate::session::{Session, connect};
+use crate::session::Session;
+use crate::transport::limits::SessionLimits;
 
 /// Gives all hosts their turns to log in.
 pub trait LoginTurns: Send + Sync {
@@ -37,23 +37,23 @@ pub trait LoginTurn: Send {
 
 /// Opens sessions, one login at a time for each account. Clones share their state.
 #[derive(Clone, Default)]
-pub struct Logins {
+pub struct LoginLimiter {
     /// `None`: logins are rationed within this process only.
     turns: Option<Arc<dyn LoginTurns>>,
     /// The latest login to each account, by user and server. Whoever holds its lock is logging in.
     latest: Arc<Mutex<HashMap<String, LatestLogin>>>,
 }
 
-type LatestLogin = Arc<tokio::sync::Mutex<Option<Tried>>>;
+type LatestLogin = Arc<tokio::sync::Mutex<Option<LoginResult>>>;
 
 /// A login that has ended.
-struct Tried {
+struct LoginResult {
     account: Account,
     ended: Instant,
     failure: Option<ConnectError>,
 }
 
-impl Logins {
+impl LoginLimiter {
     pub fn across_hosts(turns: Arc<dyn LoginTurns>) -> Self {
         Self { turns: Some(turns), ..Self::default() }
     }
@@ -66,24 +66,27 @@ impl Logins {
         limits: &SessionLimits,
     ) -> Result<Session, ConnectError> {
         // Directories and buckets have no account that failures could lock.
-        let Endpoint::Sftp(endpoint) = &account.endpoint else { return connect(account, limits).await };
-        let asked = Instant::now();
+        let Endpoint::Sftp(endpoint) = &account.endpoint else { return Session::open(account, limits).await };
+        let waiting_since = Instant::now();
         let latest = {
             let mut all = self.latest.lock().unwrap_or_else(PoisonError::into_inner);
             Arc::clone(all.entry(format!("{}@{}", endpoint.user, endpoint.server())).or_default())
         };
         let mut latest = latest.lock().await;
-        if let Some(tried) = latest.as_ref().filter(|tried| tried.ended > asked && tried.holds_for(account)) {
-            let failure = tried.failure.clone();
+        if let Some(login) = latest.as_ref().filter(|login| login.ended > waiting_since && login.applies_to(account)) {
+            let failure = login.failure.clone();
             drop(latest);
             return match failure {
                 Some(error) => Err(error),
-                None => connect(account, limits).await,
+                None => Session::open(account, limits).await,
             };
         }
         let result = self.connect_in_turn(destination, account, limits).await;
-        *latest =
-            Some(Tried { account: account.clone(), ended: Instant::now(), failure: result.as_ref().err().cloned() });
+        *latest = Some(LoginResult {
+            account: account.clone(),
+            ended: Instant::now(),
+            failure: result.as_ref().err().cloned(),
+        });
         result
     }
 
@@ -93,18 +96,18 @@ impl Logins {
         account: &Account,
         limits: &SessionLimits,
     ) -> Result<Session, ConnectError> {
-        let Some(turns) = &self.turns else { return connect(account, limits).await };
+        let Some(turns) = &self.turns else { return Session::open(account, limits).await };
         let turn = turns.take(destination, account).await?;
-        let result = connect(account, limits).await;
+        let result = Session::open(account, limits).await;
         turn.end(result.as_ref().err().cloned()).await;
         result
     }
 }
 
-impl Tried {
+impl LoginResult {
     /// True if a login with `account` would have ended in the same way. Destinations in different directories share a login,
     /// but not a failure that may be the directory's.
-    fn holds_for(&self, account: &Account) -> bool {
+    fn applies_to(&self, account: &Account) -> bool {
         match self.failure {
             None | Some(ConnectError::Credential { .. } | ConnectError::Unreachable { .. }) => {
                 self.account.without_directory() == account.without_directory()

@@ -13,33 +13,33 @@ use tokio_util::sync::CancellationToken;
 const CAUSE_WITHIN: Duration = Duration::from_millis(500);
 
 #[derive(Debug, Default)]
-pub(super) struct Line {
+pub(crate) struct ConnectionState {
     cause: OnceLock<String>,
     down: CancellationToken,
 }
 
-impl Line {
+impl ConnectionState {
     /// Ends the connection for good. The first cause stays.
-    pub(super) fn fail(&self, cause: impl Into<String>) {
+    pub(crate) fn fail(&self, cause: impl Into<String>) {
         self.cause.get_or_init(|| cause.into());
         self.down.cancel();
     }
 
-    pub(super) fn is_up(&self) -> bool {
+    pub(crate) fn is_up(&self) -> bool {
         !self.down.is_cancelled()
     }
 
     /// Fires when the connection has ended, or must end.
-    pub(super) fn down(&self) -> &CancellationToken {
+    pub(crate) fn down(&self) -> &CancellationToken {
         &self.down
     }
 
-    pub(super) fn cause(&self) -> &str {
+    pub(crate) fn cause(&self) -> &str {
         self.cause.get().map_or("the connection is closed", String::as_str)
     }
 
     /// The cause of a loss that was just noticed: the SSH layer's if it tells in time, else what the noticer saw.
-    pub(super) async fn cause_or(&self, noticed: &str) -> String {
+    pub(crate) async fn cause_or(&self, noticed: &str) -> String {
         if tokio::time::timeout(CAUSE_WITHIN, self.down.cancelled()).await.is_err() {
             self.fail(noticed);
         }

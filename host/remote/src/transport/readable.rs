@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 /// The name itself, or an escaped spelling of a name that is not UTF-8.
-pub(super) fn readable(name: &[u8]) -> Cow<'_, str> {
+pub(crate) fn readable(name: &[u8]) -> Cow<'_, str> {
     if let Ok(text) = std::str::from_utf8(name) {
         return Cow::Borrowed(text);
     }

@@ -1,5 +1,5 @@
-//! A check of a partner's server before it is trusted: what it announces, shows and offers, and the [`Proof`] on scratch
-//! names of how it publishes. What it means for a contract is [`super::findings`]'s. A person's command and an attempt make
+//! A check of a partner's server before it is trusted: what it announces, shows and offers, and the [`ServerProof`] on scratch
+//! names of how it publishes. What it means for a contract is [`crate::check::findings`]'s. A person's command and an attempt make
 //! the same one.
 //!
 //! Nothing is written but scratch files under temporary names, each with an id of its own, and they are removed again.
@@ -11,26 +11,29 @@ use serde::{Deserialize, Serialize};
 use tokio_util::sync::CancellationToken;
 use waybill_rules::job::facts::{Entry, Found};
 
-use super::error::RemoteError;
-use super::prove::{Compare, Proof, ScratchNames, Shown, go_on, prove_until};
-use super::session::Session;
-use crate::folders::Folders;
-use crate::prove::clear;
+use crate::check::folders::CheckFolders;
+use crate::check::proof::{
+    CompareBy, ScratchNames, ServerProof, TrialResult, check_stop, prove_until, remove_scratch_file,
+};
+use crate::error::RemoteError;
+use crate::session::Session;
 
 /// What the check saw at a server that removes or moves a file once it is read.
 pub(crate) const TAKEN_BY_READING: &str = "the server removes or moves a file once it is read";
 /// What it saw at a server that leaves the file.
 const STAYS_AFTER_READING: &str = "the bytes are those that were written, and the file stays";
+/// What version 0.2.0 stored for both kinds of server, because it did not observe the name after its read.
+const NOT_OBSERVED_AFTER_READING: &str = "the bytes are those that were written";
 /// More entries than this are not counted.
-const MOST_ENTRIES: usize = 10_000;
+const MAX_ENTRIES: usize = 10_000;
 /// How long a check that was asked to stop may take to remove its scratch files.
-const TO_CLEAN_UP: Duration = Duration::from_secs(10);
+const CLEAN_UP_TIMEOUT: Duration = Duration::from_secs(10);
 const CONTENT: &[u8] = b"a scratch file, removed again by the host that wrote it\n";
 
 /// What was seen of a server.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Check {
-    pub proof: Proof,
+pub struct CheckResult {
+    pub proof: ServerProof,
     pub seen: ServerVisibility,
 }
 
@@ -38,92 +41,97 @@ pub struct Check {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ServerVisibility {
     /// The destination's own directory can be listed.
-    pub lists: Shown,
+    pub lists: TrialResult,
     /// The folders of the partner's answers can be listed. `None`: there are none, or their names depend on the delivery.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub lists_answers: Option<Shown>,
+    pub lists_answers: Option<TrialResult>,
     /// A file that we wrote is shown under its name.
-    pub shows: Shown,
+    pub shows: TrialResult,
     /// Its size is told.
     pub tells_size: bool,
     /// Its modification time is told.
     pub tells_time: bool,
     /// Its bytes can be read back.
-    pub reads_back: Shown,
+    pub reads_back: TrialResult,
     /// Bytes that this account may still write, where the server tells.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub free_bytes: Option<u64>,
 }
 
-/// Looks, then proves. An error means that the session was lost or that a scratch file could not be written; scratch files
-/// may then be left, under names that only temporary files have. Asked to stop, it ends between two requests and removes
-/// what it wrote; a server that is too slow for that keeps it.
-pub async fn check(
-    session: &Session,
-    scratch: &ScratchNames,
-    answers: &BTreeSet<String>,
-    stop: &CancellationToken,
-) -> Result<Check, RemoteError> {
-    check_as_planned(session, scratch, &CheckPlan { answers: answers.clone(), ..CheckPlan::default() }, stop).await
+impl ServerVisibility {
+    /// True if the check saw a scratch file vanish when it was read.
+    pub fn reading_takes_files(&self) -> bool {
+        self.reads_back.seen == TAKEN_BY_READING
+    }
+
+    /// True for a stored check of version 0.2.0 whose own reads may have removed its scratch files and so falsified `proof`. If an
+    /// existing name was refused, a file had survived a read, and the check is sound.
+    pub fn is_outdated(&self, proof: &ServerProof) -> bool {
+        self.reads_back.seen == NOT_OBSERVED_AFTER_READING && !proof.create_refuses.shown
+    }
 }
 
 /// What a bundle adds to a check.
 #[derive(Debug, Default)]
 pub struct CheckPlan {
     /// The folders of the partner's answers.
-    pub answers: BTreeSet<String>,
-    pub folders: Folders,
+    pub acknowledgment_folders: BTreeSet<String>,
+    pub folders: CheckFolders,
     pub wait_before_publish: Duration,
 }
 
-pub async fn check_as_planned(
+/// Observes what the server shows of a scratch file, and then proves how it publishes.
+///
+/// An error means that the session was lost or that a scratch file could not be written. Scratch files may then remain, under
+/// temporary names. When `stop` fires, the check ends between two requests and removes its files, unless the server is too slow.
+pub async fn check_server(
     session: &Session,
     scratch: &ScratchNames,
     plan: &CheckPlan,
     stop: &CancellationToken,
-) -> Result<Check, RemoteError> {
-    let checking = look_and_prove(session, scratch, plan, stop);
+) -> Result<CheckResult, RemoteError> {
+    let checking = observe_and_prove(session, scratch, plan, stop);
     tokio::pin!(checking);
     tokio::select! {
         biased;
         checked = &mut checking => checked,
         () = stop.cancelled() => {
-            tokio::time::timeout(TO_CLEAN_UP, checking).await.unwrap_or(Err(RemoteError::Stopped))
+            tokio::time::timeout(CLEAN_UP_TIMEOUT, checking).await.unwrap_or(Err(RemoteError::Stopped))
         }
     }
 }
 
-async fn look_and_prove(
+async fn observe_and_prove(
     session: &Session,
     scratch: &ScratchNames,
     plan: &CheckPlan,
     stop: &CancellationToken,
-) -> Result<Check, RemoteError> {
+) -> Result<CheckResult, RemoteError> {
     plan.folders.check(session).await?;
     let lists = list(session, ".").await?;
-    let lists_answers = list_all(session, &plan.answers).await?;
+    let lists_answers = list_all(session, &plan.acknowledgment_folders).await?;
     let free_bytes = session.free_bytes().await?;
-    go_on(stop)?;
-    let name = &scratch.look;
+    check_stop(stop)?;
+    let name = &scratch.visibility;
     if let Err(failed) = session.create(name, CONTENT.to_vec()).await {
         if failed.may_exist {
-            clear(session, name).await;
+            remove_scratch_file(session, name).await;
         }
-        return Err(while_creating(session, failed.error));
+        return Err(with_create_hint(session, failed.error));
     }
     let tried = async {
-        let (shows, entry, reads_back) = look(session, name).await?;
-        go_on(stop)?;
+        let (shows, entry, reads_back) = observe_scratch_file(session, name).await?;
+        check_stop(stop)?;
         let (reads_back, proof) = prove_after_read(session, scratch, plan, shows.shown, reads_back, stop).await?;
         Ok::<_, RemoteError>(((shows, entry, reads_back), proof))
     };
-    let (tried, left) = (tried.await, clear(session, name).await);
+    let (tried, left) = (tried.await, remove_scratch_file(session, name).await);
     let ((shows, entry, reads_back), mut proof) = tried?;
     proof.left_behind.extend(left);
     let tells_size = entry.as_ref().is_some_and(|entry| entry.bytes == Some(CONTENT.len() as u64));
     let tells_time = entry.as_ref().is_some_and(|entry| entry.modified.is_some());
     let seen = ServerVisibility { lists, lists_answers, shows, tells_size, tells_time, reads_back, free_bytes };
-    Ok(Check { proof, seen })
+    Ok(CheckResult { proof, seen })
 }
 
 /// Makes the proof after the first scratch file has been read. If that file vanishes, a trial that reads would take its own
@@ -133,40 +141,40 @@ async fn prove_after_read(
     scratch: &ScratchNames,
     plan: &CheckPlan,
     was_shown: bool,
-    reads_back: Shown,
+    reads_back: TrialResult,
     stop: &CancellationToken,
-) -> Result<(Shown, Proof), RemoteError> {
+) -> Result<(TrialResult, ServerProof), RemoteError> {
     let prove = |compare| prove_until(session, scratch, plan.wait_before_publish, compare, stop);
     if !(was_shown && reads_back.shown) {
-        return Ok((reads_back, prove(Compare::Contents).await?));
+        return Ok((reads_back, prove(CompareBy::Contents).await?));
     }
-    if is_shown(session, &scratch.look).await? {
-        let proof = prove(Compare::Contents).await;
+    if is_shown(session, &scratch.visibility).await? {
+        let proof = prove(CompareBy::Contents).await;
         // A server may remove the file a moment after the read, so the name is looked at once more.
-        if proof.as_ref().is_err_and(|error| !error.is_refusal()) || is_shown(session, &scratch.look).await? {
+        if proof.as_ref().is_err_and(|error| !error.is_refusal()) || is_shown(session, &scratch.visibility).await? {
             return Ok((reads_back, proof?));
         }
     }
-    let proof = prove(Compare::Sizes).await?;
+    let proof = prove(CompareBy::Sizes).await?;
     // Where files vanish that nobody has read, the partner takes them, and our read was not the cause.
     let unread_files_stay = proof.size_after_close.shown && proof.rename_moves.code != Some(crate::error::NO_SUCH_FILE);
-    Ok((if unread_files_stay { shown(false, TAKEN_BY_READING) } else { reads_back }, proof))
+    Ok((if unread_files_stay { trial_result(false, TAKEN_BY_READING) } else { reads_back }, proof))
 }
 
 async fn is_shown(session: &Session, name: &str) -> Result<bool, RemoteError> {
     match session.stat(name).await {
         Ok(found) => Ok(matches!(found, Found::Present(_))),
-        Err(error) => refused(error).map(|refusal| refusal.shown),
+        Err(error) => refusal_as_result(error).map(|refusal| refusal.shown),
     }
 }
 
 /// The first folder that cannot be listed, or what the last one showed.
-async fn list_all(session: &Session, folders: &BTreeSet<String>) -> Result<Option<Shown>, RemoteError> {
+async fn list_all(session: &Session, folders: &BTreeSet<String>) -> Result<Option<TrialResult>, RemoteError> {
     let mut listed = None;
     for folder in folders {
         let shown = list(session, folder).await?;
         let ends = !shown.shown;
-        listed = Some(Shown { seen: format!("{folder}: {}", shown.seen), ..shown });
+        listed = Some(TrialResult { seen: format!("{folder}: {}", shown.seen), ..shown });
         if ends {
             break;
         }
@@ -174,41 +182,46 @@ async fn list_all(session: &Session, folders: &BTreeSet<String>) -> Result<Optio
     Ok(listed)
 }
 
-async fn list(session: &Session, folder: &str) -> Result<Shown, RemoteError> {
-    match session.list(folder, "", MOST_ENTRIES, |_| true).await {
-        Ok(entries) => Ok(shown(true, format!("{} entries", entries.len()))),
-        Err(error) => refused(error),
+async fn list(session: &Session, folder: &str) -> Result<TrialResult, RemoteError> {
+    match session.list(folder, "", MAX_ENTRIES, |_| true).await {
+        Ok(entries) => Ok(trial_result(true, format!("{} entries", entries.len()))),
+        Err(error) => refusal_as_result(error),
     }
 }
 
-async fn look(session: &Session, name: &str) -> Result<(Shown, Option<Entry>, Shown), RemoteError> {
+async fn observe_scratch_file(
+    session: &Session,
+    name: &str,
+) -> Result<(TrialResult, Option<Entry>, TrialResult), RemoteError> {
     let (shows, entry) = match session.stat(name).await {
-        Ok(Found::Present(entry)) => (shown(true, "it is there"), Some(entry)),
-        Ok(Found::Absent) => (shown(false, "it is not there"), None),
-        Ok(Found::NotVisible { why } | Found::Unknown { why }) => (shown(false, why), None),
-        Err(error) => (refused(error)?, None),
+        Ok(Found::Present(entry)) => (trial_result(true, "it is there"), Some(entry)),
+        Ok(Found::Absent) => (trial_result(false, "it is not there"), None),
+        Ok(Found::NotVisible { why } | Found::Unknown { why }) => (trial_result(false, why), None),
+        Err(error) => (refusal_as_result(error)?, None),
     };
     let reads_back = match session.read(name, 0, 1024).await {
-        Ok(read) if read == CONTENT => shown(true, STAYS_AFTER_READING),
-        Ok(read) => shown(false, format!("{} bytes came back of {} that were written", read.len(), CONTENT.len())),
-        Err(error) => refused(error)?,
+        Ok(read) if read == CONTENT => trial_result(true, STAYS_AFTER_READING),
+        Ok(read) => {
+            trial_result(false, format!("{} bytes came back of {} that were written", read.len(), CONTENT.len()))
+        }
+        Err(error) => refusal_as_result(error)?,
     };
     Ok((shows, entry, reads_back))
 }
 
-fn shown(shown: bool, seen: impl Into<String>) -> Shown {
-    Shown { shown, seen: seen.into(), code: None }
+fn trial_result(shown: bool, seen: impl Into<String>) -> TrialResult {
+    TrialResult { shown, seen: seen.into(), code: None }
 }
 
 /// The server's no is something seen; anything else ends the check.
-fn refused(error: RemoteError) -> Result<Shown, RemoteError> {
+fn refusal_as_result(error: RemoteError) -> Result<TrialResult, RemoteError> {
     match error {
-        RemoteError::Refused { code, text } => Ok(Shown { shown: false, seen: text, code }),
+        RemoteError::Refused { code, text } => Ok(TrialResult { shown: false, seen: text, code }),
         error => Err(error),
     }
 }
 
-fn while_creating(session: &Session, error: RemoteError) -> RemoteError {
+fn with_create_hint(session: &Session, error: RemoteError) -> RemoteError {
     let RemoteError::Refused { code: code @ Some(_), text } = error else { return error };
     let hint =
         if session.creates_whole() { "; a bucket's rules may demand `acl`, `encryption` or `checksum`" } else { "" };

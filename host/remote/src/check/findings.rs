@@ -9,15 +9,15 @@ use serde::{Deserialize, Serialize};
 use waybill_rules::job::contract::Contract;
 use waybill_rules::job::evidence::PublishForm;
 
-use super::check::{ServerVisibility, TAKEN_BY_READING};
-use super::prove::Proof;
-use crate::form::{choose_form, choose_form_in, missing_terms};
-use crate::read_back_check::{is_outdated_check, reading_takes_files};
+use crate::check::form::{choose_form, choose_form_in, missing_terms};
+use crate::check::proof::ServerProof;
+use crate::check::run::{ServerVisibility, TAKEN_BY_READING};
 
 /// How one point stands.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
-pub enum Standing {
+#[schemars(rename = "Standing")]
+pub enum FindingStatus {
     Agrees,
     Contradicts,
     /// It cannot be seen from outside, or was not tried.
@@ -31,7 +31,7 @@ pub enum Standing {
 pub struct Finding {
     /// The contract's word, or the need, that it is about.
     pub about: String,
-    pub stands: Standing,
+    pub stands: FindingStatus,
     pub sentence: String,
     /// What to do, where something has to be done.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -40,10 +40,10 @@ pub struct Finding {
 
 /// What findings are drawn from.
 #[derive(Debug, Clone, Copy)]
-pub struct About<'a> {
+pub struct FindingInputs<'a> {
     /// The server's identification string.
     pub banner: &'a str,
-    pub proof: &'a Proof,
+    pub proof: &'a ServerProof,
     /// `None` where only the publish was tried, as a rehearsal does.
     pub seen: Option<&'a ServerVisibility>,
     pub contract: &'a Contract,
@@ -52,38 +52,38 @@ pub struct About<'a> {
 }
 
 /// Every point, in the order in which a delivery meets them.
-pub fn findings(about: &About<'_>) -> Vec<Finding> {
-    let mut found = publishing(about);
-    found.extend(overwriting(about));
-    found.extend(temporaries(about));
-    found.extend(about.seen.map(|seen| looking(about, seen)).into_iter().flatten());
-    found.extend(on_the_partners_word(about.contract));
+pub fn findings(inputs: &FindingInputs<'_>) -> Vec<Finding> {
+    let mut found = publishing(inputs);
+    found.extend(overwriting(inputs));
+    found.extend(temporaries(inputs));
+    found.extend(inputs.seen.map(|seen| visibility(inputs, seen)).into_iter().flatten());
+    found.extend(assurances(inputs.contract));
     found
 }
 
 /// What speaks against delivering here under this contract, each with what to do; empty: nothing does.
 pub fn contradictions(findings: &[Finding]) -> impl Iterator<Item = &Finding> {
-    findings.iter().filter(|finding| finding.stands == Standing::Contradicts)
+    findings.iter().filter(|finding| finding.stands == FindingStatus::Contradicts)
 }
 
 fn agrees(about: &str, sentence: impl Into<String>) -> Finding {
-    Finding { about: about.to_owned(), stands: Standing::Agrees, sentence: sentence.into(), next: None }
+    Finding { about: about.to_owned(), stands: FindingStatus::Agrees, sentence: sentence.into(), next: None }
 }
 
 fn contradicts(about: &str, sentence: impl Into<String>, next: impl Into<String>) -> Finding {
     let (sentence, next) = (sentence.into(), Some(next.into()));
-    Finding { about: about.to_owned(), stands: Standing::Contradicts, sentence, next }
+    Finding { about: about.to_owned(), stands: FindingStatus::Contradicts, sentence, next }
 }
 
 fn not_shown(about: &str, sentence: impl Into<String>) -> Finding {
-    Finding { about: about.to_owned(), stands: Standing::NotShown, sentence: sentence.into(), next: None }
+    Finding { about: about.to_owned(), stands: FindingStatus::NotShown, sentence: sentence.into(), next: None }
 }
 
 fn noted(about: &str, sentence: impl Into<String>) -> Finding {
-    Finding { about: about.to_owned(), stands: Standing::Noted, sentence: sentence.into(), next: None }
+    Finding { about: about.to_owned(), stands: FindingStatus::Noted, sentence: sentence.into(), next: None }
 }
 
-fn method(about: &About<'_>, form: Option<PublishForm>) -> Finding {
+fn publish_finding(inputs: &FindingInputs<'_>, form: Option<PublishForm>) -> Finding {
     match form {
         Some(PublishForm::LookThenRename) => agrees(
             "publish",
@@ -92,7 +92,7 @@ fn method(about: &About<'_>, form: Option<PublishForm>) -> Finding {
         Some(PublishForm::LookThenCreate) => {
             agrees("publish", "the host checks that the name is free, then writes the file under it")
         }
-        Some(_) if !about.proof.size_after_close.shown => {
+        Some(_) if !inputs.proof.size_after_close.shown => {
             not_shown("publish", "the server confirmed a free name and refused an existing one, but showed neither")
         }
         Some(PublishForm::Link) => agrees(
@@ -111,24 +111,27 @@ fn method(about: &About<'_>, form: Option<PublishForm>) -> Finding {
             "publish",
             "one request creates the complete file under its final name; it refused an existing name and left that file unchanged",
         ),
-        None if about.seen.is_some_and(|seen| is_outdated_check(about.proof, seen)) => contradicts(
+        None if inputs.seen.is_some_and(|seen| seen.is_outdated(inputs.proof)) => contradicts(
             "publish",
             "an earlier version found no safe way to publish here, but its own reads may have removed its scratch files",
             "check the server again",
         ),
         Some(PublishForm::PosixRename | PublishForm::RenameOver) | None => contradicts(
             "publish",
-            format!("this server has no way to publish a file without risking an existing one: {}", why_no_form(about)),
-            way_out(about),
+            format!(
+                "this server has no way to publish a file without risking an existing one: {}",
+                why_no_form(inputs)
+            ),
+            publish_remedy(inputs),
         ),
     }
 }
 
-fn publishing(about: &About<'_>) -> Vec<Finding> {
-    let About { banner, proof, contract, .. } = about;
+fn publishing(inputs: &FindingInputs<'_>) -> Vec<Finding> {
+    let FindingInputs { banner, proof, contract, .. } = inputs;
     let form = choose_form_in(banner.starts_with("a directory"), proof, contract, false);
-    let mut found = vec![method(about, form)];
-    if lies_about_links(proof) {
+    let mut found = vec![publish_finding(inputs, form)];
+    if confirms_links_without_effect(proof) {
         found.push(noted(
             "publish",
             "the server confirms hard links but does not create them, so they are never used here",
@@ -182,14 +185,14 @@ fn publishing(about: &About<'_>) -> Vec<Finding> {
     found
 }
 
-fn lies_about_links(proof: &Proof) -> bool {
+fn confirms_links_without_effect(proof: &ServerProof) -> bool {
     proof.size_after_close.shown && !proof.link_creates.shown && proof.link_creates.was_confirmed()
 }
 
 /// Only what the check saw work.
-fn way_out(About { proof, contract, .. }: &About<'_>) -> String {
-    let (mut ways, opens) = (Vec::new(), |other: Contract| choose_form(proof, &other, false).is_some());
-    if opens(Contract { publish_by: None, ..(*contract).clone() }) {
+fn publish_remedy(FindingInputs { proof, contract, .. }: &FindingInputs<'_>) -> String {
+    let (mut ways, allows_form) = (Vec::new(), |other: Contract| choose_form(proof, &other, false).is_some());
+    if allows_form(Contract { publish_by: None, ..(*contract).clone() }) {
         return "remove `publish_by` from the contract: another method works".to_owned();
     }
     if proof.rename_moves.code == Some(crate::error::NO_SUCH_FILE) {
@@ -207,7 +210,7 @@ fn way_out(About { proof, contract, .. }: &About<'_>) -> String {
             terms.join("` and `")
         ));
     }
-    if opens(Contract { exclusive_create: true, ..(*contract).clone() }) {
+    if allows_form(Contract { exclusive_create: true, ..(*contract).clone() }) {
         ways.push("agree on exclusive create with a trigger file (`exclusive_create`)".to_owned());
     }
     let better = if proof.creates_whole {
@@ -219,18 +222,18 @@ fn way_out(About { proof, contract, .. }: &About<'_>) -> String {
     ways.join("; or ")
 }
 
-fn why_no_form(about: &About<'_>) -> String {
-    let proof = about.proof;
+fn why_no_form(inputs: &FindingInputs<'_>) -> String {
+    let proof = inputs.proof;
     if !proof.size_after_close.shown {
         return "a file is not shown complete after it was written and closed".to_owned();
     }
-    if about.contract.publish_by.is_some() {
+    if inputs.contract.publish_by.is_some() {
         return "the method that `publish_by` names is not safe here".to_owned();
     }
     if proof.creates_whole {
         return format!("existing objects are not protected from being replaced ({})", proof.create_refuses.seen);
     }
-    let link = if lies_about_links(proof) {
+    let link = if confirms_links_without_effect(proof) {
         "a hard link is confirmed but not created"
     } else if proof.link_creates.shown {
         "a hard link does not refuse an existing name"
@@ -249,9 +252,9 @@ fn why_no_form(about: &About<'_>) -> String {
     format!("{link}, and {rename}")
 }
 
-fn overwriting(about: &About<'_>) -> Option<Finding> {
-    let reference = about.contract.overwrites_last.as_ref()?;
-    Some(match choose_form(about.proof, about.contract, true) {
+fn overwriting(inputs: &FindingInputs<'_>) -> Option<Finding> {
+    let reference = inputs.contract.overwrites_last.as_ref()?;
+    Some(match choose_form(inputs.proof, inputs.contract, true) {
         Some(PublishForm::PosixRename) => {
             agrees("overwrites_last", "a POSIX rename replaced an existing file in one step")
         }
@@ -259,7 +262,7 @@ fn overwriting(about: &About<'_>) -> Option<Finding> {
         None => contradicts(
             "overwrites_last",
             format!("an overwrite is agreed ({reference}), but the server has no way to replace a file in one step"),
-            if about.proof.creates_whole {
+            if inputs.proof.creates_whole {
                 "remove `overwrites_last` from the contract: this host never replaces objects"
             } else {
                 "remove `overwrites_last` from the contract, or ask the partner for posix-rename@openssh.com"
@@ -268,12 +271,12 @@ fn overwriting(about: &About<'_>) -> Option<Finding> {
     })
 }
 
-fn temporaries(about: &About<'_>) -> Vec<Finding> {
-    let About { proof, contract, .. } = about;
+fn temporaries(inputs: &FindingInputs<'_>) -> Vec<Finding> {
+    let FindingInputs { proof, contract, .. } = inputs;
     let mut found = Vec::new();
     if contract.one_name_space {
         let moves = proof.link_creates.shown || proof.rename_moves.shown;
-        found.push(if about.one_folder && moves {
+        found.push(if inputs.one_folder && moves {
             agrees("one_name_space", "temporary and final names are in the same folder, where a file could be given a second name")
         } else if moves {
             not_shown("one_name_space", "temporary and final names are in different folders; nothing was tested in the folder for final names, because the partner may act on any file there")
@@ -300,10 +303,10 @@ fn temporaries(about: &About<'_>) -> Vec<Finding> {
     found
 }
 
-fn looking(about: &About<'_>, seen: &ServerVisibility) -> Vec<Finding> {
-    let contract = about.contract;
+fn visibility(inputs: &FindingInputs<'_>, seen: &ServerVisibility) -> Vec<Finding> {
+    let contract = inputs.contract;
     // Scratch files lie where temporary names do, and say nothing of a folder that is hidden.
-    let hidden_elsewhere = contract.is_hidden() && !about.one_folder;
+    let hidden_elsewhere = contract.is_hidden() && !inputs.one_folder;
     let mut found = Vec::new();
     found.push(match (seen.shows.shown, contract.is_hidden()) {
         (true, false) => agrees("looking", "a file that we wrote is shown under its name"),
@@ -333,7 +336,7 @@ fn looking(about: &About<'_>, seen: &ServerVisibility) -> Vec<Finding> {
             )
         });
     }
-    if about.banner.contains("NFS") && contract.settle.is_none() {
+    if inputs.banner.contains("NFS") && contract.settle.is_none() {
         found.push(noted(
             "settle_seconds",
             "an NFS share may show outdated, cached contents: set `settle_seconds`, or mount the share with lookupcache=none,noac",
@@ -371,10 +374,10 @@ fn looking(about: &About<'_>, seen: &ServerVisibility) -> Vec<Finding> {
     found.push(match (seen.reads_back.shown, other_evidence) {
         (true, _) if hidden_elsewhere => not_shown("reading back", "files can be read back in the folder of the temporary names; nothing was tried in the hidden folder of the final names"),
         (true, _) if contract.collects => noted("reading back", "our files can be read back, but a partner that `collects` may take a file at any moment, so one is read only where the server's answer does not prove the delivery"),
-        (true, _) if !about.one_folder => not_shown("reading back", "files can be read back in the folder of the temporary names; if the server removes a file from the folder of the final names once it is read, set `read_back_mib = 0`"),
+        (true, _) if !inputs.one_folder => not_shown("reading back", "files can be read back in the folder of the temporary names; if the server removes a file from the folder of the final names once it is read, set `read_back_mib = 0`"),
         (true, _) => agrees("reading back", "our files can be read back, so the checksum proves a delivery up to the size of `read_back_mib`"),
-        (false, false) if reading_takes_files(seen) && contract.collects => noted("reading back", format!("our files cannot be read back ({}), so a delivery is proven by `collects` instead", seen.reads_back.seen)),
-        (false, false) if reading_takes_files(seen) => contradicts(
+        (false, false) if seen.reading_takes_files() && contract.collects => noted("reading back", format!("our files cannot be read back ({}), so a delivery is proven by `collects` instead", seen.reads_back.seen)),
+        (false, false) if seen.reading_takes_files() => contradicts(
             "reading back",
             format!("our files cannot be read back ({}), and the contract has nothing else that proves a delivery", seen.reads_back.seen),
             "agree on an acknowledgment, `publishes_whole` or `name_and_size_identify`",
@@ -389,7 +392,7 @@ fn looking(about: &About<'_>, seen: &ServerVisibility) -> Vec<Finding> {
     found
 }
 
-fn on_the_partners_word(contract: &Contract) -> Vec<Finding> {
+fn assurances(contract: &Contract) -> Vec<Finding> {
     let mut found = Vec::new();
     found.extend(contract.concessions().iter().map(|one| not_shown(one.term, one.to_string())));
     if let Some(keeps) = contract.keeps {
@@ -415,11 +418,10 @@ fn on_the_partners_word(contract: &Contract) -> Vec<Finding> {
 
 /// The contradiction between a server that removes what is read and a bundle that reads files of up to `read_back_bytes` back.
 pub fn contradicts_read_back(seen: &ServerVisibility, read_back_bytes: u64) -> Option<Finding> {
-    (reading_takes_files(seen) && read_back_bytes > 0).then(|| Finding {
-        about: "read_back_mib".to_owned(),
-        stands: Standing::Contradicts,
-        sentence: format!("{TAKEN_BY_READING}, so reading a delivery back would use up the partner's only download"),
-        next: Some(waybill_rules::job::read_back::REMEDY.to_owned()),
+    (seen.reading_takes_files() && read_back_bytes > 0).then(|| {
+        let sentence =
+            format!("{TAKEN_BY_READING}, so reading a delivery back would use up the partner's only download");
+        contradicts("read_back_mib", sentence, waybill_rules::job::read_back::REMEDY)
     })
 }
 

@@ -3,18 +3,23 @@
 use waybill_rules::job::contract::{Contract, PublishBy};
 use waybill_rules::job::evidence::PublishForm;
 
-use crate::prove::{Proof, Shown};
+use crate::check::proof::{ServerProof, TrialResult};
 
 /// The form in which this server publishes, or none if it offers no form that is safe under the contract.
-pub fn choose_form(proof: &Proof, contract: &Contract, overwrite: bool) -> Option<PublishForm> {
+pub fn choose_form(proof: &ServerProof, contract: &Contract, overwrite: bool) -> Option<PublishForm> {
     choose_form_in(false, proof, contract, overwrite)
 }
 
 /// The same, knowing whether the place is a directory of this machine.
-pub fn choose_form_in(is_directory: bool, proof: &Proof, contract: &Contract, overwrite: bool) -> Option<PublishForm> {
+pub fn choose_form_in(
+    is_directory: bool,
+    proof: &ServerProof,
+    contract: &Contract,
+    overwrite: bool,
+) -> Option<PublishForm> {
     let first = |forms: &[(PublishForm, bool)]| forms.iter().find(|(_, allowed)| *allowed).map(|(form, _)| *form);
-    let is_blind = !proof.size_after_close.shown;
-    if is_blind && (contract.drop_box.is_none() || overwrite) {
+    let shows_nothing = !proof.size_after_close.shown;
+    if shows_nothing && (contract.drop_box.is_none() || overwrite) {
         return None;
     }
     if overwrite {
@@ -24,11 +29,12 @@ pub fn choose_form_in(is_directory: bool, proof: &Proof, contract: &Contract, ov
         ]);
     }
     // Where nothing can be seen, the contract has the server's answers count.
-    let refuses =
-        |tried: &Shown| tried.shown || (is_blind && tried.code.is_some_and(|code| code != crate::error::NO_SUCH_FILE));
-    let moves = proof.rename_moves.shown || (is_blind && proof.rename_moves.was_confirmed());
+    let refuses = |tried: &TrialResult| {
+        tried.shown || (shows_nothing && tried.code.is_some_and(|code| code != crate::error::NO_SUCH_FILE))
+    };
+    let moves = proof.rename_moves.shown || (shows_nothing && proof.rename_moves.was_confirmed());
     // Under a name that is hidden and reused, our own last file could be replaced unseen.
-    let look_suffices = contract.sole_writer.is_some() && !(contract.is_hidden() && contract.names_reused);
+    let observation_suffices = contract.sole_writer.is_some() && !(contract.is_hidden() && contract.names_reused);
     let (may_create, may_rename) =
         (contract.publish_by.is_none(), moves && contract.publish_by != Some(PublishBy::Link));
     let links = proof.link_creates.shown
@@ -43,7 +49,7 @@ pub fn choose_form_in(is_directory: bool, proof: &Proof, contract: &Contract, ov
             PublishForm::LookThenCreate,
             may_create
                 && (contract.whole_at_close.is_some() || proof.creates_whole)
-                && (refuses(&proof.create_refuses) || look_suffices),
+                && (refuses(&proof.create_refuses) || observation_suffices),
         ),
         (PublishForm::Link, links && !prefers_rename),
         (
@@ -52,7 +58,7 @@ pub fn choose_form_in(is_directory: bool, proof: &Proof, contract: &Contract, ov
         ),
         (PublishForm::Link, links),
         (PublishForm::ExclusiveCreate, may_create && contract.exclusive_create && refuses(&proof.create_refuses)),
-        (PublishForm::LookThenRename, may_rename && look_suffices),
+        (PublishForm::LookThenRename, may_rename && observation_suffices),
     ])
 }
 
@@ -64,8 +70,8 @@ pub const OPENING_TERMS: [(&str, &str); 3] = [
 ];
 
 /// The fewest of [`OPENING_TERMS`] under which the server, as it was seen, has a form.
-pub(crate) fn missing_terms(proof: &Proof, contract: &Contract) -> Vec<(&'static str, &'static str)> {
-    let opens = |set: &u8| {
+pub(crate) fn missing_terms(proof: &ServerProof, contract: &Contract) -> Vec<(&'static str, &'static str)> {
+    let allows_form = |set: &u8| {
         let mut wider = contract.clone();
         for (index, term) in
             [&mut wider.sole_writer, &mut wider.whole_at_close, &mut wider.drop_box].into_iter().enumerate()
@@ -76,6 +82,6 @@ pub(crate) fn missing_terms(proof: &Proof, contract: &Contract) -> Vec<(&'static
         }
         choose_form(proof, &wider, false).is_some()
     };
-    let set = (1..8).find(opens).unwrap_or(0);
+    let set = (1..8).find(allows_form).unwrap_or(0);
     OPENING_TERMS.into_iter().enumerate().filter(|(index, _)| set & (1 << index) != 0).map(|(_, term)| term).collect()
 }

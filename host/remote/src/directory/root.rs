@@ -10,12 +10,12 @@ use std::path::{Path, PathBuf};
 use rustix::fs::{AtFlags, CWD, FileType, Mode, OFlags, fstat, openat, stat, statat};
 use rustix::io::Errno;
 
-use super::errno::sorted;
+use super::errno::classify;
 use crate::error::RemoteError;
 
 /// The destination's directory, held open.
 #[derive(Debug)]
-pub(super) struct Root {
+pub(super) struct RootDirectory {
     /// Without a symbolic link in it.
     path: PathBuf,
     directory: OwnedFd,
@@ -27,15 +27,15 @@ pub(super) struct Root {
 
 /// What a folder is entered for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Purpose {
+pub(super) enum FolderAccess {
     /// The right to pass through is enough.
-    Look,
+    Traverse,
     /// It is listed or changed. A change is brought to the disk through a folder that may be read, so one that may not is
     /// refused before anything is done.
     ListOrChange,
 }
 
-impl Root {
+impl RootDirectory {
     /// Opens the directory; the last part of the path may be a symbolic link, which is the operator's.
     pub(super) fn open(path: &Path, marker: Option<String>) -> std::io::Result<Self> {
         let path = std::fs::canonicalize(path)?;
@@ -54,9 +54,9 @@ impl Root {
 
     /// The path still leads to the directory that was opened, and its marker is there. One that was moved away, removed or
     /// unmounted answers as if it were empty.
-    pub(super) fn still_there(&self) -> Result<(), String> {
+    pub(super) fn verify(&self) -> Result<(), String> {
         match stat(&self.path) {
-            Ok(found) if (found.st_dev, found.st_ino) == self.identity => self.marked(),
+            Ok(found) if (found.st_dev, found.st_ino) == self.identity => self.verify_marker(),
             Ok(_) => Err(format!(
                 "{} is a different directory now; it was moved, or its share was unmounted",
                 self.path.display()
@@ -67,11 +67,11 @@ impl Root {
         }
     }
 
-    fn marked(&self) -> Result<(), String> {
+    fn verify_marker(&self) -> Result<(), String> {
         let Some(marker) = &self.marker else { return Ok(()) };
         let found = self
-            .folder_of(marker, Purpose::Look)
-            .and_then(|(folder, last)| statat(&folder, last, AtFlags::SYMLINK_NOFOLLOW).map_err(sorted));
+            .folder_of(marker, FolderAccess::Traverse)
+            .and_then(|(folder, last)| statat(&folder, last, AtFlags::SYMLINK_NOFOLLOW).map_err(classify));
         match found {
             Ok(_) => Ok(()),
             Err(refusal) if refusal.says_absent() => Err(format!(
@@ -82,7 +82,7 @@ impl Root {
     }
 
     /// The folder of a name, and the name in it.
-    pub(super) fn folder_of<'a>(&self, name: &'a str, purpose: Purpose) -> Result<(OwnedFd, &'a str), RemoteError> {
+    pub(super) fn folder_of<'a>(&self, name: &'a str, access: FolderAccess) -> Result<(OwnedFd, &'a str), RemoteError> {
         let (folder, last) = match name.rsplit_once('/') {
             None => (".", name),
             // Only a name without a folder lies in the directory itself.
@@ -92,11 +92,11 @@ impl Root {
         if !is_plain(last) {
             return Err(invalid(name));
         }
-        Ok((self.folder(folder, purpose)?, last))
+        Ok((self.folder(folder, access)?, last))
     }
 
     /// A folder by its own name; the directory itself is empty or `.`.
-    pub(super) fn folder(&self, name: &str, purpose: Purpose) -> Result<OwnedFd, RemoteError> {
+    pub(super) fn folder(&self, name: &str, access: FolderAccess) -> Result<OwnedFd, RemoteError> {
         let mut parts = match name {
             "" | "." => Vec::new(),
             name => name.split('/').collect(),
@@ -105,24 +105,24 @@ impl Root {
             return Err(invalid(name));
         }
         let last = parts.pop().unwrap_or(".");
-        let mut above = None;
+        let mut parent = None;
         for part in parts {
-            above = Some(enter(above.as_ref().unwrap_or(&self.directory), part, ENTER)?);
+            parent = Some(enter(parent.as_ref().unwrap_or(&self.directory), part, ENTER)?);
         }
-        let how = match purpose {
-            Purpose::Look => ENTER,
-            Purpose::ListOrChange => READ,
+        let how = match access {
+            FolderAccess::Traverse => ENTER,
+            FolderAccess::ListOrChange => READ,
         };
-        enter(above.as_ref().unwrap_or(&self.directory), last, how)
+        enter(parent.as_ref().unwrap_or(&self.directory), last, how)
     }
 }
 
 const ENTER: OFlags = OFlags::PATH.union(READ);
 const READ: OFlags = OFlags::DIRECTORY.union(OFlags::NOFOLLOW).union(OFlags::CLOEXEC);
 
-fn enter(above: &OwnedFd, part: &str, how: OFlags) -> Result<OwnedFd, RemoteError> {
-    openat(above, part, how, Mode::empty()).map_err(|errno| match errno {
-        Errno::NOTDIR | Errno::LOOP => match sorted(errno) {
+fn enter(parent: &OwnedFd, part: &str, how: OFlags) -> Result<OwnedFd, RemoteError> {
+    openat(parent, part, how, Mode::empty()).map_err(|errno| match errno {
+        Errno::NOTDIR | Errno::LOOP => match classify(errno) {
             RemoteError::Refused { code, .. } => RemoteError::Refused {
                 code,
                 text: format!(
@@ -131,7 +131,7 @@ fn enter(above: &OwnedFd, part: &str, how: OFlags) -> Result<OwnedFd, RemoteErro
             },
             other => other,
         },
-        errno => sorted(errno),
+        errno => classify(errno),
     })
 }
 
@@ -163,16 +163,16 @@ mod tests {
         std::fs::create_dir_all(inside.join("in/deep")).unwrap();
         std::os::unix::fs::symlink(around.path(), inside.join("out")).unwrap();
         std::os::unix::fs::symlink("in", inside.join("also-in")).unwrap();
-        let root = Root::open(&inside, None).unwrap();
-        for purpose in [Purpose::Look, Purpose::ListOrChange] {
+        let root = RootDirectory::open(&inside, None).unwrap();
+        for access in [FolderAccess::Traverse, FolderAccess::ListOrChange] {
             for (name, last) in [("k.csv", "k.csv"), ("in/k.csv", "k.csv"), ("in/deep/k.csv", "k.csv")] {
-                assert_eq!(root.folder_of(name, purpose).unwrap().1, last);
+                assert_eq!(root.folder_of(name, access).unwrap().1, last);
             }
             for name in ["", ".", "..", "../k.csv", "/k.csv", "in/../../k.csv", "in//k.csv", "in/", "./k.csv", "a\0b"] {
-                assert!(matches!(root.folder_of(name, purpose), Err(RemoteError::Invalid { .. })), "{name}");
+                assert!(matches!(root.folder_of(name, access), Err(RemoteError::Invalid { .. })), "{name}");
             }
             for name in ["out/k.csv", "out/inside/in/k.csv", "also-in/k.csv", "also-in/deep/k.csv"] {
-                let error = root.folder_of(name, purpose).unwrap_err();
+                let error = root.folder_of(name, access).unwrap_err();
                 assert!(error.is_refusal() && error.to_string().contains("symbolic link"), "{name}: {error}");
             }
         }
@@ -183,12 +183,12 @@ mod tests {
         let around = tempfile::tempdir().unwrap();
         let (path, moved) = (around.path().join("outbox"), around.path().join("moved"));
         std::fs::create_dir(&path).unwrap();
-        let root = Root::open(&path, None).unwrap();
-        assert_eq!(root.still_there(), Ok(()));
+        let root = RootDirectory::open(&path, None).unwrap();
+        assert_eq!(root.verify(), Ok(()));
         std::fs::rename(&path, &moved).unwrap();
-        assert!(root.still_there().unwrap_err().contains("cannot be reached"));
+        assert!(root.verify().unwrap_err().contains("cannot be reached"));
         std::fs::create_dir(&path).unwrap();
-        assert!(root.still_there().unwrap_err().contains("a different directory"));
+        assert!(root.verify().unwrap_err().contains("a different directory"));
     }
 
     #[test]
@@ -196,11 +196,11 @@ mod tests {
         let around = tempfile::tempdir().unwrap();
         let (path, marker) = (around.path(), "share/.mounted");
         std::fs::create_dir(path.join("share")).unwrap();
-        let root = Root::open(path, Some(marker.to_owned())).unwrap();
-        assert!(root.still_there().unwrap_err().contains("is not mounted"));
+        let root = RootDirectory::open(path, Some(marker.to_owned())).unwrap();
+        assert!(root.verify().unwrap_err().contains("is not mounted"));
         std::fs::write(path.join(marker), "").unwrap();
-        assert_eq!(root.still_there(), Ok(()));
+        assert_eq!(root.verify(), Ok(()));
         std::fs::remove_file(path.join(marker)).unwrap();
-        assert!(root.still_there().unwrap_err().contains("is not mounted"));
+        assert!(root.verify().unwrap_err().contains("is not mounted"));
     }
 }

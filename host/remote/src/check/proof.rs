@@ -2,7 +2,7 @@
 //!
 //! Specification and advertisement prove nothing: RENAME refuses an existing name here and replaces it there, and one
 //! server says yes to a hard link and makes none. So each request is made on files of our own, and what counts is
-//! what can be seen afterwards. The proof is kept under [`super::ServerFacts::fingerprint`] and repeated when that
+//! what can be seen afterwards. The proof is kept under [`crate::ServerFacts::fingerprint`] and repeated when that
 //! changes. It shows what the server did, not that it is free of races.
 
 use std::time::Duration;
@@ -13,35 +13,35 @@ use uuid::Uuid;
 use waybill_rules::job::facts::{Entry, Found};
 use waybill_rules::job::names::{NameError, NamePattern, Parts};
 
-use super::error::RemoteError;
-use super::session::Session;
+use crate::error::RemoteError;
 use crate::error::{FAILURE, OP_UNSUPPORTED, PERMISSION_DENIED};
+use crate::session::Session;
 
 /// What a server was shown to do.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Proof {
+pub struct ServerProof {
     /// The server that it holds for.
     pub fingerprint: String,
     /// After a close the size and the content are those that were written.
-    pub size_after_close: Shown,
+    pub size_after_close: TrialResult,
     /// Exclusive create refuses an existing name and leaves its file alone.
-    pub create_refuses: Shown,
+    pub create_refuses: TrialResult,
     /// A file that is created appears whole or not at all, by what a server of this kind is. A proof from before there were
     /// such servers does not say it.
     #[serde(default)]
     pub creates_whole: bool,
     /// A hard link makes the new name.
-    pub link_creates: Shown,
+    pub link_creates: TrialResult,
     /// A hard link refuses an existing name and leaves its file alone.
-    pub link_refuses: Shown,
+    pub link_refuses: TrialResult,
     /// RENAME gives a file a name that is free.
-    pub rename_moves: Shown,
+    pub rename_moves: TrialResult,
     /// RENAME refuses an existing name and leaves both files alone.
-    pub rename_refuses: Shown,
+    pub rename_refuses: TrialResult,
     /// RENAME replaces the file of an existing name.
-    pub rename_replaces: Shown,
+    pub rename_replaces: TrialResult,
     /// A POSIX rename (over SFTP `posix-rename@openssh.com`) replaces the file of an existing name.
-    pub posix_rename_replaces: Shown,
+    pub posix_rename_replaces: TrialResult,
     /// Scratch names that could not be removed again.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub left_behind: Vec<String>,
@@ -49,7 +49,7 @@ pub struct Proof {
 
 /// One thing that was tried.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Shown {
+pub struct TrialResult {
     /// It was seen to be so.
     pub shown: bool,
     /// What the server answered, and what was seen.
@@ -59,14 +59,14 @@ pub struct Shown {
     pub code: Option<u32>,
 }
 
-impl Shown {
+impl TrialResult {
     /// The server said yes, whatever was seen.
     pub(crate) fn was_confirmed(&self) -> bool {
         self.seen.starts_with("answered yes")
     }
 
-    fn new(shown: bool, answer: &Result<(), RemoteError>, seen: impl Into<String>) -> Self {
-        let (code, words) = match answer {
+    fn new(shown: bool, reply: &Result<(), RemoteError>, seen: impl Into<String>) -> Self {
+        let (code, words) = match reply {
             Ok(()) => (None, "yes".to_owned()),
             Err(RemoteError::Refused { code, text }) => (*code, format!("no, {text:?}")),
             Err(other) => (None, other.to_string()),
@@ -86,7 +86,7 @@ pub struct ScratchNames {
     /// The last is a spare, for an account that cannot remove the first.
     trial: [String; 6],
     /// For the look before the proof.
-    pub(crate) look: String,
+    pub(crate) visibility: String,
 }
 
 impl ScratchNames {
@@ -109,50 +109,50 @@ impl ScratchNames {
         let another = |id: Uuid| mint(Uuid::from_u128(!id.as_u128()));
         Ok(Self {
             trial: [mint(first)?, mint(second)?, mint(third)?, mint(fourth)?, mint(fifth)?, another(first)?],
-            look: another(second)?,
+            visibility: another(second)?,
         })
     }
 }
 
 /// Tries what a delivery may need. An error means that the session was lost or a basic request refused; scratch files
 /// may then be left, under names that only temporary files have.
-pub async fn prove(session: &Session, scratch: &ScratchNames) -> Result<Proof, RemoteError> {
-    prove_until(session, scratch, Duration::ZERO, Compare::Contents, &CancellationToken::new()).await
+pub async fn prove(session: &Session, scratch: &ScratchNames) -> Result<ServerProof, RemoteError> {
+    prove_until(session, scratch, Duration::ZERO, CompareBy::Contents, &CancellationToken::new()).await
 }
 
 /// How a trial tells its scratch files apart.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Compare {
+pub(crate) enum CompareBy {
     Contents,
     /// For a server that removes a file once it is read.
     Sizes,
 }
 
 /// The same, ended by a stop between two requests; the scratch files are removed then too.
-pub(super) async fn prove_until(
+pub(crate) async fn prove_until(
     session: &Session,
     scratch: &ScratchNames,
     wait: Duration,
-    compare: Compare,
+    compare: CompareBy,
     stop: &CancellationToken,
-) -> Result<Proof, RemoteError> {
+) -> Result<ServerProof, RemoteError> {
     let mut trial = Trial { session, scratch, wait, compare, stop, used_spare: false };
     let (tried, mut left_behind) = (trial.run().await, Vec::new());
     for name in scratch.trial.iter().take(5 + usize::from(trial.used_spare)) {
-        left_behind.extend(clear(session, name).await);
+        left_behind.extend(remove_scratch_file(session, name).await);
     }
-    tried.map(|proof| Proof { left_behind, ..proof })
+    tried.map(|proof| ServerProof { left_behind, ..proof })
 }
 
 /// Removes a scratch file, and answers with its name if it may still be there.
-pub(crate) async fn clear(session: &Session, name: &str) -> Option<String> {
+pub(crate) async fn remove_scratch_file(session: &Session, name: &str) -> Option<String> {
     let error = session.remove(name).await.err().filter(|error| !error.says_absent())?;
     tracing::debug!(name, %error, "a scratch file was not removed");
     (session.stat(name).await != Ok(Found::Absent)).then(|| name.to_owned())
 }
 
 /// Nothing more is asked of the server once the attempt was asked to stop.
-pub(super) fn go_on(stop: &CancellationToken) -> Result<(), RemoteError> {
+pub(crate) fn check_stop(stop: &CancellationToken) -> Result<(), RemoteError> {
     if stop.is_cancelled() { Err(RemoteError::Stopped) } else { Ok(()) }
 }
 
@@ -166,27 +166,27 @@ struct Trial<'a> {
     scratch: &'a ScratchNames,
     /// Between writing files and naming them.
     wait: Duration,
-    compare: Compare,
+    compare: CompareBy,
     stop: &'a CancellationToken,
     used_spare: bool,
 }
 
 impl Trial<'_> {
-    async fn run(&mut self) -> Result<Proof, RemoteError> {
+    async fn run(&mut self) -> Result<ServerProof, RemoteError> {
         let [first, second, linked, moved, third, spare] = &self.scratch.trial;
         self.session.create(first, FIRST.to_vec()).await.map_err(|failed| failed.error)?;
-        let held = self.holds(first, FIRST).await?;
+        let is_whole = self.has_content(first, FIRST).await?;
         let size_after_close =
-            Shown::new(held, &Ok(()), if held { "the file is whole" } else { "the file is not whole" });
+            TrialResult::new(is_whole, &Ok(()), if is_whole { "the file is whole" } else { "the file is not whole" });
 
-        go_on(self.stop)?;
+        check_stop(self.stop)?;
         let again = self.session.create(first, SECOND.to_vec()).await.map_err(|failed| failed.error);
-        let again = answered(again)?;
-        let create_refuses = self.kept(&again, &[(first, FIRST)]).await?;
+        let again = keep_refusal(again)?;
+        let create_refuses = self.refusal_result(&again, &[(first, FIRST)]).await?;
         let mut first = first;
-        if !self.holds(first, FIRST).await? {
+        if !self.has_content(first, FIRST).await? {
             // The server replaced it, or does not show it: start the rest from a known file.
-            if answered(self.session.remove(first).await)?.is_err() {
+            if keep_refusal(self.session.remove(first).await)?.is_err() {
                 (first, self.used_spare) = (spare, true);
             }
             self.session.create(first, FIRST.to_vec()).await.map_err(|failed| failed.error)?;
@@ -195,20 +195,20 @@ impl Trial<'_> {
         self.pause().await?;
         let (link_creates, link_refuses) = self.link(first, second, linked).await?;
 
-        go_on(self.stop)?;
+        check_stop(self.stop)?;
         let [rename_refuses, rename_replaces, rename_moves] = self.rename(first, second, moved).await?;
-        go_on(self.stop)?;
+        check_stop(self.stop)?;
         let posix_rename_replaces = if let Some(why) = self.session.lacks_posix_rename() {
-            Shown::not_tried(why)
+            TrialResult::not_tried(why)
         } else {
             self.session.create(third, THIRD.to_vec()).await.map_err(|failed| failed.error)?;
             self.pause().await?;
             let target = if rename_moves.shown { moved } else { first };
-            let over = answered(self.session.posix_rename(third, target).await)?;
-            let replaced = over.is_ok() && self.holds(target, THIRD).await? && self.is_absent(third).await?;
-            Shown::new(replaced, &over, if replaced { "the file was replaced" } else { "nothing was replaced" })
+            let over = keep_refusal(self.session.posix_rename(third, target).await)?;
+            let replaced = over.is_ok() && self.has_content(target, THIRD).await? && self.is_absent(third).await?;
+            TrialResult::new(replaced, &over, if replaced { "the file was replaced" } else { "nothing was replaced" })
         };
-        Ok(Proof {
+        Ok(ServerProof {
             fingerprint: self.session.server().fingerprint(),
             size_after_close,
             create_refuses,
@@ -223,61 +223,66 @@ impl Trial<'_> {
         })
     }
 
-    async fn link(&self, first: &str, second: &str, linked: &str) -> Result<(Shown, Shown), RemoteError> {
+    async fn link(&self, first: &str, second: &str, linked: &str) -> Result<(TrialResult, TrialResult), RemoteError> {
         if let Some(why) = self.session.lacks_hardlink() {
-            let not_offered = Shown::not_tried(why);
+            let not_offered = TrialResult::not_tried(why);
             return Ok((not_offered.clone(), not_offered));
         }
-        let free = answered(self.session.hardlink(first, linked).await)?;
-        let made = free.is_ok() && self.holds(linked, FIRST).await? && self.holds(first, FIRST).await?;
-        let creates = Shown::new(made, &free, if made { "both names are there" } else { "the new name is not there" });
+        let free = keep_refusal(self.session.hardlink(first, linked).await)?;
+        let made = free.is_ok() && self.has_content(linked, FIRST).await? && self.has_content(first, FIRST).await?;
+        let creates =
+            TrialResult::new(made, &free, if made { "both names are there" } else { "the new name is not there" });
         if !made {
-            return Ok((creates, Shown::not_tried("a link to a free name was not made")));
+            return Ok((creates, TrialResult::not_tried("a link to a free name was not made")));
         }
-        let over = answered(self.session.hardlink(second, linked).await)?;
-        let refuses = self.kept(&over, &[(linked, FIRST), (second, SECOND)]).await?;
+        let over = keep_refusal(self.session.hardlink(second, linked).await)?;
+        let refuses = self.refusal_result(&over, &[(linked, FIRST), (second, SECOND)]).await?;
         Ok((creates, refuses))
     }
 
     /// Whether a rename refuses an existing name, replaces its file, and gives a free name.
-    async fn rename(&self, first: &str, second: &str, moved: &str) -> Result<[Shown; 3], RemoteError> {
+    async fn rename(&self, first: &str, second: &str, moved: &str) -> Result<[TrialResult; 3], RemoteError> {
         if let Some(why) = self.session.lacks_rename() {
-            return Ok([(); 3].map(|()| Shown::not_tried(why)));
+            return Ok([(); 3].map(|()| TrialResult::not_tried(why)));
         }
-        let over = answered(self.session.rename(second, first).await)?;
-        let refuses = self.kept(&over, &[(first, FIRST), (second, SECOND)]).await?;
-        let replaced = over.is_ok() && self.holds(first, SECOND).await? && self.is_absent(second).await?;
+        let over = keep_refusal(self.session.rename(second, first).await)?;
+        let refuses = self.refusal_result(&over, &[(first, FIRST), (second, SECOND)]).await?;
+        let replaced = over.is_ok() && self.has_content(first, SECOND).await? && self.is_absent(second).await?;
         let replaces =
-            Shown::new(replaced, &over, if replaced { "the file was replaced" } else { "nothing was replaced" });
+            TrialResult::new(replaced, &over, if replaced { "the file was replaced" } else { "nothing was replaced" });
 
         // Whatever became of the two, what is under `first` is moved to a free name.
         let content = if replaced { SECOND } else { FIRST };
-        let free = answered(self.session.rename(first, moved).await)?;
-        let there = free.is_ok() && self.holds(moved, content).await? && self.is_absent(first).await?;
+        let free = keep_refusal(self.session.rename(first, moved).await)?;
+        let there = free.is_ok() && self.has_content(moved, content).await? && self.is_absent(first).await?;
         let moves =
-            Shown::new(there, &free, if there { "the file has its new name" } else { "the file was not moved" });
+            TrialResult::new(there, &free, if there { "the file has its new name" } else { "the file was not moved" });
         Ok([refuses, replaces, moves])
     }
 
     /// A refusal counts if the server said no and every file is what it was.
-    async fn kept(&self, answer: &Result<(), RemoteError>, files: &[(&str, &[u8])]) -> Result<Shown, RemoteError> {
+    async fn refusal_result(
+        &self,
+        reply: &Result<(), RemoteError>,
+        files: &[(&str, &[u8])],
+    ) -> Result<TrialResult, RemoteError> {
         for (name, content) in files {
-            if !self.holds(name, content).await? {
-                return Ok(Shown::new(false, answer, "a file is not what it was"));
+            if !self.has_content(name, content).await? {
+                return Ok(TrialResult::new(false, reply, "a file is not what it was"));
             }
         }
-        let refused = answer.as_ref().is_err_and(RemoteError::is_refusal);
-        Ok(Shown::new(refused, answer, "the files are what they were"))
+        let refused = reply.as_ref().is_err_and(RemoteError::is_refusal);
+        Ok(TrialResult::new(refused, reply, "the files are what they were"))
     }
 
     /// True if the name shows this content: by reading it, or by its size where it may not be read.
-    async fn holds(&self, name: &str, content: &[u8]) -> Result<bool, RemoteError> {
+    async fn has_content(&self, name: &str, content: &[u8]) -> Result<bool, RemoteError> {
         let length = content.len() as u64;
         match self.stat(name).await? {
             Found::Present(Entry { bytes, .. }) if bytes.is_none_or(|bytes| bytes == length) => {}
             Found::Present(_) | Found::Absent | Found::NotVisible { .. } | Found::Unknown { .. } => return Ok(false),
         }
-        if self.compare == Compare::Sizes {
+        if self.compare == CompareBy::Sizes {
             return Ok(true);
         }
         match self.session.read(name, 0, 64).await {
@@ -290,7 +295,7 @@ impl Trial<'_> {
 
     async fn pause(&self) -> Result<(), RemoteError> {
         self.stop.run_until_cancelled(tokio::time::sleep(self.wait)).await;
-        go_on(self.stop)
+        check_stop(self.stop)
     }
 
     async fn stat(&self, name: &str) -> Result<Found, RemoteError> {
@@ -305,7 +310,7 @@ impl Trial<'_> {
 }
 
 /// Keeps the server's yes or no; anything else ends the trial.
-fn answered(result: Result<(), RemoteError>) -> Result<Result<(), RemoteError>, RemoteError> {
+fn keep_refusal(result: Result<(), RemoteError>) -> Result<Result<(), RemoteError>, RemoteError> {
     match result {
         Ok(()) => Ok(Ok(())),
         Err(refusal) if refusal.is_refusal() => Ok(Err(refusal)),
@@ -319,12 +324,12 @@ mod tests {
     use waybill_rules::job::evidence::PublishForm;
 
     use super::*;
-    use crate::form::choose_form;
+    use crate::check::form::choose_form;
 
-    fn proof(shown: &[&str]) -> Proof {
+    fn proof(shown: &[&str]) -> ServerProof {
         let kept = |name: &str| shown.contains(&name);
-        let shown = |name: &str| Shown { shown: shown.contains(&name), seen: String::new(), code: None };
-        Proof {
+        let shown = |name: &str| TrialResult { shown: shown.contains(&name), seen: String::new(), code: None };
+        ServerProof {
             fingerprint: String::new(),
             size_after_close: shown("size"),
             create_refuses: shown("create_refuses"),

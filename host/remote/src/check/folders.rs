@@ -9,7 +9,7 @@ use crate::session::Session;
 
 /// Each is none if it depends on the delivery, and empty if it is the destination's directory.
 #[derive(Debug, Default)]
-pub struct Folders {
+pub struct CheckFolders {
     pub of_temporaries: Option<String>,
     pub of_finals: Option<String>,
     /// The setting `make_directories`.
@@ -18,7 +18,7 @@ pub struct Folders {
     pub must_exist: bool,
 }
 
-impl Folders {
+impl CheckFolders {
     pub(crate) async fn check(&self, session: &Session) -> Result<(), RemoteError> {
         if session.creates_whole() {
             return Ok(());
@@ -33,20 +33,20 @@ impl Folders {
         let Some(folder) = self.of_finals.as_ref().filter(|_| self.of_finals != self.of_temporaries) else {
             return Ok(());
         };
-        let wanting = |what: &str| {
+        let refuse = |what: &str| {
             Err(RemoteError::Refused {
                 code: None,
                 text: format!("the folder {folder:?} of the final names {what}, or correct [names] in partner.toml"),
             })
         };
         if self.must_exist && !folder.is_empty() && is_absent(session, folder).await? {
-            return wanting("does not exist: have the partner create it");
+            return refuse("does not exist: have the partner create it");
         }
         if let Some(other) = &self.of_temporaries
             && let (Some(one), Some(other)) = (file_system(session, folder).await, file_system(session, other).await)
             && one != other
         {
-            return wanting("is on another file system than the temporary ones: have the partner move it");
+            return refuse("is on another file system than the temporary ones: have the partner move it");
         }
         Ok(())
     }
@@ -65,8 +65,14 @@ async fn file_system(session: &Session, folder: &str) -> Option<u64> {
     match session {
         Session::Sftp(sftp) if session.server().banner.contains("OpenSSH") => sftp.file_system(folder).await.ok(),
         Session::Directory(_) => {
-            let asked = tokio::fs::metadata(std::path::Path::new(&session.server().directory).join(folder));
-            Some(tokio::time::timeout(crate::limits::SessionLimits::default().request, asked).await.ok()?.ok()?.dev())
+            let metadata = tokio::fs::metadata(std::path::Path::new(&session.server().directory).join(folder));
+            Some(
+                tokio::time::timeout(crate::transport::limits::SessionLimits::default().request, metadata)
+                    .await
+                    .ok()?
+                    .ok()?
+                    .dev(),
+            )
         }
         Session::Sftp(_) | Session::Objects(_) | Session::Recorded(_) => None,
     }

@@ -1,0 +1,152 @@
+//! Keeps a destination's sessions open for its next jobs, so that logins follow concurrency and not jobs.
+//!
+//! A kept session belongs to nobody: taking it out removes it, so that two attempts never share one. It is kept only
+//! if it is usable and no clone or request of it is alive. It is used again only while a new session would be the same: the
+//! account is unchanged, the server's key is still trusted, and the directory still leads to the same folder. What else may
+//! have changed, such as a password or a right, shows when the session reaches its greatest age.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::time::Duration;
+
+use tokio::sync::OwnedMutexGuard;
+use tokio::time::Instant;
+use tokio_util::task::AbortOnDropHandle;
+use uuid::Uuid;
+
+use crate::account::access::Account;
+use crate::account::endpoint::Endpoint;
+use crate::error::ConnectError;
+use crate::login::limiter::LoginLimiter;
+use crate::session::Session;
+use crate::transport::limits::SessionLimits;
+
+/// How long a kept session may take to show that it lives; a new one costs about as much.
+const PING_TIMEOUT: Duration = Duration::from_secs(5);
+/// For all but a destination's latest session. Servers allow an account only so many, which other hosts need too.
+const SPARE_IDLE_TIME: Duration = Duration::from_secs(3);
+/// A session gets no further job once it is this many idle times old: ten minutes by default.
+const MAX_AGE_IN_IDLE_TIMES: u32 = 10;
+
+#[derive(Clone)]
+pub struct SessionCache {
+    inner: Arc<Inner>,
+}
+
+struct Inner {
+    limits: SessionLimits,
+    idle: Duration,
+    logins: LoginLimiter,
+    kept: Mutex<HashMap<Uuid, Vec<IdleSession>>>,
+    /// Whose server is being checked.
+    checking: Mutex<HashMap<Uuid, Arc<tokio::sync::Mutex<()>>>>,
+}
+
+struct IdleSession {
+    session: Session,
+    endpoint: Endpoint,
+    since: Instant,
+    _timer: AbortOnDropHandle<()>,
+}
+
+impl SessionCache {
+    /// A cache whose logins are limited within this process only. `idle` is how long an unused session is kept.
+    pub fn new(limits: SessionLimits, idle: Duration) -> Self {
+        Self::with_logins(limits, idle, LoginLimiter::default())
+    }
+
+    /// A cache that opens its sessions through `logins`.
+    pub fn with_logins(limits: SessionLimits, idle: Duration, logins: LoginLimiter) -> Self {
+        Self { inner: Arc::new(Inner { limits, idle, logins, kept: Mutex::default(), checking: Mutex::default() }) }
+    }
+
+    /// How long an unused session is kept.
+    pub fn idle_time(&self) -> Duration {
+        self.inner.idle
+    }
+
+    /// Returns a session for the caller alone: the latest kept one if it still fits the account and replies, or else a new one.
+    pub async fn checkout_account(&self, destination: Uuid, account: &Account) -> Result<Session, ConnectError> {
+        let kept = self.inner.kept().get_mut(&destination).and_then(Vec::pop);
+        if let Some(kept) = kept {
+            let fits = kept.endpoint == account.endpoint
+                && kept.session.still_fits(account)
+                && kept.session.age() < self.inner.idle.saturating_mul(MAX_AGE_IN_IDLE_TIMES)
+                && kept.since.elapsed() < self.inner.idle
+                && kept.session.is_usable();
+            if fits && tokio::time::timeout(PING_TIMEOUT, kept.session.ping()).await.is_ok_and(|reply| reply.is_ok()) {
+                return Ok(kept.session);
+            }
+            kept.session.close().await;
+            // The destination's other sessions are older, so they are not tried.
+            self.close_destination(destination).await;
+        }
+        self.inner.logins.connect(destination, account, &self.inner.limits).await
+    }
+
+    /// Calls [`Self::checkout_account`] for an endpoint without further options.
+    pub async fn checkout(&self, destination: Uuid, endpoint: &Endpoint) -> Result<Session, ConnectError> {
+        self.checkout_account(destination, &Account::plain(endpoint)).await
+    }
+
+    /// A turn to check a destination's server. Whoever waits for it finds what the one before kept.
+    pub async fn turn_to_check(&self, destination: Uuid) -> OwnedMutexGuard<()> {
+        let turn = {
+            let mut checking = self.inner.checking.lock().unwrap_or_else(PoisonError::into_inner);
+            Arc::clone(checking.entry(destination).or_default())
+        };
+        turn.lock_owned().await
+    }
+
+    /// Keeps the session for the destination's next job, or closes it.
+    pub async fn give_back(&self, destination: Uuid, endpoint: &Endpoint, session: Session) {
+        if !session.is_usable() || !session.is_sole() {
+            session.close().await;
+            return;
+        }
+        let (since, mut kept) = (Instant::now(), self.inner.kept());
+        let timer = tokio::spawn(expire(Arc::downgrade(&self.inner), destination, since, self.inner.idle));
+        kept.entry(destination).or_default().push(IdleSession {
+            session,
+            endpoint: endpoint.clone(),
+            since,
+            _timer: AbortOnDropHandle::new(timer),
+        });
+    }
+
+    /// Closes the sessions that are kept for a destination.
+    pub async fn close_destination(&self, destination: Uuid) {
+        let kept = self.inner.kept().remove(&destination);
+        for kept in kept.unwrap_or_default() {
+            kept.session.close().await;
+        }
+    }
+
+    /// Closes every kept session, for the end of the process.
+    pub async fn close(&self) {
+        let kept: Vec<IdleSession> = self.inner.kept().drain().flat_map(|(_, kept)| kept).collect();
+        futures::future::join_all(kept.iter().map(|kept| kept.session.close())).await;
+    }
+}
+
+impl Inner {
+    /// The map is whole after every single change, so a panic elsewhere leaves it usable.
+    fn kept(&self) -> MutexGuard<'_, HashMap<Uuid, Vec<IdleSession>>> {
+        self.kept.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Closes the session that was given back at `since`, once it is spare or has been idle for too long.
+async fn expire(inner: Weak<Inner>, destination: Uuid, since: Instant, idle: Duration) {
+    loop {
+        tokio::time::sleep(SPARE_IDLE_TIME.min(idle.saturating_sub(since.elapsed()))).await;
+        let Some(inner) = inner.upgrade() else { return };
+        let expired = inner.kept().get_mut(&destination).and_then(|kept| {
+            let at = kept.iter().position(|one| one.since == since)?;
+            (at + 1 < kept.len() || since.elapsed() >= idle).then(|| kept.remove(at))
+        });
+        if let Some(expired) = expired {
+            return expired.session.close().await;
+        }
+    }
+}

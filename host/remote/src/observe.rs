@@ -1,0 +1,70 @@
+//! The host's own look at a name. What a plugin lists is kept beside it, and proves nothing.
+
+use tracing::debug;
+use waybill_rules::job::facts::{Entry, Found, Listing};
+use waybill_rules::job::read_back::NOT_SEEN_AFTER_READ;
+
+use crate::session::Session;
+
+impl Session {
+    /// Looks at a name, and hashes its content by reading it back if it is at most `read_back_up_to` bytes long; with 0 no file
+    /// is opened. Absent only if the server said that there is no such file; a look that fails is unknown.
+    ///
+    /// Some servers remove a file once it is read, so a second look follows the read, and the answer is what that one found.
+    pub async fn observe(&self, name: &str, read_back_up_to: u64) -> Listing {
+        match self.observe_and_read(name, read_back_up_to).await {
+            (listing, true) => self.observe_after_read(listing).await,
+            (listing, false) => listing,
+        }
+    }
+
+    /// The first half of [`look`]. If it answers true, the file was read, and [`look_after_read`] must follow.
+    pub async fn observe_and_read(&self, name: &str, read_back_up_to: u64) -> (Listing, bool) {
+        let first =
+            Listing { at: name.to_owned(), found: self.stat_or_unknown(name).await, sha256: None, hashed_by: None };
+        let Found::Present(Entry { kind, bytes: Some(bytes), .. }) = &first.found else { return (first, false) };
+        // A recorded session expects the requests that it has recorded, which include the read of an empty file.
+        let is_off = read_back_up_to == 0 && !matches!(self, Self::Recorded(_));
+        if is_off || *bytes > read_back_up_to || !matches!(kind.as_str(), "file" | "unknown") {
+            return (first, false);
+        }
+        let sha256 = match self.read_digest(name, *bytes).await {
+            Ok((sha256, read)) if read == *bytes => Some(sha256),
+            Ok((_, read)) => {
+                debug!(
+                    shown = bytes,
+                    read, "the file's length differs from what the server reports, so it is not hashed"
+                );
+                None
+            }
+            // It was gone before we could open it.
+            Err(error) if error.says_absent() => return (first, false),
+            Err(error) => {
+                debug!(%error, "the file could not be read back");
+                None
+            }
+        };
+        (Listing { sha256, hashed_by: sha256.map(|_| "read_back".to_owned()), ..first }, true)
+    }
+
+    /// Looks again at a file that has been read. The answer is `before` if the file is still there as it was.
+    pub async fn observe_after_read(&self, before: Listing) -> Listing {
+        // A recorded session expects the requests that it has recorded.
+        if matches!(self, Self::Recorded(_)) {
+            return before;
+        }
+        let found = self.stat_or_unknown(&before.at).await;
+        let hashed_by = match (&before.found, &found) {
+            (Found::Present(then), Found::Present(now)) if then.bytes == now.bytes => return before,
+            (_, Found::Present(_)) => None,
+            (_, Found::Absent | Found::NotVisible { .. } | Found::Unknown { .. }) => {
+                Some(NOT_SEEN_AFTER_READ.to_owned())
+            }
+        };
+        Listing { at: before.at, found, sha256: None, hashed_by }
+    }
+
+    async fn stat_or_unknown(&self, name: &str) -> Found {
+        self.stat(name).await.unwrap_or_else(|error| Found::Unknown { why: error.to_string() })
+    }
+}

@@ -1,0 +1,164 @@
+//! What every session that was opened has, whatever it was opened at: its server's facts, its bounds, the line, and requests.
+//!
+//! A request is bounded, and finished even when nobody waits for it any more: it runs in a task of its own, so that dropping its
+//! caller leaves nothing half asked and no answer unread. One that is late, or whose answer is none, ends the session: what was
+//! asked may still happen, and nothing after it could be told apart from it.
+
+use std::future::Future;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::FutureExt as _;
+use tokio::time::Instant;
+use tokio_util::task::TaskTracker;
+use waybill_rules::job::facts::{Entry, Found};
+
+use crate::error::{CreateError, PERMISSION_DENIED, RemoteError};
+use crate::transport::connection_state::ConnectionState;
+use crate::transport::limits::SessionLimits;
+use crate::transport::server_facts::ServerFacts;
+
+/// A session of one kind. Clones share it; it ends with the last of them.
+pub struct OpenSession<Kind> {
+    pub(crate) inner: Arc<Inner<Kind>>,
+}
+
+pub struct Inner<Kind> {
+    /// What this kind asks with.
+    pub(crate) transport: Kind,
+    pub(crate) connection: Arc<ConnectionState>,
+    pub(crate) facts: ServerFacts,
+    pub(crate) limits: SessionLimits,
+    opened_at: Instant,
+    tasks: TaskTracker,
+}
+
+impl<Kind> Clone for OpenSession<Kind> {
+    fn clone(&self) -> Self {
+        Self { inner: Arc::clone(&self.inner) }
+    }
+}
+
+impl<Kind> std::fmt::Debug for OpenSession<Kind> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Session")
+            .field("server", &self.inner.facts)
+            .field("usable", &self.inner.connection.is_up())
+            .finish()
+    }
+}
+
+impl<Kind> Drop for Inner<Kind> {
+    fn drop(&mut self) {
+        self.connection.fail(CLOSED);
+    }
+}
+
+const CLOSED: &str = "the session was closed";
+
+impl<Kind> OpenSession<Kind> {
+    pub(crate) fn new(
+        transport: Kind,
+        connection: Arc<ConnectionState>,
+        facts: ServerFacts,
+        limits: SessionLimits,
+    ) -> Self {
+        Self {
+            inner: Arc::new(Inner {
+                transport,
+                connection,
+                facts,
+                limits,
+                opened_at: Instant::now(),
+                tasks: TaskTracker::new(),
+            }),
+        }
+    }
+
+    pub fn server(&self) -> &ServerFacts {
+        &self.inner.facts
+    }
+
+    /// False from the first lost, late or unreadable answer on.
+    pub fn is_usable(&self) -> bool {
+        self.inner.connection.is_up()
+    }
+
+    pub(crate) fn age(&self) -> Duration {
+        self.inner.opened_at.elapsed()
+    }
+
+    /// True if no clone and no request of this session is alive elsewhere.
+    pub(crate) fn is_sole(&self) -> bool {
+        Arc::strong_count(&self.inner) == 1
+    }
+
+    /// Waits for requests in flight, within the bound for taking leave, and ends the session.
+    pub async fn close(&self) {
+        self.inner.tasks.close();
+        if tokio::time::timeout(self.inner.limits.goodbye, self.inner.tasks.wait()).await.is_err() {
+            tracing::debug!("the session is closed while requests are still open");
+        }
+        self.inner.connection.fail(CLOSED);
+    }
+
+    /// One request within the usual bound.
+    pub(crate) async fn request<T, F>(
+        &self,
+        what: &'static str,
+        request: impl FnOnce(Arc<Inner<Kind>>) -> F,
+    ) -> Result<T, RemoteError>
+    where
+        T: Send + 'static,
+        F: Future<Output = Result<T, RemoteError>> + Send + 'static,
+    {
+        self.run(what, self.inner.limits.request, request).await
+    }
+
+    /// Runs an upload, which may take as long as it makes progress. Each of its steps must have its own time limit.
+    pub(crate) async fn run_upload<F>(&self, upload: impl FnOnce(Arc<Inner<Kind>>) -> F) -> Result<(), CreateError>
+    where
+        F: Future<Output = Result<(), CreateError>> + Send + 'static,
+    {
+        let ran = self.run("an upload", Duration::MAX, |inner| upload(inner).map(Ok)).await;
+        ran.map_err(|error| CreateError { may_exist: !matches!(error, RemoteError::NotSent { .. }), error })?
+    }
+
+    /// Runs an operation to its end, unless the session has ended already.
+    pub(crate) async fn run<T, F>(
+        &self,
+        what: &'static str,
+        limit: Duration,
+        operation: impl FnOnce(Arc<Inner<Kind>>) -> F,
+    ) -> Result<T, RemoteError>
+    where
+        T: Send + 'static,
+        F: Future<Output = Result<T, RemoteError>> + Send + 'static,
+    {
+        if !self.is_usable() {
+            return Err(RemoteError::NotSent { why: self.inner.connection.cause().to_owned() });
+        }
+        let connection = Arc::clone(&self.inner.connection);
+        let operation = operation(Arc::clone(&self.inner));
+        let task = self.inner.tasks.spawn(async move {
+            let result = tokio::time::timeout(limit, operation).await.unwrap_or_else(|_| {
+                Err(RemoteError::Unknown { why: format!("no answer to {what} within {} s", limit.as_secs_f32()) })
+            });
+            if let Err(RemoteError::Unknown { why }) = &result {
+                connection.fail(why.clone());
+            }
+            result
+        });
+        task.await.unwrap_or_else(|error| Err(RemoteError::Unknown { why: format!("{what} did not end: {error}") }))
+    }
+}
+
+/// Turns the result of a stat into an observation. Only "no such file" means that the name is absent.
+pub(crate) fn found(stat: Result<Entry, RemoteError>) -> Result<Found, RemoteError> {
+    match stat {
+        Ok(entry) => Ok(Found::Present(entry)),
+        Err(refusal) if refusal.says_absent() => Ok(Found::Absent),
+        Err(RemoteError::Refused { code: Some(PERMISSION_DENIED), text }) => Ok(Found::NotVisible { why: text }),
+        Err(error) => Err(error),
+    }
+}
