@@ -1,6 +1,6 @@
-//! What can go wrong at a partner's server, sorted by what it means for the delivery.
+//! The failures at a partner's server, classified by what they mean for the delivery.
 //!
-//! The sorting happens where the cause is known, in [`crate::sftp`], [`crate::directory`] and [`crate::objects`]; nothing above reads an error's text to decide.
+//! Each transport classifies a failure where its cause is known. No caller decides anything from an error's text.
 
 use crate::account::endpoint::SecretRef;
 
@@ -19,8 +19,8 @@ pub enum RemoteError {
     /// The request never reached the wire.
     #[error("nothing was sent: {why}")]
     NotSent { why: String },
-    /// The partner's server answered no. `code` is the raw status code of SFTP, which the other kinds answer in too; `None`
-    /// where the host itself found the server's work wanting, such as a size that differs.
+    /// The partner's server refused. `code` is a status code of SFTP, which the other transports use too. It is `None`
+    /// if the host itself found a fault in the server's work, such as a wrong size.
     #[error("the partner's server refused{}: {text}", status_suffix(*.code))]
     Refused { code: Option<u32>, text: String },
     /// The request may have taken effect, now or later.
@@ -28,7 +28,7 @@ pub enum RemoteError {
     Unknown { why: String },
 }
 
-/// `SSH_FX_NO_SUCH_FILE`: the one answer that proves absence.
+/// `SSH_FX_NO_SUCH_FILE`: the only reply that proves absence.
 pub(crate) const NO_SUCH_FILE: u32 = 2;
 /// `SSH_FX_PERMISSION_DENIED`.
 pub(crate) const PERMISSION_DENIED: u32 = 3;
@@ -36,10 +36,11 @@ pub(crate) const PERMISSION_DENIED: u32 = 3;
 pub(crate) const FAILURE: u32 = 4;
 /// `SSH_FX_OP_UNSUPPORTED`.
 pub(crate) const OP_UNSUPPORTED: u32 = 8;
-/// `SSH_FX_NO_SPACE_ON_FILESYSTEM` and `SSH_FX_QUOTA_EXCEEDED`, of later versions, which some servers send in version 3.
+/// `SSH_FX_NO_SPACE_ON_FILESYSTEM` and `SSH_FX_QUOTA_EXCEEDED`, of later versions, which some servers send in version
+/// 3.
 pub(crate) const NO_SPACE: u32 = 14;
 pub(crate) const QUOTA_EXCEEDED: u32 = 15;
-/// `SSH_FX_FILE_ALREADY_EXISTS`, likewise.
+/// `SSH_FX_FILE_ALREADY_EXISTS`, also of a later version.
 pub(crate) const FILE_ALREADY_EXISTS: u32 = 11;
 
 impl RemoteError {
@@ -48,12 +49,12 @@ impl RemoteError {
         matches!(self, Self::Refused { code: Some(NO_SUCH_FILE), .. })
     }
 
-    /// True if the server answered, and its answer was no.
+    /// True if the server replied with a refusal.
     pub fn is_refusal(&self) -> bool {
         matches!(self, Self::Refused { .. })
     }
 
-    /// A file that the place cannot take whole; nothing of it was sent.
+    /// The file is too large for one request, so nothing was sent.
     pub(crate) fn too_large(bytes: u64, largest: u64) -> Self {
         Self::NotSent {
             why: format!(
@@ -62,8 +63,8 @@ impl RemoteError {
         }
     }
 
-    /// True if the server will say the same until someone changes something there: a folder is missing, or this account has
-    /// no right, or the server cannot do it. A disk that is full may be emptied by the partner.
+    /// True if the server will keep refusing until a person changes something: a folder is missing, the account lacks a
+    /// permission, or the request is not supported. A full disk does not count, because the partner may free space.
     pub fn needs_attention(&self) -> bool {
         matches!(self, Self::Refused { code: Some(NO_SUCH_FILE | PERMISSION_DENIED | OP_UNSUPPORTED), .. })
     }
@@ -86,13 +87,13 @@ fn status_suffix(code: Option<u32>) -> String {
     code.map_or_else(String::new, |code| format!(" with status {code}"))
 }
 
-/// Why no session could be had. Nothing was written at the partner.
+/// Why no session could be opened. Nothing was written at the partner's server.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ConnectError {
-    /// It may pass by itself: look again later.
+    /// The failure may be temporary, so the caller can try again later.
     #[error("{server} cannot be reached: {why}; check the address in destinations.toml and the network")]
     Unreachable { server: String, why: String },
-    /// The server's key is none of those that are pinned.
+    /// The server's key is not pinned.
     #[error(
         "{server} presented an unknown host key, {fingerprint}; if the partner confirms it, add \"{line}\" to `host_keys` of this destination in destinations.toml"
     )]
@@ -102,16 +103,16 @@ pub enum ConnectError {
         "{server} rejects the login of user {user:?} with the {secret}; it accepts: {accepts}. Have the partner check the account, or correct `user` or the secret in destinations.toml"
     )]
     Credential { server: String, user: String, secret: SecretRef, accepts: String },
-    /// The secret could not be had on this host.
+    /// The secret could not be read on this host.
     #[error("the {secret} cannot be used: {why}")]
     SecretMissing { secret: SecretRef, why: String },
-    /// The other side speaks, but not what was agreed.
+    /// The server responds, but cannot be used with these settings.
     #[error("{server} cannot serve this destination: {why}")]
     Protocol { server: String, why: String },
 }
 
 impl ConnectError {
-    /// True if a person must mend something; false if waiting may help.
+    /// True if a person must fix something, and false if waiting may help.
     pub fn needs_attention(&self) -> bool {
         match self {
             Self::Unreachable { .. } => false,
@@ -120,7 +121,7 @@ impl ConnectError {
     }
 }
 
-/// A file that could not be created whole.
+/// A file could not be created completely.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{error}")]
 pub struct CreateError {
@@ -136,4 +137,5 @@ impl CreateError {
     }
 }
 
+/// Why an object store refuses links and renames.
 pub(crate) const NO_LINKS: &str = "an object store has no links and no renames";

@@ -34,10 +34,10 @@ use waybill_rules::job::evidence::{Answer, PublishForm};
 use crate::error::RemoteError;
 use crate::names::Names;
 
-/// What this attempt may do at all.
+/// How this attempt may publish.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct PublishPermit {
-    /// Fixed before the fence and never changed.
+    /// The form is fixed before the fence, and never changes.
     pub form: PublishForm,
     /// The job records the partner's agreement to replace a file.
     pub overwrite_agreed: bool,
@@ -65,16 +65,17 @@ pub enum Grant {
     CommitFenceFirst,
 }
 
+/// How far an attempt's writing has come. The module's diagram shows the transitions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum GateStep {
     /// Nothing was sent.
     Ready,
     Sending,
-    /// The temporary is whole: closed, and its size read back.
+    /// The temporary file is complete: it was closed, and its size was checked.
     Sent,
-    /// `send` failed; what is left of it is never published.
+    /// `send` failed. What it left is never published.
     NotSent,
-    /// `send` failed before it made a file: one under the temporary name is not ours.
+    /// `send` failed before it created a file, so a file under the temporary name is not ours.
     NotMade,
     Publishing,
     Published,
@@ -93,10 +94,10 @@ pub struct Gate {
     permit: PublishPermit,
     step: GateStep,
     fence_committed: bool,
-    /// A granted call whose end the gate was not told yet.
+    /// A granted call has not reported its end yet.
     busy: bool,
     closed: bool,
-    /// Auxiliary names that were asked for, and whether they lie there.
+    /// The auxiliary names that the plugin has tried to write, and whether a file exists under each.
     put: BTreeMap<String, bool>,
 }
 
@@ -121,9 +122,10 @@ impl Gate {
         self.fence_committed
     }
 
-    /// Allows the call, or says why not. An allowed call must be followed by [`Self::ended`] or one of its kin.
+    /// Allows the call, or says why not. The caller must report the end of an allowed call with [`Self::sent`],
+    /// [`Self::published`], [`Self::put`], [`Self::ended`] or [`Self::lost`].
     pub fn ask(&mut self, call: GateCall<'_>) -> Result<Grant, RemoteError> {
-        // Names first: one that is not declared is refused always, with the same words.
+        // Names are checked first, so that an undeclared name gets the same refusal in every step.
         match call {
             GateCall::MakeDirectory(name) if !self.names.may_make(name) => {
                 return Err(RemoteError::forbidden(format!("{} is not a directory of a declared name", quoted(name))));
@@ -170,18 +172,19 @@ impl Gate {
         Ok(grant)
     }
 
-    /// The fence was committed.
+    /// Reports that the fence was committed.
     pub fn fenced(&mut self) {
         self.fence_committed = true;
     }
 
-    /// The fence was not committed: nothing of the granted call is sent, and nothing is ever sent again.
+    /// Reports that the fence was not committed. Neither the granted call nor any later one is sent.
     pub fn lost(&mut self) {
         self.step = GateStep::Lost;
         self.busy = false;
     }
 
-    /// `send` ended; `whole` only if the file was closed and its size read back, `made` unless it is certain that we made none.
+    /// Reports the end of `send`. `whole` means that the file was closed and its size checked. `made` is false only if
+    /// it is certain that no file was created.
     pub fn sent(&mut self, whole: bool, made: bool) {
         self.step = match (whole, made) {
             (true, _) => GateStep::Sent,
@@ -191,7 +194,7 @@ impl Gate {
         self.busy = false;
     }
 
-    /// The publish ended; `None` if its request provably never left.
+    /// Reports the end of the publish, with `None` if its request provably never left.
     pub fn published(&mut self, answer: Option<&Answer>) {
         self.step = match answer {
             Some(Answer::Acknowledged) => GateStep::Published,
@@ -202,23 +205,24 @@ impl Gate {
         self.busy = false;
     }
 
-    /// A directory call ended, or one whose effect does not matter any more.
+    /// Reports the end of a call that does not change the step, such as making a directory.
     pub fn ended(&mut self) {
         self.busy = false;
     }
 
-    /// An auxiliary call ended; `there` only if the server said so.
+    /// Reports the end of a `put`. `exists` is true only if the server said that the file is there.
     pub fn put(&mut self, name: &str, exists: bool) {
         self.put.insert(name.to_owned(), exists);
         self.busy = false;
     }
 
-    /// No further call is allowed; one that is at work goes on.
+    /// Refuses all further calls. A running call goes on.
     pub fn close(&mut self) {
         self.closed = true;
     }
 
-    /// Whether the host itself may remove the temporary file now: never while its publish could still take effect.
+    /// Returns the temporary name if the host may remove that file now. It never may while the publish could still take
+    /// effect.
     pub fn may_remove_temporary(&self) -> Result<&str, RemoteError> {
         let Some(temporary) = &self.names.temporary else {
             return Err(RemoteError::forbidden("this way of publishing has no temporary file"));
@@ -312,7 +316,7 @@ impl Gate {
     }
 }
 
-/// A name from a guest, bounded and quoted.
+/// Shortens and quotes a name that a plugin gave, for an error message.
 pub(crate) fn quoted(name: &str) -> String {
     let short: String = name.chars().take(100).collect();
     format!("{short:?}")
@@ -353,7 +357,7 @@ mod tests {
         const IN: GateCall<'static> = GateCall::MakeDirectory("in");
         let fence = Some(Grant::CommitFenceFirst);
         let go = Some(Grant::Go);
-        // Step: make-directory, send, publish, put before-publish, put.
+        // The columns are make-directory, send, publish, a put before the publish, and a put after it.
         let table = [
             (Ready, [go, go, None, None, None]),
             (Sent, [go, None, fence, fence, None]),
@@ -412,7 +416,7 @@ mod tests {
             let mut gate = Gate { step: GateStep::Sent, ..gate(form) };
             let refused = gate.ask(call);
             assert!(matches!(&refused, Err(RemoteError::Forbidden { why }) if why.contains("in/k.sum")), "{refused:?}");
-            // Asked for, and not there.
+            // The put was tried, but left no file.
             assert_eq!(gate.ask(GateCall::Put("in/k.sum")), Ok(Grant::CommitFenceFirst));
             gate.fenced();
             gate.put("in/k.sum", false);

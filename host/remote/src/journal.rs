@@ -1,15 +1,15 @@
-//! What `remote` asks of whoever owns the attempt's durable record.
+//! The two writes to the attempt's durable record that a [`crate::Writer`] needs.
 //!
-//! The delivering worker implements both with the store, the rehearsal in memory. They are traits because the record
-//! lies on the other side of the import table, not to be generic.
+//! A worker implements both with the database, and a rehearsal in memory. They are traits because this crate must not
+//! depend on the store.
 
 use futures::future::BoxFuture;
 use waybill_rules::job::evidence::{Answer, PublishForm, Receipt};
 
 /// The publish fence.
 pub trait Fence: Send + Sync {
-    /// Commits that this attempt, which must still own the job, intends to publish in this form. After anything but
-    /// `Ok` nothing that the partner could act on is sent.
+    /// Commits that this attempt, which must still own the job, intends to publish in this form. Unless the result is
+    /// `Ok`, nothing that the partner could act on is sent.
     fn intend(&self, form: PublishForm) -> BoxFuture<'_, Result<(), FenceRefused>>;
 }
 
@@ -20,13 +20,14 @@ pub struct FenceRefused {
     pub why: String,
 }
 
-/// The durable record of a publish's answer.
+/// The durable record of the server's replies during a publish.
 pub trait Journal: Send + Sync {
-    /// Called once, after the answer. The attempt itself concludes from the answer that it has; what is never recorded is
-    /// unanswered for every later look.
+    /// Called once, with the reply to the publish. The attempt concludes from its own copy of the reply. If this write
+    /// fails, every later look treats the publish as unanswered.
     fn published(&self, form: PublishForm, answer: &Answer) -> BoxFuture<'_, ()>;
 
-    /// Called at once with what the partner may take away: the file under its final name, a trigger that was written.
+    /// Called immediately with evidence that the partner may remove: the file under its final name, or a trigger that
+    /// was written.
     fn saw(&self, _seen: Receipt) -> BoxFuture<'_, ()> {
         Box::pin(async {})
     }

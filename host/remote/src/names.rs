@@ -1,23 +1,23 @@
-//! All names at the partner that one attempt may touch or look at.
+//! All names at the partner's server that one attempt may write or observe.
 //!
-//! They are fixed before the plugin sees a session: the final name that the plugin derived from the job, the
-//! temporary name that the host minted, and what the contract declares beside them. Names are compared byte by byte.
+//! They are fixed before the plugin gets a session: the final name that the plugin derived from the job, the temporary
+//! name that the host minted, and the other names that the contract declares. Names are compared byte by byte.
 
 use std::collections::BTreeSet;
 
 use waybill_rules::job::contract::{Acknowledgment, Auxiliary, Contract};
 use waybill_rules::job::names::{NameError, NamePattern, Parts, check_name, fold_name};
 
-/// What an attempt may touch. Relative to the destination's directory.
+/// The names that an attempt may touch, relative to the destination's directory.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Names {
     pub final_name: String,
-    /// None for the forms that have no temporary file.
+    /// `None` for the forms of publishing that have no temporary file.
     pub temporary: Option<String>,
     pub auxiliary: Vec<AuxiliaryName>,
-    /// Files by which the partner answers. They are looked at and never written.
+    /// The patterns of the partner's acknowledgments. These files are read, but never written.
     pub acknowledgments: Vec<NamePattern>,
-    /// What the patterns' placeholders stand for.
+    /// The values of `{key}` and `{attempt}` in the patterns.
     pub key: String,
     pub attempt: String,
 }
@@ -33,7 +33,7 @@ pub struct AuxiliaryName {
 }
 
 impl Names {
-    /// Mints the names of an attempt and refuses those that would stand in each other's way.
+    /// Mints the names of an attempt. Fails if two of them collide, or if one could be taken for an acknowledgment.
     pub fn mint(
         contract: &Contract,
         temporary: Option<&NamePattern>,
@@ -57,9 +57,9 @@ impl Names {
         Ok(names)
     }
 
-    /// The names of an attempt on record, to look at: with the temporary name that it recorded, not one that a manifest of
-    /// now would mint, and with the answers of each of the `agreed` contracts. Nothing is written under them, so they may
-    /// stand in each other's way.
+    /// The names of a past attempt, for a look. They include the temporary name that the attempt recorded, which
+    /// today's manifest might mint differently, and the acknowledgments of both `agreed` contracts. Nothing is written
+    /// under them, so collisions are allowed.
     pub fn on_record(
         recorded: &Contract,
         agreed: [&Contract; 2],
@@ -87,12 +87,12 @@ impl Names {
         }
     }
 
-    /// True for a name that a reader may look at.
+    /// True for a name that a [`crate::Reader`] may observe.
     pub fn may_look_at(&self, name: &str) -> bool {
         self.is_ours(name) || self.is_acknowledgment(name)
     }
 
-    /// True for a directory that holds a name that a reader may look at.
+    /// True for a directory that holds a name that a [`crate::Reader`] may observe.
     pub fn may_list(&self, directory: &str) -> bool {
         let directory = dot_as_empty(directory);
         self.written().any(|name| parent(name) == directory)
@@ -110,12 +110,12 @@ impl Names {
                 .any(|name| name.strip_prefix(directory).is_some_and(|rest| rest.starts_with('/') && rest.len() > 1))
     }
 
-    /// True for a file that would count as the partner's answer.
+    /// True for a name that matches an acknowledgment's pattern.
     pub fn is_acknowledgment(&self, name: &str) -> bool {
         self.acknowledgments.iter().any(|pattern| pattern.matches(name, self.parts()))
     }
 
-    /// The folders that the partner's answers lie in, each once; none where the contract has no answers.
+    /// The folders of the partner's acknowledgments. The set is empty if the contract has no acknowledgment.
     pub fn acknowledgment_folders(&self) -> Result<BTreeSet<String>, NameError> {
         let folders = self.acknowledgments.iter().map(|pattern| pattern.folder(self.parts()));
         folders

@@ -1,4 +1,4 @@
-//! The host's own look at a name. What a plugin lists is kept beside it, and proves nothing.
+//! The host's own observation of a name. Unlike a plugin's report, it counts as evidence.
 
 use tracing::debug;
 use waybill_rules::job::facts::{Entry, Found, Listing};
@@ -7,10 +7,11 @@ use waybill_rules::job::read_back::NOT_SEEN_AFTER_READ;
 use crate::session::Session;
 
 impl Session {
-    /// Looks at a name, and hashes its content by reading it back if it is at most `read_back_up_to` bytes long; with 0 no file
-    /// is opened. Absent only if the server said that there is no such file; a look that fails is unknown.
+    /// Observes a name, and hashes the file by reading it back if it has at most `read_back_up_to` bytes. With 0, no
+    /// file is opened. The name counts as absent only if the server said so, and as unknown if the request failed.
     ///
-    /// Some servers remove a file once it is read, so a second look follows the read, and the answer is what that one found.
+    /// Some servers remove a file once it is read, so the name is observed again after a read, and that result is
+    /// returned.
     pub async fn observe(&self, name: &str, read_back_up_to: u64) -> Listing {
         match self.observe_and_read(name, read_back_up_to).await {
             (listing, true) => self.observe_after_read(listing).await,
@@ -18,7 +19,8 @@ impl Session {
         }
     }
 
-    /// The first half of [`look`]. If it answers true, the file was read, and [`look_after_read`] must follow.
+    /// The first half of [`Self::observe`]. If the flag is true, the file was read, and [`Self::observe_after_read`]
+    /// must follow.
     pub async fn observe_and_read(&self, name: &str, read_back_up_to: u64) -> (Listing, bool) {
         let first =
             Listing { at: name.to_owned(), found: self.stat_or_unknown(name).await, sha256: None, hashed_by: None };
@@ -47,7 +49,7 @@ impl Session {
         (Listing { sha256, hashed_by: sha256.map(|_| "read_back".to_owned()), ..first }, true)
     }
 
-    /// Looks again at a file that has been read. The answer is `before` if the file is still there as it was.
+    /// Observes a file again after it was read. Returns `before` if the file is still there with the same size.
     pub async fn observe_after_read(&self, before: Listing) -> Listing {
         // A recorded session expects the requests that it has recorded.
         if matches!(self, Self::Recorded(_)) {

@@ -1,4 +1,4 @@
-//! What a plugin may look at: declared names, through the host's session, without changing anything.
+//! A plugin's read access to the partner's server. It covers only declared names, and changes nothing.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -12,26 +12,26 @@ use crate::gate::quoted;
 use crate::names::Names;
 use crate::session::Session;
 
-/// A directory is listed up to this many entries at once, as the contract says.
+/// The most entries in one listing, as the plugin interface promises.
 const MAX_ENTRIES: u32 = 1000;
-/// A small file, such as an acknowledgment, is read up to this much at once, as the contract says.
+/// The most bytes in one read, as the plugin interface promises.
 const MAX_READ_BYTES: u32 = 64 * 1024;
 
-/// A plugin's eyes. Clones see the same.
+/// The plugin's read handle. Clones share their state.
 #[derive(Debug, Clone)]
 pub struct Reader {
     session: Session,
     names: Arc<Names>,
     stop: CancellationToken,
     request_failed: Arc<AtomicBool>,
-    /// The host has just seen that the final name is free.
+    /// The host has just observed that the final name is free.
     final_name_known_free: Arc<AtomicBool>,
     /// The plugin has read the delivered file, which some servers count as its download.
     read_final_name: Arc<AtomicBool>,
 }
 
 impl Reader {
-    /// `stop` ends waiting with [`RemoteError::Stopped`]; the request itself still runs to its end.
+    /// When `stop` fires, calls return [`RemoteError::Stopped`]. A request that was sent still runs to its end.
     pub fn new(session: Session, names: Arc<Names>, stop: CancellationToken) -> Self {
         Self {
             session,
@@ -43,8 +43,8 @@ impl Reader {
         }
     }
 
-    /// Passes on what the host has just observed under the final name. If the name was free, the plugin's first `stat` of it
-    /// needs no request.
+    /// Passes on what the host has just observed under the final name. If the name was free, the plugin's first `stat`
+    /// of it needs no request.
     #[must_use]
     pub fn with_observation(self, found: &Found) -> Self {
         // A recorded session expects the requests that it has recorded.
@@ -57,17 +57,19 @@ impl Reader {
         self.read_final_name.load(Ordering::Relaxed)
     }
 
-    /// Host only: the last look was refused or failed, or is still waited for. What a plugin makes of that is no fault of its own.
+    /// For the host: true if the last request was refused, failed or is still running. An error that the plugin then
+    /// returns is not the plugin's fault.
     pub fn was_let_down(&self) -> bool {
         self.request_failed.load(Ordering::Relaxed)
     }
 
-    /// What it may look at.
+    /// The names that the plugin may observe.
     pub fn names(&self) -> &Names {
         &self.names
     }
 
-    /// What stands under a declared name. A look that failed is an error, never absence; a refusal is what the server says.
+    /// Observes a declared name. A refusal becomes [`Found::Unknown`], and any other failure is an error. Neither
+    /// counts as absence.
     pub async fn stat(&self, name: &str) -> Result<Found, RemoteError> {
         self.require_declared(name)?;
         if self.final_name_known_free.swap(false, Ordering::Relaxed) && name == self.names.final_name {
@@ -79,7 +81,7 @@ impl Reader {
         }
     }
 
-    /// At most `most` declared names in a directory that begin with `prefix`. What others keep there is not shown.
+    /// Lists at most `most` declared names in a directory that begin with `prefix`. Other files are left out.
     pub async fn entries(&self, directory: &str, prefix: &str, most: u32) -> Result<Vec<Entry>, RemoteError> {
         if !self.names.may_list(directory) {
             return Err(RemoteError::forbidden(format!("{} is not a folder of a declared name", quoted(directory))));
@@ -90,7 +92,7 @@ impl Reader {
         self.unless_stopped(self.session.list(directory, prefix, most, wanted)).await
     }
 
-    /// At most `most` bytes of a declared file, from `offset`.
+    /// Reads at most `most` bytes of a declared file, from `offset`.
     pub async fn read(&self, name: &str, offset: u64, most: u32) -> Result<Vec<u8>, RemoteError> {
         self.require_declared(name)?;
         if offset.checked_add(u64::from(most)).is_none() {
@@ -106,24 +108,24 @@ impl Reader {
         read
     }
 
-    /// Host only: the beginning of one of the partner's answers, longer than any that counts.
+    /// For the host: reads the first `most` bytes of an acknowledgment, without the limit that applies to plugins.
     pub async fn answer(&self, name: &str, most: u32) -> Result<Vec<u8>, RemoteError> {
         self.require_declared(name)?;
         self.unless_stopped(self.session.read(name, 0, most)).await
     }
 
-    /// Host only: at most `most` files in a folder that would count as the partner's answer.
+    /// For the host: lists at most `most` files in a folder whose names match an acknowledgment's pattern.
     pub async fn acknowledgments(&self, folder: &str, most: u32) -> Result<Vec<String>, RemoteError> {
         let names = Arc::clone(&self.names);
         let wanted = move |name: &str| names.is_acknowledgment(name);
         let listed = self.unless_stopped(self.session.list(folder, "", most as usize, wanted)).await?;
-        // A folder among them is not their answer; a server that tells no kinds may show a file so.
+        // A folder is no acknowledgment. A server that reports no file types lists files as "unknown".
         let files = listed.into_iter().filter(|entry| matches!(entry.kind.as_str(), "file" | "unknown"));
         Ok(files.map(|entry| entry.name).collect())
     }
 
-    /// A digest that the server computed, where it offers one. None of the extensions for it has one layout that
-    /// servers agree on, so none is asked for: the host's own looks read back, which proves more.
+    /// Always returns `None` for a declared name. Servers do not agree on the layout of any SFTP extension for digests,
+    /// and the host's own read-back proves more.
     pub fn digest(&self, name: &str, _algorithm: &str) -> Result<Option<Vec<u8>>, RemoteError> {
         self.require_declared(name)?;
         Ok(None)
@@ -140,7 +142,7 @@ impl Reader {
     }
 
     async fn unless_stopped<T>(&self, request: impl Future<Output = Result<T, RemoteError>>) -> Result<T, RemoteError> {
-        // It stays so where the call is dropped that waits.
+        // Set first, so that it stays set if the caller drops this call.
         self.request_failed.store(true, Ordering::Relaxed);
         let result = tokio::select! {
             biased;

@@ -1,9 +1,10 @@
-//! A session at one destination's directory, whatever serves it: the few requests that a delivery needs.
+//! A session at one destination, over any transport. It offers the few requests that a delivery needs.
 //!
-//! Gate, writer, reader, look and proof know only these requests; what is below them differs. Each kind keeps the same
-//! promises: names are relative to the destination's directory and never lead out of it; a failure's type says what is known of
-//! its effect, and a refusal's code is one of SFTP's, in which the other kinds answer too; whatever is not a clear answer
-//! ends the session; a request that nobody waits for any more still runs to its end.
+//! The rest of the crate uses only these requests. Every transport keeps the same promises:
+//! - Names are relative to the destination's directory, and never lead out of it.
+//! - An error's variant says what is known about the request's effect, and a refusal carries one of SFTP's codes.
+//! - A request without a clear reply ends the session.
+//! - A request runs to its end even if its caller stops waiting.
 
 use std::time::Duration;
 
@@ -37,7 +38,8 @@ pub enum Session {
 pub(crate) enum UploadVisibility {
     /// The name is there from the first request on.
     AtOnce,
-    /// Only the end of the upload gives the partner the file. That end is withheld after a failure, and after `not_after`.
+    /// Only the end of the upload gives the partner the file. That end is withheld after a failure, and after
+    /// `not_after`.
     AtTheEnd { not_after: Option<Instant> },
 }
 
@@ -48,13 +50,15 @@ impl UploadVisibility {
     }
 }
 
-/// Bytes taken from the spool at once.
+/// How many bytes are read from the spool at once.
 const SPOOL_BLOCK: usize = 128 * 1024;
 
 impl Session {
-    /// Opens a session. Boxed, so that the handshakes are compiled once, and are no part of each caller's future.
+    /// Opens a session at the account's directory. Nothing is written there.
     ///
-    /// This login is not rationed, so it is for a person's command. What a host does by itself goes through [`crate::LoginLimiter`].
+    /// This login is not rationed, so it is meant for a person's command. A host's own work goes through
+    /// [`crate::LoginLimiter`]. The future is boxed, so that the handshakes are compiled once and do not enlarge every
+    /// caller's future.
     pub fn open<'a>(account: &'a Account, limits: &'a SessionLimits) -> BoxFuture<'a, Result<Self, ConnectError>> {
         Box::pin(async move {
             let Account { endpoint, access, password_methods } = account;
@@ -70,7 +74,7 @@ impl Session {
         })
     }
 
-    /// Opens a session at the endpoint's directory. Nothing is written there.
+    /// Calls [`Self::open`] for an endpoint without further options.
     pub async fn connect(endpoint: &Endpoint, limits: &SessionLimits) -> Result<Self, ConnectError> {
         Self::open(&Account::plain(endpoint), limits).await
     }
@@ -84,7 +88,7 @@ impl Session {
         }
     }
 
-    /// False from the first lost, late or unreadable answer on.
+    /// False once a reply was lost, late or unreadable.
     pub fn is_usable(&self) -> bool {
         match self {
             Self::Sftp(session) => session.is_usable(),
@@ -94,13 +98,13 @@ impl Session {
         }
     }
 
-    /// Waits for requests in flight, within the bound for taking leave, and ends the connection.
+    /// Waits for running requests, at most for [`SessionLimits::goodbye`], and ends the connection.
     pub async fn close(&self) {
         match self {
             Self::Sftp(session) => session.close().await,
             Self::Directory(session) => session.close().await,
             Self::Objects(session) => session.close().await,
-            // It belongs to whoever records or replays.
+            // The caller that started the recording closes the real session.
             Self::Recorded(_) => {}
         }
     }
@@ -111,12 +115,12 @@ impl Session {
             Self::Sftp(session) => session.is_sole(),
             Self::Directory(session) => session.is_sole(),
             Self::Objects(session) => session.is_sole(),
-            // The same: its other clone is there to be read.
+            // The recorder always holds a clone, but makes no requests through it.
             Self::Recorded(_) => true,
         }
     }
 
-    /// True if the session was opened in the way that the account says, with servers whose keys are still trusted.
+    /// True if the session was opened with the account's current options, and its host keys are still trusted.
     pub(crate) fn still_fits(&self, account: &Account) -> bool {
         match self {
             Self::Sftp(session) => session.inner.transport.access == account.access && session.trusts_its_host_keys(),
@@ -135,7 +139,7 @@ impl Session {
         }
     }
 
-    /// Fails unless the server answers, and the destination's directory is still the folder that the session works in.
+    /// Fails unless the server replies, and the destination's directory is still the folder that the session works in.
     pub(crate) async fn ping(&self) -> Result<(), RemoteError> {
         match self {
             Self::Sftp(session) => session.ping().await,
@@ -145,7 +149,7 @@ impl Session {
         }
     }
 
-    /// Looks at a name, and changes nothing. Absent only if the server said so.
+    /// Observes a name. The result is [`Found::Absent`] only if the server said so.
     pub async fn stat(&self, name: &str) -> Result<Found, RemoteError> {
         match self {
             Self::Sftp(session) => session.stat(name).await,
@@ -155,8 +159,8 @@ impl Session {
         }
     }
 
-    /// At most `most` entries of a directory whose own names begin with `prefix` and that `wanted` lets pass. Names
-    /// are relative to the session's directory. A name that is not UTF-8 is shown escaped, as kind `other`.
+    /// Lists at most `most` entries of a directory whose file names begin with `prefix` and that `wanted` accepts.
+    /// Names are relative to the session's directory. A name that is not UTF-8 is escaped, and has the kind `other`.
     pub async fn list(
         &self,
         directory: &str,
@@ -172,7 +176,6 @@ impl Session {
         }
     }
 
-    /// Creates a directory.
     pub async fn make_directory(&self, name: &str) -> Result<(), RemoteError> {
         match self {
             Self::Sftp(session) => session.make_directory(name).await,
@@ -182,7 +185,7 @@ impl Session {
         }
     }
 
-    /// Bytes that this account may still write in the destination's directory; `None` where the server does not tell.
+    /// How many bytes this account may still write in the destination's directory, if the server reports that.
     pub async fn free_bytes(&self) -> Result<Option<u64>, RemoteError> {
         match self {
             Self::Sftp(session) => session.free_bytes().await,
@@ -201,7 +204,7 @@ impl Session {
         }
     }
 
-    /// RENAME: what it does to an existing target differs from server to server. A directory's refuses one.
+    /// Renames a file. Servers differ in what they do to an existing target. A local directory refuses it.
     pub async fn rename(&self, from: &str, to: &str) -> Result<(), RemoteError> {
         match self {
             Self::Sftp(session) => session.rename(from, to).await,
@@ -211,7 +214,7 @@ impl Session {
         }
     }
 
-    /// A hard link: a second name, never over an existing one; some servers say yes and make none.
+    /// Gives a file a second name, which must be free. Some servers confirm the link without creating it.
     pub async fn hardlink(&self, from: &str, to: &str) -> Result<(), RemoteError> {
         match self {
             Self::Sftp(session) => session.hardlink(from, to).await,
@@ -221,7 +224,7 @@ impl Session {
         }
     }
 
-    /// A rename as POSIX has it: replaces an existing target.
+    /// Renames a file, and replaces an existing target.
     pub async fn posix_rename(&self, from: &str, to: &str) -> Result<(), RemoteError> {
         match self {
             Self::Sftp(session) => session.posix_rename(from, to).await,
@@ -231,7 +234,7 @@ impl Session {
         }
     }
 
-    /// Why a hard link is not even asked for; `None` if it can be.
+    /// Why hard links are not available, or `None` if they can be requested.
     pub(crate) fn lacks_hardlink(&self) -> Option<&'static str> {
         match self {
             Self::Sftp(session) => {
@@ -243,7 +246,7 @@ impl Session {
         }
     }
 
-    /// Why a rename is not even asked for; `None` if it can be.
+    /// Why renames are not available, or `None` if they can be requested.
     pub(crate) fn lacks_rename(&self) -> Option<&'static str> {
         match self {
             Self::Sftp(_) | Self::Directory(_) => None,
@@ -252,7 +255,7 @@ impl Session {
         }
     }
 
-    /// Why a POSIX rename is not even asked for; `None` if it can be.
+    /// Why POSIX renames are not available, or `None` if they can be requested.
     pub(crate) fn lacks_posix_rename(&self) -> Option<&'static str> {
         match self {
             Self::Sftp(session) => {
@@ -264,7 +267,7 @@ impl Session {
         }
     }
 
-    /// True if a file that is created appears whole or not at all: nobody ever sees it grow.
+    /// True if a new file appears complete or not at all.
     pub(crate) fn creates_whole(&self) -> bool {
         match self {
             Self::Sftp(_) | Self::Directory(_) => false,
@@ -273,7 +276,7 @@ impl Session {
         }
     }
 
-    /// The largest file that can be created, where a single request carries it whole.
+    /// The size limit of a file, if a single request has to carry it.
     pub(crate) fn largest_bytes(&self) -> Option<u64> {
         match self {
             Self::Sftp(_) | Self::Directory(_) => None,
@@ -282,7 +285,7 @@ impl Session {
         }
     }
 
-    /// Creates a file that must not exist yet, with a small content.
+    /// Creates a small file, which must not exist yet.
     pub async fn create(&self, name: &str, content: Vec<u8>) -> Result<(), CreateError> {
         if let Self::Recorded(session) = self {
             return session.create(name, content).await;
@@ -292,13 +295,14 @@ impl Session {
             .await
     }
 
-    /// Creates a file that must not exist yet from a built file, and brings it to the disk where that can be asked for. A yes
-    /// proves nothing on a full disk: read the size back. When `lost` fires, no further block is sent.
+    /// Uploads a built file under a name that must not exist yet, and has it flushed to disk where possible. A server
+    /// with a full disk may still confirm it, so the caller must check the size afterwards. When `lost` fires, no
+    /// further block is sent.
     pub async fn upload(&self, name: &str, file: &SpoolFile, lost: &CancellationToken) -> Result<(), CreateError> {
         self.upload_as(name, file, lost, UploadVisibility::AtOnce).await
     }
 
-    /// The same, knowing when the partner gets the file.
+    /// Uploads like [`Self::upload`]. `visibility` says whether the upload may be ended after a failure or a deadline.
     pub(crate) async fn upload_as(
         &self,
         name: &str,
@@ -329,7 +333,7 @@ impl Session {
         self.create_from(name, size_and_digest, blocks, visibility).await
     }
 
-    /// `known`: how many bytes come, and their digest. Only an object store asks for it.
+    /// Only an object store needs `size_and_digest`, which it signs before it sends the content.
     async fn create_from(
         &self,
         name: &str,
@@ -351,7 +355,7 @@ impl Session {
         }
     }
 
-    /// At most `most` bytes from `offset`.
+    /// Reads at most `most` bytes from `offset`.
     pub async fn read(&self, name: &str, offset: u64, most: u32) -> Result<Vec<u8>, RemoteError> {
         match self {
             Self::Sftp(session) => session.read(name, offset, most).await,
@@ -361,7 +365,7 @@ impl Session {
         }
     }
 
-    /// The digest and the length of a file's content, by reading it back; gives up past `most` bytes.
+    /// Reads a file back, and returns its digest and length. Fails if it has more than `most` bytes.
     pub async fn read_digest(&self, name: &str, most: u64) -> Result<(Sha256, u64), RemoteError> {
         match self {
             Self::Sftp(session) => session.read_digest(name, most).await,

@@ -1,9 +1,9 @@
-//! The one hand that writes at the partner, for one attempt after cutoff 2.
+//! All writing at the partner's server, for one attempt after cutoff 2.
 //!
-//! A plugin calls it; the gate decides; the host does the work in tasks of its own, which end and are journaled even
-//! when the plugin's call is dropped. The publish request goes out at most once, after the fence, in the one form
-//! that was fixed before; whatever is not a clear answer is recorded as unanswered. The session may be lost under
-//! it: it is never replaced, so nothing is ever sent again over another one.
+//! A plugin makes the calls, and the gate allows or refuses each. The host does the work in tasks of its own, which
+//! finish and are journaled even if the plugin's call is dropped. The publish request is sent at most once, after the
+//! fence, in the form that was fixed before. Anything but a clear reply is recorded as unanswered. A lost session is
+//! never replaced, so nothing is sent again over another one.
 
 use std::future::Future;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
@@ -23,17 +23,17 @@ use crate::journal::{Fence, Journal};
 use crate::names::Names;
 use crate::session::{Session, UploadVisibility};
 
-/// The largest auxiliary file, as the contract says: done-files and checksums are small.
+/// The largest auxiliary file, as the plugin interface promises. Triggers and checksum files are small.
 const MAX_AUXILIARY_BYTES: usize = 64 * 1024;
 
 /// What [`Writer::send`] did.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SentFile {
-    /// The name that the host minted; none for the forms that send at the publish.
+    /// The name that the host minted, or `None` for the forms that upload during the publish.
     pub temporary: Option<String>,
     pub bytes: u64,
-    /// The size was read back and matches: after sending, or at the publish in the forms that send there. False where the contract
-    /// says that the server does not let us see.
+    /// The server showed the expected size after the upload. False if the contract says that the server hides our
+    /// files.
     pub read_back: bool,
 }
 
@@ -41,38 +41,38 @@ pub struct SentFile {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct WriteOutcome {
     pub sent: Option<SentFile>,
-    /// None: the publish request was never sent, and never will be.
+    /// `None` if the publish request was never sent, and never will be.
     pub publish: Option<(PublishForm, Answer)>,
     pub put: Vec<AuxiliaryPut>,
-    /// Whether the host removed the temporary and the server confirmed it; none if it did not try.
+    /// Whether the server confirmed the removal of the temporary file, or `None` if the host did not try.
     pub temporary_removed: Option<bool>,
 }
 
-/// What a [`Writer`] is made of.
+/// The arguments of [`Writer::new`].
 pub struct WriterParts {
     pub session: Session,
     pub names: Arc<Names>,
     pub file: SpoolFile,
     pub permit: PublishPermit,
-    /// By contract the server does not let us see what we sent.
+    /// The contract says that the server hides our files.
     pub listing_hidden: bool,
-    /// Fires when the attempt has lost its job: what was not published yet is not sent to its end.
+    /// Fires when the attempt has lost its job. An upload under the temporary name then stops.
     pub lost: CancellationToken,
     pub times: WriterTimes,
     pub fence: Arc<dyn Fence>,
     pub journal: Arc<dyn Journal>,
 }
 
-/// The times that a [`Writer`] keeps.
+/// The waiting time and the deadline of a [`Writer`].
 #[derive(Debug, Clone, Copy, Default)]
 pub struct WriterTimes {
     /// How long the temporary file rests before it is published, for a partner who scans it.
     pub wait: Duration,
-    /// After this, an upload whose end would give the partner the file is not ended.
+    /// The deadline for finishing an upload whose end would give the partner the file.
     pub not_after: Option<Instant>,
 }
 
-/// A plugin's hand. Clones are the same hand.
+/// The plugin's write handle. Clones share their state.
 #[derive(Clone)]
 pub struct Writer {
     inner: Arc<Inner>,
@@ -112,7 +112,7 @@ impl Writer {
         .await
     }
 
-    /// Sends the whole built file under the temporary name, closes it, and reads its size back.
+    /// Uploads the built file under the temporary name, closes it, and checks its size.
     pub async fn send(&self) -> Result<SentFile, RemoteError> {
         let _ = self.inner.gate().ask(GateCall::Send)?;
         self.run(|inner| async move {
@@ -132,7 +132,8 @@ impl Writer {
         self.publish_as(GateCall::Publish).await
     }
 
-    /// The same in a form that replaces the file of the baseline, by agreement.
+    /// Gives the sent file its final name, and replaces the file that the baseline showed. The job must have an
+    /// agreement for that.
     pub async fn publish_over(&self) -> Result<(), RemoteError> {
         self.publish_as(GateCall::PublishOver).await
     }
@@ -156,15 +157,15 @@ impl Writer {
         .await
     }
 
-    /// Host only: ends all writing and tells what was written. Waits for a call still at work, whose journal entry
-    /// belongs to the verdict; one that outlasts `patience` counts as unanswered.
+    /// For the host: ends all writing, and returns what was written. It waits for a running call, because the verdict
+    /// needs that call's reply. A publish that outlasts `patience` counts as unanswered.
     pub async fn outcome(&self, patience: Duration) -> WriteOutcome {
         self.inner.gate().close();
-        // An upload that nobody waits for any more ends with its next block, so that its file can be removed.
+        // This stops an abandoned upload at its next block, so that its file can be removed.
         self.inner.parts.lost.cancel();
         self.inner.tasks.close();
         let ended = tokio::time::timeout(patience, self.inner.tasks.wait()).await.is_ok();
-        // The step first: a publish that ends between the two is then in both, and never in neither.
+        // The step is read first, so that a publish that ends between the two reads is not missed.
         let publishing = self.inner.gate().step() == GateStep::Publishing;
         let mut outcome = self.inner.outcome().clone();
         if publishing && outcome.publish.is_none() {
@@ -178,7 +179,7 @@ impl Writer {
         outcome
     }
 
-    /// Host only: the temporary file that may have been left, if its publish cannot take effect any more.
+    /// For the host: the temporary file that may remain, if its publish cannot take effect any more.
     pub fn leftover(&self) -> Option<String> {
         self.inner.gate().may_remove_temporary().ok().map(ToOwned::to_owned)
     }
@@ -210,7 +211,7 @@ impl Writer {
 }
 
 impl Inner {
-    /// Commits the fence where the gate asks for it; after a refusal nothing is sent.
+    /// Commits the fence if the gate demands it. After a refusal nothing is sent.
     async fn commit_fence(&self, grant: Grant) -> Result<(), RemoteError> {
         match grant {
             Grant::Go => Ok(()),
@@ -251,7 +252,7 @@ impl Inner {
         Ok(SentFile { temporary: Some(temporary), bytes, read_back })
     }
 
-    /// What is not published yet is not begun or ended by an attempt that knows that it lost the job.
+    /// Fails if the attempt knows that it has lost the job.
     fn require_job_owned(&self) -> Result<(), RemoteError> {
         if self.parts.lost.is_cancelled() { Err(RemoteError::job_lost()) } else { Ok(()) }
     }
@@ -276,8 +277,8 @@ impl Inner {
             self.parts.journal.published(form, answer).await;
             info!(?form, ?answer, attempt = %names.attempt, "the publish was answered");
         }
-        // A server was found that says yes to a link and makes none: its yes is recorded, but nothing follows it
-        // until the name is seen.
+        // Some servers confirm a link without creating it. The reply is recorded, but nothing follows until the final
+        // name has been observed.
         let requested = match (form, requested) {
             (PublishForm::Link, Ok(())) => self.confirm_link().await,
             (_, requested) => requested,
@@ -292,7 +293,8 @@ impl Inner {
         requested
     }
 
-    /// The last look before a request that the server might not refuse.
+    /// Observes the final name once more, and sends the request only if it is free. The server might not refuse an
+    /// existing name.
     async fn if_final_name_free(
         &self,
         request: impl Future<Output = Result<(), RemoteError>>,
@@ -307,7 +309,7 @@ impl Inner {
         Err(RemoteError::NotSent { why: format!("the final name was not seen to be free: {why}") })
     }
 
-    /// The final name comes into being here: created exclusively, it is whole only at the end.
+    /// Publishes by uploading under the final name.
     async fn create_final(&self) -> Result<(), RemoteError> {
         let name = &self.parts.names.final_name;
         let is_whole = self.parts.permit.form != PublishForm::ExclusiveCreate;
@@ -316,11 +318,12 @@ impl Inner {
         } else {
             UploadVisibility::AtOnce
         };
-        // Past the fence a lost job does not end it early: the name is there.
+        // After the fence, losing the job does not stop the upload, because the final name already exists.
         match self.parts.session.upload_as(name, &self.parts.file, &CancellationToken::new(), visibility).await {
             Ok(()) => {
                 let seen = match self.confirm_size(name, self.parts.file.bytes()).await {
-                    // A store's yes means the whole object, whatever became of it since; the final look tells that.
+                    // In these forms the server's confirmation covers the whole file. The attempt's last observation
+                    // shows what became of it.
                     Err(_) if is_whole => false,
                     seen => seen.map_err(unfinished)?,
                 };
@@ -333,7 +336,7 @@ impl Inner {
         }
     }
 
-    /// After a link: the final name must show, with the size that was sent.
+    /// Verifies that a link made the final name, with the size that was sent.
     async fn confirm_link(&self) -> Result<(), RemoteError> {
         let name = &self.parts.names.final_name;
         let why = match self.parts.session.stat(name).await {
@@ -358,7 +361,7 @@ impl Inner {
         let bytes = content.len() as u64;
         let trigger = self.parts.names.auxiliary.iter().any(|declared| declared.name == name && declared.trigger);
         let result = match self.parts.session.create(name, content).await {
-            // The partner acts on a trigger, and may take it at once. Only another size speaks against the server's yes.
+            // The partner may take a trigger at once, so its absence is no failure. Only a wrong size is.
             Ok(()) if trigger => match self.parts.session.stat(name).await {
                 Ok(Found::Present(Entry { bytes: Some(shown), .. })) if shown != bytes => {
                     Err(unfinished(wrong_size(shown, bytes)))
@@ -378,13 +381,14 @@ impl Inner {
         result
     }
 
-    /// Whether a file lies under an auxiliary name: put now, or found there, for its content is the plugin's to compare.
+    /// True if a file exists under an auxiliary name, because it was just written or was already there. Comparing the
+    /// content of an existing file is left to the plugin.
     async fn auxiliary_exists(&self, name: &str, put: &Result<(), RemoteError>) -> bool {
         match put {
             Ok(()) => true,
             Err(refusal) if refusal.is_refusal() => match self.parts.session.stat(name).await {
                 Ok(Found::Present(_)) => true,
-                // A refusal is all that a server tells which by contract shows nothing.
+                // With a hidden listing, a refused create means that the file exists.
                 Ok(Found::NotVisible { .. } | Found::Unknown { .. }) => self.parts.listing_hidden,
                 Ok(Found::Absent) | Err(_) => false,
             },
@@ -392,7 +396,8 @@ impl Inner {
         }
     }
 
-    /// True if the size was read back and matches; false if by contract it cannot be seen.
+    /// Returns true if the server shows the expected size, and false if the contract says that it hides our files and
+    /// it shows none.
     async fn confirm_size(&self, name: &str, bytes: u64) -> Result<bool, RemoteError> {
         let unseen = |why: String| {
             if self.parts.listing_hidden { Ok(false) } else { Err(RemoteError::Refused { code: None, text: why }) }
@@ -431,7 +436,7 @@ impl Inner {
         removed.or_else(|error| if error.says_absent() { Ok(()) } else { Err(error) })
     }
 
-    /// Every change under these locks is whole, so a panic elsewhere leaves the state usable.
+    /// Every change under these locks leaves the state consistent, so a poisoned lock is still usable.
     fn gate(&self) -> MutexGuard<'_, Gate> {
         self.gate.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -445,7 +450,7 @@ fn create_failure(CreateError { may_exist, error }: CreateError) -> RemoteError 
     if may_exist { unfinished(error) } else { error }
 }
 
-/// A failure after the name was created is no refusal: the name is there.
+/// Turns a failure after the name was created into an unknown effect. A refusal would claim that nothing was created.
 fn unfinished(error: RemoteError) -> RemoteError {
     match error {
         RemoteError::Unknown { .. } => error,
@@ -453,7 +458,7 @@ fn unfinished(error: RemoteError) -> RemoteError {
     }
 }
 
-/// What is recorded of a request whose effect matters; none if it provably never left.
+/// The reply to record for a request whose effect matters, or `None` if the request provably never left.
 fn recorded_reply(requested: &Result<(), RemoteError>) -> Option<Answer> {
     match requested {
         Ok(()) => Some(Answer::Acknowledged),

@@ -1,4 +1,4 @@
-//! How an endpoint is reached, beyond its address and its first secret. Secrets are references here too.
+//! The options for reaching an endpoint, beyond its address and its main secret.
 
 use std::path::PathBuf;
 
@@ -15,12 +15,12 @@ pub struct Account {
 }
 
 impl Account {
-    /// The account at an endpoint that needs nothing but its address and its first secret.
+    /// An account that needs nothing but the endpoint's address and main secret.
     pub fn plain(endpoint: &Endpoint) -> Self {
         Self { endpoint: endpoint.clone(), access: Access::default(), password_methods: PasswordMethods::default() }
     }
 
-    /// What decides whether a login succeeds: two accounts that are equal in this present the same credentials.
+    /// The account without its directory. Two accounts that are equal without it present the same credentials.
     #[must_use]
     pub fn without_directory(&self) -> Self {
         let mut login = self.clone();
@@ -31,7 +31,7 @@ impl Account {
     }
 }
 
-/// The setting `password_method` of a destination and of its jump host. `None`: the host chooses.
+/// The setting `password_method` of a destination and of its jump host. With `None`, Waybill chooses.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct PasswordMethods {
     pub server: Option<PasswordMethod>,
@@ -46,19 +46,21 @@ pub enum PasswordMethod {
     KeyboardInteractive,
 }
 
+/// The route to an endpoint, and the options of its transport.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Access {
-    /// To the jump host, if there is one.
+    /// With a jump host, the proxy leads to the jump host.
     pub proxy: Option<Proxy>,
     pub jump: Option<(SftpEndpoint, SshOptions)>,
     pub ssh: SshOptions,
+    /// The server is never asked to flush a file, even if it offers that.
     pub without_fsync: bool,
     pub bucket: BucketOptions,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct SshOptions {
-    /// Beside the key.
+    /// For a server that demands a password in addition to the key.
     pub password: Option<SecretRef>,
     pub passphrase: Option<SecretRef>,
     pub certificate: Option<PathBuf>,
@@ -68,24 +70,26 @@ pub struct SshOptions {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Proxy {
-    /// Otherwise HTTP CONNECT.
+    /// True for SOCKS5, and false for HTTP CONNECT.
     pub is_socks: bool,
     pub host: String,
     pub port: u16,
+    /// The user and the password.
     pub login: Option<(String, SecretRef)>,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct BucketOptions {
-    /// In place of the endpoint's keys.
+    /// A role whose credentials are used in place of the endpoint's keys.
     pub role: Option<RoleSource>,
     pub session_token: Option<SecretRef>,
+    /// Each new object is sent with the header `x-amz-checksum-sha256`.
     pub checksum: bool,
     /// Sent with each new object.
     pub headers: Vec<(&'static str, String)>,
 }
 
-/// Who hands out a role's credentials.
+/// The service that provides a role's credentials.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum RoleSource {

@@ -1,6 +1,4 @@
-//! Where a destination's server is, how it is known, and where its credential comes from.
-//!
-//! The endpoint holds references to secrets, never secrets: it can be logged, compared and stored.
+//! The address of a destination's server, its host keys, and where its credential comes from.
 
 use std::fmt;
 use std::path::PathBuf;
@@ -9,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::account::store_address::StoreAddress;
 
-/// One destination's place, as the operator's `destinations.toml` names it.
+/// Where a destination is, as `destinations.toml` says.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Endpoint {
@@ -24,7 +22,7 @@ pub struct SftpEndpoint {
     pub host: String,
     pub port: u16,
     pub user: String,
-    /// The directory that all names are relative to, as the server understands it; `.` is the login's own.
+    /// The directory that all names are relative to, as the server understands it. `.` is the account's home directory.
     pub directory: String,
     /// OpenSSH public keys or SHA256 fingerprints; the server must present one of them.
     pub host_keys: Vec<String>,
@@ -36,7 +34,7 @@ pub struct SftpEndpoint {
 pub struct DirectoryEndpoint {
     /// Absolute. Every worker that serves the destination must see the same directory there.
     pub path: PathBuf,
-    /// A file that the directory must hold: where it is missing, what belongs there is not mounted.
+    /// A file that must exist in the directory. If it is missing, the share is taken to be unmounted.
     pub marker: Option<String>,
 }
 
@@ -50,13 +48,14 @@ pub struct ObjectsEndpoint {
     pub prefix: String,
     pub access_key: SecretRef,
     pub secret_key: SecretRef,
-    /// The certificates of the authorities that may vouch for the store, in place of those that this machine trusts.
+    /// The certificates of the authorities that may sign the store's certificate, in place of those that this machine
+    /// trusts.
     pub ca_file: Option<PathBuf>,
 }
 
 impl Endpoint {
-    /// What tells the server from others: a final name is given once in it. All directories are in one, and are told apart
-    /// by their paths; a store's buckets are one each, and the parts of a bucket are told apart by their prefixes.
+    /// Identifies the server, for deciding whether two final names collide. All local directories count as one server,
+    /// and each bucket as a server of its own.
     pub fn server(&self) -> String {
         match self {
             Self::Sftp(endpoint) => endpoint.server(),
@@ -68,7 +67,7 @@ impl Endpoint {
 
 impl SftpEndpoint {
     pub(crate) fn server(&self) -> String {
-        // An address has many spellings, and is one server.
+        // An IP address has many spellings, and all of them must give the same result.
         let host = self
             .host
             .parse::<std::net::IpAddr>()
@@ -83,7 +82,6 @@ impl ObjectsEndpoint {
     }
 }
 
-/// For people.
 impl fmt::Display for Endpoint {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {

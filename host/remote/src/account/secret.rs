@@ -1,4 +1,4 @@
-//! Fetches a credential from where its reference points, when a connection is made.
+//! Reads a secret from its file or environment variable, each time it is needed.
 
 use std::io::Read;
 use std::os::unix::fs::PermissionsExt;
@@ -7,7 +7,7 @@ use std::path::Path;
 use crate::account::endpoint::SecretRef;
 use crate::error::ConnectError;
 
-/// A credential in hand. It has no `Debug`, so that it cannot be logged by accident.
+/// A secret that has been read. It has no `Debug`, so that it cannot be logged by accident.
 pub(crate) enum Secret {
     /// A private key's text.
     Key(String),
@@ -23,7 +23,7 @@ impl SecretRef {
         self.fetch().map(|(Secret::Key(text) | Secret::Password(text))| text)
     }
 
-    /// Fetches the credential; an error names the file or variable and never its content.
+    /// Reads the secret. An error names the file or variable, but never its content.
     pub(crate) fn fetch(&self) -> Result<Secret, ConnectError> {
         let missing = |why: String| ConnectError::SecretMissing { secret: self.clone(), why };
         let text = match self {
@@ -48,7 +48,7 @@ impl SecretRef {
     }
 }
 
-/// Reads a file that nobody but its owner, and its group by reading, has access to.
+/// Reads a file, unless its group can do more than read it or other users have any access.
 fn read_private(path: &Path) -> Result<String, String> {
     let file = std::fs::File::open(path).map_err(|error| match error.kind() {
         std::io::ErrorKind::NotFound => "the file does not exist; create it, or correct the path".to_owned(),

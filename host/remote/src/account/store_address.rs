@@ -4,11 +4,11 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// The address of a store. Equal addresses are written the same way, whatever was typed.
+/// The address of an object store. Different spellings of one address compare equal.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StoreAddress {
     pub secure: bool,
-    /// Lower-case; an IPv6 address stands in brackets.
+    /// In lower case. An IPv6 address is in brackets.
     pub host: String,
     pub port: u16,
 }
@@ -23,7 +23,9 @@ impl StoreAddress {
         Self { secure: true, host: format!("s3.{region}.amazonaws.com"), port: default_port(true) }
     }
 
-    /// Reads `https://host:port`. Says what is wrong, without the text itself: someone may have put a secret there.
+    /// Parses `https://host:port`. An error never quotes the text, because someone may have put a secret in it.
+    ///
+    /// A general URL parser would accept more, and would rewrite hosts such as `127.1`.
     pub fn parse(text: &str) -> Result<Self, &'static str> {
         const SHAPE: &str = "must be `https://` and a host, with a port if it is not 443, and nothing else";
         let (secure, rest) = match (text.strip_prefix("https://"), text.strip_prefix("http://")) {
@@ -33,7 +35,7 @@ impl StoreAddress {
         };
         let rest = rest.strip_suffix('/').unwrap_or(rest);
         let (host, port) = match rest.rsplit_once(':') {
-            // The last colon of a bare IPv6 address stands within its brackets.
+            // Without a port, the last colon of an IPv6 address is inside its brackets.
             Some((host, port)) if !port.ends_with(']') => (host, Some(port)),
             _ => (rest, None),
         };
@@ -59,12 +61,12 @@ impl StoreAddress {
         Ok(address)
     }
 
-    /// The host as a socket's address needs it.
+    /// The host without brackets.
     pub(crate) fn bare_host(&self) -> &str {
         self.host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(&self.host)
     }
 
-    /// The value of `Host`, which the signature covers.
+    /// The value of the `Host` header, which the request's signature covers.
     pub(crate) fn authority(&self) -> String {
         if self.port == default_port(self.secure) { self.host.clone() } else { format!("{}:{}", self.host, self.port) }
     }

@@ -1,8 +1,8 @@
-//! What was seen of a server, held against what was agreed: a pure function, so that a record from yesterday can be held
-//! against the contract of today.
+//! Compares the result of a server check with a contract. The comparison is a pure function, so a stored result can be
+//! compared with a contract that has changed since.
 //!
-//! A contradiction is a word of the contract that the server was seen not to keep, or a need of every delivery that it
-//! does not meet. What cannot be seen from outside is not shown, and rests on the partner's word.
+//! A contradiction is a term of the contract that the server was observed to break, or a need of every delivery that it
+//! does not meet. A term that cannot be tested from outside relies on the partner's assurance.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -13,23 +13,23 @@ use crate::check::form::{choose_form, choose_form_in, missing_terms};
 use crate::check::proof::ServerProof;
 use crate::check::run::{ServerVisibility, TAKEN_BY_READING};
 
-/// How one point stands.
+/// Whether the server meets one term or need.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 #[schemars(rename = "Standing")]
 pub enum FindingStatus {
     Agrees,
     Contradicts,
-    /// It cannot be seen from outside, or was not tried.
+    /// It cannot be tested from outside, or was not tested.
     NotShown,
-    /// Worth knowing; the contract does not speak of it.
+    /// It is worth knowing, but the contract says nothing about it.
     Noted,
 }
 
-/// One point.
+/// What a server check found about one term of the contract, or one need of every delivery.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Finding {
-    /// The contract's word, or the need, that it is about.
+    /// The term or need that the finding is about.
     pub about: String,
     pub stands: FindingStatus,
     pub sentence: String,
@@ -38,20 +38,20 @@ pub struct Finding {
     pub next: Option<String>,
 }
 
-/// What findings are drawn from.
+/// What [`findings`] compares.
 #[derive(Debug, Clone, Copy)]
 pub struct FindingInputs<'a> {
     /// The server's identification string.
     pub banner: &'a str,
     pub proof: &'a ServerProof,
-    /// `None` where only the publish was tried, as a rehearsal does.
+    /// `None` if only the proof was made, as in a rehearsal.
     pub seen: Option<&'a ServerVisibility>,
     pub contract: &'a Contract,
     /// Temporary and final names lie in the same folder.
     pub one_folder: bool,
 }
 
-/// Every point, in the order in which a delivery meets them.
+/// All findings, in the order in which they matter to a delivery.
 pub fn findings(inputs: &FindingInputs<'_>) -> Vec<Finding> {
     let mut found = publishing(inputs);
     found.extend(overwriting(inputs));
@@ -61,7 +61,7 @@ pub fn findings(inputs: &FindingInputs<'_>) -> Vec<Finding> {
     found
 }
 
-/// What speaks against delivering here under this contract, each with what to do; empty: nothing does.
+/// The findings that forbid delivering to this server under this contract.
 pub fn contradictions(findings: &[Finding]) -> impl Iterator<Item = &Finding> {
     findings.iter().filter(|finding| finding.stands == FindingStatus::Contradicts)
 }
@@ -189,7 +189,7 @@ fn confirms_links_without_effect(proof: &ServerProof) -> bool {
     proof.size_after_close.shown && !proof.link_creates.shown && proof.link_creates.was_confirmed()
 }
 
-/// Only what the check saw work.
+/// Says what would allow a form of publishing. It suggests only what the check has seen work.
 fn publish_remedy(FindingInputs { proof, contract, .. }: &FindingInputs<'_>) -> String {
     let (mut ways, allows_form) = (Vec::new(), |other: Contract| choose_form(proof, &other, false).is_some());
     if allows_form(Contract { publish_by: None, ..(*contract).clone() }) {
@@ -305,7 +305,7 @@ fn temporaries(inputs: &FindingInputs<'_>) -> Vec<Finding> {
 
 fn visibility(inputs: &FindingInputs<'_>, seen: &ServerVisibility) -> Vec<Finding> {
     let contract = inputs.contract;
-    // Scratch files lie where temporary names do, and say nothing of a folder that is hidden.
+    // Scratch files are in the folder of the temporary names, so they say nothing about another folder that is hidden.
     let hidden_elsewhere = contract.is_hidden() && !inputs.one_folder;
     let mut found = Vec::new();
     found.push(match (seen.shows.shown, contract.is_hidden()) {
@@ -392,6 +392,7 @@ fn visibility(inputs: &FindingInputs<'_>, seen: &ServerVisibility) -> Vec<Findin
     found
 }
 
+/// The terms that cannot be tested.
 fn assurances(contract: &Contract) -> Vec<Finding> {
     let mut found = Vec::new();
     found.extend(contract.concessions().iter().map(|one| not_shown(one.term, one.to_string())));
@@ -416,7 +417,8 @@ fn assurances(contract: &Contract) -> Vec<Finding> {
     found
 }
 
-/// The contradiction between a server that removes what is read and a bundle that reads files of up to `read_back_bytes` back.
+/// The contradiction between a server that removes what is read and a bundle that reads files of up to
+/// `read_back_bytes` back.
 pub fn contradicts_read_back(seen: &ServerVisibility, read_back_bytes: u64) -> Option<Finding> {
     (seen.reading_takes_files() && read_back_bytes > 0).then(|| {
         let sentence =

@@ -1,4 +1,5 @@
-//! The check's look at the folders. No scratch file goes into that of the final names: the partner may act on any.
+//! The part of the server check that verifies the folders. It writes no scratch file into the folder of the final
+//! names, because the partner may act on any file there.
 
 use std::os::unix::fs::MetadataExt as _;
 
@@ -7,14 +8,15 @@ use waybill_rules::job::facts::Found;
 use crate::error::RemoteError;
 use crate::session::Session;
 
-/// Each is none if it depends on the delivery, and empty if it is the destination's directory.
+/// The folders of the temporary and the final names. A folder is `None` if it depends on the delivery, and empty if it
+/// is the destination's directory.
 #[derive(Debug, Default)]
 pub struct CheckFolders {
     pub of_temporaries: Option<String>,
     pub of_finals: Option<String>,
     /// The setting `make_directories`.
     pub may_make: bool,
-    /// Nothing makes the folder of the final names, and the server would show it.
+    /// The folder of the final names has to exist already: no plugin creates it, and the server does not hide it.
     pub must_exist: bool,
 }
 
@@ -60,7 +62,8 @@ async fn is_absent(session: &Session, name: &str) -> Result<bool, RemoteError> {
         .or_else(|error| if error.is_refusal() { Ok(false) } else { Err(error) })
 }
 
-/// Only where it is told, and no file can be moved between two. Other servers may copy it.
+/// The id of a folder's file system, for servers that report it and cannot move a file between file systems. Other
+/// servers may copy the file, so the id says nothing there.
 async fn file_system(session: &Session, folder: &str) -> Option<u64> {
     match session {
         Session::Sftp(sftp) if session.server().banner.contains("OpenSSH") => sftp.file_system(folder).await.ok(),

@@ -1,16 +1,18 @@
-//! Which form of publishing a server and a contract allow together, and which terms would allow one.
+//! Chooses the form of publishing that both the server and the contract allow, and finds the contract terms that would
+//! allow one.
 
 use waybill_rules::job::contract::{Contract, PublishBy};
 use waybill_rules::job::evidence::PublishForm;
 
 use crate::check::proof::{ServerProof, TrialResult};
 
-/// The form in which this server publishes, or none if it offers no form that is safe under the contract.
+/// Calls [`choose_form_in`] for a destination that is not a local directory.
 pub fn choose_form(proof: &ServerProof, contract: &Contract, overwrite: bool) -> Option<PublishForm> {
     choose_form_in(false, proof, contract, overwrite)
 }
 
-/// The same, knowing whether the place is a directory of this machine.
+/// The best form of publishing that is safe on this server under the contract, if there is one. `is_directory` is true
+/// for a directory of this machine.
 pub fn choose_form_in(
     is_directory: bool,
     proof: &ServerProof,
@@ -28,12 +30,12 @@ pub fn choose_form_in(
             (PublishForm::RenameOver, proof.rename_replaces.shown),
         ]);
     }
-    // Where nothing can be seen, the contract has the server's answers count.
+    // On a server that shows nothing, the term `drop_box` lets its replies count as evidence.
     let refuses = |tried: &TrialResult| {
         tried.shown || (shows_nothing && tried.code.is_some_and(|code| code != crate::error::NO_SUCH_FILE))
     };
     let moves = proof.rename_moves.shown || (shows_nothing && proof.rename_moves.was_confirmed());
-    // Under a name that is hidden and reused, our own last file could be replaced unseen.
+    // If names are both hidden and reused, we could replace our own previous file without noticing.
     let observation_suffices = contract.sole_writer.is_some() && !(contract.is_hidden() && contract.names_reused);
     let (may_create, may_rename) =
         (contract.publish_by.is_none(), moves && contract.publish_by != Some(PublishBy::Link));
@@ -41,7 +43,8 @@ pub fn choose_form_in(
         && proof.link_refuses.shown
         && contract.publish_by != Some(PublishBy::Rename)
         && contract.drop_box.is_none();
-    // A link counts only once it was seen, leaves a name to remove, and is not noticed by those who watch a directory.
+    // A link has drawbacks: it counts only once it was observed, it leaves a name to remove, and programs that watch a
+    // directory miss it.
     let prefers_rename = contract.is_hidden() || contract.collects || !proof.left_behind.is_empty() || is_directory;
     first(&[
         (PublishForm::CreateWhole, may_create && proof.creates_whole && refuses(&proof.create_refuses)),
@@ -62,14 +65,14 @@ pub fn choose_form_in(
     ])
 }
 
-/// The terms that open a server, each with what the partner confirms by it.
+/// The contract terms that can make an otherwise unsafe server usable, each with what the partner confirms by it.
 pub const OPENING_TERMS: [(&str, &str); 3] = [
     ("sole_writer", "only we write these names"),
     ("whole_at_close", "they get a file only once we have closed it"),
     ("drop_box", "the folder shows nothing, and their server's yes counts as delivery"),
 ];
 
-/// The fewest of [`OPENING_TERMS`] under which the server, as it was seen, has a form.
+/// The fewest of [`OPENING_TERMS`] that would allow a form of publishing on this server.
 pub(crate) fn missing_terms(proof: &ServerProof, contract: &Contract) -> Vec<(&'static str, &'static str)> {
     let allows_form = |set: &u8| {
         let mut wider = contract.clone();

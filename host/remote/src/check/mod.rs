@@ -1,8 +1,8 @@
 //! The server check: a test, on scratch files, of what the partner's server really does.
 //!
-//! `run` leads the check. It has `folders` verify the folders, observes what the server shows of a file, and has `proof` try each
-//! way of publishing. Two pure functions then use the result: `form` chooses the way of publishing, and `findings` compares the
-//! result with the contract.
+//! `run` leads the check. It has `folders` verify the folders, observes what the server shows of a file, and has
+//! `proof` try each way of publishing. Two pure functions then use the result: `form` chooses the way of publishing,
+//! and `findings` compares the result with the contract.
 
 pub(crate) mod findings;
 pub(crate) mod folders;

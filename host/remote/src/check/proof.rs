@@ -1,9 +1,10 @@
-//! What a server really does, shown on scratch names before it is trusted with a delivery.
+//! Tries each way of publishing on scratch files, before the server is trusted with a delivery.
 //!
-//! Specification and advertisement prove nothing: RENAME refuses an existing name here and replaces it there, and one
-//! server says yes to a hard link and makes none. So each request is made on files of our own, and what counts is
-//! what can be seen afterwards. The proof is kept under [`crate::ServerFacts::fingerprint`] and repeated when that
-//! changes. It shows what the server did, not that it is free of races.
+//! Neither the specification nor a server's announced extensions can be relied on. RENAME refuses an existing name on
+//! some servers and replaces it on others, and some servers confirm a hard link without creating it. So each request is
+//! made on scratch files, and only what can be observed afterwards counts. The proof is stored with
+//! [`crate::ServerFacts::fingerprint`], and repeated when that changes. It shows what the server did once, not that the
+//! server is free of races.
 
 use std::time::Duration;
 
@@ -17,17 +18,17 @@ use crate::error::RemoteError;
 use crate::error::{FAILURE, OP_UNSUPPORTED, PERMISSION_DENIED};
 use crate::session::Session;
 
-/// What a server was shown to do.
+/// Which requests a server was observed to carry out correctly.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ServerProof {
-    /// The server that it holds for.
+    /// The fingerprint of the server that was tested.
     pub fingerprint: String,
     /// After a close the size and the content are those that were written.
     pub size_after_close: TrialResult,
     /// Exclusive create refuses an existing name and leaves its file alone.
     pub create_refuses: TrialResult,
-    /// A file that is created appears whole or not at all, by what a server of this kind is. A proof from before there were
-    /// such servers does not say it.
+    /// A new file appears complete or not at all. This follows from the transport, and is not tested. Older stored
+    /// proofs lack it.
     #[serde(default)]
     pub creates_whole: bool,
     /// A hard link makes the new name.
@@ -47,12 +48,12 @@ pub struct ServerProof {
     pub left_behind: Vec<String>,
 }
 
-/// One thing that was tried.
+/// The result of trying one request.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TrialResult {
-    /// It was seen to be so.
+    /// The server behaved as the field that holds this result says.
     pub shown: bool,
-    /// What the server answered, and what was seen.
+    /// The server's reply and what was observed afterwards, for people.
     pub seen: String,
     /// The raw status code of a refusal.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -60,7 +61,7 @@ pub struct TrialResult {
 }
 
 impl TrialResult {
-    /// The server said yes, whatever was seen.
+    /// True if the server confirmed the request, whatever was observed afterwards.
     pub(crate) fn was_confirmed(&self) -> bool {
         self.seen.starts_with("answered yes")
     }
@@ -79,23 +80,23 @@ impl TrialResult {
     }
 }
 
-/// Names for a proof: minted from the manifest's temporary pattern, so that the partner ignores them, each with an id
-/// of its own, so that nobody else has them.
+/// The names of a check's scratch files. They follow the manifest's temporary pattern, so that the partner ignores
+/// them, and each has a unique id.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ScratchNames {
-    /// The last is a spare, for an account that cannot remove the first.
+    /// The last name is a spare, for an account that cannot remove the first file.
     trial: [String; 6],
-    /// For the look before the proof.
+    /// The file on which [`crate::ServerVisibility`] is observed before the proof.
     pub(crate) visibility: String,
 }
 
 impl ScratchNames {
-    /// `final_name` is any name of the right folder, for patterns that are built on it.
+    /// Mints names with random ids. `final_name` is any name in the right folder, for patterns that contain `{final}`.
     pub fn mint(temporary: &NamePattern, final_name: &str) -> Result<Self, NameError> {
         Self::with_ids(temporary, final_name, std::array::from_fn(|_| Uuid::new_v4()))
     }
 
-    /// The same with ids that are known: for a session that is written down, or held again.
+    /// Mints names with the given ids, for a session that is recorded or replayed.
     pub fn with_ids(temporary: &NamePattern, final_name: &str, ids: [Uuid; 5]) -> Result<Self, NameError> {
         if !temporary.names_the_attempt() {
             let pattern = String::from(temporary.clone());
@@ -114,8 +115,8 @@ impl ScratchNames {
     }
 }
 
-/// Tries what a delivery may need. An error means that the session was lost or a basic request refused; scratch files
-/// may then be left, under names that only temporary files have.
+/// Tries every request that a delivery may need. An error means that the session was lost or that a basic request was
+/// refused. Scratch files may then remain, under temporary names.
 pub async fn prove(session: &Session, scratch: &ScratchNames) -> Result<ServerProof, RemoteError> {
     prove_until(session, scratch, Duration::ZERO, CompareBy::Contents, &CancellationToken::new()).await
 }
@@ -128,7 +129,7 @@ pub(crate) enum CompareBy {
     Sizes,
 }
 
-/// The same, ended by a stop between two requests; the scratch files are removed then too.
+/// Makes the proof, unless `stop` ends it between two requests. The scratch files are removed in either case.
 pub(crate) async fn prove_until(
     session: &Session,
     scratch: &ScratchNames,
@@ -144,19 +145,19 @@ pub(crate) async fn prove_until(
     tried.map(|proof| ServerProof { left_behind, ..proof })
 }
 
-/// Removes a scratch file, and answers with its name if it may still be there.
+/// Removes a scratch file, and returns its name if it may still be there.
 pub(crate) async fn remove_scratch_file(session: &Session, name: &str) -> Option<String> {
     let error = session.remove(name).await.err().filter(|error| !error.says_absent())?;
     tracing::debug!(name, %error, "a scratch file was not removed");
     (session.stat(name).await != Ok(Found::Absent)).then(|| name.to_owned())
 }
 
-/// Nothing more is asked of the server once the attempt was asked to stop.
+/// Fails once the attempt was asked to stop, so that no further request is sent.
 pub(crate) fn check_stop(stop: &CancellationToken) -> Result<(), RemoteError> {
     if stop.is_cancelled() { Err(RemoteError::Stopped) } else { Ok(()) }
 }
 
-// Contents of different lengths, so that even a server that lets nothing be read shows which file is where.
+// The lengths differ, so that the files can be told apart on a server that lets nothing be read.
 const FIRST: &[u8] = b"scratch 1\n";
 const SECOND: &[u8] = b"scratch file 2\n";
 const THIRD: &[u8] = b"the third scratch file\n";
@@ -164,7 +165,7 @@ const THIRD: &[u8] = b"the third scratch file\n";
 struct Trial<'a> {
     session: &'a Session,
     scratch: &'a ScratchNames,
-    /// Between writing files and naming them.
+    /// The pause between writing a file and giving it another name.
     wait: Duration,
     compare: CompareBy,
     stop: &'a CancellationToken,
@@ -185,7 +186,7 @@ impl Trial<'_> {
         let create_refuses = self.refusal_result(&again, &[(first, FIRST)]).await?;
         let mut first = first;
         if !self.has_content(first, FIRST).await? {
-            // The server replaced it, or does not show it: start the rest from a known file.
+            // The server replaced the file or does not show it, so the remaining trials start from a new one.
             if keep_refusal(self.session.remove(first).await)?.is_err() {
                 (first, self.used_spare) = (spare, true);
             }
@@ -223,6 +224,7 @@ impl Trial<'_> {
         })
     }
 
+    /// Tries whether a link creates a free name, and whether it refuses an existing one.
     async fn link(&self, first: &str, second: &str, linked: &str) -> Result<(TrialResult, TrialResult), RemoteError> {
         if let Some(why) = self.session.lacks_hardlink() {
             let not_offered = TrialResult::not_tried(why);
@@ -240,7 +242,8 @@ impl Trial<'_> {
         Ok((creates, refuses))
     }
 
-    /// Whether a rename refuses an existing name, replaces its file, and gives a free name.
+    /// Tries whether a rename refuses an existing name, whether it replaces that file, and whether it works for a free
+    /// name.
     async fn rename(&self, first: &str, second: &str, moved: &str) -> Result<[TrialResult; 3], RemoteError> {
         if let Some(why) = self.session.lacks_rename() {
             return Ok([(); 3].map(|()| TrialResult::not_tried(why)));
@@ -251,7 +254,7 @@ impl Trial<'_> {
         let replaces =
             TrialResult::new(replaced, &over, if replaced { "the file was replaced" } else { "nothing was replaced" });
 
-        // Whatever became of the two, what is under `first` is moved to a free name.
+        // Whichever file is now under `first` is moved to a free name.
         let content = if replaced { SECOND } else { FIRST };
         let free = keep_refusal(self.session.rename(first, moved).await)?;
         let there = free.is_ok() && self.has_content(moved, content).await? && self.is_absent(first).await?;
@@ -260,7 +263,7 @@ impl Trial<'_> {
         Ok([refuses, replaces, moves])
     }
 
-    /// A refusal counts if the server said no and every file is what it was.
+    /// A request counts as refused only if the server refused it and every file is unchanged.
     async fn refusal_result(
         &self,
         reply: &Result<(), RemoteError>,
@@ -275,7 +278,7 @@ impl Trial<'_> {
         Ok(TrialResult::new(refused, reply, "the files are what they were"))
     }
 
-    /// True if the name shows this content: by reading it, or by its size where it may not be read.
+    /// True if the file has this content. Where it cannot be read, its size decides.
     async fn has_content(&self, name: &str, content: &[u8]) -> Result<bool, RemoteError> {
         let length = content.len() as u64;
         match self.stat(name).await? {
@@ -309,7 +312,7 @@ impl Trial<'_> {
     }
 }
 
-/// Keeps the server's yes or no; anything else ends the trial.
+/// Passes a confirmation or a refusal on in the inner result. Any other error ends the trial.
 fn keep_refusal(result: Result<(), RemoteError>) -> Result<Result<(), RemoteError>, RemoteError> {
     match result {
         Ok(()) => Ok(Ok(())),

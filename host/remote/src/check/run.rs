@@ -1,8 +1,6 @@
-//! A check of a partner's server before it is trusted: what it announces, shows and offers, and the [`ServerProof`] on scratch
-//! names of how it publishes. What it means for a contract is [`crate::check::findings`]'s. A person's command and an attempt make
-//! the same one.
+//! Runs the server check. A person's command and an attempt run the same one.
 //!
-//! Nothing is written but scratch files under temporary names, each with an id of its own, and they are removed again.
+//! The check writes only scratch files, under temporary names with ids of their own, and removes them again.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -18,9 +16,10 @@ use crate::check::proof::{
 use crate::error::RemoteError;
 use crate::session::Session;
 
-/// What the check saw at a server that removes or moves a file once it is read.
+/// The text that the check stores for a server that removes or moves a file once it is read. Stored checks are
+/// recognised by it.
 pub(crate) const TAKEN_BY_READING: &str = "the server removes or moves a file once it is read";
-/// What it saw at a server that leaves the file.
+/// The text for a server that leaves the file in place.
 const STAYS_AFTER_READING: &str = "the bytes are those that were written, and the file stays";
 /// What version 0.2.0 stored for both kinds of server, because it did not observe the name after its read.
 const NOT_OBSERVED_AFTER_READING: &str = "the bytes are those that were written";
@@ -30,30 +29,31 @@ const MAX_ENTRIES: usize = 10_000;
 const CLEAN_UP_TIMEOUT: Duration = Duration::from_secs(10);
 const CONTENT: &[u8] = b"a scratch file, removed again by the host that wrote it\n";
 
-/// What was seen of a server.
+/// The result of a server check.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CheckResult {
     pub proof: ServerProof,
     pub seen: ServerVisibility,
 }
 
-/// What a server shows of a file that we wrote, beside what the proof tells.
+/// What a server lets the host see of its folders and of a file that the host wrote.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ServerVisibility {
     /// The destination's own directory can be listed.
     pub lists: TrialResult,
-    /// The folders of the partner's answers can be listed. `None`: there are none, or their names depend on the delivery.
+    /// The folders of the partner's acknowledgments can be listed. `None` if there are none, or if their names depend
+    /// on the delivery.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lists_answers: Option<TrialResult>,
     /// A file that we wrote is shown under its name.
     pub shows: TrialResult,
-    /// Its size is told.
+    /// The server reports the file's size.
     pub tells_size: bool,
-    /// Its modification time is told.
+    /// The server reports the file's modification time.
     pub tells_time: bool,
-    /// Its bytes can be read back.
+    /// The file can be read back.
     pub reads_back: TrialResult,
-    /// Bytes that this account may still write, where the server tells.
+    /// How many bytes this account may still write, if the server reports that.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub free_bytes: Option<u64>,
 }
@@ -64,17 +64,16 @@ impl ServerVisibility {
         self.reads_back.seen == TAKEN_BY_READING
     }
 
-    /// True for a stored check of version 0.2.0 whose own reads may have removed its scratch files and so falsified `proof`. If an
-    /// existing name was refused, a file had survived a read, and the check is sound.
+    /// True for a stored check of version 0.2.0 whose own reads may have removed its scratch files and so falsified
+    /// `proof`. If an existing name was refused, a file had survived a read, and the check is sound.
     pub fn is_outdated(&self, proof: &ServerProof) -> bool {
         self.reads_back.seen == NOT_OBSERVED_AFTER_READING && !proof.create_refuses.shown
     }
 }
 
-/// What a bundle adds to a check.
+/// What a bundle's settings add to a check.
 #[derive(Debug, Default)]
 pub struct CheckPlan {
-    /// The folders of the partner's answers.
     pub acknowledgment_folders: BTreeSet<String>,
     pub folders: CheckFolders,
     pub wait_before_publish: Duration,
@@ -82,8 +81,9 @@ pub struct CheckPlan {
 
 /// Observes what the server shows of a scratch file, and then proves how it publishes.
 ///
-/// An error means that the session was lost or that a scratch file could not be written. Scratch files may then remain, under
-/// temporary names. When `stop` fires, the check ends between two requests and removes its files, unless the server is too slow.
+/// An error means that the session was lost or that a scratch file could not be written. Scratch files may then remain,
+/// under temporary names. When `stop` fires, the check ends between two requests and removes its files, unless the
+/// server is too slow.
 pub async fn check_server(
     session: &Session,
     scratch: &ScratchNames,
@@ -134,8 +134,10 @@ async fn observe_and_prove(
     Ok(CheckResult { proof, seen })
 }
 
-/// Makes the proof after the first scratch file has been read. If that file vanishes, a trial that reads would take its own
-/// effects for the server's way of linking and renaming, so the trial goes by sizes. Answers with what reading back turned out to do.
+/// Makes the proof after the first scratch file has been read, and returns it with the final result of the read-back.
+///
+/// If that read removed the file, a trial that reads would mistake its own effects for those of links and renames. The
+/// trial then compares only sizes.
 async fn prove_after_read(
     session: &Session,
     scratch: &ScratchNames,
@@ -150,7 +152,7 @@ async fn prove_after_read(
     }
     if is_shown(session, &scratch.visibility).await? {
         let proof = prove(CompareBy::Contents).await;
-        // A server may remove the file a moment after the read, so the name is looked at once more.
+        // A server may remove the file a moment after the read, so the name is observed once more.
         if proof.as_ref().is_err_and(|error| !error.is_refusal()) || is_shown(session, &scratch.visibility).await? {
             return Ok((reads_back, proof?));
         }
@@ -168,7 +170,7 @@ async fn is_shown(session: &Session, name: &str) -> Result<bool, RemoteError> {
     }
 }
 
-/// The first folder that cannot be listed, or what the last one showed.
+/// Returns the result for the first folder that cannot be listed, or else for the last folder.
 async fn list_all(session: &Session, folders: &BTreeSet<String>) -> Result<Option<TrialResult>, RemoteError> {
     let mut listed = None;
     for folder in folders {
@@ -189,6 +191,7 @@ async fn list(session: &Session, folder: &str) -> Result<TrialResult, RemoteErro
     }
 }
 
+/// Returns whether the file is shown, its entry, and whether it can be read back.
 async fn observe_scratch_file(
     session: &Session,
     name: &str,
@@ -213,7 +216,7 @@ fn trial_result(shown: bool, seen: impl Into<String>) -> TrialResult {
     TrialResult { shown, seen: seen.into(), code: None }
 }
 
-/// The server's no is something seen; anything else ends the check.
+/// A refusal is a result of the check. Any other error ends the check.
 fn refusal_as_result(error: RemoteError) -> Result<TrialResult, RemoteError> {
     match error {
         RemoteError::Refused { code, text } => Ok(TrialResult { shown: false, seen: text, code }),

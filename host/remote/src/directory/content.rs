@@ -1,4 +1,5 @@
-//! Content: files are created exclusively, written in order, brought to the disk with their names; and read back.
+//! Writes and reads the content of files. A file is created exclusively, written in order, and flushed together with
+//! its folder.
 
 use std::fs::File;
 use std::io::Write as _;
@@ -19,14 +20,14 @@ use super::root::{FolderAccess, kind};
 use super::session::{Inner, Session, sync_folder};
 use crate::error::{CreateError, FAILURE, RemoteError};
 
-/// Written bytes are flushed this often: the flush of a large file at its end alone could outlast every bound.
+/// Written bytes are flushed this often, because one flush at the end of a large file could exceed the time limit.
 const FLUSH_EVERY_BYTES: u64 = 64 * 1024 * 1024;
 const READ_BYTES: usize = 256 * 1024;
-/// Owner and group, as for folders. The process's umask may take more away.
+/// Only the owner and the group have access, as for folders. The process's umask may restrict that further.
 const FILE_MODE: Mode = Mode::RUSR.union(Mode::WUSR).union(Mode::RGRP);
 
 impl Session {
-    /// Creates a file that must not exist yet: written, flushed, and its name brought to the disk.
+    /// Creates a file that must not exist yet, writes it, and flushes it and its folder.
     pub(crate) async fn create_from(
         &self,
         name: &str,
@@ -65,7 +66,7 @@ impl Session {
                     return Ok((Sha256(hash.finalize().into()), bytes));
                 }
                 inner.limits.check_read_back_time(began, bytes)?;
-                // Nobody waits any more for a reading that was late.
+                // After a timeout nobody waits for the result, so the thread is freed.
                 if !inner.connection.is_up() {
                     return Err(RemoteError::Unknown { why: inner.connection.cause().to_owned() });
                 }
@@ -128,7 +129,7 @@ impl Inner {
         .await
     }
 
-    /// One step of an upload. A late one ends the session: it may still happen.
+    /// Runs one step of an upload. A timeout ends the session, because the step may still take effect.
     async fn step<T: Send + 'static>(
         self: &Arc<Self>,
         what: &str,
@@ -143,7 +144,7 @@ impl Inner {
         result
     }
 
-    /// A regular file. One that somebody made a pipe or a device is refused, and waits for nobody.
+    /// Opens a regular file. A pipe or a device under that name is refused without blocking.
     fn open_to_read(&self, name: &str) -> Result<File, RemoteError> {
         let (folder, last) = self.root().folder_of(name, FolderAccess::Traverse)?;
         let how = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::NOCTTY | OFlags::CLOEXEC;

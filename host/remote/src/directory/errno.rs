@@ -1,7 +1,7 @@
-//! What is known of the effect of a call to the kernel that failed.
+//! Classifies failed system calls by what is known about their effect.
 //!
-//! Only errors that say by themselves that nothing was done are refusals; they carry SFTP's code for the same thing, so that
-//! whoever weighs a refusal knows one set of codes. Everything else may have taken effect.
+//! Only an error that guarantees that nothing was done is a refusal. It gets the matching status code of SFTP, so that
+//! callers need to know only one set of codes. After any other error, the call may have taken effect.
 
 use rustix::io::Errno;
 
@@ -10,7 +10,6 @@ use crate::error::{
     RemoteError,
 };
 
-/// Sorts a failure of one call.
 pub(super) fn classify(errno: Errno) -> RemoteError {
     let refused = |code| RemoteError::Refused { code: Some(code), text: error_text(errno) };
     match errno {
@@ -19,7 +18,7 @@ pub(super) fn classify(errno: Errno) -> RemoteError {
         Errno::EXIST => refused(FILE_ALREADY_EXISTS),
         Errno::NOSPC => refused(NO_SPACE),
         Errno::DQUOT => refused(QUOTA_EXCEEDED),
-        // A flag that a file system does not know is an invalid argument.
+        // A file system reports a flag that it does not support as an invalid argument.
         Errno::OPNOTSUPP | Errno::NOSYS | Errno::INVAL => refused(OP_UNSUPPORTED),
         Errno::NOTDIR
         | Errno::ISDIR
@@ -38,7 +37,6 @@ pub(super) fn classify(errno: Errno) -> RemoteError {
     }
 }
 
-/// The same for an error of the standard library.
 pub(super) fn classify_io(error: &std::io::Error) -> RemoteError {
     Errno::from_io_error(error).map_or_else(|| RemoteError::Unknown { why: error.to_string() }, classify)
 }

@@ -1,7 +1,8 @@
-//! How many calls may be under way at one directory.
+//! Limits how many system calls may run at once in one directory.
 //!
-//! A call at a share that hangs keeps its thread, given up or not, until the share answers. The process has some hundreds of such
-//! threads for everything that blocks, the spool's files among them; here a dead share is kept from taking them all.
+//! A call to a share that hangs occupies its thread until the share responds, even after the caller has given up. The
+//! process has a few hundred such threads for all blocking work, including the spool's. The limit keeps a dead share
+//! from taking them all.
 
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
@@ -10,22 +11,22 @@ use std::time::Duration;
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// More than the deliveries of one host that usually go to one directory at the same time; a further one waits its turn.
+/// More than one host usually delivers to one directory at once. Further calls wait.
 const MAX_CALLS: usize = 32;
 
-/// The lane of one directory, which all its sessions in this process share.
+/// The limiter of one directory, which all its sessions in this process share.
 #[derive(Debug, Clone)]
 pub(super) struct DirectoryLimiter(Arc<Semaphore>);
 
 impl DirectoryLimiter {
-    /// Paths are those of destinations, so they are few.
+    /// Limiters are never removed. There is one for each destination's path, so they are few.
     pub(super) fn of(path: &Path) -> Self {
         static LIMITERS: LazyLock<Mutex<HashMap<PathBuf, DirectoryLimiter>>> = LazyLock::new(Mutex::default);
         let mut limiters = LIMITERS.lock().unwrap_or_else(PoisonError::into_inner);
         limiters.entry(path.to_owned()).or_insert_with(|| Self(Arc::new(Semaphore::new(MAX_CALLS)))).clone()
     }
 
-    /// Waits for a place, which the call keeps until it really ended.
+    /// Waits for a permit. The caller must hold it until the system call has returned.
     pub(super) async fn acquire(&self, within: Duration) -> Result<OwnedSemaphorePermit, String> {
         match tokio::time::timeout(within, Arc::clone(&self.0).acquire_owned()).await {
             Ok(Ok(permit)) => Ok(permit),
@@ -49,7 +50,7 @@ mod tests {
         for _ in 0..MAX_CALLS {
             held.push(dead.acquire(within).await.unwrap());
         }
-        // A later session at the same directory finds the same lane.
+        // A later session at the same directory gets the same limiter.
         let refused = DirectoryLimiter::of(Path::new("/mnt/dead")).acquire(within).await.unwrap_err();
         assert!(refused.contains("whether the share still responds"), "{refused}");
         assert!(alive.acquire(within).await.is_ok());

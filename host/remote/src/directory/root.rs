@@ -1,8 +1,8 @@
-//! From a name to its folder, without ever leaving the destination's directory.
+//! Finds a name's folder without ever leaving the destination's directory.
 //!
-//! Folders are entered one part at a time, each from the one above, and no part may be a symbolic link; the last part is never
-//! resolved here, and the calls that take it follow no link either. So a link that somebody plants below the directory leads
-//! nowhere, at any moment.
+//! Each folder is opened relative to its parent, and none may be a symbolic link. The last part of a name is not
+//! resolved here, and the calls that use it follow no link either. So a link that somebody plants below the directory
+//! is never followed, whenever it appears.
 
 use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
@@ -16,27 +16,27 @@ use crate::error::RemoteError;
 /// The destination's directory, held open.
 #[derive(Debug)]
 pub(super) struct RootDirectory {
-    /// Without a symbolic link in it.
+    /// The canonical path, which contains no symbolic link.
     path: PathBuf,
     directory: OwnedFd,
-    /// File system and file: what the path led to when it was opened.
+    /// The device and inode that the path led to when it was opened.
     identity: (u64, u64),
-    /// A file that is there while what belongs there is mounted, on the directory itself or on a folder below it.
+    /// A file that exists only while the right share is mounted, on the directory itself or on a folder below it.
     marker: Option<String>,
 }
 
-/// What a folder is entered for.
+/// The access that a caller needs to a folder.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum FolderAccess {
-    /// The right to pass through is enough.
+    /// Permission to pass through the folder is enough.
     Traverse,
-    /// It is listed or changed. A change is brought to the disk through a folder that may be read, so one that may not is
-    /// refused before anything is done.
+    /// The folder is listed or changed. Flushing a change needs permission to read the folder, so an unreadable folder
+    /// is refused before anything is done.
     ListOrChange,
 }
 
 impl RootDirectory {
-    /// Opens the directory; the last part of the path may be a symbolic link, which is the operator's.
+    /// Opens the directory. The path itself may contain symbolic links, because the operator chose it.
     pub(super) fn open(path: &Path, marker: Option<String>) -> std::io::Result<Self> {
         let path = std::fs::canonicalize(path)?;
         let directory = openat(CWD, &path, ENTER, Mode::empty())?;
@@ -52,8 +52,8 @@ impl RootDirectory {
         &self.directory
     }
 
-    /// The path still leads to the directory that was opened, and its marker is there. One that was moved away, removed or
-    /// unmounted answers as if it were empty.
+    /// Fails unless the path still leads to the directory that was opened, and its marker exists. A directory that was
+    /// moved, removed or unmounted would otherwise seem empty.
     pub(super) fn verify(&self) -> Result<(), String> {
         match stat(&self.path) {
             Ok(found) if (found.st_dev, found.st_ino) == self.identity => self.verify_marker(),
@@ -81,11 +81,11 @@ impl RootDirectory {
         }
     }
 
-    /// The folder of a name, and the name in it.
+    /// Opens the folder of a name, and returns it with the last part of the name.
     pub(super) fn folder_of<'a>(&self, name: &'a str, access: FolderAccess) -> Result<(OwnedFd, &'a str), RemoteError> {
         let (folder, last) = match name.rsplit_once('/') {
             None => (".", name),
-            // Only a name without a folder lies in the directory itself.
+            // A leading `/` or `./` is not a valid way to name a file in the directory itself.
             Some(("" | ".", _)) => return Err(invalid(name)),
             Some(split) => split,
         };
@@ -95,7 +95,7 @@ impl RootDirectory {
         Ok((self.folder(folder, access)?, last))
     }
 
-    /// A folder by its own name; the directory itself is empty or `.`.
+    /// Opens a folder. An empty name or `.` means the directory itself.
     pub(super) fn folder(&self, name: &str, access: FolderAccess) -> Result<OwnedFd, RemoteError> {
         let mut parts = match name {
             "" | "." => Vec::new(),
@@ -143,7 +143,7 @@ fn invalid(name: &str) -> RemoteError {
     RemoteError::Invalid { why: format!("{name:?} is not a name below the destination's directory") }
 }
 
-/// What a file's mode says that it is, in the words of a listing.
+/// The kind of a listing's entry for a file mode.
 pub(super) fn kind(mode: u32) -> &'static str {
     match FileType::from_raw_mode(mode) {
         FileType::RegularFile => "file",

@@ -1,4 +1,4 @@
-//! One session in a directory: single requests, each made by blocking calls on a thread of its own.
+//! The single requests of a session in a directory. Each makes its blocking system calls on a separate thread.
 
 use std::collections::BTreeMap;
 use std::os::fd::OwnedFd;
@@ -17,7 +17,6 @@ use super::limiter::DirectoryLimiter;
 use super::root::{FolderAccess, RootDirectory, kind};
 use crate::account::endpoint::DirectoryEndpoint;
 use crate::error::{ConnectError, RemoteError};
-use crate::transport::connection_state::ConnectionState;
 use crate::transport::limits::SessionLimits;
 use crate::transport::open_session::{self, OpenSession, found};
 use crate::transport::readable::readable;
@@ -33,7 +32,6 @@ pub struct DirectoryTransport {
     limiter: DirectoryLimiter,
 }
 
-/// A name in its folder.
 type NameInFolder<'a> = (&'a OwnedFd, &'a str);
 
 impl Session {
@@ -57,12 +55,7 @@ impl Session {
             Err(_) => Err(OpenError::Transient(format!("it did not answer within {} s", limits.connect.as_secs()))),
         };
         match opened {
-            Ok((root, facts)) => Ok(Self::new(
-                DirectoryTransport { root, limiter },
-                Arc::new(ConnectionState::default()),
-                facts,
-                *limits,
-            )),
+            Ok((root, facts)) => Ok(Self::new(DirectoryTransport { root, limiter }, Arc::default(), facts, *limits)),
             Err(OpenError::Transient(why)) => Err(ConnectError::Unreachable { server, why }),
             Err(OpenError::Permanent(why)) => Err(ConnectError::Protocol { server, why }),
         }
@@ -153,7 +146,7 @@ impl Session {
         .await
     }
 
-    /// A rename that refuses an existing target, in one step; not every file system knows it.
+    /// Renames in one step, and refuses an existing target. Not every file system supports that.
     pub async fn rename(&self, from: &str, to: &str) -> Result<(), RemoteError> {
         self.two_names("a rename", from, to, |[(source, from), (target, to)]| {
             renameat_with(source, from, target, to, RenameFlags::NOREPLACE)
@@ -161,7 +154,7 @@ impl Session {
         .await
     }
 
-    /// The same file under a second name; an existing one is refused.
+    /// Gives a file a second name, and refuses an existing one.
     pub async fn hardlink(&self, from: &str, to: &str) -> Result<(), RemoteError> {
         self.two_names("a hard link", from, to, |[(source, from), (target, to)]| {
             linkat(source, from, target, to, AtFlags::empty())
@@ -169,7 +162,7 @@ impl Session {
         .await
     }
 
-    /// A rename that replaces an existing target, in one step.
+    /// Renames in one step, and replaces an existing target.
     pub async fn posix_rename(&self, from: &str, to: &str) -> Result<(), RemoteError> {
         self.two_names("a rename over", from, to, |[(source, from), (target, to)]| renameat(source, from, target, to))
             .await
@@ -187,14 +180,14 @@ impl Session {
             let (source, from) = inner.transport.root.folder_of(&from, FolderAccess::ListOrChange)?;
             let (target, to) = inner.transport.root.folder_of(&to, FolderAccess::ListOrChange)?;
             request([(&source, from), (&target, to)]).map_err(classify)?;
-            // The new name first: a power cut between the two leaves both, and not neither.
+            // The new name is flushed first, so that a power cut in between leaves both names rather than neither.
             sync_folder(&target)?;
             sync_folder(&source)
         })
         .await
     }
 
-    /// One request within the usual bound.
+    /// Runs one blocking request within [`SessionLimits::request`].
     pub(super) async fn request_blocking<T: Send + 'static>(
         &self,
         what: &'static str,
@@ -213,7 +206,7 @@ impl Session {
     }
 }
 
-/// Owner and group: what is delivered holds personal data, and the directory's group is who may have it.
+/// Only the owner and the group have access, because delivered files hold personal data.
 const FOLDER_MODE: Mode = Mode::RWXU.union(Mode::RGRP).union(Mode::XGRP);
 
 impl Inner {
@@ -221,7 +214,7 @@ impl Inner {
         &self.transport.root
     }
 
-    /// Makes a request where blocking is allowed. What is no clear answer ends the session.
+    /// Runs a request on a thread that may block. A request whose effect is unknown ends the session.
     pub(super) async fn blocking<T: Send + 'static>(
         self: Arc<Self>,
         request: impl FnOnce(&Self) -> Result<T, RemoteError> + Send + 'static,
@@ -256,7 +249,7 @@ impl Inner {
             .folder_of(name, FolderAccess::Traverse)
             .and_then(|(folder, last)| statat(&folder, last, AtFlags::SYMLINK_NOFOLLOW).map_err(classify));
         match stat {
-            // It may have been unmounted since the request began; then its absence says nothing.
+            // The share may have been unmounted since the request began, and then the absence proves nothing.
             Err(refusal) if refusal.says_absent() => match self.transport.root.verify() {
                 Ok(()) => Err(refusal),
                 Err(why) => Err(RemoteError::Unknown { why }),
@@ -266,10 +259,11 @@ impl Inner {
     }
 }
 
-/// Brings a folder's names to the disk. After a change this is no refusal any more: the change may have taken effect.
+/// Flushes a folder's entries to disk. A failure is never a refusal, because the change before it may have taken
+/// effect.
 pub(super) fn sync_folder(folder: &OwnedFd) -> Result<(), RemoteError> {
     match fsync(folder) {
-        // A file system that has no such thing keeps names by itself, or not at all: its operator was told.
+        // Some file systems cannot flush a folder, and nothing more can be done on them.
         Ok(()) | Err(Errno::INVAL | Errno::OPNOTSUPP) => Ok(()),
         Err(errno) => {
             let why = format!("it was done but could not be written to disk: {}", std::io::Error::from(errno));
@@ -318,7 +312,7 @@ fn open(endpoint: &DirectoryEndpoint) -> Result<(RootDirectory, ServerFacts), Op
     Ok((root, ServerFacts { banner, extensions: BTreeMap::new(), directory }))
 }
 
-/// The name of a kind of file system by the number that the kernel tells.
+/// The name of a kind of file system, by the kernel's magic number.
 fn file_system(number: i128) -> String {
     let name = match number {
         0xEF53 => "ext4",

@@ -1,9 +1,10 @@
-//! Keeps a destination's sessions open for its next jobs, so that logins follow concurrency and not jobs.
+//! Keeps a destination's sessions open for its next jobs, so that the number of logins follows concurrency and not the
+//! number of jobs.
 //!
-//! A kept session belongs to nobody: taking it out removes it, so that two attempts never share one. It is kept only
-//! if it is usable and no clone or request of it is alive. It is used again only while a new session would be the same: the
-//! account is unchanged, the server's key is still trusted, and the directory still leads to the same folder. What else may
-//! have changed, such as a password or a right, shows when the session reaches its greatest age.
+//! A checkout removes the session from the cache, so two attempts never share one. A session is kept only if it is
+//! usable and has no clone and no running request. It is reused only while a new session would be equivalent: the
+//! account is unchanged, the server's key is still trusted, and the directory still leads to the same folder. Other
+//! changes, such as a new password or permission, take effect when the session reaches its maximum age.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
@@ -21,13 +22,15 @@ use crate::login::limiter::LoginLimiter;
 use crate::session::Session;
 use crate::transport::limits::SessionLimits;
 
-/// How long a kept session may take to show that it lives; a new one costs about as much.
+/// How long a kept session may take to reply to a ping. Opening a new one costs about as much.
 const PING_TIMEOUT: Duration = Duration::from_secs(5);
-/// For all but a destination's latest session. Servers allow an account only so many, which other hosts need too.
+/// How long every session but a destination's latest is kept. Servers limit an account's sessions, and other hosts need
+/// some too.
 const SPARE_IDLE_TIME: Duration = Duration::from_secs(3);
 /// A session gets no further job once it is this many idle times old: ten minutes by default.
 const MAX_AGE_IN_IDLE_TIMES: u32 = 10;
 
+/// The open sessions that no attempt is using, by destination. Clones share their state.
 #[derive(Clone)]
 pub struct SessionCache {
     inner: Arc<Inner>,
@@ -38,7 +41,7 @@ struct Inner {
     idle: Duration,
     logins: LoginLimiter,
     kept: Mutex<HashMap<Uuid, Vec<IdleSession>>>,
-    /// Whose server is being checked.
+    /// One lock for each destination, held while its server is being checked.
     checking: Mutex<HashMap<Uuid, Arc<tokio::sync::Mutex<()>>>>,
 }
 
@@ -65,7 +68,8 @@ impl SessionCache {
         self.inner.idle
     }
 
-    /// Returns a session for the caller alone: the latest kept one if it still fits the account and replies, or else a new one.
+    /// Returns a session for the caller alone: the latest kept one if it still fits the account and replies, or else a
+    /// new one.
     pub async fn checkout_account(&self, destination: Uuid, account: &Account) -> Result<Session, ConnectError> {
         let kept = self.inner.kept().get_mut(&destination).and_then(Vec::pop);
         if let Some(kept) = kept {
@@ -89,7 +93,8 @@ impl SessionCache {
         self.checkout_account(destination, &Account::plain(endpoint)).await
     }
 
-    /// A turn to check a destination's server. Whoever waits for it finds what the one before kept.
+    /// Waits until no other attempt of this process is checking the destination's server. A caller that had to wait can
+    /// then use the recorded result of the earlier check.
     pub async fn turn_to_check(&self, destination: Uuid) -> OwnedMutexGuard<()> {
         let turn = {
             let mut checking = self.inner.checking.lock().unwrap_or_else(PoisonError::into_inner);
@@ -122,7 +127,7 @@ impl SessionCache {
         }
     }
 
-    /// Closes every kept session, for the end of the process.
+    /// Closes every kept session, when the process ends.
     pub async fn close(&self) {
         let kept: Vec<IdleSession> = self.inner.kept().drain().flat_map(|(_, kept)| kept).collect();
         futures::future::join_all(kept.iter().map(|kept| kept.session.close())).await;
@@ -130,13 +135,14 @@ impl SessionCache {
 }
 
 impl Inner {
-    /// The map is whole after every single change, so a panic elsewhere leaves it usable.
+    /// Every change leaves the map consistent, so a poisoned lock is still usable.
     fn kept(&self) -> MutexGuard<'_, HashMap<Uuid, Vec<IdleSession>>> {
         self.kept.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-/// Closes the session that was given back at `since`, once it is spare or has been idle for too long.
+/// Closes the session that was given back at `since`: after `SPARE_IDLE_TIME` if a newer one is kept, and otherwise
+/// after `idle`.
 async fn expire(inner: Weak<Inner>, destination: Uuid, since: Instant, idle: Duration) {
     loop {
         tokio::time::sleep(SPARE_IDLE_TIME.min(idle.saturating_sub(since.elapsed()))).await;

@@ -1,10 +1,10 @@
 //! Rations logins, so that a wrong password does not get an account locked.
 //!
-//! An SFTP account gets one login at a time, and everybody who waited for that login learns its result. After a refusal they
-//! give up without asking the server. After a success they log in side by side, because the password is known to work at that
-//! moment. An older success counts for nothing: the partner may have changed the password since.
+//! An SFTP account gets one login at a time, and everybody who waited for that login learns its result. After a refusal
+//! they give up without asking the server. After a success they log in side by side, because the password is known to
+//! work at that moment. An older success counts for nothing: the partner may have changed the password since.
 //!
-//! This module keeps the rule within one process. [`LoginTurns`] extends it to all hosts.
+//! This module enforces the rule within one process. [`LoginTurns`] extends it to all hosts.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -19,9 +19,9 @@ use crate::error::ConnectError;
 use crate::session::Session;
 use crate::transport::limits::SessionLimits;
 
-/// Gives all hosts their turns to log in.
+/// Lets only one host at a time log in to an account.
 pub trait LoginTurns: Send + Sync {
-    /// Waits until nobody else is logging in to the account. The error is the result that a login would have had.
+    /// Waits until no other host is logging in to the account. An error is the failure that this login would have had.
     fn take<'a>(
         &'a self,
         destination: Uuid,
@@ -29,24 +29,23 @@ pub trait LoginTurns: Send + Sync {
     ) -> BoxFuture<'a, Result<Box<dyn LoginTurn>, ConnectError>>;
 }
 
-/// The right to try one login. Dropping it gives it back without a result.
+/// Permission to try one login. Dropping it releases the turn without a result.
 pub trait LoginTurn: Send {
-    /// Gives the turn back, and tells the other hosts why the login failed, if it did.
+    /// Releases the turn, and tells the other hosts why the login failed, if it did.
     fn end(self: Box<Self>, failure: Option<ConnectError>) -> BoxFuture<'static, ()>;
 }
 
 /// Opens sessions, one login at a time for each account. Clones share their state.
 #[derive(Clone, Default)]
 pub struct LoginLimiter {
-    /// `None`: logins are rationed within this process only.
+    /// Without it, logins are rationed within this process only.
     turns: Option<Arc<dyn LoginTurns>>,
-    /// The latest login to each account, by user and server. Whoever holds its lock is logging in.
+    /// The latest login to each account, by user and server. Its lock is held during a login.
     latest: Arc<Mutex<HashMap<String, LatestLogin>>>,
 }
 
 type LatestLogin = Arc<tokio::sync::Mutex<Option<LoginResult>>>;
 
-/// A login that has ended.
 struct LoginResult {
     account: Account,
     ended: Instant,
@@ -54,6 +53,7 @@ struct LoginResult {
 }
 
 impl LoginLimiter {
+    /// A limiter that also takes turns with the other hosts.
     pub fn across_hosts(turns: Arc<dyn LoginTurns>) -> Self {
         Self { turns: Some(turns), ..Self::default() }
     }
@@ -105,8 +105,8 @@ impl LoginLimiter {
 }
 
 impl LoginResult {
-    /// True if a login with `account` would have ended in the same way. Destinations in different directories share a login,
-    /// but not a failure that may be the directory's.
+    /// True if a login with `account` would have ended in the same way. Destinations in different directories share a
+    /// login, but not a failure that may be the directory's.
     fn applies_to(&self, account: &Account) -> bool {
         match self.failure {
             None | Some(ConnectError::Credential { .. } | ConnectError::Unreachable { .. }) => {

@@ -1,8 +1,8 @@
-//! One signed request over a connection of its own: what the client library asks goes out here, and only here.
+//! Signs and sends the requests that the library `object_store` builds, each over a connection of its own.
 //!
-//! A connection is opened for each request and never used again. That costs a handshake, and buys that the two questions
-//! which matter have plain answers: before the connection stands, nothing was sent; from then on, whatever is not an answer
-//! may have taken effect. A line that was kept and went stale would blur both.
+//! A new connection costs a handshake, but makes every failure easy to classify. Before the connection is established,
+//! nothing was sent. After that, a request without a reply may have taken effect. A kept connection that has gone stale
+//! would blur this difference.
 
 use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -34,14 +34,14 @@ use crate::account::store_address::StoreAddress;
 use crate::error::RemoteError;
 use crate::transport::limits::SessionLimits;
 
-/// What an answer that is taken whole may have at most: a page of a listing has 1000 names.
+/// The size limit of a reply that is held in memory. A page of a listing has 1000 names.
 const MAX_LISTING_BYTES: usize = 8 * 1024 * 1024;
 
 type Blocks = BoxStream<'static, Result<Bytes, RemoteError>>;
 type Body = UnsyncBoxBody<Bytes, RemoteError>;
 
-/// What a request carries, handed past the client library, which would hold it in memory whole. Its length and digest are
-/// known before, and signed.
+/// The content of a PUT. It bypasses the library, which would hold all of it in memory. Its length and digest are known
+/// in advance, and are signed.
 #[derive(Clone)]
 pub(super) struct RequestContent {
     bytes: u64,
@@ -54,13 +54,13 @@ impl RequestContent {
         Self { bytes, sha256, blocks: Arc::new(Mutex::new(Some(blocks))) }
     }
 
-    /// The content, once.
+    /// Returns the blocks to the first caller only.
     fn take(&self) -> Option<Blocks> {
         self.blocks.lock().unwrap_or_else(PoisonError::into_inner).take()
     }
 }
 
-/// The way to one store.
+/// The HTTP client for one store.
 #[derive(Clone)]
 pub(super) struct StoreClient(Arc<Inner>);
 
@@ -69,14 +69,13 @@ struct Inner {
     region: String,
     access: Access,
     credentials: Credentials,
-    /// `None`: without TLS, which is for this machine only.
+    /// `None` for plain HTTP, which is allowed only on this machine.
     tls: Option<TlsTrust>,
     limits: SessionLimits,
-    /// What the store calls itself.
     software: OnceLock<String>,
 }
 
-/// Without the credential.
+/// Leaves out the credentials.
 impl fmt::Debug for StoreClient {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Wire").field("address", &self.0.address).finish_non_exhaustive()
@@ -104,7 +103,7 @@ impl StoreClient {
         })))
     }
 
-    /// The `Server` of the first answer.
+    /// The `Server` header of the first reply that had one.
     pub(super) fn software(&self) -> Option<&str> {
         self.0.software.get().map(String::as_str)
     }
@@ -153,7 +152,7 @@ impl Inner {
         AwsAuthorizer::new(&*self.credentials.current().await?, "s3", &self.region)
             .try_authorize(&mut request, digest.as_ref().map(<[u8; 32]>::as_slice))
             .map_err(|error| RequestFailure::NotSent(format!("the request could not be signed: {error}")))?;
-        // The content of one object is taken as it comes, and bounded by whoever takes it.
+        // Only listings have a query. An object's content is streamed, and its reader limits the size.
         let is_listing = request.uri().query().is_some();
         let bytes_sent = Arc::new(AtomicU64::new(0));
         let request = self.wire_request(request, content.as_ref(), &bytes_sent)?;
@@ -168,7 +167,7 @@ impl Inner {
         self.receive(response, is_listing).await
     }
 
-    /// The request as HTTP/1.1 has it on the wire.
+    /// Converts the library's request to HTTP/1.1, with `content` as its body.
     fn wire_request(
         &self,
         request: HttpRequest,
@@ -184,7 +183,7 @@ impl Inner {
         let body = match content {
             None => Empty::new().map_err(|never| match never {}).boxed_unsync(),
             Some(content) => {
-                // Were one ever repeated, the first may have taken effect.
+                // If the library ever repeated a request, the first one may have taken effect.
                 let blocks = content
                     .take()
                     .ok_or_else(|| RequestFailure::Interrupted("it would have been sent a second time".to_owned()))?;
@@ -206,7 +205,7 @@ impl Inner {
         }
         let status = response.status();
         if !status.is_success() {
-            // The status is an answer, whether or not all of its words arrive.
+            // The status counts as the reply, even if its text arrives incomplete.
             let text = body_start(response.into_body(), self.limits.request).await;
             return Err(RequestFailure::Reply(ErrorReply::read(status.as_u16(), &text)));
         }
@@ -221,8 +220,8 @@ impl Inner {
     }
 }
 
-/// Each space of a query as `%20`. Some stores check the signature over the query as it arrived, where the library's `+` is
-/// another letter; a `+` that was meant is `%2B`.
+/// Spells each space of a query as `%20`. The library writes `+`, which some stores take literally when they check the
+/// signature. A real `+` is already `%2B`.
 fn with_escaped_spaces(uri: &Uri) -> Option<Uri> {
     uri.query().filter(|query| query.contains('+'))?;
     uri.to_string()
@@ -230,7 +229,7 @@ fn with_escaped_spaces(uri: &Uri) -> Option<Uri> {
         .and_then(|(before, query)| format!("{before}?{}", query.replace('+', "%20")).parse().ok())
 }
 
-/// Waits for the answer as long as the request's bytes move, and then for as long again.
+/// Waits for the reply as long as the request's bytes are being sent, and then for `stall`.
 async fn await_response(
     response: impl Future<Output = hyper::Result<Response<Incoming>>>,
     bytes_sent: &AtomicU64,
@@ -244,7 +243,7 @@ async fn await_response(
         }
         let now = bytes_sent.load(Ordering::Relaxed);
         idle = if now == before { idle + 1 } else { 0 };
-        // What was handed over may still be leaving the sockets' buffers: each MiB that they can hold gets the time once more.
+        // Bytes may still be leaving the socket buffers, so each MiB that these can hold extends the wait by `stall`.
         if u64::from(idle) > (now >> 20).min(8) {
             return Err(RequestFailure::Interrupted(format!(
                 "no data and no answer for {} s",

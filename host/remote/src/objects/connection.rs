@@ -1,4 +1,4 @@
-//! A connection for one HTTP request. Until it stands, nothing was sent.
+//! Opens a connection for one HTTP request. A failure here means that nothing was sent.
 
 use std::time::Duration;
 
@@ -39,7 +39,7 @@ where
     }
     let (sender, connection) =
         http1::handshake(TokioIo::new(stream)).await.map_err(|error| RequestFailure::NotSent(error.to_string()))?;
-    // Carries the request and the answer, and ends with them.
+    // This task drives the connection, and ends after the reply.
     tokio::spawn(async move {
         if let Err(error) = connection.await {
             tracing::debug!(%error, "a connection to an object store ended");

@@ -1,4 +1,5 @@
-//! What signs a request: keys, read anew each time so that they can be rotated, or a role's from the library's providers.
+//! The credentials that sign a request. Keys are read anew each time, so that they can be rotated. A role's credentials
+//! come from the providers of the library `object_store`.
 
 use std::sync::Arc;
 
@@ -43,7 +44,7 @@ impl Credentials {
             Self::Keys { id, secret, token } => keys(id, secret, token.as_ref())
                 .map(Arc::new)
                 .map_err(|error| RequestFailure::Misconfigured(error.to_string())),
-            // The library's errors can repeat an address that has the identity's token in it.
+            // The library's error is not quoted, because it can contain a URL with the identity's token.
             Self::Role(provider) => {
                 provider.get_credential().await.map_err(|error| match super::failure::request_failure(&error) {
                     Some(RequestFailure::NotSent(why)) => {
@@ -63,7 +64,7 @@ fn keys(id: &SecretRef, secret: &SecretRef, token: Option<&SecretRef>) -> Result
     Ok(AwsCredential { key_id: read_key(id)?, secret_key: read_key(secret)?, token: token.map(read_key).transpose()? })
 }
 
-/// A key is one word; a line break at its end is the editor's.
+/// Reads a key, without the white space that an editor may have added around it.
 fn read_key(secret: &SecretRef) -> Result<String, ConnectError> {
     let text = secret.read()?.trim().to_owned();
     if text.chars().all(|c| c.is_ascii_graphic()) {
@@ -75,7 +76,8 @@ fn read_key(secret: &SecretRef) -> Result<String, ConnectError> {
     })
 }
 
-/// Only the source that was named: a missing variable is an error, where the library would ask the instance.
+/// Builds the provider for exactly this source. A missing variable is an error, because the library would otherwise
+/// fall back to the instance's role.
 fn provider(source: RoleSource, endpoint: &ObjectsEndpoint, access: &Access) -> Result<AwsCredentialProvider, String> {
     const RELATIVE: &str = "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI";
     let needed: &[(Key, &str)] = match source {

@@ -1,19 +1,19 @@
-//! What is known of the effect of a request that failed.
+//! Classifies failed requests by what is known about their effect.
 //!
-//! Only an answer that says by itself that nothing was done is a refusal; it carries SFTP's code for the same thing, so that
-//! whoever weighs a refusal knows one set of codes. Everything else may have taken effect: an error of the store's own (5xx),
-//! "slow down", silence, a connection that was cut after the request had begun.
+//! Only a reply that guarantees that nothing was done is a refusal. It gets the matching status code of SFTP, so that
+//! callers need to know only one set of codes. After anything else the request may have taken effect: a server error
+//! (5xx), "slow down", silence, or a connection that broke after the request had begun.
 
 use crate::error::{FAILURE, FILE_ALREADY_EXISTS, NO_SUCH_FILE, OP_UNSUPPORTED, PERMISSION_DENIED, RemoteError};
 
-/// Why there was no good answer. It travels through the client library inside its error.
+/// Why a request failed. It passes through the library `object_store` inside that library's error.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(super) enum RequestFailure {
     /// No byte of the request left.
     #[error("{0}")]
     NotSent(String),
-    /// What answers there is not the store to talk to, such as one with a certificate that nobody vouches for. No byte of the
-    /// request left.
+    /// A person must fix something, such as an untrusted certificate or a missing credential. No byte of the request
+    /// left.
     #[error("{0}")]
     Misconfigured(String),
     /// The request had begun, and what came of it is not known.
@@ -23,17 +23,16 @@ pub(super) enum RequestFailure {
     Reply(ErrorReply),
 }
 
-/// An answer other than a yes. Its words are the store's, bounded.
+/// A store's reply with an error status. Its texts are shortened.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{status} {code}{}{message}", if message.is_empty() { "" } else { ": " })]
 pub(super) struct ErrorReply {
     pub status: u16,
-    /// S3's name of the error; empty where the answer had no body.
+    /// S3's name of the error. It is empty if the reply had no body.
     pub code: String,
     pub message: String,
 }
 
-/// The longest part of a store's words that is kept.
 const MAX_EXCERPT_CHARS: usize = 300;
 
 impl ErrorReply {
@@ -48,12 +47,12 @@ impl ErrorReply {
     }
 }
 
-/// Words from outside, for people: bounded, on one line.
+/// Shortens a text from the store and puts it on one line, for an error message.
 pub(super) fn excerpt(text: &str) -> String {
     text.chars().take(MAX_EXCERPT_CHARS).map(|c| if c.is_control() { ' ' } else { c }).collect()
 }
 
-/// The failure inside an error of the client library; none where the library itself could not read the answer.
+/// The failure inside an error of the library, or `None` if the library itself raised the error.
 pub(super) fn request_failure(error: &object_store::Error) -> Option<&RequestFailure> {
     let mut cause: Option<&(dyn std::error::Error + 'static)> = Some(error);
     while let Some(error) = cause {
@@ -65,7 +64,6 @@ pub(super) fn request_failure(error: &object_store::Error) -> Option<&RequestFai
     None
 }
 
-/// Sorts the failure of one request.
 pub(super) fn classify(error: &object_store::Error) -> RemoteError {
     match (request_failure(error), error) {
         (Some(RequestFailure::NotSent(why) | RequestFailure::Misconfigured(why)), _) => {
@@ -86,9 +84,9 @@ fn classify_reply(reply: &ErrorReply) -> RemoteError {
     let code = match (reply.status, reply.code.as_str()) {
         (404, "NoSuchKey") => NO_SUCH_FILE,
         (401 | 403, _) => PERMISSION_DENIED,
-        // Some stores answer a condition that is not met as if they were asked to read.
+        // Some stores report a failed condition with 304, as they would for a read.
         (412 | 304, _) => FILE_ALREADY_EXISTS,
-        // Not the store's word for "there is no such condition here", but HTTP's: it was not even tried.
+        // The store does not support the method, a header or an option, and did not try the request.
         (405 | 501, _)
         | (
             400,
@@ -98,7 +96,8 @@ fn classify_reply(reply: &ErrorReply) -> RemoteError {
             | "KMS.NotFoundException"
             | "KMS.DisabledException",
         ) => OP_UNSUPPORTED,
-        // 409: another write of the same name was under way, and this one was not done. A missing bucket is no missing object.
+        // 409: another write of the same name was under way, and this one was not done. A missing bucket is no missing
+        // object.
         (301 | 307 | 308 | 400 | 404 | 409 | 411 | 413 | 416, _) => FAILURE,
         _ => return RemoteError::Unknown { why: format!("the store answered {reply}") },
     };

@@ -1,7 +1,7 @@
-//! One session at a bucket: single requests.
+//! The single requests of a session at a bucket.
 //!
-//! There is no line to keep: a session is what was found out when it was opened. Like the other kinds it ends with the first
-//! answer that is none, so that nothing is asked after a request that may still take effect.
+//! The session keeps no connection, only what was learned when it was opened. Like the other transports, it ends with
+//! the first request that gets no clear reply, so that nothing follows a request that may still take effect.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -26,12 +26,11 @@ use super::failure::{ErrorReply, RequestFailure, classify, request_failure};
 use crate::account::access::Access;
 use crate::account::endpoint::ObjectsEndpoint;
 use crate::error::{ConnectError, CreateError, NO_LINKS, OP_UNSUPPORTED, RemoteError};
-use crate::transport::connection_state::ConnectionState;
 use crate::transport::limits::SessionLimits;
 use crate::transport::open_session::{self, OpenSession, found};
 use crate::transport::server_facts::ServerFacts;
 
-/// Entries of one page of a listing; no store gives more.
+/// The entries in one page of a listing. No store returns more.
 const PAGE: usize = 1000;
 
 /// A session at a destination's bucket.
@@ -42,12 +41,12 @@ type Inner = open_session::Inner<ObjectsTransport>;
 pub struct ObjectsTransport {
     pub(crate) access: Access,
     store: AmazonS3,
-    /// Empty, or with a `/` at its end.
+    /// Either empty, or ending in `/`.
     prefix: String,
 }
 
 impl Session {
-    /// Asks the store for a listing. Nothing is written there.
+    /// Opens a session by requesting a listing. Nothing is written.
     pub async fn connect(endpoint: &ObjectsEndpoint, limits: &SessionLimits) -> Result<Self, ConnectError> {
         Self::open(endpoint, &Access::default(), limits).await
     }
@@ -65,12 +64,12 @@ impl Session {
             .with_endpoint(endpoint.address.to_string())
             .with_bucket_name(&endpoint.bucket)
             .with_region(&endpoint.region)
-            // Signed in `wire`, where the digest of what is sent is known.
+            // The client signs each request, because only it knows the content's digest.
             .with_skip_signature(true)
             .with_http_connector(client.clone())
-            // A repeated create whose first try took effect is answered "exists already": one request is one request.
+            // A repeated PUT whose first try took effect would get the reply "exists already".
             .with_retry(RetryConfig { max_retries: 0, retry_timeout: Duration::ZERO, ..RetryConfig::default() })
-            // Several names at once are a request that not every store knows.
+            // Not every store supports the bulk request.
             .with_disable_bulk_delete(true)
             .build()
             .map_err(|error| misconfigured(error.to_string()))?;
@@ -86,12 +85,7 @@ impl Session {
         }
         let banner = client.software().map_or_else(|| "an S3 store".to_owned(), |name| format!("an S3 store ({name})"));
         let facts = ServerFacts { banner, extensions: BTreeMap::new(), directory: format!("/{prefix}") };
-        Ok(Self::new(
-            ObjectsTransport { access: access.clone(), store, prefix },
-            Arc::new(ConnectionState::default()),
-            facts,
-            *limits,
-        ))
+        Ok(Self::new(ObjectsTransport { access: access.clone(), store, prefix }, Arc::default(), facts, *limits))
     }
 
     pub(crate) async fn ping(&self) -> Result<(), RemoteError> {
@@ -101,7 +95,7 @@ impl Session {
             })
             .await;
         match result {
-            // A no is an answer: not everybody may list.
+            // A refusal also shows that the store is reachable, and not every credential may list.
             Err(refusal) if refusal.is_refusal() => Ok(()),
             result => result,
         }
@@ -131,7 +125,7 @@ impl Session {
         .await
     }
 
-    /// A yes that does nothing: a name's folders come with it.
+    /// Only validates the name, because a bucket has no folders.
     pub fn make_directory(&self, name: &str) -> Result<(), RemoteError> {
         self.path(name).map(drop)
     }
@@ -139,24 +133,23 @@ impl Session {
     pub async fn remove(&self, name: &str) -> Result<(), RemoteError> {
         let path = self.path(name)?;
         self.request("a removal", |inner| async move {
-            // The store says yes to a removal of what is not there.
+            // A store confirms the removal of a missing object, so its existence is checked first.
             inner.head(&path).await?;
             inner.transport.store.delete(&path).await.map_err(|error| classify(&error))
         })
         .await
     }
 
-    /// What none of the renames and links of other kinds has here.
+    /// The refusal of every link and rename.
     pub(crate) fn not_offered() -> RemoteError {
         RemoteError::Refused { code: Some(OP_UNSUPPORTED), text: NO_LINKS.to_owned() }
     }
 
-    /// What one request can carry.
     pub(crate) fn largest_bytes(&self) -> u64 {
         self.inner.limits.largest_object
     }
 
-    /// Creates a file that must not exist yet, in one request: whole, or not at all.
+    /// Creates a file that must not exist yet. One request creates all of it or nothing.
     pub(crate) async fn create_from(
         &self,
         name: &str,
@@ -181,7 +174,7 @@ impl Session {
             move |block| if visibility.is_too_late() { Err(withheld.get_or_init(too_late).clone()) } else { block }
         });
         let content = RequestContent::new(bytes, sha256, blocks.boxed());
-        // It may take as long as its bytes move; each step has its own bound inside.
+        // An upload may take as long as it makes progress. The client limits each of its steps.
         let created = self
             .run("an upload", Duration::MAX, |inner| async move {
                 let mut extensions = Extensions::new();
@@ -208,7 +201,7 @@ impl Session {
             let options = GetOptions { range: Some(GetRange::Bounded(offset..end)), ..GetOptions::default() };
             let part = match inner.transport.store.get_opts(&path, options).await {
                 Ok(part) => part,
-                // Nothing is there from this offset on.
+                // The file ends before this offset.
                 Err(error) if error_reply(&error).is_some_and(|reply| reply.status == 416) => return Ok(Vec::new()),
                 Err(error) => return Err(classify(&error)),
             };
@@ -242,12 +235,13 @@ impl Session {
 }
 
 impl Inner {
-    /// A HEAD has no words: it does not tell a missing object from a missing bucket. A GET does.
+    /// Reads an object's metadata. The reply to a HEAD does not tell a missing object from a missing bucket, so a GET
+    /// follows a 404.
     async fn head(&self, path: &Path) -> Result<ObjectMeta, RemoteError> {
         match self.transport.store.head(path).await {
             Ok(meta) => Ok(meta),
             Err(error) if error_reply(&error).is_some_and(|reply| reply.status == 404) => {
-                // One that came into being in between is there; its bytes are not read.
+                // If the object has appeared in between, its metadata is returned, and its bytes are not read.
                 self.transport.store.get(path).await.map(|created| created.meta).map_err(|error| classify(&error))
             }
             Err(error) => Err(classify(&error)),
@@ -262,7 +256,7 @@ impl Inner {
         wanted: impl Fn(&str) -> bool,
     ) -> Result<Vec<Entry>, RemoteError> {
         let within = format!("{}{folder}", self.transport.prefix);
-        // Names are relative to the destination; an object that marks the folder itself is none.
+        // Names are relative to the destination. An object that only marks the folder itself is skipped.
         let name_of = |key: &Path| key.as_ref().strip_prefix(&within).map(|own| format!("{folder}{own}"));
         let (mut entries, mut page_token) = (Vec::new(), None);
         while entries.len() < most {
@@ -296,7 +290,7 @@ impl Inner {
     }
 }
 
-/// A listing of what nobody has: it asks for nothing but an answer.
+/// Lists a prefix that no object has, only to get a reply.
 async fn probe(store: &AmazonS3, prefix: &str) -> object_store::Result<()> {
     let options = PaginatedListOptions { max_keys: Some(1), ..PaginatedListOptions::default() };
     store.list_paginated(Some(&format!("{prefix}.waybill-asks-for-an-answer")), options).await.map(drop)
@@ -311,7 +305,7 @@ fn error_reply(error: &object_store::Error) -> Option<&ErrorReply> {
     }
 }
 
-/// What the first answer means. A credential that may not list may still deliver.
+/// Decides whether a failed probe prevents the session. A credential that may not list may still be able to deliver.
 fn check_probe_error(
     error: &object_store::Error,
     endpoint: &ObjectsEndpoint,

@@ -1,4 +1,4 @@
-//! Which authorities vouch for a store, and what is said of one that none of them vouches for.
+//! The certificate authorities that are trusted for a store, and the advice to give when a TLS handshake fails.
 
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
@@ -13,7 +13,7 @@ use tokio_rustls::rustls::{self, AlertDescription, CertificateError, ClientConfi
 
 use super::failure::excerpt;
 
-/// Whom the connections to one store believe.
+/// The TLS configuration for the connections to one store.
 #[derive(Clone)]
 pub(super) struct TlsTrust {
     connector: TlsConnector,
@@ -22,8 +22,7 @@ pub(super) struct TlsTrust {
 }
 
 impl TlsTrust {
-    /// Reads the authorities: those of the file alone where there is one, else those that this machine trusts. An error says
-    /// what to do.
+    /// Loads the authorities from `ca_file`, or else those that this machine trusts. An error says what to do.
     pub(super) fn load(ca_file: Option<&Path>) -> Result<Self, String> {
         let roots = match ca_file {
             Some(path) => roots_of_file(path)
@@ -43,7 +42,7 @@ impl TlsTrust {
         &self.connector
     }
 
-    /// What a person must do about a handshake that failed; `None` where it may pass by itself.
+    /// What a person must do about a failed handshake, or `None` if the failure may be temporary.
     pub(super) fn remedy(&self, error: &std::io::Error, host: &str) -> Option<String> {
         use AlertDescription::{HandshakeFailure, InsufficientSecurity, ProtocolVersion, UnrecognisedName};
         match error.get_ref().and_then(|cause| cause.downcast_ref::<rustls::Error>())? {
@@ -85,7 +84,7 @@ impl TlsTrust {
     }
 }
 
-/// Whoever may write to the file decides whom the host believes.
+/// A file that all users can write is refused, because its content decides which servers are trusted.
 fn roots_of_file(path: &Path) -> Result<RootCertStore, String> {
     let text =
         std::fs::File::open(path).and_then(waybill_rules::text::bounded).map_err(|error| match error.kind() {

@@ -1,18 +1,17 @@
-//! A session that is written down while it is held, and one that answers from what was written down.
+//! Records a session with a real server, and replays it later in a bundle's tests.
 //!
-//! It sits where [`super::Session`] makes single requests, not at SFTP's packets: there an attempt asks one thing at a time and
-//! gets one answer, so a record is a list in order, which a person can read and whose differences mean something. Below, writes
-//! and reads of one request overlap, and how they are cut depends on chance. What a record cannot show is therefore how packets
-//! are read: tests of [`super::sftp`] do that, with servers that answer oddly.
+//! The recording holds the requests of [`crate::Session`], not SFTP packets. At that level an attempt makes one request
+//! at a time, so a recording is an ordered list that a person can read and compare. Packets overlap, and their sizes
+//! depend on timing. A recording therefore cannot test how packets are parsed; the tests of [`crate::sftp`] do that.
 //!
-//! What is kept of content is its length and digest, and of the file that an attempt built only that it was that file: an answer
-//! that showed its length, its digest or its bytes shows those of the file of now. Small files that were read are kept as they
-//! are, because an acknowledgment is its text.
+//! Of written content, a recording keeps the length and digest. Of the file that the attempt built, it keeps only a
+//! marker, and a replay fills in the length, digest and bytes of the newly built file. Small files that were read are
+//! kept in full, because the text of an acknowledgment matters.
 //!
-//! The rule: an answer is given only to the very request that it answered. The first other request ends the session, and
-//! [`Session::difference`] tells both.
+//! The rule: a reply is replayed only for exactly the request that it answered. The first other request ends the
+//! session, and [`Session::difference`] returns both requests.
 //!
-//! Not promised: that a server would answer the same again.
+//! Not promised: that the server would reply in the same way again.
 
 mod server;
 mod session;

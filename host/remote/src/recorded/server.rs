@@ -4,23 +4,23 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-/// What is kept of the server itself.
+/// The server's identity and features at the time of the recording.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct RecordedServer {
     pub banner: String,
     pub extensions: BTreeMap<String, String>,
     pub directory: String,
-    /// What is not even asked for.
     pub lacks: BTreeSet<MissingFeature>,
-    /// A created file appears whole or not at all.
+    /// A new file appears complete or not at all.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub creates_whole: bool,
-    /// The largest file that can be created, where there is a bound.
+    /// The size limit of a file, if there is one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub largest_bytes: Option<u64>,
 }
 
+/// A kind of request that the server does not offer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum MissingFeature {

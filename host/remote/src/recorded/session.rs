@@ -1,4 +1,4 @@
-//! The session: requests go to a server and are written down, or are answered from what was written down.
+//! A session that either passes requests to a real server and records them, or replays a recording.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -14,10 +14,11 @@ use super::step::{RecordedBytes, RecordedContent, RecordedReply, RecordedRequest
 use crate::error::{CreateError, RemoteError};
 use crate::transport::server_facts::ServerFacts;
 
-/// The most of a file that was read that is kept: an acknowledgment is small.
+/// The most bytes of one read that a recording keeps. An acknowledgment is smaller.
 const MAX_RECORDED_BYTES: usize = 64 * 1024;
 
-/// A recorded session. Clones are the same session; whoever records one closes the server's.
+/// A session that records or replays. Clones share their state. The caller that starts a recording must close the real
+/// session.
 #[derive(Clone)]
 pub struct Session {
     inner: Arc<Inner>,
@@ -26,7 +27,7 @@ pub struct Session {
 struct Inner {
     facts: ServerFacts,
     described: RecordedServer,
-    /// `None`: the record answers.
+    /// The real session, or `None` during a replay.
     server: Option<crate::Session>,
     state: Mutex<RecordingState>,
 }
@@ -38,7 +39,7 @@ impl std::fmt::Debug for Session {
 }
 
 impl Session {
-    /// Writes down what goes to a server and what comes back.
+    /// Passes requests to `server`, and records them with their replies.
     pub fn recording(server: crate::Session) -> Self {
         let facts = server.server().clone();
         let lacks = [
@@ -58,7 +59,7 @@ impl Session {
         Self { inner: Arc::new(Inner { facts, described, server: Some(server), state: Mutex::default() }) }
     }
 
-    /// Answers from a record.
+    /// Replays a recording.
     pub fn replaying(server: RecordedServer, steps: Vec<RecordedStep>) -> Self {
         let RecordedServer { banner, extensions, directory, .. } = server.clone();
         let facts = ServerFacts { banner, extensions, directory };
@@ -66,17 +67,17 @@ impl Session {
         Self { inner: Arc::new(Inner { facts, described: server, server: None, state }) }
     }
 
-    /// What is to be kept of the server.
+    /// The description of the server, to store with the recording.
     pub fn described(&self) -> RecordedServer {
         self.inner.described.clone()
     }
 
-    /// Requests so far.
+    /// How many requests were made so far.
     pub fn asked(&self) -> usize {
         self.state().asked
     }
 
-    /// What was written down, or why it is no record.
+    /// The recorded steps, or why they are not a valid recording.
     pub fn recorded(&self) -> Result<Vec<RecordedStep>, String> {
         let state = self.state();
         match &state.invalid_because {
@@ -86,7 +87,8 @@ impl Session {
         }
     }
 
-    /// Where the session and the record part; after the session's end also a request that was never made.
+    /// The first difference between the replay and the recording. A recorded request that has not been made counts too,
+    /// so call this after the replay has ended.
     pub fn difference(&self) -> Option<ReplayDifference> {
         let state = self.state();
         let left = || {
@@ -177,7 +179,7 @@ impl Session {
                     other => Err(other.into_error()),
                 };
             };
-            // Names that are not declared are never seen here, so no record holds what others keep there.
+            // `wanted` has filtered out undeclared names, so a recording never shows other people's files.
             let entries = server.list(directory, prefix, most, wanted).await;
             self.record_result(&entries, |entries, state| {
                 Ok(RecordedReply::Entries(entries.iter().map(|entry| state.recorded_entry(entry.clone())).collect()))
@@ -225,7 +227,6 @@ impl Session {
         })
     }
 
-    /// Creates a small file.
     pub(crate) fn create<'a>(&'a self, name: &'a str, content: Vec<u8>) -> BoxFuture<'a, Result<(), CreateError>> {
         let sha256 = Sha256(sha2::Sha256::digest(&content).into());
         let other = RecordedContent::Other { bytes: content.len() as u64, sha256 };
@@ -233,7 +234,6 @@ impl Session {
         self.create_with(name, other, move |server| Box::pin(async move { server.create(name, content).await }))
     }
 
-    /// Creates a file from the one that the attempt built.
     pub(crate) fn upload<'a>(
         &'a self,
         name: &'a str,
@@ -313,7 +313,7 @@ impl Session {
         })
     }
 
-    /// A request that is answered by yes or no.
+    /// Records or replays a request whose reply is only a confirmation or a refusal.
     fn change<'a>(
         &'a self,
         request: RecordedRequest,
@@ -360,7 +360,8 @@ impl Session {
         })
     }
 
-    /// Makes a request: of the server that is handed out, or of the record, whose [`Self::replayed_reply`] it then is.
+    /// Registers a request. While recording, it returns the real session, to which the caller sends the request. During
+    /// a replay it returns `None`, and [`Self::replayed_reply`] has the reply.
     fn begin(&self, request: RecordedRequest) -> Result<Option<&crate::Session>, RemoteError> {
         let mut state = self.state();
         let not_recorded = || RemoteError::NotSent { why: "the recorded session has no such request here".to_owned() };
@@ -373,7 +374,7 @@ impl Session {
             if state.awaits_reply && state.invalid_because.is_none() {
                 state.invalid_because = Some(format!("request {number} was made before an earlier one was answered"));
             }
-            // Kept with its answer; one whose answer nobody waited for makes no record.
+            // The reply is a placeholder. If the real one never replaces it, `awaits_reply` invalidates the recording.
             state.awaits_reply = true;
             state.asked = number;
             state.steps.push(RecordedStep { request, answer: RecordedReply::Done });
@@ -388,7 +389,7 @@ impl Session {
         Err(not_recorded())
     }
 
-    /// What the record answers to the request that was just made.
+    /// The recorded reply to the request that was just registered.
     fn replayed_reply(&self) -> Result<RecordedReply, RemoteError> {
         let state = self.state();
         let step = state.asked.checked_sub(1).and_then(|at| state.steps.get(at));
@@ -396,7 +397,6 @@ impl Session {
             .ok_or_else(|| RemoteError::Unknown { why: "the record ends here".to_owned() })
     }
 
-    /// Writes the server's answer down.
     fn record_result<T>(
         &self,
         result: &Result<T, RemoteError>,
@@ -450,13 +450,13 @@ impl Session {
     }
 
     async fn matches_built_file(&self, read: &[u8], offset: u64, most: u32) -> bool {
-        // A server may answer with less than was asked for; a few bytes could be anybody's.
+        // A server may return fewer bytes than requested, but a very short match could be chance.
         const ENOUGH: usize = 16;
         let same = |bytes: Vec<u8>| bytes.starts_with(read) && (bytes.len() == read.len() || read.len() >= ENOUGH);
         !read.is_empty() && self.read_built_file(offset, most).await.is_ok_and(same)
     }
 
-    /// Every change under this lock is whole, so a panic elsewhere leaves it usable.
+    /// Every change under this lock leaves the state consistent, so a poisoned lock is still usable.
     fn state(&self) -> MutexGuard<'_, RecordingState> {
         self.inner.state.lock().unwrap_or_else(PoisonError::into_inner)
     }

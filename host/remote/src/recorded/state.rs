@@ -1,4 +1,4 @@
-//! What a recorded session knows of its own course.
+//! The progress of a recording or a replay.
 
 use std::collections::BTreeSet;
 
@@ -7,35 +7,36 @@ use waybill_spool::SpoolFile;
 
 use super::step::{RecordedEntry, RecordedRequest, RecordedSize, RecordedStep};
 
-/// Why a record has no answer.
+/// The first request in which a replay differs from its recording.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ReplayDifference {
-    /// Counted from 1.
+    /// The request's position, counted from 1.
     pub number: usize,
-    /// `None`: the record ends before it.
+    /// `None` if the recording ends before this request.
     pub recorded: Option<RecordedRequest>,
-    /// `None`: the session ended before it.
+    /// `None` if the replay ended before this request.
     pub asked: Option<RecordedRequest>,
 }
 
 #[derive(Default)]
 pub(super) struct RecordingState {
     pub steps: Vec<RecordedStep>,
-    /// Requests that were made.
+    /// How many requests were made.
     pub asked: usize,
-    /// One of them is not answered yet.
+    /// The last request has no reply yet.
     pub awaits_reply: bool,
     /// The file that the attempt built, once it is sent.
     pub built: Option<SpoolFile>,
-    /// Names of small files that we made: one of them may be as long as the built file and is another.
+    /// The names of the small files that we created. One of them may have the same length as the built file, and must
+    /// not be taken for it.
     pub small: BTreeSet<String>,
     pub difference: Option<ReplayDifference>,
-    /// Why no record can be made of this session.
+    /// Why this session cannot become a recording.
     pub invalid_because: Option<String>,
 }
 
 impl RecordingState {
-    /// A file keeps being a small one under its new name.
+    /// Keeps `small` right when a request gives a file a new name.
     pub fn track_rename(&mut self, request: &RecordedRequest) {
         if let RecordedRequest::Rename { from, to }
         | RecordedRequest::Hardlink { from, to }

@@ -1,4 +1,4 @@
-//! One request with its answer, as it is written down.
+//! The requests and replies of a recording, in their stored form.
 
 use std::fmt;
 
@@ -7,7 +7,7 @@ use waybill_rules::job::facts::{Entry, Sha256};
 
 use crate::error::RemoteError;
 
-/// A request and the answer to it.
+/// A request and the reply to it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct RecordedStep {
@@ -15,7 +15,7 @@ pub struct RecordedStep {
     pub answer: RecordedReply,
 }
 
-/// What was asked. Names are relative to the destination's directory.
+/// A request. Names are relative to the destination's directory.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 pub enum RecordedRequest {
@@ -32,7 +32,7 @@ pub enum RecordedRequest {
     FreeBytes,
 }
 
-/// A file's content, by what can be compared.
+/// A file's content, reduced to what a replay compares.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 pub enum RecordedContent {
@@ -44,16 +44,16 @@ pub enum RecordedContent {
     },
 }
 
-/// A length.
+/// A file's length.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 pub enum RecordedSize {
-    /// That of the file that the attempt built.
+    /// The length of the file that the attempt built.
     Built,
     Bytes(u64),
 }
 
-/// A file that was seen.
+/// A file that a stat or a listing showed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct RecordedEntry {
@@ -69,13 +69,13 @@ pub struct RecordedEntry {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 pub enum RecordedBytes {
-    /// What the file that the attempt built has there.
+    /// The bytes of the built file at the requested offset.
     Built,
     Text(String),
     Base64(String),
 }
 
-/// What was answered.
+/// The server's reply to a request.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 pub enum RecordedReply {
@@ -96,7 +96,7 @@ pub enum RecordedReply {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         code: Option<u32>,
         text: String,
-        /// Of a creation: it is not certain that nothing was created.
+        /// The refused request may still have created a file.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         may_exist: bool,
     },
@@ -106,7 +106,7 @@ pub enum RecordedReply {
 }
 
 impl RecordedStep {
-    /// False if no request of its kind is answered so.
+    /// False if a request of this kind cannot have this reply.
     fn reply_fits_request(&self) -> bool {
         match (&self.request, &self.answer) {
             (_, RecordedReply::Refused { .. } | RecordedReply::NotSent { .. }) => true,
@@ -157,7 +157,8 @@ impl RecordedStep {
     }
 }
 
-/// The position of the first step that no session could hold, and why; of a record that somebody wrote in.
+/// Finds the first step that no real session could have produced, as in a recording that was edited by hand. Returns
+/// its position and the reason.
 pub fn first_invalid_step(steps: &[RecordedStep]) -> Option<(usize, &'static str)> {
     let mut sent = false;
     for (at, step) in steps.iter().enumerate() {
@@ -178,7 +179,7 @@ pub fn first_invalid_step(steps: &[RecordedStep]) -> Option<(usize, &'static str
 }
 
 impl RecordedReply {
-    /// What a server said in its own words; it may name the account, a path or a host.
+    /// The reply's free text, for redaction. It may name the account, a path or a host.
     pub fn words_mut(&mut self) -> Option<&mut String> {
         match self {
             Self::NotVisible { why } | Self::Unknown { why } | Self::NotSent { why } => Some(why),
@@ -193,7 +194,7 @@ impl RecordedReply {
         }
     }
 
-    /// The answer to a request that failed. An error: it can have no place in a record, for this reason.
+    /// The reply to record for a failed request. An error says why this failure cannot be recorded.
     pub(super) fn failed(error: &RemoteError, may_exist: bool) -> Result<Self, String> {
         match error {
             RemoteError::Refused { code, text } => Ok(Self::Refused { code: *code, text: text.clone(), may_exist }),
@@ -206,7 +207,8 @@ impl RecordedReply {
         }
     }
 
-    /// The failure that it stands for; any other answer does not belong here, and [`first_invalid_step`] has told so before.
+    /// The error that this reply stands for. [`first_invalid_step`] rejects recordings in which any other reply would
+    /// get here.
     pub(super) fn into_error(self) -> RemoteError {
         match self {
             Self::Refused { code, text, .. } => RemoteError::Refused { code, text },
@@ -241,7 +243,7 @@ impl RecordedBytes {
     }
 }
 
-/// As a person reads it where a request differs.
+/// Describes the request in a message about a difference.
 impl fmt::Display for RecordedRequest {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {

@@ -1,4 +1,4 @@
-//! Sessions in a directory, recorded and held again.
+//! Records sessions in a directory, and replays them.
 
 use tokio_util::sync::CancellationToken;
 use waybill_rules::job::facts::{Entry, Found};
@@ -36,7 +36,7 @@ async fn plg_06_of_the_built_file_a_record_keeps_that_it_was_that() {
     remote.upload("t", &first, &lost).await.unwrap();
     remote.hardlink("t", "final").await.unwrap();
     assert_eq!(bytes(&remote, "final").await, Some(first.bytes()));
-    // As long as the built file, and another.
+    // This file has the length of the built file, but other content.
     remote.create("small", vec![b'x'; usize::try_from(first.bytes()).unwrap()]).await.unwrap();
     assert_eq!(bytes(&remote, "small").await, Some(first.bytes()));
     remote.read("final", 12, 100).await.unwrap();

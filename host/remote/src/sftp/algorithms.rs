@@ -1,9 +1,9 @@
-//! The algorithms that we offer: current ones always, old ones by name and after those.
+//! The SSH algorithms that the host offers. Old ones come last, and only if `old_algorithms` names them.
 
 use russh::keys::Algorithm;
 use russh::{Preferred, cipher, compression, kex, mac};
 
-/// What `old_algorithms` can name. `ssh-rsa` is about our own signature: RSA host keys are always taken.
+/// What `old_algorithms` can name. `ssh-rsa` is about our own signature: RSA host keys are always accepted.
 pub const OLD_ALGORITHMS: [&str; 11] = [
     "diffie-hellman-group14-sha1",
     "diffie-hellman-group-exchange-sha1",
@@ -18,7 +18,8 @@ pub const OLD_ALGORITHMS: [&str; 11] = [
     "ssh-rsa",
 ];
 
-/// Curves first, which are quick; the group exchange last, because servers differ in its sizes.
+/// Curves come first, because they are fast. The group exchange comes last, because servers differ in the sizes that
+/// they accept.
 const KEY_EXCHANGES: &[kex::Name] = &[
     kex::MLKEM768X25519_SHA256,
     kex::CURVE25519,
@@ -35,7 +36,7 @@ const KEY_EXCHANGES: &[kex::Name] = &[
 ];
 const EXTENSIONS: [kex::Name; 2] = [kex::EXTENSION_SUPPORT_AS_CLIENT, kex::EXTENSION_OPENSSH_STRICT_KEX_AS_CLIENT];
 
-/// AES-GCM first: with the processor's AES it is the fastest.
+/// AES-GCM comes first, because it is the fastest with the processor's AES instructions.
 const CIPHERS: &[cipher::Name] = &[
     cipher::AES_256_GCM,
     cipher::AES_128_GCM,
@@ -62,7 +63,7 @@ pub(super) fn offered(old: &[String]) -> Preferred {
     all
 }
 
-/// What to do about a server that offers only these.
+/// The error text for a server that offers only the algorithms `theirs`.
 pub(super) fn advice(theirs: &[String]) -> String {
     let next = OLD_ALGORITHMS.into_iter().find(|name| theirs.iter().any(|its| its == name)).map_or_else(
         || "Waybill has none of them; ask the partner to enable another".to_owned(),

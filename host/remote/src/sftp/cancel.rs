@@ -14,7 +14,8 @@ use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 /// Reads end with end-of-file and writes fail once the token has fired.
 pub(super) struct CancellableStream<S> {
     inner: S,
-    // One wait for each half: they are polled by different tasks, and a future wakes only the last that polled it.
+    // Reading and writing each need their own future: different tasks poll them, and a future wakes only the task that
+    // polled it last.
     reading: Pin<Box<WaitForCancellationFutureOwned>>,
     writing: Pin<Box<WaitForCancellationFutureOwned>>,
     token: CancellationToken,
@@ -40,8 +41,8 @@ impl<S: AsyncRead + Unpin> AsyncRead for CancellableStream<S> {
         let before = buf.filled().len();
         ready!(Pin::new(&mut self.inner).poll_read(cx, buf))?;
         self.has_read |= buf.filled().len() > before;
-        // A process that ends without a word is followed by its exit status, which fires the token. Passing the end on now would
-        // close the channel, and that status would be lost.
+        // If the SFTP process ends without any output, its exit status follows and fires the token. Passing the end of
+        // the stream on now would close the channel and lose that status.
         if self.has_read { Poll::Ready(Ok(())) } else { Poll::Pending }
     }
 }

@@ -1,7 +1,8 @@
-//! From an endpoint to a session: address, host key, credential, SFTP subsystem, directory.
+//! Opens an SFTP session: connects, verifies the host key, logs in, starts the SFTP subsystem, and resolves the
+//! directory.
 //!
-//! Every step has a bound, and every failure is a [`ConnectError`] that names what to mend. Nothing is written at
-//! the partner here.
+//! Every step has a time limit, and every failure is a [`ConnectError`] that says what to fix. Nothing is written at
+//! the partner's server.
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -28,8 +29,8 @@ use crate::transport::connection_state::ConnectionState;
 use crate::transport::limits::SessionLimits;
 use crate::transport::server_facts::ServerFacts;
 
-/// The library's own timer for a request, in seconds. It starts when a request is queued, so that a slow line with
-/// many writes in flight would trip it; the session's own timers are the ones that count.
+/// The library's own timeout for a request, set so high that it never fires. It starts when a request is queued, so a
+/// slow connection with many writes in flight would trip it. The session has its own timers.
 const LIBRARY_TIMER_SECONDS: u64 = 24 * 60 * 60;
 
 impl Session {
@@ -122,14 +123,14 @@ impl ConnectContext<'_> {
         if self.endpoint.directory.is_empty() { "." } else { &self.endpoint.directory }
     }
 
-    /// Why SFTP did not begin after the login, if the server showed more than that.
+    /// Explains why SFTP did not begin after the login. Returns `noticed` if the server gave no hint.
     async fn explain_missing_sftp(
         &self,
         state: &ConnectionState,
         events: &SshEvents,
         noticed: ConnectError,
     ) -> ConnectError {
-        // The listener hears of the server's last words a moment after the channel.
+        // The listener gets the server's last messages a moment after the channel has ended.
         tokio::time::sleep(std::time::Duration::from_millis(200)).await;
         if let Some(Some(text)) = events.stray_output.get() {
             return self.protocol(format!(
@@ -148,7 +149,8 @@ impl ConnectContext<'_> {
         self.unreachable(format!("SFTP did not begin after the login: {}{}", state.cause(), events.notice()))
     }
 
-    /// Opens the SFTP channel and waits for the server's word: the request itself returns before the answer.
+    /// Opens the SFTP channel and waits for the server's reply, because the library returns as soon as the request is
+    /// sent.
     async fn subsystem(
         &self,
         handle: &client::Handle<SshListener>,
@@ -202,7 +204,7 @@ impl ConnectContext<'_> {
         }
     }
 
-    /// The same for a request that the server may refuse in words.
+    /// Runs a request like [`Self::within`], but returns a refusal in the inner result.
     async fn refusable<T>(
         &self,
         what: &str,
@@ -219,7 +221,7 @@ impl ConnectContext<'_> {
     }
 }
 
-/// Ends the line when opening fails half-way.
+/// Ends the connection if opening the session fails half-way.
 struct EndOnDrop(Option<Arc<ConnectionState>>);
 
 impl EndOnDrop {
@@ -236,7 +238,7 @@ impl Drop for EndOnDrop {
     }
 }
 
-/// The key that a server presents: its fingerprint, and the key as `host_keys` takes it. Nobody logs in.
+/// Fetches a server's host key without logging in. Returns its fingerprint, and the key in the format of `host_keys`.
 pub fn presented_host_key<'a>(
     host: &'a str,
     port: u16,

@@ -1,4 +1,4 @@
-//! What the steps of opening a connection share: their bound, and the words of their failures.
+//! What the steps of opening an SSH connection share: the settings, the time limit, and the wording of errors.
 
 use std::fmt::Display;
 use std::future::Future;
@@ -17,11 +17,12 @@ pub(super) struct ConnectContext<'a> {
 }
 
 impl ConnectContext<'_> {
+    /// Runs a step within the time limit for connecting. `what` says what the step waits for.
     pub async fn bounded<T>(&self, what: &str, step: impl Future<Output = T>) -> Result<T, ConnectError> {
         tokio::time::timeout(self.limits.connect, step).await.map_err(|_| self.unreachable(self.late(what)))
     }
 
-    /// Bounds a step whose failure means that the server cannot be reached.
+    /// Runs a step like [`Self::bounded`], and treats its failure as an unreachable server.
     pub async fn within<T, E: Display>(
         &self,
         what: &str,

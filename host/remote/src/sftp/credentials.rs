@@ -27,7 +27,7 @@ impl Credentials {
         };
         let unusable = |why| ConnectError::SecretMissing { secret: secret.clone(), why };
         let passphrase = options.passphrase.as_ref().map(SecretRef::read).transpose()?;
-        // Opening a key with its passphrase is slow on purpose.
+        // Decrypting a key is deliberately slow, so it runs on a thread that may block.
         let key = tokio::task::spawn_blocking(move || decode(&text, passphrase.as_deref())).await;
         let key = key.unwrap_or(Err("it could not be decoded")).map_err(|why| unusable(why.to_owned()))?;
         let certificate = options.certificate.as_ref().map(|path| {
@@ -74,7 +74,7 @@ fn certificate(path: &std::path::Path, key: &PrivateKey) -> Result<Certificate, 
     }
 }
 
-/// Signs for a certificate. The library's own way announces SHA-1 for RSA keys, which servers refuse.
+/// Signs a login with a certificate. The library's own signer announces SHA-1 for RSA keys, which servers refuse.
 pub(super) struct KeySigner<'a>(pub &'a PrivateKey);
 
 impl russh::Signer for KeySigner<'_> {

@@ -1,4 +1,4 @@
-//! From a stream of bytes to an SSH connection with a server whose key is pinned.
+//! Establishes an SSH connection with a server whose host key is pinned.
 
 use std::sync::Arc;
 
@@ -30,7 +30,8 @@ pub(super) enum Route<'a> {
     Jump(Connection),
 }
 
-/// A fingerprint does not say which type its key has, so the server is asked for one type after the other.
+/// Connects and verifies the host key. A pinned fingerprint does not say which type its key has, so after a mismatch
+/// the server is asked for its next type of key.
 pub(super) async fn handshake(
     context: &ConnectContext<'_>,
     route: &Route<'_>,
@@ -104,7 +105,7 @@ fn config(limits: &SessionLimits, preferred: Preferred) -> Arc<client::Config> {
         preferred,
         // OpenSSH's lower bound.
         gex: client::GexParams::new(2048, 3072, 8192).unwrap_or_default(),
-        // The library widens it again only when half is used, and a read-back must not wait for that.
+        // The library widens the window only when half of it is used, and a read-back must not wait for that.
         window_size: 8 << 20,
         keepalive_interval: Some(limits.keepalive),
         keepalive_max: KEEPALIVES,
@@ -114,7 +115,7 @@ fn config(limits: &SessionLimits, preferred: Preferred) -> Arc<client::Config> {
     })
 }
 
-/// Dropping the handle would leave the connection open: the line's end is what ends it, from any side.
+/// Disconnects once the connection is marked as down. Merely dropping the handle would leave it open.
 pub(super) async fn disconnect_when_down(connection: Connection, jump: Option<Connection>, limits: SessionLimits) {
     connection.state.down().cancelled().await;
     for Connection { handle, .. } in std::iter::once(connection).chain(jump) {

@@ -1,4 +1,4 @@
-//! Listens to the SSH layer: the host key, what the server says, and the true cause of every end.
+//! Receives the events of the SSH layer: the host key, the server's messages, and the cause of a connection's end.
 
 use std::sync::{Arc, OnceLock};
 
@@ -8,13 +8,14 @@ use russh::{ChannelId, Disconnect, client};
 use super::pins::HostKeyPins;
 use crate::transport::connection_state::ConnectionState;
 
+/// What the server has sent on one connection. Each field keeps its first value.
 #[derive(Default)]
 pub(super) struct SshEvents {
     pub host_key: OnceLock<PublicKey>,
     pub banner: OnceLock<String>,
     /// The server ended the connection because of the login.
     pub login_refused: OnceLock<()>,
-    /// The channel's first bytes, if they were no packet.
+    /// The channel's first bytes if they are not an SFTP packet, such as the output of a login script.
     pub stray_output: OnceLock<Option<String>>,
     pub stderr: OnceLock<String>,
     pub exit_status: OnceLock<u32>,
@@ -22,7 +23,7 @@ pub(super) struct SshEvents {
 }
 
 impl SshEvents {
-    /// What the server shows people before their login, as the end of a sentence.
+    /// The server's login banner, as a clause to append to an error message.
     pub fn notice(&self) -> String {
         self.notice.get().map(|text| format!("; it says {text:?}")).unwrap_or_default()
     }

@@ -1,8 +1,8 @@
 //! Logs in with a key, a password or both, as the server asks for them. The key and the password are each sent once.
 //!
-//! Servers count a wrong password under each method that carries it, so a password that was rejected by one method is not tried
-//! by the other. Where both are offered and `password_method` is not set, keyboard-interactive comes first, as in OpenSSH's
-//! client, with which partners test their accounts.
+//! Servers count a wrong password under each method that carries it, so a password that was rejected by one method is
+//! not tried by the other. Where both are offered and `password_method` is not set, keyboard-interactive comes first,
+//! as in OpenSSH's client, with which partners test their accounts.
 
 use std::sync::Arc;
 
@@ -21,17 +21,18 @@ const LOGIN_REPLY: &str = "an answer to the login";
 /// Some servers send rounds without a question.
 const MAX_ROUNDS: usize = 5;
 
-/// How a login ended that the server did not reject.
+/// The end of a login that the server did not reject.
 pub(super) enum LoginOutcome {
     LoggedIn,
-    /// The dialog asks for something else than the password, which has not been sent. The method `password` is offered too.
+    /// The keyboard-interactive dialog asks for something other than the password, which has not been sent. The server
+    /// also offers the method `password`, so the caller should reconnect and use that.
     RetryByPassword,
 }
 
 struct Login<'a> {
     context: &'a ConnectContext<'a>,
     connection: &'a mut Connection,
-    /// What may explain a rejection.
+    /// A possible reason for a rejection, to append to the error.
     hint: &'static str,
     /// The method that has carried the password.
     password_sent_by: Option<MethodKind>,
@@ -52,7 +53,7 @@ pub(super) async fn log_in(
             Some(PasswordMethod::Password) => &[MethodKind::Password],
         });
     }
-    // The request `none` costs no try, and its answer lists the methods.
+    // The method `none` does not count as a failed login, and its reply lists the server's methods.
     let mut method = if credentials.password.is_some() { MethodKind::None } else { MethodKind::PublicKey };
     let mut offered = MethodSet::empty();
     loop {
@@ -126,7 +127,8 @@ impl Login<'_> {
                 Ok(result) => return Ok(result),
                 Err(silence) => silence,
             };
-        // The library drops a demand to change the password. A server that answers the next request was not silent.
+        // The library ignores a demand to change the password, which looks like a timeout. If the server replies to the
+        // next request, it was such a demand.
         match tokio::time::timeout(context.limits.goodbye, handle.authenticate_none(&context.endpoint.user)).await {
             Ok(Ok(AuthResult::Success)) => Ok(AuthResult::Success),
             Ok(Ok(AuthResult::Failure { remaining_methods, .. })) if !remaining_methods.is_empty() => Err(context.protocol(format!(
@@ -137,8 +139,8 @@ impl Login<'_> {
         }
     }
 
-    /// The password answers one question, and nothing else. `None`: the first question is not for the password, and the caller
-    /// `has_other_way`.
+    /// Logs in by keyboard-interactive, and gives the password to one question only. Returns `None` if the first
+    /// question is not for the password and `has_other_way` is true.
     async fn by_dialog(
         &mut self,
         password: &str,
@@ -189,7 +191,7 @@ impl Login<'_> {
         Err(context.protocol("its login's questions do not end; ask the partner for a login by key"))
     }
 
-    /// What to set where the server offers a method for the password that was not used.
+    /// Advice for the error message, if the server offers a method for the password that was not tried.
     fn other_method(&self, methods: &MethodSet, offered_before: &MethodSet) -> Option<String> {
         let (used, other) = match (self.password_sent_by, self.context.password_method) {
             (Some(MethodKind::KeyboardInteractive), _) | (None, Some(PasswordMethod::KeyboardInteractive)) => {

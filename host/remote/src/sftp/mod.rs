@@ -1,11 +1,11 @@
-//! SFTP, protocol version 3, over SSH: a session whose every failure says what is known about its effect.
+//! The transport for SFTP, protocol version 3, over SSH.
 //!
-//! The layers, from the wire up: [`connect`] opens the line and knows the server; [`cancel`] frees what would block
-//! on a dead channel; [`normalise`] mends what the client library cannot read; [`session`] makes single requests,
-//! [`transfer`] moves content.
+//! `connect` opens a session: `handshake` verifies the host key against `pins`, and `login` presents the `credentials`.
+//! Between the SSH channel and the client library, `cancel` unblocks calls on a dead channel, and [`normalise`] repairs
+//! packets that the library cannot read. `session` makes single requests, and `transfer` writes and reads files.
 //!
-//! Whatever is not a clear answer ends the session: after the first lost, late or unreadable answer it is never used
-//! again. Nothing here knows jobs, plugins or what may be written when; that is [`super::gate`]'s.
+//! A session is never used again after a reply was lost, late or unreadable. This module knows nothing of jobs or
+//! plugins. The [`crate::gate`] decides what may be written when.
 
 pub(crate) mod algorithms;
 mod cancel;

@@ -1,13 +1,14 @@
-//! Mends SFTP packets between the channel and the client library, so that no answer of a server ends the session.
+//! Repairs SFTP packets between the channel and the client library, so that an unusual reply does not end the session.
 //!
-//! The library knows the status codes 0 to 8, wants a status to carry its strings, and decodes handles and names as
-//! text. Servers send more: ProFTPD and MINA answer 11 for "exists", old ones leave the strings out, handles are any
-//! bytes, names any encoding. What the packets carry through is spelt so that [`super::session`] can read it again:
-//! - a status's language tag, of no use here, holds the raw status code in decimal;
-//! - a handle that is not text is `hex:` and its bytes, and is turned back on the way out;
-//! - a name that is not UTF-8 is percent-escaped, and its long name, of no use either, says [`ESCAPED`].
+//! The library knows only the status codes 0 to 8, requires a status to carry its strings, and decodes handles and
+//! names as text. But ProFTPD and MINA reply 11 for "exists", old servers leave the strings out, handles can be any
+//! bytes, and names can have any encoding. The packets are rewritten so that the session can recover the original
+//! values:
+//! - The raw status code is put, in decimal, into the status's unused language tag.
+//! - A handle that is not text becomes `hex:` and its bytes, and is converted back in requests.
+//! - A name that is not UTF-8 is percent-escaped, and its unused long name is set to `escaped`.
 //!
-//! The functions over packets are pure; [`NormalisingStream`] applies them to a stream.
+//! [`reply`] and [`request`] are pure functions. `NormalisingStream` applies them to a stream.
 
 use std::borrow::Cow;
 use std::io;
@@ -27,7 +28,7 @@ use crate::transport::readable::readable;
 pub(super) const LARGEST_PACKET: usize = 256 * 1024;
 /// Marks a name that had to be escaped.
 pub(super) const ESCAPED: &str = "escaped";
-/// Opens a handle that is spelt in hexadecimal.
+/// The prefix of a handle that is spelled in hexadecimal.
 const HEX: &str = "hex:";
 
 const CLOSE: u8 = 4;
@@ -47,7 +48,7 @@ const FSYNC: &[u8] = b"fsync@openssh.com";
 const HIGHEST_CODE: u32 = 8;
 const ATTR_EXTENDED: u32 = 0x8000_0000;
 
-/// What cannot be mended: the stream is out of step, and the session ends.
+/// A packet that cannot be repaired. The stream is out of step after it, so the session ends.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum MalformedPacket {
     #[error("the server announced a packet of {bytes} bytes; {LARGEST_PACKET} are accepted")]
@@ -58,7 +59,7 @@ pub enum MalformedPacket {
     CutShort { kind: u8 },
 }
 
-/// A packet from the server, without its length; `None` if it can stay as it is.
+/// Repairs a packet from the server, given without its length. Returns `None` if it needs no change.
 pub fn reply(packet: &[u8]) -> Result<Option<Vec<u8>>, MalformedPacket> {
     let (&kind, body) = packet.split_first().ok_or(MalformedPacket::Empty)?;
     let fields = Fields(body);
@@ -75,7 +76,7 @@ pub fn reply(packet: &[u8]) -> Result<Option<Vec<u8>>, MalformedPacket> {
     }
 }
 
-/// A packet to the server, without its length; `None` if it can stay as it is.
+/// Restores the raw handle in a packet to the server, given without its length. Returns `None` if it needs no change.
 pub fn request(packet: &[u8]) -> Option<Vec<u8>> {
     let (&kind, body) = packet.split_first()?;
     let mut fields = Fields(body);
@@ -109,7 +110,6 @@ pub(super) fn raw_code(language_tag: &str) -> Option<u32> {
     language_tag.parse().ok()
 }
 
-/// What a reply that was not cut short becomes.
 enum Normalisation {
     Unchanged,
     Rewritten(Vec<u8>),
@@ -117,7 +117,7 @@ enum Normalisation {
 
 fn status(mut fields: Fields<'_>) -> Option<Vec<u8>> {
     let (id, code) = (fields.u32()?, fields.u32()?);
-    // Without a message, or with one whose announced length runs past the packet, what is left is all there is.
+    // The message may be missing, or shorter than its announced length.
     let message = match fields.u32() {
         Some(length) => fields.0.get(..length as usize).unwrap_or(fields.0),
         None => &[],
@@ -176,7 +176,7 @@ fn attributes_alone(mut fields: Fields<'_>) -> Option<Normalisation> {
 fn attributes(fields: &mut Fields<'_>, out: &mut Vec<u8>) -> Option<()> {
     let flags = fields.u32()?;
     put_u32(out, flags & !ATTR_EXTENDED);
-    // Size; user and group; permissions; times.
+    // The flags stand for the size, the user and group, the permissions, and the times.
     for (flag, bytes) in [(1, 8), (2, 8), (4, 4), (8, 8)] {
         if flags & flag != 0 {
             out.extend_from_slice(fields.take(bytes)?);
@@ -235,17 +235,23 @@ fn announced(bytes: &[u8]) -> Option<usize> {
 
 /// How far the packet that is being written has come.
 enum WriteProgress {
-    /// Between two packets.
     Between,
     /// A packet that stays as it is goes straight through.
-    Through { left: usize },
+    Through {
+        left: usize,
+    },
     /// A packet that arrives in pieces is collected.
-    Collecting { collected: Vec<u8> },
-    /// A mended packet goes out; `taken` bytes are reported as written once it is gone.
-    Sending { packet: Bytes, taken: usize },
+    Collecting {
+        collected: Vec<u8>,
+    },
+    /// A complete packet is being sent. Afterwards, `taken` bytes are reported as written.
+    Sending {
+        packet: Bytes,
+        taken: usize,
+    },
 }
 
-/// A stream of SFTP packets, mended in both directions.
+/// A stream whose SFTP packets are repaired in both directions.
 pub(super) struct NormalisingStream<S> {
     inner: S,
     state: Arc<ConnectionState>,
@@ -267,7 +273,7 @@ impl<S> NormalisingStream<S> {
         }
     }
 
-    /// Takes the next whole packet out of what has arrived, mended; false if it is not yet whole.
+    /// Moves the next packet from `arrived` to `ready`, repaired. Returns false if it has not arrived completely.
     fn take_packet(&mut self) -> Result<bool, MalformedPacket> {
         let Some(length) = announced(&self.arrived) else { return Ok(false) };
         if length > LARGEST_PACKET {
@@ -313,7 +319,8 @@ impl<S: AsyncRead + Unpin> AsyncRead for NormalisingStream<S> {
 }
 
 impl<S: AsyncWrite + Unpin> AsyncWrite for NormalisingStream<S> {
-    /// A write reports its last bytes only once the packet is handed on: the library never flushes.
+    /// The last bytes of a packet are reported as written only after the packet has been passed on, because the library
+    /// never flushes.
     fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
         let this = self.get_mut();
         loop {

@@ -18,7 +18,7 @@ enum Pin {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct HostKeyPins {
     trusted: Vec<Pin>,
-    /// What `known_hosts_file` marks as revoked. It outweighs `host_keys` too.
+    /// What `known_hosts_file` marks as revoked. A revoked key is refused even if `host_keys` lists it.
     revoked: Vec<PublicKey>,
 }
 
@@ -45,7 +45,7 @@ fn types() -> MutexGuard<'static, BTreeMap<String, Algorithm>> {
 }
 
 impl HostKeyPins {
-    /// Those of `host_keys`, and those that the file has for this server and does not revoke.
+    /// Collects the keys of `host_keys`, and those that `known_hosts` lists for this server and does not revoke.
     pub(super) fn of(endpoint: &SftpEndpoint, known_hosts: Option<&Path>) -> Result<Self, String> {
         let (SftpEndpoint { host, port, .. }, mut lines) = (endpoint, endpoint.host_keys.clone());
         let Some(path) = known_hosts else { return Self::parse(&lines) };
@@ -81,7 +81,7 @@ impl HostKeyPins {
         self.trusted.iter().any(|pin| matches!(pin, Pin::Fingerprint(_)))
     }
 
-    /// Reads `host_keys`; the error is a sentence about the first line that cannot be read.
+    /// Parses `host_keys`. The error describes the first line that is not a key.
     pub(super) fn parse(lines: &[String]) -> Result<Self, String> {
         if lines.is_empty() {
             return Err("`host_keys` is empty, so no server can be trusted; add the partner's host key".to_owned());
@@ -124,7 +124,7 @@ pub(super) fn fingerprint(key: &PublicKey) -> String {
     key.fingerprint(HashAlg::Sha256).to_string()
 }
 
-/// Why a line of `host_keys` names no key. It continues a sentence that begins with the line, and does not repeat it.
+/// Why a line of `host_keys` is not a key. The text completes a sentence whose subject is the line.
 pub fn host_key_fault(line: &str) -> Option<&'static str> {
     parse(line.trim()).err()
 }
@@ -166,7 +166,7 @@ fn parse(line: &str) -> Result<Pin, &'static str> {
     }
 }
 
-/// An RSA key is one key, whatever hash its signatures use.
+/// The type of key that an algorithm uses. All RSA algorithms share one, whatever hash they sign with.
 pub(super) fn family(algorithm: &Algorithm) -> Algorithm {
     if algorithm.clone().is_rsa() { Algorithm::Rsa { hash: None } } else { algorithm.clone() }
 }

@@ -1,7 +1,7 @@
-//! One SFTP session: single requests.
+//! The single requests of an SFTP session.
 //!
-//! A failure is sorted here: an answer of the server is [`RemoteError::Refused`] with the raw code; what never left is
-//! [`RemoteError::NotSent`]; everything else is [`RemoteError::Unknown`], and ends the session.
+//! Failures are classified here. An error status of the server is [`RemoteError::Refused`] with the raw code. A request
+//! that never left is [`RemoteError::NotSent`]. Everything else is [`RemoteError::Unknown`], and ends the session.
 
 use std::future::Future;
 
@@ -27,9 +27,9 @@ pub struct SftpTransport {
     /// The keys that the server and its jump host presented.
     pub(super) host_keys: Vec<super::pins::PresentedKey>,
     pub(super) raw: RawSftpSession,
-    /// The most data that the server takes in one write, where it tells.
+    /// The most bytes that the server accepts in one write, if it reports a limit.
     pub(super) write_length: Option<u64>,
-    /// The most that it returns in one answer, likewise.
+    /// The most bytes that the server returns in one read, if it reports a limit.
     pub(super) read_length: Option<u64>,
 }
 
@@ -51,14 +51,15 @@ impl Session {
         self.inner.transport.host_keys.iter().all(super::pins::PresentedKey::is_trusted)
     }
 
-    /// Looks at a name, and changes nothing. Absent only if the server said so.
+    /// Observes a name. The result is [`Found::Absent`] only if the server said so.
     pub async fn stat(&self, name: &str) -> Result<Found, RemoteError> {
         let is_vague = |reply: &Result<Found, RemoteError>| {
             matches!(reply, Err(RemoteError::Refused { code: Some(crate::error::FAILURE), .. }))
         };
         let reply = self.stat_once(name).await;
         if is_vague(&reply) {
-            // Some servers have no other word for a missing file. It counts if the listing lacks the name and they repeat it.
+            // Some servers report a missing file only as a general failure. That counts as absence if the listing lacks
+            // the name and a second stat fails in the same way.
             let ((folder, _), wanted) = (name.rsplit_once('/').unwrap_or_default(), name.to_lowercase());
             let listed = self.list(folder, "", 1, move |one| one.to_lowercase() == wanted).await;
             if listed.is_ok_and(|entries| entries.is_empty()) && is_vague(&self.stat_once(name).await) {
@@ -84,8 +85,6 @@ impl Session {
         found(reply.map(|stat| entry(name, &stat.attrs)))
     }
 
-    /// At most `most` entries of a directory whose own names begin with `prefix` and that `wanted` lets pass. Names
-    /// are relative to the session's directory. A name that is not UTF-8 is shown escaped, as kind `other`.
     pub async fn list(
         &self,
         directory: &str,
@@ -128,7 +127,6 @@ impl Session {
         .await
     }
 
-    /// Creates a directory.
     pub async fn make_directory(&self, name: &str) -> Result<(), RemoteError> {
         let path = self.path(name);
         self.request("MKDIR", |inner| async move {
@@ -137,7 +135,6 @@ impl Session {
         .await
     }
 
-    /// Bytes that this account may still write in the destination's directory; `None` where the server does not tell.
     pub async fn free_bytes(&self) -> Result<Option<u64>, RemoteError> {
         if !self.offers("statvfs@openssh.com") {
             return Ok(None);
@@ -162,7 +159,6 @@ impl Session {
         .await
     }
 
-    /// `SSH_FXP_RENAME`: what it does to an existing target differs from server to server.
     pub async fn rename(&self, from: &str, to: &str) -> Result<(), RemoteError> {
         let (from, to) = (self.path(from), self.path(to));
         self.request("RENAME", |inner| async move {
@@ -171,17 +167,15 @@ impl Session {
         .await
     }
 
-    /// `hardlink@openssh.com`: a second name, never over an existing one; some servers say yes and make none.
     pub async fn hardlink(&self, from: &str, to: &str) -> Result<(), RemoteError> {
         self.two_names("hardlink@openssh.com", from, to).await
     }
 
-    /// `posix-rename@openssh.com`: replaces an existing target.
     pub async fn posix_rename(&self, from: &str, to: &str) -> Result<(), RemoteError> {
         self.two_names("posix-rename@openssh.com", from, to).await
     }
 
-    /// Both extensions have the same layout: two names, answered by a status.
+    /// Sends one of the two extensions that take two names and reply with a status.
     async fn two_names(&self, extension: &'static str, from: &str, to: &str) -> Result<(), RemoteError> {
         if !self.offers(extension) {
             return Err(RemoteError::NotSent { why: format!("the server does not offer {extension}") });
@@ -201,7 +195,7 @@ impl Session {
         .await
     }
 
-    /// `why` if the server does not offer the extension.
+    /// Returns `why` if the server does not offer the extension.
     pub(crate) fn lacks(&self, extension: &str, why: &'static str) -> Option<&'static str> {
         (!self.offers(extension)).then_some(why)
     }
@@ -225,7 +219,7 @@ const NO_CONNECTION: u32 = 6;
 const CONNECTION_LOST: u32 = 7;
 
 impl Inner {
-    /// Waits for one answer and sorts its failure.
+    /// Waits for one reply, and classifies its failure.
     pub(super) async fn await_reply<T>(
         &self,
         request: impl Future<Output = Result<T, SftpError>>,
@@ -243,7 +237,8 @@ impl Inner {
         }
     }
 
-    /// The server's no. Two of its codes are none: what stands behind the server may have done the request.
+    /// Classifies an error status. A gateway that lost its connection has not refused: the server behind it may have
+    /// carried out the request.
     async fn classify_status(&self, status: &Status) -> RemoteError {
         match refused(status) {
             RemoteError::Refused { code: Some(NO_CONNECTION | CONNECTION_LOST), text } => {
@@ -253,27 +248,27 @@ impl Inner {
         }
     }
 
-    /// An answer that will not come, or cannot be read.
+    /// Ends the session because a reply will not come or cannot be read.
     pub(super) async fn lost(&self, noticed: &str) -> RemoteError {
         let why = self.connection.cause_or(noticed).await;
         self.connection.fail(why.clone());
         RemoteError::Unknown { why }
     }
 
-    /// Closes a handle whose closing proves nothing.
+    /// Closes a handle that was only read from, and ignores any failure.
     pub(super) async fn close_quietly(&self, handle: String) {
-        // On a line that is down an answer would be waited for in vain.
+        // No reply can arrive on a connection that is down.
         if !self.connection.is_up() {
             return;
         }
         let reply = tokio::time::timeout(self.limits.goodbye, self.await_reply(self.transport.raw.close(handle))).await;
         if !matches!(reply, Ok(Ok(_))) {
-            tracing::debug!(?reply, "a handle that was only read from was not closed");
+            tracing::debug!(answer = ?reply, "a handle that was only read from was not closed");
         }
     }
 }
 
-/// The server's no, with the raw code that the normaliser kept.
+/// Converts an error status to a refusal, with the raw code that the normaliser preserved.
 pub(super) fn refused(status: &Status) -> RemoteError {
     let code = raw_code(&status.language_tag).unwrap_or(status.status_code as u32);
     let words: String = status.error_message.chars().filter(|char| !char.is_control()).take(300).collect();
@@ -288,7 +283,7 @@ fn entry(name: String, attributes: &FileAttributes) -> Entry {
     let kind = match kind {
         kind if kind == FileMode::REG.bits() => "file",
         kind if kind == FileMode::DIR.bits() => "directory",
-        // The server tells no type; what can be read will show.
+        // The server reports no file type.
         0 => "unknown",
         _ => "other",
     };

@@ -1,4 +1,5 @@
-//! Content: files are created exclusively, written in order with many writes in flight, closed; and read back.
+//! Writes and reads the content of files. A file is created exclusively, and written in order with many writes in
+//! flight.
 
 use std::collections::VecDeque;
 use std::future::Future;
@@ -19,16 +20,16 @@ use super::window::TransferWindow;
 use crate::error::{CreateError, FAILURE, NO_SPACE, OP_UNSUPPORTED, QUOTA_EXCEEDED, RemoteError};
 use crate::session::UploadVisibility;
 
-/// Bytes of a WRITE packet beside its handle and data; with them it is 32 KiB, one SSH packet of OpenSSH's.
+/// The bytes of a WRITE packet besides its handle and data. The whole packet must fit into one SSH packet of OpenSSH.
 const WRITE_OVERHEAD: usize = 25;
 const SSH_PACKET: usize = 32 * 1024;
-/// For a server that states its limits, if they allow it.
+/// The packet size for a server that reports its limits, as far as they allow it.
 const LARGE_PACKET: usize = 4 * SSH_PACKET;
-/// Every server returns at least this much in one answer, or says that the file ends.
+/// Every server returns at least this much in one reply, or says that the file ends.
 const READ_BYTES: u32 = 32 * 1024;
 
 impl Session {
-    /// Creates a file that must not exist yet: many writes in flight, flushed to disk where the server offers it, and closed.
+    /// Creates a file that must not exist yet, writes it, has it flushed if the server offers that, and closes it.
     pub(crate) async fn create_from(
         &self,
         name: &str,
@@ -39,7 +40,6 @@ impl Session {
         self.run_upload(|inner| inner.create_and_write(path, blocks, visibility)).await
     }
 
-    /// At most `most` bytes from `offset`.
     pub async fn read(&self, name: &str, offset: u64, most: u32) -> Result<Vec<u8>, RemoteError> {
         let path = self.path(name);
         self.request("READ", move |inner| async move {
@@ -54,7 +54,6 @@ impl Session {
         .await
     }
 
-    /// The digest and the length of a file's content, by reading it back; gives up past `most` bytes.
     pub async fn read_digest(&self, name: &str, most: u64) -> Result<(Sha256, u64), RemoteError> {
         let path = self.path(name);
         self.run("READ", Duration::MAX, move |inner| async move {
@@ -104,7 +103,8 @@ impl Inner {
             Ok(()) => self.flush(&handle).await,
             Err(error) => Err(error),
         };
-        // Only now, when every byte is there: a server that takes the end of a connection for a close gets no half file.
+        // The deadline is checked only after the last byte, so that a server that treats a dropped connection as a
+        // close never gets half a file.
         let flushed = flushed.and_then(|()| {
             if !visibility.is_too_late() {
                 return Ok(());
@@ -116,17 +116,17 @@ impl Inner {
         if flushed.is_err() && visibility != UploadVisibility::AtOnce {
             self.connection.fail("the connection was ended, so that the partner does not take an unfinished file");
         }
-        // On a line that is down nothing can be closed, and an answer would be waited for in vain.
+        // Nothing can be closed on a connection that is down.
         if flushed.is_err() && !self.connection.is_up() {
             return flushed.map_err(exists);
         }
-        // The handle is closed also after a refused write: no write may arrive later.
-        // A server may bring the content to its disk only now.
+        // The handle is closed even after a refused write, so that no write can arrive later. The longer time limit
+        // applies, because a server may write the content to disk only now.
         let closed = self.reply_within("CLOSE", self.limits.stall, self.transport.raw.close(handle)).await.map(drop);
         flushed.and(closed).map_err(exists)
     }
 
-    /// Writes in order. After the first refusal nothing more is sent, but every answer is still waited for.
+    /// Writes in order. After the first refusal nothing more is sent, but every outstanding reply is awaited.
     async fn write_blocks(
         &self,
         handle: &str,
@@ -148,7 +148,7 @@ impl Inner {
         let mut waiting: VecDeque<Bytes> = VecDeque::new();
         let mut carried = Bytes::new();
         loop {
-            // Full pieces only, except for the last: a block's end is no reason for a short packet.
+            // Every piece but the last is full, so the end of a block does not cause a short packet.
             while waiting.is_empty() && failed.is_none() {
                 match blocks.next().await {
                     Some(Ok(block)) => carried = split_into_pieces(&carried, block, piece, &mut waiting),
@@ -170,7 +170,8 @@ impl Inner {
                 let at = offset;
                 offset += data.len() as u64;
                 let mut write = self.transport.raw.write(handle, at, data.to_vec()).boxed();
-                // Queued now, so that the order of the packets is the order of the offsets: one server refuses another.
+                // Polling once queues the packet, so that packets leave in the order of their offsets. Some servers
+                // refuse any other order.
                 in_flight.push_back(match (&mut write).now_or_never() {
                     None => write,
                     Some(done) => std::future::ready(done).boxed(),
@@ -195,7 +196,7 @@ impl Inner {
         failed.map_or(Ok(()), Err)
     }
 
-    /// Asks the server to bring the content to its disk. One that offers it and then does not support it is let off.
+    /// Asks the server to flush the file. It is no error if the server announces the extension but does not support it.
     async fn flush(&self, handle: &str) -> Result<(), RemoteError> {
         if !self.facts.extensions.contains_key("fsync@openssh.com") {
             return Ok(());
@@ -238,7 +239,7 @@ impl Inner {
         let mut hash = Hasher::new();
         let mut bytes: u64 = 0;
         let (window, length) = (TransferWindow::for_reading(), self.read_bytes().max(READ_BYTES));
-        // The byte after the last is asked for with the others, to see that the file ends there.
+        // One byte past `most` is requested too, to see that the file ends there.
         let wanted = move |offset| u32::try_from(most - offset).unwrap_or(length).clamp(1, length);
         let mut offsets = (0..most).step_by(length as usize).chain([most]);
         let mut pieces = FuturesOrdered::new();
@@ -275,7 +276,7 @@ impl Inner {
     }
 }
 
-/// Servers say of a full disk only that the write failed, so the words name the most likely cause.
+/// Servers report a full disk only as a failed write, so the message adds that likely cause.
 fn with_full_disk_hint(error: RemoteError) -> RemoteError {
     match error {
         RemoteError::Refused { code: code @ Some(FAILURE | NO_SPACE | QUOTA_EXCEEDED), text } => RemoteError::Refused {
@@ -288,7 +289,7 @@ fn with_full_disk_hint(error: RemoteError) -> RemoteError {
     }
 }
 
-/// Cuts a block, after what the last one left over, into whole pieces; returns what is left over now.
+/// Appends `block` to the `carried` bytes, and cuts the result into full pieces. Returns the remainder.
 fn split_into_pieces(carried: &Bytes, block: Bytes, piece: usize, into: &mut VecDeque<Bytes>) -> Bytes {
     let mut block = block;
     if !carried.is_empty() {

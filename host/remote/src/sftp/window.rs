@@ -1,15 +1,16 @@
-//! How many bytes of an upload or a read-back may be unanswered.
+//! How many bytes of an upload or a read-back may be in flight without a reply.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
-/// For all transfers of the process together: what is unanswered may lie in our memory.
+/// The limit for all transfers of the process together, because bytes in flight may occupy memory.
 const TOTAL_BYTES: usize = 16 << 20;
-/// A little more than OpenSSH's own window, so that this one is not what a distant server waits for.
+/// A little more than OpenSSH's own window, so that this window never slows a distant server down.
 const MAX_BYTES: usize = 5 << 19;
-/// Until a line has shown that it is fast. Keep-alives queue behind these bytes.
+/// The limit until a connection has proven to be fast. Keepalives queue behind these bytes.
 const INITIAL_BYTES: usize = 1 << 20;
-/// To a server this near, more only fills its buffers, which then no longer fit into the processor's cache.
+/// A round trip, and the limit for servers nearer than that. More would only make their buffers outgrow the processor's
+/// cache.
 const NEAR: (Duration, usize) = (Duration::from_millis(2), 512 << 10);
 const MIN_BYTES: usize = 256 << 10;
 
@@ -25,7 +26,7 @@ impl TransferWindow {
         Self::up_to(MAX_BYTES)
     }
 
-    /// `round_trip`: how long the server took to open the file.
+    /// `round_trip` is how long the server took to open the file.
     pub fn for_writing(round_trip: Duration) -> Self {
         Self::up_to(if round_trip < NEAR.0 { NEAR.1 } else { MAX_BYTES })
     }
@@ -35,7 +36,7 @@ impl TransferWindow {
         Self { opened: Instant::now(), largest }
     }
 
-    /// In requests of `piece` bytes, once `sent` bytes are on their way.
+    /// How many requests of `piece` bytes may be in flight, after `sent` bytes have been transferred.
     pub fn requests(&self, piece: usize, sent: u64) -> usize {
         (bytes(TRANSFERS.load(Ordering::Relaxed), sent, self.opened.elapsed()).min(self.largest) / piece).clamp(1, 80)
     }

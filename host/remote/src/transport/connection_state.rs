@@ -1,15 +1,15 @@
-//! Whether a connection still stands, and if not, what really ended it.
+//! Whether a connection is still up, and if not, what ended it.
 //!
-//! The SFTP library reports every end of a connection as the same dropped request; the cause is known only to the SSH
-//! handler, the normaliser and the timers. They write it here, the first one wins, and errors are joined with it. A directory
-//! has no connection, and ends its session by the same word.
+//! The SFTP library reports every end of a connection as a dropped request. Only the SSH listener, the normaliser and
+//! the timers know the cause. They store it here, and errors quote the first one. Directories and object stores have no
+//! lasting connection, but end their sessions in the same way.
 
 use std::sync::OnceLock;
 use std::time::Duration;
 
 use tokio_util::sync::CancellationToken;
 
-/// How long an error waits for the SSH layer to tell the cause, which arrives from another task.
+/// How long an error waits for the SSH layer, which runs in another task, to report the cause.
 const CAUSE_WITHIN: Duration = Duration::from_millis(500);
 
 #[derive(Debug, Default)]
@@ -19,7 +19,7 @@ pub(crate) struct ConnectionState {
 }
 
 impl ConnectionState {
-    /// Ends the connection for good. The first cause stays.
+    /// Ends the connection for good. Only the first cause is kept.
     pub(crate) fn fail(&self, cause: impl Into<String>) {
         self.cause.get_or_init(|| cause.into());
         self.down.cancel();
@@ -38,7 +38,7 @@ impl ConnectionState {
         self.cause.get().map_or("the connection is closed", String::as_str)
     }
 
-    /// The cause of a loss that was just noticed: the SSH layer's if it tells in time, else what the noticer saw.
+    /// The cause of a loss that the caller has just noticed: the SSH layer's if it arrives in time, or else `noticed`.
     pub(crate) async fn cause_or(&self, noticed: &str) -> String {
         if tokio::time::timeout(CAUSE_WITHIN, self.down.cancelled()).await.is_err() {
             self.fail(noticed);

@@ -1,4 +1,4 @@
-//! A stream of bytes to a host: direct, or through a proxy, which then also resolves the host's name.
+//! Opens a byte stream to a host, directly or through a proxy. A proxy also resolves the host's name.
 
 use http_body_util::Empty;
 use hyper::client::conn::http1;
@@ -75,7 +75,7 @@ async fn tunnel(socket: TcpStream, (host, port): (&str, u16), login: Option<(&st
         request = request.header(header::PROXY_AUTHORIZATION, format!("Basic {encoded}"));
     }
     let (mut sender, connection) = http1::handshake(TokioIo::new(socket)).await.map_err(transient)?;
-    // Its failure is also the request's.
+    // If the connection fails, the request below fails too, so the task's result is not needed.
     tokio::spawn(connection.with_upgrades());
     let response =
         sender.send_request(request.body(Empty::<bytes::Bytes>::new()).map_err(transient)?).await.map_err(transient)?;

@@ -6,33 +6,35 @@ use tokio::time::Instant;
 
 use crate::error::RemoteError;
 
-/// Bounds of a session.
+/// The limits of one session.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SessionLimits {
-    /// Each step of connecting.
+    /// The time for each step of connecting.
     pub connect: Duration,
-    /// Each request.
+    /// The time for each request.
     pub request: Duration,
-    /// An upload or a read-back without any progress.
+    /// How long an upload or a read-back may make no progress.
     pub stall: Duration,
-    /// Reading 4 MiB back, or listing a directory.
+    /// The time for listing a directory, or for reading 4 MiB back.
     pub look: Duration,
     /// Idle time before a keepalive is sent.
     pub keepalive: Duration,
-    /// Silence that ends the connection; longer than all keepalives together, so that a healthy idle one survives.
+    /// The silence that ends the connection. It is longer than all keepalives together, so that a healthy idle
+    /// connection survives.
     pub inactivity: Duration,
-    /// Taking leave.
+    /// The time for closing a handle, a session or a connection.
     pub goodbye: Duration,
-    /// The bytes of a file that is created by one request of an object store.
+    /// The largest file, in bytes, that is sent to an object store.
     pub largest_object: u64,
 }
 
 impl SessionLimits {
-    /// When the reading back of a local file is late.
+    /// The time limit for reading back a local file of this size.
     pub(crate) fn local_read_back_limit(&self, bytes: u64) -> Duration {
         self.time_for(256 << 20, bytes).saturating_add(self.stall)
     }
 
+    /// Waits for the next block of a read-back.
     pub(crate) async fn next_read<T>(&self, read: impl Future<Output = T>) -> Result<T, RemoteError> {
         let late = |_| RemoteError::Unknown { why: format!("no answer to READ within {} s", self.stall.as_secs_f32()) };
         tokio::time::timeout(self.stall, read).await.map_err(late)
@@ -42,7 +44,7 @@ impl SessionLimits {
         self.look.saturating_mul(u32::try_from(1 + bytes / unit).unwrap_or(u32::MAX))
     }
 
-    /// Gives up a reading back that takes too long. The session goes on: every answer came.
+    /// Fails if a read-back is too slow. The session stays usable, because every request got its reply.
     pub(crate) fn check_read_back_time(&self, began: Instant, bytes: u64) -> Result<(), RemoteError> {
         if began.elapsed() < self.time_for(4 << 20, bytes) {
             return Ok(());

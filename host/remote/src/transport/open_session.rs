@@ -1,8 +1,9 @@
-//! What every session that was opened has, whatever it was opened at: its server's facts, its bounds, the line, and requests.
+//! The part of a session that all transports share: facts about the server, limits, the connection's state, and running
+//! requests.
 //!
-//! A request is bounded, and finished even when nobody waits for it any more: it runs in a task of its own, so that dropping its
-//! caller leaves nothing half asked and no answer unread. One that is late, or whose answer is none, ends the session: what was
-//! asked may still happen, and nothing after it could be told apart from it.
+//! Every request has a time limit and runs in a task of its own, so dropping its caller never leaves a request half
+//! sent or a reply unread. A request whose effect is unknown, such as one that timed out, ends the session: it may
+//! still take effect, and could then be confused with later requests.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -18,13 +19,12 @@ use crate::transport::connection_state::ConnectionState;
 use crate::transport::limits::SessionLimits;
 use crate::transport::server_facts::ServerFacts;
 
-/// A session of one kind. Clones share it; it ends with the last of them.
+/// An open session of one transport. Clones share it, and it ends with the last of them.
 pub struct OpenSession<Kind> {
     pub(crate) inner: Arc<Inner<Kind>>,
 }
 
 pub struct Inner<Kind> {
-    /// What this kind asks with.
     pub(crate) transport: Kind,
     pub(crate) connection: Arc<ConnectionState>,
     pub(crate) facts: ServerFacts,
@@ -79,7 +79,7 @@ impl<Kind> OpenSession<Kind> {
         &self.inner.facts
     }
 
-    /// False from the first lost, late or unreadable answer on.
+    /// False once a reply was lost, late or unreadable.
     pub fn is_usable(&self) -> bool {
         self.inner.connection.is_up()
     }
@@ -93,7 +93,7 @@ impl<Kind> OpenSession<Kind> {
         Arc::strong_count(&self.inner) == 1
     }
 
-    /// Waits for requests in flight, within the bound for taking leave, and ends the session.
+    /// Waits for running requests, at most for [`SessionLimits::goodbye`], and ends the session.
     pub async fn close(&self) {
         self.inner.tasks.close();
         if tokio::time::timeout(self.inner.limits.goodbye, self.inner.tasks.wait()).await.is_err() {
@@ -102,7 +102,7 @@ impl<Kind> OpenSession<Kind> {
         self.inner.connection.fail(CLOSED);
     }
 
-    /// One request within the usual bound.
+    /// Runs one request within [`SessionLimits::request`].
     pub(crate) async fn request<T, F>(
         &self,
         what: &'static str,
@@ -124,7 +124,7 @@ impl<Kind> OpenSession<Kind> {
         ran.map_err(|error| CreateError { may_exist: !matches!(error, RemoteError::NotSent { .. }), error })?
     }
 
-    /// Runs an operation to its end, unless the session has ended already.
+    /// Runs an operation to its end, unless the session has already ended. `what` names it in errors.
     pub(crate) async fn run<T, F>(
         &self,
         what: &'static str,

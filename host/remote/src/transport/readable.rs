@@ -1,4 +1,4 @@
-//! How names are shown that are in no encoding which can be recorded.
+//! Turns file names that are not UTF-8 into text that can be recorded.
 
 use std::borrow::Cow;
 

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use sha2::{Digest, Sha256 as Hasher};
 
-/// What a server told about itself when the session was opened.
+/// What a server reported about itself when the session was opened.
 #[derive(Debug, Clone, PartialEq, Eq, serde::Serialize)]
 pub struct ServerFacts {
-    /// The SSH identification string; for a directory, the kind of its file system; for an object store, its software.
+    /// The SSH identification string, a directory's kind of file system, or an object store's software.
     pub banner: String,
     /// SFTP extensions and their versions.
     pub extensions: BTreeMap<String, String>,
@@ -22,7 +22,7 @@ impl ServerFacts {
         name.rsplit_once('/').map_or_else(|| root.to_owned(), |(folder, _)| format!("{root}/{folder}"))
     }
 
-    /// Changes when the server's software or its extensions change; a proof about a server is kept under it.
+    /// A hash of the server's software and extensions. A stored proof is valid only while it stays the same.
     pub fn fingerprint(&self) -> String {
         let mut hash = Hasher::new();
         let mut add = |text: &str| {

@@ -38,7 +38,7 @@ fn seen(shows: bool, reads: bool) -> ServerVisibility {
     }
 }
 
-/// The words that are contradicted, in order.
+/// The terms that are contradicted, in order.
 fn contradicted_terms(banner: &str, proof: &ServerProof, seen: &ServerVisibility, contract: &str) -> Vec<String> {
     let contract: Contract = toml::from_str(contract).unwrap();
     let inputs = FindingInputs { banner, proof, seen: Some(seen), contract: &contract, one_folder: true };
@@ -132,7 +132,7 @@ fn del_05_a_contract_that_counts_on_answers_sizes_or_times_is_held_against_what_
     let cases: [(&ServerVisibility, &str, &[&str]); 8] = [
         (&answers(false), ANSWERED, &["acknowledgment"]),
         (&answers(true), ANSWERED, &[]),
-        // Nobody looks for answers that are not agreed.
+        // Without an agreed acknowledgment, its folder does not matter.
         (&answers(false), "publishes_whole = true", &[]),
         (&silent, size, &["name_and_size_identify"]),
         (&silent, time, &[]),
