@@ -21,7 +21,7 @@ use crate::account::access::Account;
 use crate::account::endpoint::Endpoint;
 use crate::error::{ConnectError, CreateError, NO_LINKS, RemoteError};
 use crate::transport::limits::SessionLimits;
-use crate::transport::server_facts::ServerFacts;
+use crate::transport::server_facts::{MissingFeature, ServerFacts};
 use crate::{directory, objects, recorded, sftp};
 
 /// A session. Clones share the connection, which ends with the last of them.
@@ -234,36 +234,13 @@ impl Session {
         }
     }
 
-    /// Why hard links are not available, or `None` if they can be requested.
-    pub(crate) fn lacks_hardlink(&self) -> Option<&'static str> {
+    /// Why a kind of request is not available, or `None` if it can be sent.
+    pub(crate) fn lacks(&self, feature: MissingFeature) -> Option<&'static str> {
         match self {
-            Self::Sftp(session) => {
-                session.lacks("hardlink@openssh.com", "the server does not offer hardlink@openssh.com")
-            }
+            Self::Sftp(session) => session.lacks(feature),
             Self::Directory(_) => None,
             Self::Objects(_) => Some(NO_LINKS),
-            Self::Recorded(session) => session.lacks_hardlink(),
-        }
-    }
-
-    /// Why renames are not available, or `None` if they can be requested.
-    pub(crate) fn lacks_rename(&self) -> Option<&'static str> {
-        match self {
-            Self::Sftp(_) | Self::Directory(_) => None,
-            Self::Recorded(session) => session.lacks_rename(),
-            Self::Objects(_) => Some(NO_LINKS),
-        }
-    }
-
-    /// Why POSIX renames are not available, or `None` if they can be requested.
-    pub(crate) fn lacks_posix_rename(&self) -> Option<&'static str> {
-        match self {
-            Self::Sftp(session) => {
-                session.lacks("posix-rename@openssh.com", "the server does not offer posix-rename@openssh.com")
-            }
-            Self::Directory(_) => None,
-            Self::Objects(_) => Some(NO_LINKS),
-            Self::Recorded(session) => session.lacks_posix_rename(),
+            Self::Recorded(session) => session.lacks(feature),
         }
     }
 

@@ -14,9 +14,9 @@ use uuid::Uuid;
 use waybill_rules::job::facts::{Entry, Found};
 use waybill_rules::job::names::{NameError, NamePattern, Parts};
 
-use crate::error::RemoteError;
-use crate::error::{FAILURE, OP_UNSUPPORTED, PERMISSION_DENIED};
+use crate::error::{FAILURE, OP_UNSUPPORTED, PERMISSION_DENIED, RemoteError};
 use crate::session::Session;
+use crate::transport::server_facts::MissingFeature;
 
 /// Which requests a server was observed to carry out correctly.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -175,14 +175,13 @@ struct Trial<'a> {
 impl Trial<'_> {
     async fn run(&mut self) -> Result<ServerProof, RemoteError> {
         let [first, second, linked, moved, third, spare] = &self.scratch.trial;
-        self.session.create(first, FIRST.to_vec()).await.map_err(|failed| failed.error)?;
+        self.create(first, FIRST).await?;
         let is_whole = self.has_content(first, FIRST).await?;
         let size_after_close =
             TrialResult::new(is_whole, &Ok(()), if is_whole { "the file is whole" } else { "the file is not whole" });
 
         check_stop(self.stop)?;
-        let again = self.session.create(first, SECOND.to_vec()).await.map_err(|failed| failed.error);
-        let again = keep_refusal(again)?;
+        let again = keep_refusal(self.create(first, SECOND).await)?;
         let create_refuses = self.refusal_result(&again, &[(first, FIRST)]).await?;
         let mut first = first;
         if !self.has_content(first, FIRST).await? {
@@ -190,19 +189,19 @@ impl Trial<'_> {
             if keep_refusal(self.session.remove(first).await)?.is_err() {
                 (first, self.used_spare) = (spare, true);
             }
-            self.session.create(first, FIRST.to_vec()).await.map_err(|failed| failed.error)?;
+            self.create(first, FIRST).await?;
         }
-        self.session.create(second, SECOND.to_vec()).await.map_err(|failed| failed.error)?;
+        self.create(second, SECOND).await?;
         self.pause().await?;
         let (link_creates, link_refuses) = self.link(first, second, linked).await?;
 
         check_stop(self.stop)?;
         let [rename_refuses, rename_replaces, rename_moves] = self.rename(first, second, moved).await?;
         check_stop(self.stop)?;
-        let posix_rename_replaces = if let Some(why) = self.session.lacks_posix_rename() {
+        let posix_rename_replaces = if let Some(why) = self.session.lacks(MissingFeature::PosixRenames) {
             TrialResult::not_tried(why)
         } else {
-            self.session.create(third, THIRD.to_vec()).await.map_err(|failed| failed.error)?;
+            self.create(third, THIRD).await?;
             self.pause().await?;
             let target = if rename_moves.shown { moved } else { first };
             let over = keep_refusal(self.session.posix_rename(third, target).await)?;
@@ -226,7 +225,7 @@ impl Trial<'_> {
 
     /// Tries whether a link creates a free name, and whether it refuses an existing one.
     async fn link(&self, first: &str, second: &str, linked: &str) -> Result<(TrialResult, TrialResult), RemoteError> {
-        if let Some(why) = self.session.lacks_hardlink() {
+        if let Some(why) = self.session.lacks(MissingFeature::HardLinks) {
             let not_offered = TrialResult::not_tried(why);
             return Ok((not_offered.clone(), not_offered));
         }
@@ -245,7 +244,7 @@ impl Trial<'_> {
     /// Tries whether a rename refuses an existing name, whether it replaces that file, and whether it works for a free
     /// name.
     async fn rename(&self, first: &str, second: &str, moved: &str) -> Result<[TrialResult; 3], RemoteError> {
-        if let Some(why) = self.session.lacks_rename() {
+        if let Some(why) = self.session.lacks(MissingFeature::Renames) {
             return Ok([(); 3].map(|()| TrialResult::not_tried(why)));
         }
         let over = keep_refusal(self.session.rename(second, first).await)?;
@@ -294,6 +293,10 @@ impl Trial<'_> {
             Err(RemoteError::Refused { .. }) => Ok(false),
             Err(error) => Err(error),
         }
+    }
+
+    async fn create(&self, name: &str, content: &[u8]) -> Result<(), RemoteError> {
+        self.session.create(name, content.to_vec()).await.map_err(|failed| failed.error)
     }
 
     async fn pause(&self) -> Result<(), RemoteError> {

@@ -90,12 +90,7 @@ impl Inner {
                 Ok((Arc::new(File::from(file)), folder))
             })
             .await;
-        let (file, folder) = match created {
-            Ok(created) => created,
-            Err(error) => {
-                return Err(CreateError::of_create_request(error));
-            }
-        };
+        let (file, folder) = created.map_err(CreateError::of_create_request)?;
         self.write(&file, folder, blocks).await.map_err(|error| CreateError { may_exist: true, error })
     }
 
@@ -138,8 +133,7 @@ impl Inner {
     ) -> Result<T, RemoteError> {
         let Ok(result) = tokio::time::timeout(limit, Arc::clone(self).blocking(work)).await else {
             let why = format!("{what} did not end within {} s", limit.as_secs_f32());
-            self.connection.fail(why.clone());
-            return Err(RemoteError::Unknown { why });
+            return Err(self.connection.fail_unknown(why));
         };
         result
     }

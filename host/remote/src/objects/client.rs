@@ -116,13 +116,10 @@ impl HttpConnector for StoreClient {
 }
 
 impl HttpService for StoreClient {
-    fn call<'client, 'called>(
-        &'client self,
-        request: HttpRequest,
-    ) -> BoxFuture<'called, Result<HttpResponse, HttpError>>
+    fn call<'a, 'b>(&'a self, request: HttpRequest) -> BoxFuture<'b, Result<HttpResponse, HttpError>>
     where
-        'client: 'called,
-        Self: 'called,
+        'a: 'b,
+        Self: 'b,
     {
         // The kind is for the library's retries, which are off.
         Box::pin(async {

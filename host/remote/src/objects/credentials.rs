@@ -157,13 +157,10 @@ impl HttpConnector for ProviderClient {
 }
 
 impl HttpService for ProviderClient {
-    fn call<'client, 'called>(
-        &'client self,
-        request: HttpRequest,
-    ) -> BoxFuture<'called, Result<HttpResponse, HttpError>>
+    fn call<'a, 'b>(&'a self, request: HttpRequest) -> BoxFuture<'b, Result<HttpResponse, HttpError>>
     where
-        'client: 'called,
-        Self: 'called,
+        'a: 'b,
+        Self: 'b,
     {
         Box::pin(async {
             let answer = tokio::time::timeout(SessionLimits::default().connect, self.exchange(request)).await;

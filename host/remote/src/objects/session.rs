@@ -266,12 +266,8 @@ impl Inner {
                 page_token,
                 ..PaginatedListOptions::default()
             };
-            let page = self
-                .transport
-                .store
-                .list_paginated(Some(key_prefix), options)
-                .await
-                .map_err(|error| classify(&error))?;
+            let page = self.transport.store.list_paginated(Some(key_prefix), options).await;
+            let page = page.map_err(|error| classify(&error))?;
             for object in page.result.objects {
                 let Some(name) = name_of(&object.location).filter(|name| wanted(name)) else { continue };
                 entries.push(entry(name, &object));
@@ -297,12 +293,7 @@ async fn probe(store: &AmazonS3, prefix: &str) -> object_store::Result<()> {
 }
 
 fn error_reply(error: &object_store::Error) -> Option<&ErrorReply> {
-    match request_failure(error) {
-        Some(RequestFailure::Reply(reply)) => Some(reply),
-        Some(RequestFailure::NotSent(_) | RequestFailure::Misconfigured(_) | RequestFailure::Interrupted(_)) | None => {
-            None
-        }
-    }
+    if let RequestFailure::Reply(reply) = request_failure(error)? { Some(reply) } else { None }
 }
 
 /// Decides whether a failed probe prevents the session. A credential that may not list may still be able to deliver.

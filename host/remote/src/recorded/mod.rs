@@ -13,17 +13,17 @@
 //!
 //! Not promised: that the server would reply in the same way again.
 
-mod server;
 mod session;
 mod state;
 mod step;
 #[cfg(test)]
 mod tests;
 
-pub use server::{MissingFeature, RecordedServer};
 pub use session::Session;
 pub use state::ReplayDifference;
 pub use step::{
-    RecordedBytes, RecordedContent, RecordedEntry, RecordedReply, RecordedRequest, RecordedSize, RecordedStep,
-    first_invalid_step,
+    RecordedBytes, RecordedContent, RecordedEntry, RecordedReply, RecordedRequest, RecordedServer, RecordedSize,
+    RecordedStep, first_invalid_step,
 };
+
+pub use crate::transport::server_facts::MissingFeature;

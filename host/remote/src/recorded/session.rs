@@ -8,11 +8,10 @@ use tokio_util::sync::CancellationToken;
 use waybill_rules::job::facts::{Entry, Found, Sha256};
 use waybill_spool::SpoolFile;
 
-use super::server::{MissingFeature, RecordedServer};
 use super::state::{RecordingState, ReplayDifference};
-use super::step::{RecordedBytes, RecordedContent, RecordedReply, RecordedRequest, RecordedStep};
+use super::step::{RecordedBytes, RecordedContent, RecordedReply, RecordedRequest, RecordedServer, RecordedStep};
 use crate::error::{CreateError, RemoteError};
-use crate::transport::server_facts::ServerFacts;
+use crate::transport::server_facts::{MissingFeature, ServerFacts};
 
 /// The most bytes of one read that a recording keeps. An acknowledgment is smaller.
 const MAX_RECORDED_BYTES: usize = 64 * 1024;
@@ -42,17 +41,13 @@ impl Session {
     /// Passes requests to `server`, and records them with their replies.
     pub fn recording(server: crate::Session) -> Self {
         let facts = server.server().clone();
-        let lacks = [
-            (MissingFeature::HardLinks, server.lacks_hardlink()),
-            (MissingFeature::Renames, server.lacks_rename()),
-            (MissingFeature::PosixRenames, server.lacks_posix_rename()),
-        ];
+        let features = [MissingFeature::HardLinks, MissingFeature::Renames, MissingFeature::PosixRenames];
         let ServerFacts { banner, extensions, directory } = facts.clone();
         let described = RecordedServer {
             banner,
             extensions,
             directory,
-            lacks: lacks.into_iter().filter_map(|(lack, why)| why.map(|_| lack)).collect(),
+            lacks: features.into_iter().filter(|feature| server.lacks(*feature).is_some()).collect(),
             creates_whole: server.creates_whole(),
             largest_bytes: server.largest_bytes(),
         };
@@ -115,20 +110,12 @@ impl Session {
         })
     }
 
-    pub(crate) fn lacks_hardlink(&self) -> Option<&'static str> {
-        self.lacks(MissingFeature::HardLinks, "the recorded server offers no hard link")
-    }
-
-    pub(crate) fn lacks_rename(&self) -> Option<&'static str> {
-        self.lacks(MissingFeature::Renames, "the recorded server offers no rename")
-    }
-
-    pub(crate) fn lacks_posix_rename(&self) -> Option<&'static str> {
-        self.lacks(MissingFeature::PosixRenames, "the recorded server offers no POSIX rename")
-    }
-
-    fn lacks(&self, what: MissingFeature, why: &'static str) -> Option<&'static str> {
-        self.inner.described.lacks.contains(&what).then_some(why)
+    pub(crate) fn lacks(&self, feature: MissingFeature) -> Option<&'static str> {
+        self.inner.described.lacks.contains(&feature).then_some(match feature {
+            MissingFeature::HardLinks => "the recorded server offers no hard link",
+            MissingFeature::Renames => "the recorded server offers no rename",
+            MissingFeature::PosixRenames => "the recorded server offers no POSIX rename",
+        })
     }
 
     pub(crate) fn creates_whole(&self) -> bool {

@@ -1,11 +1,29 @@
-//! The requests and replies of a recording, in their stored form.
+//! The stored form of a recording: the server, the requests and their replies.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 use waybill_rules::job::facts::{Entry, Sha256};
 
 use crate::error::RemoteError;
+use crate::transport::server_facts::MissingFeature;
+
+/// The server's identity and features at the time of the recording.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct RecordedServer {
+    pub banner: String,
+    pub extensions: BTreeMap<String, String>,
+    pub directory: String,
+    pub lacks: BTreeSet<MissingFeature>,
+    /// A new file appears complete or not at all.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub creates_whole: bool,
+    /// The size limit of a file, if there is one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub largest_bytes: Option<u64>,
+}
 
 /// A request and the reply to it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -14,6 +14,7 @@ use waybill_rules::job::facts::{Entry, Found};
 use super::normalise::{ESCAPED, raw_code};
 use crate::error::RemoteError;
 use crate::transport::open_session::{self, OpenSession, found};
+use crate::transport::server_facts::MissingFeature;
 
 /// A session at one destination's directory on an SFTP server.
 pub type Session = OpenSession<SftpTransport>;
@@ -195,8 +196,14 @@ impl Session {
         .await
     }
 
-    /// Returns `why` if the server does not offer the extension.
-    pub(crate) fn lacks(&self, extension: &str, why: &'static str) -> Option<&'static str> {
+    pub(crate) fn lacks(&self, feature: MissingFeature) -> Option<&'static str> {
+        let (extension, why) = match feature {
+            MissingFeature::HardLinks => ("hardlink@openssh.com", "the server does not offer hardlink@openssh.com"),
+            MissingFeature::Renames => return None,
+            MissingFeature::PosixRenames => {
+                ("posix-rename@openssh.com", "the server does not offer posix-rename@openssh.com")
+            }
+        };
         (!self.offers(extension)).then_some(why)
     }
 
@@ -250,9 +257,7 @@ impl Inner {
 
     /// Ends the session because a reply will not come or cannot be read.
     pub(super) async fn lost(&self, noticed: &str) -> RemoteError {
-        let why = self.connection.cause_or(noticed).await;
-        self.connection.fail(why.clone());
-        RemoteError::Unknown { why }
+        self.connection.fail_unknown(self.connection.cause_or(noticed).await)
     }
 
     /// Closes a handle that was only read from, and ignores any failure.

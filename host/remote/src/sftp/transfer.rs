@@ -91,12 +91,7 @@ impl Inner {
         let open = self.transport.raw.open(path, flags, FileAttributes::empty());
         let started = Instant::now();
         let opened = self.reply_within("OPEN", self.limits.request, open).await;
-        let handle = match opened {
-            Ok(opened) => opened.handle,
-            Err(error) => {
-                return Err(CreateError::of_create_request(error));
-            }
-        };
+        let handle = opened.map_err(CreateError::of_create_request)?.handle;
         let exists = |error| CreateError { may_exist: true, error };
         let written = self.write_blocks(&handle, blocks, TransferWindow::for_writing(started.elapsed())).await;
         let flushed = match written {
@@ -269,8 +264,7 @@ impl Inner {
     ) -> Result<T, RemoteError> {
         let Ok(result) = tokio::time::timeout(limit, self.await_reply(request)).await else {
             let why = format!("no answer to {what} within {} s", limit.as_secs_f32());
-            self.connection.fail(why.clone());
-            return Err(RemoteError::Unknown { why });
+            return Err(self.connection.fail_unknown(why));
         };
         result
     }

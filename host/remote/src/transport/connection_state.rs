@@ -9,6 +9,8 @@ use std::time::Duration;
 
 use tokio_util::sync::CancellationToken;
 
+use crate::error::RemoteError;
+
 /// How long an error waits for the SSH layer, which runs in another task, to report the cause.
 const CAUSE_WITHIN: Duration = Duration::from_millis(500);
 
@@ -23,6 +25,12 @@ impl ConnectionState {
     pub(crate) fn fail(&self, cause: impl Into<String>) {
         self.cause.get_or_init(|| cause.into());
         self.down.cancel();
+    }
+
+    /// Ends the connection because the effect of a request is unknown, and returns that request's error.
+    pub(crate) fn fail_unknown(&self, why: String) -> RemoteError {
+        self.fail(why.clone());
+        RemoteError::Unknown { why }
     }
 
     pub(crate) fn is_up(&self) -> bool {

@@ -15,6 +15,15 @@ pub struct ServerFacts {
     pub directory: String,
 }
 
+/// A kind of request that the server does not offer.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, serde::Serialize, serde::Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum MissingFeature {
+    HardLinks,
+    Renames,
+    PosixRenames,
+}
+
 impl ServerFacts {
     /// The folder of a name, as the server resolves it.
     pub fn folder(&self, name: &str) -> String {

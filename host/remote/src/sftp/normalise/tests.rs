@@ -83,7 +83,7 @@ fn del_12_a_name_that_is_not_utf_8_is_escaped_and_marked() {
     assert_eq!(reply(&reported).unwrap(), Some(mended));
 }
 
-/// A server that answers each request as `answer` says.
+/// A server that answers each request as `reply` says.
 fn serve(mut stream: DuplexStream, reply: impl Fn(u8, &[u8]) -> Vec<u8> + Send + 'static) {
     tokio::spawn(async move {
         while let Ok(length) = stream.read_u32().await {
