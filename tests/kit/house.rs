@@ -16,7 +16,7 @@ use waybill_attempt::SharedResources;
 use waybill_broker::{Publisher, Receiver};
 use waybill_delivery::{RetrySettings, Worker, WorkerParts};
 use waybill_plugin::{Bundle, PluginSettings, Plugins, Registry};
-use waybill_remote::{SessionLimits, Sessions};
+use waybill_remote::{SessionCache, SessionLimits};
 use waybill_rules::job::model::Job;
 use waybill_rules::job::status::{Role, Status};
 use waybill_spool::Spool;
@@ -356,7 +356,7 @@ impl House {
             registry: self.registry.clone(),
             resources: SharedResources {
                 spool: Spool::open(&self.spool())?,
-                sessions: Sessions::new(self.plan.limits, Duration::from_secs(60)),
+                sessions: SessionCache::new(self.plan.limits, Duration::from_secs(60)),
             },
             uploads: waybill_uploads::Uploads::default(),
             lease: self.plan.lease,

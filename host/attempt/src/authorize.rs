@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use waybill_plugin::{BuiltFile, RedactionSet};
-use waybill_remote::{Names, Proof, Reader, Session};
+use waybill_remote::{Names, Reader, ServerProof, Session};
 use waybill_rules::job::evidence::{Evidence, Receipt};
 use waybill_rules::job::facts::FileFacts;
 use waybill_rules::job::portable_name;
@@ -28,7 +28,7 @@ pub(super) struct PreparedDelivery {
     pub names: Arc<Names>,
     pub location: FinalNameLocation,
     /// How the server was shown to publish.
-    pub proof: Proof,
+    pub proof: ServerProof,
 }
 
 /// Runs the steps up to and including cutoff 2. An error says how the attempt ends instead.

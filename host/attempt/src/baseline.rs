@@ -38,10 +38,8 @@ pub(super) async fn take(
     let seen = name_check::check(context, record, session, &prepared.expected.name, &history).await;
     let acknowledgments = acknowledgments::list_existing(context, session, &prepared.names).await;
     let never_stopped = CancellationToken::new();
-    let reader = waybill_remote::reader_after(
-        &seen.observation.found,
-        Reader::new(session.clone(), Arc::clone(&prepared.names), never_stopped.clone()),
-    );
+    let reader = Reader::new(session.clone(), Arc::clone(&prepared.names), never_stopped.clone())
+        .with_observation(&seen.observation.found);
     let (name, handed) = (&prepared.expected.name, &prepared.handed);
     let reported =
         context.bundle.baseline(&context.destination, &context.job, name, reader, handed, &never_stopped).await.ok();

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use waybill_remote::{RemoteError, Sending, Writer, upload_result};
+use waybill_remote::{RemoteError, WriteOutcome, Writer};
 use waybill_rules::job::evidence::{Answer, Evidence, Receipt};
 use waybill_rules::job::facts::{Found, Listing};
 use waybill_rules::job::on_record::KeyHistory;
@@ -32,7 +32,7 @@ pub(super) async fn conclude(
     writer: &Writer,
     baseline: &Baseline,
     prepared: &PreparedDelivery,
-    sending: Sending,
+    sending: WriteOutcome,
     mut receipt: Receipt,
     observation: FinalObservation,
     elapsed: ElapsedTimes,
@@ -70,7 +70,7 @@ pub(super) async fn conclude(
         conclusion = verdict(record.history(&prepared.location).await.unwrap_or_else(|_| KeyHistory::unreadable()));
     }
     let gone = receipt.temporary.as_ref().filter(|look| look.found == Found::Absent && !contract.is_hidden());
-    match (upload_result(writer), gone) {
+    match (writer.upload_result(), gone) {
         // The upload succeeded and the host neither published nor removed the file, so the partner must have taken it.
         (Some(Ok(())), Some(gone)) if sending.publish.is_none() && same_session && owns_job(context, record).await => {
             conclusion = Conclusion::Unknown(WhyUnknown::TemporaryTaken);

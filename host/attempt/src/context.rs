@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use waybill_plugin::{Bundle, Destination};
-use waybill_remote::Sessions;
+use waybill_remote::SessionCache;
 use waybill_rules::job::model::ClaimedJob;
 use waybill_spool::Spool;
 
@@ -13,7 +13,7 @@ use super::stop::StopSignal;
 #[derive(Clone)]
 pub struct SharedResources {
     pub spool: Spool,
-    pub sessions: Sessions,
+    pub sessions: SessionCache,
 }
 
 /// What one attempt works with. It keeps the plugins and the contract of its claim, even if the bundle changes.

@@ -10,7 +10,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use waybill_remote::{
-    self as remote, Fence, Journal, Names, PublishPermit, Reader, Sending, Session, WriterParts, WriterTimes,
+    self as remote, Fence, Journal, Names, PublishPermit, Reader, Session, WriteOutcome, WriterParts, WriterTimes,
 };
 use waybill_rules::job::evidence::{Answer, Evidence, Receipt};
 use waybill_rules::job::facts::Found;
@@ -82,20 +82,20 @@ pub(super) async fn deliver(
     };
     let reader = Reader::new(session.clone(), Arc::clone(&names), CancellationToken::new());
     let journal = Arc::new(AttemptJournal::new(Arc::clone(record), contract));
+    // With a temporary file the fence comes after the upload, and enforces `not_after` itself.
+    let not_after = if form.has_temporary() { None } else { record.not_after().await };
     let parts = WriterParts {
         session: session.clone(),
         names: Arc::clone(&names),
         file: prepared.file.clone(),
-        licence: permit,
+        permit,
         listing_hidden: contract.is_hidden(),
         lost: context.stop.lost().clone(),
+        times: WriterTimes { wait: contract.wait_before_publish.unwrap_or_default(), not_after },
         fence: Arc::clone(record) as Arc<dyn Fence>,
         journal: Arc::clone(&journal) as Arc<dyn Journal>,
     };
-    // With a temporary file the fence comes after the upload, and enforces `not_after` itself.
-    let not_after = if form.has_temporary() { None } else { record.not_after().await };
-    let writer =
-        remote::timed_writer(parts, WriterTimes { wait: contract.wait_before_publish.unwrap_or_default(), not_after });
+    let writer = remote::Writer::new(parts);
     let began = Instant::now();
     let called = context
         .bundle
@@ -137,17 +137,17 @@ pub(super) async fn deliver(
     conclude(context, record.as_ref(), &writer, &baseline, prepared, sending, receipt, observation, elapsed).await
 }
 
-fn read_back(context: &AttemptContext, sending: &Sending, evidence: &[Evidence], reader: &Reader) -> ReadBack {
+fn read_back(context: &AttemptContext, sending: &WriteOutcome, evidence: &[Evidence], reader: &Reader) -> ReadBack {
     let manifest = &context.bundle.manifest;
     let acknowledged = sending.publish.as_ref().filter(|(_, answer)| *answer == Answer::Acknowledged);
     // A rehearsal always reads back: its test cases expect the read, and no partner can lose a file to it.
     let is_unread = is_left_unread(&manifest.contract, acknowledged.map(|(form, _)| *form), evidence)
         && !context.destination.is_rehearsed();
     let up_to = if is_unread { 0 } else { manifest.limits.read_back_bytes() };
-    ReadBack { up_to, by_plugin: remote::has_read_final_name(reader) }
+    ReadBack { up_to, by_plugin: reader.has_read_final_name() }
 }
 
-fn receipt(sending: &Sending) -> Receipt {
+fn receipt(sending: &WriteOutcome) -> Receipt {
     Receipt {
         bytes_read_back: sending.sent.as_ref().filter(|sent| sent.read_back).map(|sent| sent.bytes),
         auxiliary: sending.put.clone(),

@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use waybill_remote::{self as remote, Names, Sending, Session};
+use waybill_remote::{Names, Session, WriteOutcome};
 use waybill_rules::job::evidence::Receipt;
 use waybill_rules::job::facts::Listing;
 
@@ -38,7 +38,7 @@ pub(super) async fn observe(
     names: &Arc<Names>,
     there_before: Option<&[String]>,
     old_file: Option<&Listing>,
-    sending: &Sending,
+    sending: &WriteOutcome,
     read_back: ReadBack,
 ) -> FinalObservation {
     let fresh = if session.is_usable() { None } else { Some(reconnect(context).await) };
@@ -48,19 +48,19 @@ pub(super) async fn observe(
         Some(Ok(fresh)) => fresh,
         Some(Err(why)) => return nothing_known(names, there_before, why),
     };
-    let (mut final_name, was_read) = remote::look_and_read(session, &names.final_name, read_back.up_to).await;
+    let (mut final_name, was_read) = session.observe_and_read(&names.final_name, read_back.up_to).await;
     if was_read || read_back.by_plugin {
         let as_read = final_name;
-        final_name = remote::look_after_read(session, as_read.clone()).await;
+        final_name = session.observe_after_read(as_read.clone()).await;
         // A read can end its session, as when the server never replies to the close.
         if !session.is_usable()
             && let Ok(another) = reconnect(context).await
         {
-            final_name = remote::look_after_read(&another, as_read).await;
+            final_name = another.observe_after_read(as_read).await;
         }
     }
     let temporary = match &names.temporary {
-        Some(name) => Some(remote::look(session, name, 0).await),
+        Some(name) => Some(session.observe(name, 0).await),
         None => None,
     };
     let contract = &context.bundle.manifest.contract;

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use waybill_plugin::{CallError, PluginReport};
-use waybill_remote::{self as remote, Names, RemoteError, Session};
+use waybill_remote::{Names, RemoteError, Session};
 use waybill_rules::job::evidence::{Answer, Evidence, Receipt};
 use waybill_rules::job::facts::{FileFacts, Found};
 use waybill_rules::job::on_record::{AttemptOnRecord, KeyHistory, Recorded};
@@ -72,15 +72,15 @@ pub async fn observe_attempt(
     read_back_up_to: u64,
     observation: &mut Receipt,
 ) -> UncountedAcknowledgments {
-    observation.look = Some(remote::look(session, &names.final_name, read_back_up_to).await);
+    observation.look = Some(session.observe(&names.final_name, read_back_up_to).await);
     if let Some(name) = &names.temporary {
-        observation.temporary = Some(remote::look(session, name, 0).await);
+        observation.temporary = Some(session.observe(name, 0).await);
     }
     let puts = attempt.evidence.iter().filter_map(Evidence::look).flat_map(|look| &look.auxiliary);
     let confirmed: Vec<_> = puts.filter(|put| put.answer == Answer::Acknowledged).map(|put| &put.name).collect();
     for file in &names.auxiliary {
         if attempt.fenced && file.trigger && !confirmed.contains(&&file.name) {
-            observation.triggers.push(remote::look(session, &file.name, 0).await);
+            observation.triggers.push(session.observe(&file.name, 0).await);
         }
     }
     acknowledgments_of(session, names, attempt, recorded).await.add_to(observation)

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use waybill_remote::{self as remote, Session};
+use waybill_remote::Session;
 use waybill_rules::job::facts::{FileFacts, Found, Listing};
 use waybill_rules::job::on_record::{AttemptOnRecord, KeyHistory, Recorded};
 use waybill_rules::job::read_back;
@@ -50,7 +50,7 @@ pub(super) async fn check(
     history: &KeyHistory,
 ) -> FinalNameCheck {
     let up_to = if compares_files(context) { context.bundle.manifest.limits.read_back_bytes() } else { 0 };
-    let observation = remote::look(session, final_name, up_to).await;
+    let observation = session.observe(final_name, up_to).await;
     // Reading the file made it vanish. The name is free now, but the partner may or may not have that file.
     if observation.vanished_on_read() {
         let why = read_back::attention(final_name);

@@ -1,7 +1,7 @@
 //! An acknowledgment that existed before the upload says nothing about the attempt, unless the partner has rewritten
 //! it.
 
-use waybill_remote::{self as remote, Names, Session};
+use waybill_remote::{Names, Session};
 use waybill_rules::job::contract::Contract;
 use waybill_rules::job::facts::Listing;
 use waybill_rules::job::names::Parts;
@@ -18,7 +18,7 @@ pub(super) async fn observe(
 ) -> Option<Listing> {
     let parts = name_parts(names);
     let name = contract.acknowledgment.as_ref()?.name.as_ref()?.mint(parts).ok().filter(|name| there.contains(name))?;
-    Some(remote::look(session, &name, HASHED_UP_TO).await)
+    Some(session.observe(&name, HASHED_UP_TO).await)
 }
 
 /// Returns the baseline's acknowledgments that the partner has not rewritten since, or `None` if that is not known.
@@ -29,7 +29,7 @@ pub(super) async fn still_old(
 ) -> Option<Vec<String>> {
     let mut there = there?.to_vec();
     if let Some(old) = old {
-        let now = remote::look(session, &old.at, HASHED_UP_TO).await;
+        let now = session.observe(&old.at, HASHED_UP_TO).await;
         match (old.sha256, now.sha256) {
             (Some(then), Some(now)) if then == now => {}
             (Some(_), Some(_)) => there.retain(|name| *name != old.at),
@@ -53,9 +53,11 @@ mod tests {
     #[tokio::test]
     async fn an_old_answer_of_more_than_16_mib_is_compared_by_size_and_time() {
         let directory = tempfile::tempdir().unwrap();
-        let endpoint =
-            remote::Endpoint::Directory(remote::DirectoryEndpoint { path: directory.path().to_owned(), marker: None });
-        let session = Session::connect(&endpoint, &remote::SessionLimits::default()).await.unwrap();
+        let endpoint = waybill_remote::Endpoint::Directory(waybill_remote::DirectoryEndpoint {
+            path: directory.path().to_owned(),
+            marker: None,
+        });
+        let session = Session::connect(&endpoint, &waybill_remote::SessionLimits::default()).await.unwrap();
         let there = ["a.ack".to_owned()];
         for (bytes, left) in [(HASHED_UP_TO, 0), (HASHED_UP_TO + 1, 1)] {
             // Both versions have the same size and time.
@@ -67,7 +69,7 @@ mod tests {
                 file.set_modified(std::time::UNIX_EPOCH).unwrap();
             };
             write("OK");
-            let old = remote::look(&session, "a.ack", HASHED_UP_TO).await;
+            let old = session.observe("a.ack", HASHED_UP_TO).await;
             write("NO");
             let still = still_old(&session, Some(there.as_slice()), Some(&old)).await;
             assert_eq!(still.map(|names| names.len()), Some(left), "{bytes} bytes");

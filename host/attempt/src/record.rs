@@ -4,7 +4,7 @@ use std::fmt;
 
 use futures::future::BoxFuture;
 use uuid::Uuid;
-use waybill_remote::{Check, ConnectError, Fence, Journal, Proof, ServerFacts, ServerVisibility};
+use waybill_remote::{CheckResult, ConnectError, Fence, Journal, ServerFacts, ServerProof, ServerVisibility};
 use waybill_rules::job::evidence::{Answer, Evidence};
 use waybill_rules::job::facts::FileFacts;
 use waybill_rules::job::on_record::{AttemptOnRecord, KeyHistory, NameHolder};
@@ -103,7 +103,7 @@ pub trait AttemptRecord: Fence + Journal {
     fn keep_check<'a>(
         &'a self,
         server: &'a ServerFacts,
-        checked: Result<&'a Check, &'a String>,
+        checked: Result<&'a CheckResult, &'a String>,
     ) -> BoxFuture<'a, Result<(), RecordError>>;
     /// Makes the attempt's last write, which ends the job or returns it to the queue.
     fn finish<'a>(&'a self, end: &'a AttemptEnd) -> BoxFuture<'a, LastWrite>;
@@ -119,7 +119,7 @@ pub struct RecordError {
 /// The result of a server check.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct KnownServer {
-    pub proof: Proof,
+    pub proof: ServerProof,
     /// This is `None` in a rehearsal, which checks only how its server publishes.
     pub seen: Option<ServerVisibility>,
 }

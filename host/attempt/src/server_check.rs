@@ -6,7 +6,7 @@
 //! attention and the job returns to the queue.
 
 use waybill_remote::{
-    self as remote, About, Finding, Proof, RemoteError, ScratchNames, Session, contradictions, findings,
+    self as remote, Finding, FindingInputs, RemoteError, ScratchNames, ServerProof, Session, contradictions, findings,
 };
 use waybill_rules::job::status::FailureReason;
 
@@ -23,13 +23,13 @@ pub(super) async fn proof(
     record: &dyn AttemptRecord,
     session: &Session,
     final_name: &str,
-) -> Result<Proof, AttemptEnd> {
+) -> Result<ServerProof, AttemptEnd> {
     let known = match saved_check(record, session).await? {
         Some(known) => known,
         None => check_in_turn(context, record, session, final_name).await?,
     };
     let manifest = &context.bundle.manifest;
-    let mut found = findings(&About {
+    let mut found = findings(&FindingInputs {
         banner: &session.server().banner,
         proof: &known.proof,
         seen: known.seen.as_ref(),
@@ -47,7 +47,7 @@ pub(super) async fn proof(
 
 async fn saved_check(record: &dyn AttemptRecord, session: &Session) -> Result<Option<KnownServer>, AttemptEnd> {
     let known = record.known(session.server()).await?;
-    Ok(known.filter(|known| !known.seen.as_ref().is_some_and(|seen| remote::is_outdated_check(&known.proof, seen))))
+    Ok(known.filter(|known| !known.seen.as_ref().is_some_and(|seen| seen.is_outdated(&known.proof))))
 }
 
 /// Checks the server for one attempt at a time. Those that had to wait use the result of the first.
@@ -86,7 +86,7 @@ async fn check(
         .map_err(|error| failed(FailureReason::BuildFailed, error.to_string()))?;
     let plan = context.destination.check_plan(manifest);
     tracing::info!(destination = %context.destination.id, attempt = %context.job.attempt, banner = session.server().banner, "checking a server for the first time");
-    let checked = match remote::check_as_planned(session, &scratch, &plan, context.stop.token()).await {
+    let checked = match remote::check_server(session, &scratch, &plan, context.stop.token()).await {
         Ok(checked) => Ok(checked),
         Err(RemoteError::Stopped) => return Err(stopped(context, "checking the server")),
         Err(error @ RemoteError::Refused { .. }) => Err(error),
@@ -99,7 +99,7 @@ async fn check(
         tracing::warn!(job = %context.job.id, %error, "could not save the server check");
     }
     match checked {
-        Ok(remote::Check { proof, seen }) => Ok(KnownServer { proof, seen: Some(seen) }),
+        Ok(remote::CheckResult { proof, seen }) => Ok(KnownServer { proof, seen: Some(seen) }),
         Err(error) if error.needs_attention() || matches!(error, RemoteError::Refused { code: None, .. }) => {
             let why = format!("{}. Fix it, then run: {}", describe_failure(&error), resume_command(context));
             Err(AttemptEnd::Released(ReleaseReason::Attention { why }))

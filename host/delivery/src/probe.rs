@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use waybill_bundle::NamePatterns;
 use waybill_plugin::ServedDestination;
-use waybill_remote::{RemoteError, Session, Sessions};
+use waybill_remote::{RemoteError, Session, SessionCache};
 use waybill_rules::job::names::Parts;
 use waybill_rules::job::remedy::Remedy;
 
@@ -16,14 +16,14 @@ const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Logs in, writes a scratch file, and has the database describe the queries without running them. An error is an
 /// obstacle for every job of the destination.
 pub async fn probe(
-    sessions: &Sessions,
+    sessions: &SessionCache,
     health: &DestinationHealth,
     served: &ServedDestination,
     job: uuid::Uuid,
 ) -> Result<(), (Remedy, String)> {
     let began = tokio::time::Instant::now();
     let destination = &served.destination;
-    match waybill_remote::checkout(sessions, destination.id, &destination.account()).await {
+    match sessions.checkout_account(destination.id, &destination.account()).await {
         Ok(session) => {
             let written = write_scratch(&session, &served.bundle.manifest.names).await;
             sessions.give_back(destination.id, &destination.endpoint, session).await;

@@ -17,7 +17,7 @@ use waybill_attempt::{
     AttemptEnd, AttemptRecord, Authorization, EarlierAttempt, FinalNameLocation, KnownServer, LastWrite, RecordError,
 };
 use waybill_plugin::JobInputs;
-use waybill_remote::{Check, Journal, ServerFacts};
+use waybill_remote::{CheckResult, Journal, ServerFacts};
 use waybill_rules::export_size::Size;
 use waybill_rules::job::contract::Contract;
 use waybill_rules::job::evidence::{Answer, Evidence, PublishForm, Receipt};
@@ -311,13 +311,13 @@ impl AttemptRecord for JobRecord {
     fn keep_check<'a>(
         &'a self,
         server: &'a ServerFacts,
-        checked: Result<&'a Check, &'a String>,
+        checked: Result<&'a CheckResult, &'a String>,
     ) -> BoxFuture<'a, Result<(), RecordError>> {
         Box::pin(async move {
             let unwritable = |error: serde_json::Error| RecordError { why: error.to_string() };
             let facts = serde_json::to_value(server).map_err(unwritable)?;
             let result = match checked {
-                Ok(Check { proof, seen }) => Ok(ServerFindings {
+                Ok(CheckResult { proof, seen }) => Ok(ServerFindings {
                     proof: serde_json::to_value(proof).map_err(unwritable)?,
                     seen: serde_json::to_value(seen).map_err(unwritable)?,
                 }),

@@ -17,7 +17,6 @@ use uuid::Uuid;
 use waybill_attempt::{self as attempt, AttemptContext, LastWrite, SharedResources, StopReason, StopSignal};
 use waybill_broker::{Receiver, Subscription, Wakeup};
 use waybill_plugin::{Registry, ServedDestination};
-use waybill_remote::{close_kept_session, session_idle_time};
 use waybill_rules::job::model::ClaimedJob;
 use waybill_rules::job::remedy::Remedy;
 use waybill_rules::job::status::Status;
@@ -102,11 +101,7 @@ impl Worker {
             name: parts.name.clone(),
             skipped_a_destination: AtomicBool::new(false),
             watcher: StopWatcher::start(stop_requests(parts.pool.clone()), parts.watch_stop_every),
-            health: DestinationHealth::new(
-                parts.pool.clone(),
-                parts.name,
-                session_idle_time(&parts.resources.sessions),
-            ),
+            health: DestinationHealth::new(parts.pool.clone(), parts.name, parts.resources.sessions.idle_time()),
             pool: parts.pool,
             receiver: parts.receiver,
             registry: parts.registry,
@@ -235,7 +230,7 @@ impl WakeupHandler {
     /// If the destination limits its sessions, this closes ours and frees its slot, which another host may need next.
     async fn release_session(&self, destination: Uuid, slot: Option<SessionSlot>) {
         if let Some(slot) = slot {
-            close_kept_session(&self.resources.sessions, destination).await;
+            self.resources.sessions.close_destination(destination).await;
             slot.release().await;
             self.fair_share.mark_free(destination);
         }

@@ -9,7 +9,7 @@ use waybill_attempt::{
     AttemptEnd, AttemptRecord, Authorization, DeliveryResult, EarlierAttempt, FinalNameLocation, KnownServer,
     LastWrite, RecordError,
 };
-use waybill_remote::{Check, Fence, FenceRefused, Journal, Proof, ServerFacts};
+use waybill_remote::{CheckResult, Fence, FenceRefused, Journal, ServerFacts, ServerProof};
 use waybill_rules::job::evidence::{Answer, Evidence, PublishForm, Receipt};
 use waybill_rules::job::facts::FileFacts;
 use waybill_rules::job::on_record::{AttemptOnRecord, KeyHistory};
@@ -40,7 +40,7 @@ pub(super) struct MemoryRecord {
     /// Counts the requests that the server has seen.
     seen: Box<dyn Fn() -> usize + Send + Sync>,
     faults: RecordFaults,
-    proof: Proof,
+    proof: ServerProof,
     /// What was delivered last under a reused name.
     last: Option<FileFacts>,
     kept: Mutex<RecordState>,
@@ -83,7 +83,7 @@ impl MemoryRecord {
     pub fn new(
         seen: impl Fn() -> usize + Send + Sync + 'static,
         faults: RecordFaults,
-        proof: Proof,
+        proof: ServerProof,
         last: Option<FileFacts>,
     ) -> Self {
         Self { seen: Box::new(seen), faults, proof, last, kept: Mutex::default() }
@@ -222,7 +222,7 @@ impl AttemptRecord for MemoryRecord {
     fn keep_check<'a>(
         &'a self,
         _: &'a ServerFacts,
-        _: Result<&'a Check, &'a String>,
+        _: Result<&'a CheckResult, &'a String>,
     ) -> BoxFuture<'a, Result<(), RecordError>> {
         Box::pin(async { Ok(()) })
     }

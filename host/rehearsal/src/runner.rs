@@ -12,7 +12,7 @@ use uuid::Uuid;
 use waybill_attempt::{self as attempt, AttemptContext, AttemptRecord, SharedResources, StopSignal};
 use waybill_plugin::{Bundle, CallMeasurement, Destination, Meter};
 use waybill_remote::{
-    self as remote, Endpoint, Names, Proof, ScratchNames, SecretRef, SessionLimits, Sessions, SftpEndpoint,
+    self as remote, Endpoint, Names, ScratchNames, SecretRef, ServerProof, SessionCache, SessionLimits, SftpEndpoint,
 };
 use waybill_rules::job::contract;
 use waybill_rules::job::facts::{FileFacts, Sha256};
@@ -46,7 +46,7 @@ pub(super) struct CaseRunner {
     /// Holds the simulated server's password, as an operator's file would.
     pub password: PathBuf,
     /// The result of the server check for each kind of server, made without a fault.
-    pub proofs: Mutex<BTreeMap<Naming, Proof>>,
+    pub proofs: Mutex<BTreeMap<Naming, ServerProof>>,
 }
 
 /// The result of one delivery.
@@ -132,7 +132,7 @@ impl CaseRunner {
 
         let meter = Meter::default();
         let limits = limits(fault);
-        let sessions = Sessions::new(limits, Duration::from_secs(60));
+        let sessions = SessionCache::new(limits, Duration::from_secs(60));
         let work = AttemptContext {
             job,
             bundle: Arc::clone(&self.bundle),
@@ -165,7 +165,7 @@ impl CaseRunner {
             kept.concluded.clone().unwrap_or(Outcome::Nothing { why: "the attempt did not finish".to_owned() });
         let later = match &kept.expected {
             Some(expected) if wants_a_later_look(fault, &concluded) => {
-                let session = waybill_remote::connect(&work.destination.account(), &limits).await?;
+                let session = waybill_remote::Session::open(&work.destination.account(), &limits).await?;
                 let later = later::look(&work, &record, expected, &session).await;
                 session.close().await;
                 Some(later)
@@ -199,7 +199,7 @@ impl CaseRunner {
     }
 
     /// Runs the server check on scratch names without a fault, once for each kind of server.
-    async fn proof(&self, naming: Naming, expected: &FileFacts, names: &Names) -> Result<Proof, RehearsalError> {
+    async fn proof(&self, naming: Naming, expected: &FileFacts, names: &Names) -> Result<ServerProof, RehearsalError> {
         let mut proofs = self.proofs.lock().await;
         if let Some(proof) = proofs.get(&naming) {
             return Ok(proof.clone());
@@ -208,7 +208,7 @@ impl CaseRunner {
         self.make_directories(&server, names)?;
         injection::hide(&server, &self.case);
         let destination = self.destination(server.port(), server.host_key(), Meter::default());
-        let session = waybill_remote::connect(&destination.account(), &SessionLimits::default()).await?;
+        let session = waybill_remote::Session::open(&destination.account(), &SessionLimits::default()).await?;
         let scratch = ScratchNames::mint(&self.bundle.manifest.names.temporary, &expected.name)
             .map_err(|error| RehearsalError::Names { why: error.to_string() })?;
         let proof = remote::prove(&session, &scratch).await?;

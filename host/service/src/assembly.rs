@@ -15,7 +15,7 @@ use waybill_broker::{Nats, Publisher, Receiver};
 use waybill_delivery::{RetrySettings, Worker, WorkerParts};
 use waybill_outbox::{DispatcherSettings, DrainPolicy};
 use waybill_plugin::Registry;
-use waybill_remote::{SessionLimits, sessions_with_logins};
+use waybill_remote::{SessionCache, SessionLimits};
 use waybill_rules::job::status::Role;
 use waybill_spool::Spool;
 use waybill_store::hosts::{HostReport, HostRole};
@@ -77,7 +77,7 @@ impl Assembly<'_> {
         std::fs::create_dir_all(data)
             .with_context(|| format!("the data directory {} cannot be created", data.display()))?;
         let idle = Duration::from_secs(settings.session_idle_seconds);
-        let sessions = sessions_with_logins(SessionLimits::default(), idle, logins::across_hosts(&pool));
+        let sessions = SessionCache::with_logins(SessionLimits::default(), idle, logins::across_hosts(&pool));
         let parts = WorkerParts {
             keeper_pool: self.open(Role::Worker, 4).await?,
             receiver: Receiver::new(pool.clone(), &self.name, HOLD).with_nats(self.nats.clone()),

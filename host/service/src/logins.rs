@@ -6,15 +6,15 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
-use waybill_remote::{Account, ConnectError, LoginTurn, LoginTurns, Logins, SecretRef};
+use waybill_remote::{Account, ConnectError, LoginLimiter, LoginTurn, LoginTurns, SecretRef};
 use waybill_store::{self as store, LoginAdmission, Pool};
 
 /// The longest wait for a turn. It exceeds the time that one step of another host's login can take.
 const TURN_WITHIN: Duration = Duration::from_secs(45);
 
 /// Logins that take turns with those of all other hosts.
-pub(crate) fn across_hosts(pool: &Pool) -> Logins {
-    Logins::across_hosts(Arc::new(StoredTurns(pool.clone())))
+pub(crate) fn across_hosts(pool: &Pool) -> LoginLimiter {
+    LoginLimiter::across_hosts(Arc::new(StoredTurns(pool.clone())))
 }
 
 struct StoredTurns(Pool);

@@ -5,11 +5,11 @@ use std::sync::Arc;
 
 use tokio_util::sync::CancellationToken;
 pub use waybill_remote::{
-    AuxiliaryName, ConnectError, CreateError, DirectoryEndpoint, Endpoint, Fence, FenceRefused, Finding, FindingInputs as About,
-    FindingStatus as Standing, Journal, Names, ObjectsEndpoint, PublishPermit as Licence, Reader, RemoteError, ScratchNames,
-    SecretRef, SentFile as Sent, CheckResult as Check, ServerFacts, ServerProof as Proof, ServerVisibility as Seen, Session,
-    SessionCache as Sessions, SessionLimits, SftpEndpoint, StoreAddress, TrialResult as Shown, WriteOutcome as Sending, Writer,
-    choose_form, contradictions, findings, prove,
+    AuxiliaryName, CheckResult as Check, ConnectError, CreateError, DirectoryEndpoint, Endpoint, Fence, FenceRefused,
+    Finding, FindingInputs as About, FindingStatus as Standing, Journal, Names, ObjectsEndpoint,
+    PublishPermit as Licence, Reader, RemoteError, ScratchNames, SecretRef, SentFile as Sent, ServerFacts,
+    ServerProof as Proof, ServerVisibility as Seen, Session, SessionCache as Sessions, SessionLimits, SftpEndpoint,
+    StoreAddress, TrialResult as Shown, WriteOutcome as Sending, Writer, choose_form, contradictions, findings, prove,
 };
 use waybill_remote::{CheckPlan, WriterTimes, check_server};
 use waybill_rules::job::facts::Listing;
@@ -73,7 +73,9 @@ pub mod gate {
 
 pub mod recorded {
     pub use waybill_remote::recorded::{
-        MissingFeature as Lack, RecordedBytes as Kept, RecordedContent as Content, RecordedEntry as Seen, RecordedReply as Answer, RecordedRequest as Request, RecordedServer as Server, RecordedSize as Size, RecordedStep as Step, ReplayDifference as Difference, Session, first_invalid_step as unfounded,
+        MissingFeature as Lack, RecordedBytes as Kept, RecordedContent as Content, RecordedEntry as Seen,
+        RecordedReply as Answer, RecordedRequest as Request, RecordedServer as Server, RecordedSize as Size,
+        RecordedStep as Step, ReplayDifference as Difference, Session, first_invalid_step as unfounded,
     };
 }
 

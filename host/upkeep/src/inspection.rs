@@ -15,7 +15,7 @@ use waybill_attempt::{
     OtherAttempts, UncountedAcknowledgments, add_plugin_report, facts_after_look, observe_attempt, recorded_names,
 };
 use waybill_plugin::{Bundle, Destination, Registry, ServedDestination};
-use waybill_remote::{self as remote, Logins, Names, Reader, Session, SessionLimits};
+use waybill_remote::{LoginLimiter, Names, Reader, ServerVisibility, Session, SessionLimits};
 use waybill_rules::job::contract::Contract;
 use waybill_rules::job::evidence::{PublishForm, Receipt};
 use waybill_rules::job::facts::{FileFacts, Found, Listing};
@@ -36,7 +36,7 @@ pub struct Inspector {
     registry: Registry,
     limits: SessionLimits,
     session_idle: Duration,
-    logins: Logins,
+    logins: LoginLimiter,
 }
 
 /// What is known of an attempt after a look.
@@ -74,13 +74,13 @@ pub(super) enum NoInspection {
 
 impl Inspector {
     pub fn new(registry: Registry, limits: SessionLimits) -> Self {
-        Self { registry, limits, session_idle: Duration::ZERO, logins: Logins::default() }
+        Self { registry, limits, session_idle: Duration::ZERO, logins: LoginLimiter::default() }
     }
 
     /// Takes turns with the workers to log in. A server may refuse a login because a worker still keeps an unused session,
     /// which it does for `session_idle`.
     #[must_use]
-    pub fn beside_workers(self, session_idle: Duration, logins: Logins) -> Self {
+    pub fn beside_workers(self, session_idle: Duration, logins: LoginLimiter) -> Self {
         Self { session_idle, logins, ..self }
     }
 
@@ -234,7 +234,7 @@ async fn read_back_bytes(
     let fingerprint = session.server().fingerprint();
     let check = store::find_check(pool, destination.id, &destination.digests.checked, &fingerprint).await?;
     let seen = check.and_then(|check| serde_json::from_value(check.seen).ok());
-    Ok(if seen.as_ref().is_some_and(remote::reading_takes_files) {
+    Ok(if seen.as_ref().is_some_and(ServerVisibility::reading_takes_files) {
         0
     } else {
         bundle.manifest.limits.read_back_bytes()
@@ -255,8 +255,8 @@ async fn add_plugin_observation(
     let reader = Reader::new(session.clone(), Arc::clone(names), CancellationToken::new());
     let observed =
         bundle.observe(destination, &attempt.job, expected, recorded.baseline.as_ref(), reader.clone()).await;
-    if let Some(look) = observation.look.clone().filter(|_| remote::has_read_final_name(&reader)) {
-        observation.look = Some(remote::look_after_read(session, look).await);
+    if let Some(look) = observation.look.clone().filter(|_| reader.has_read_final_name()) {
+        observation.look = Some(session.observe_after_read(look).await);
     }
     add_plugin_report(observation, observed);
 }

@@ -10,7 +10,8 @@ use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 use waybill_plugin::{Bundle, Destination, PluginSettings, Plugins};
 use waybill_remote::{
-    Fence, FenceRefused, Journal, Names, PublishPermit, Reader, Session, SessionLimits, Writer, WriterParts, recorded,
+    Fence, FenceRefused, Journal, Names, PublishPermit, Reader, Session, SessionLimits, Writer, WriterParts,
+    WriterTimes, recorded,
 };
 use waybill_rules::job::evidence::{Answer, PublishForm};
 use waybill_rules::job::facts::FileFacts;
@@ -71,7 +72,8 @@ async fn deliver(bundle: &Bundle, destination: &Destination, file: &SpoolFile, s
         session,
         names,
         file: file.clone(),
-        licence: PublishPermit { form: PublishForm::Link, overwrite_agreed: false, baseline_showed_file: false },
+        permit: PublishPermit { form: PublishForm::Link, overwrite_agreed: false, baseline_showed_file: false },
+        times: WriterTimes::default(),
         listing_hidden: false,
         lost: stop,
         fence: Arc::new(NoDatabase),

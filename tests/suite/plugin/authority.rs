@@ -10,7 +10,8 @@ use serde_json::json;
 use tokio_util::sync::CancellationToken;
 use waybill_plugin::{BuiltFile, Bundle, CallError, Destination, OpenQuery, PluginReport};
 use waybill_remote::{
-    Fence, FenceRefused, Journal, Names, PublishPermit, Reader, Sending, Session, SessionLimits, Writer, WriterParts,
+    Fence, FenceRefused, Journal, Names, PublishPermit, Reader, Session, SessionLimits, WriteOutcome, Writer,
+    WriterParts, WriterTimes,
 };
 use waybill_rules::job::evidence::{Answer, PublishForm};
 use waybill_rules::job::facts::{FileFacts, Found};
@@ -89,7 +90,7 @@ impl Rehearsal {
     async fn deliver(
         &self,
         settings: &[(&str, &str)],
-    ) -> anyhow::Result<(Result<Found, CallError>, Sending, Arc<Record>)> {
+    ) -> anyhow::Result<(Result<Found, CallError>, WriteOutcome, Arc<Record>)> {
         let (reported, sending, record) = self.report(settings).await?;
         let found = reported.map(|reported| reported.listing.map_or(Found::Absent, |listing| listing.found));
         Ok((found, sending, record))
@@ -99,7 +100,7 @@ impl Rehearsal {
     async fn report(
         &self,
         settings: &[(&str, &str)],
-    ) -> anyhow::Result<(Result<PluginReport, CallError>, Sending, Arc<Record>)> {
+    ) -> anyhow::Result<(Result<PluginReport, CallError>, WriteOutcome, Arc<Record>)> {
         let built = self.partners.build(&self.bundle, &self.destination(&[])).await?;
         self.report_on(&self.destination(settings), built).await
     }
@@ -108,7 +109,7 @@ impl Rehearsal {
         &self,
         destination: &Destination,
         built: BuiltFile,
-    ) -> anyhow::Result<(Result<PluginReport, CallError>, Sending, Arc<Record>)> {
+    ) -> anyhow::Result<(Result<PluginReport, CallError>, WriteOutcome, Arc<Record>)> {
         let job = job(destination);
         let session = self.session().await?;
         let reader = self.reader(&session, destination)?;
@@ -119,7 +120,8 @@ impl Rehearsal {
             session,
             names: self.names(destination)?,
             file: built.file.clone(),
-            licence: PublishPermit { form: PublishForm::Link, overwrite_agreed: false, baseline_showed_file: false },
+            permit: PublishPermit { form: PublishForm::Link, overwrite_agreed: false, baseline_showed_file: false },
+            times: WriterTimes::default(),
             listing_hidden: false,
             lost: tokio_util::sync::CancellationToken::new(),
             fence: Arc::<Record>::clone(&record),

@@ -8,8 +8,8 @@ use sha2::{Digest, Sha256};
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 use waybill_remote::{
-    self as remote, About, Check, ScratchNames, ServerFacts, Session, SessionLimits, Shown, Standing, choose_form,
-    findings,
+    self as remote, CheckResult, FindingInputs, FindingStatus, ScratchNames, ServerFacts, Session, SessionLimits,
+    TrialResult, choose_form, findings,
 };
 use waybill_rules::job::evidence::{Evidence, PublishForm};
 use waybill_rules::job::status::{EventKind, FailureReason, Status};
@@ -93,7 +93,7 @@ async fn by_exclusive_create() -> anyhow::Result<(Plan, Database)> {
 /// What `waybill partner check` shows of a destination.
 struct Tried {
     facts: ServerFacts,
-    check: Check,
+    check: CheckResult,
     form: Option<PublishForm>,
 }
 
@@ -103,16 +103,22 @@ async fn tried(house: &House, files: &Files<'_>) -> anyhow::Result<Tried> {
     let facts = session.server().clone();
     let manifest = &house.bundle.manifest;
     let scratch = ScratchNames::mint(&manifest.names.temporary, "check.csv")?;
-    let check = remote::check(&session, &scratch, &BTreeSet::new(), &CancellationToken::new()).await?;
+    let check =
+        remote::check_server(&session, &scratch, &remote::CheckPlan::default(), &CancellationToken::new()).await?;
     session.close().await;
     assert_eq!(files.names()?, BTreeSet::new(), "{}: the check left something behind", facts.banner);
     let proof = &check.proof;
     let form = choose_form(proof, &manifest.contract, false);
-    let about =
-        About { banner: &facts.banner, proof, seen: Some(&check.seen), contract: &manifest.contract, one_folder: true };
+    let about = FindingInputs {
+        banner: &facts.banner,
+        proof,
+        seen: Some(&check.seen),
+        contract: &manifest.contract,
+        one_folder: true,
+    };
     let against: Vec<String> = findings(&about)
         .into_iter()
-        .filter(|finding| finding.about == "publish" && finding.stands == Standing::Contradicts)
+        .filter(|finding| finding.about == "publish" && finding.stands == FindingStatus::Contradicts)
         .map(|finding| finding.sentence)
         .collect();
     if form.is_none() {
@@ -247,7 +253,7 @@ async fn finished(house: &House, job: Uuid) -> anyhow::Result<serde_json::Value>
     Ok(last.and_then(|event| event.detail).unwrap_or_default())
 }
 
-fn read_back(check: &Check) -> String {
+fn read_back(check: &CheckResult) -> String {
     if check.seen.reads_back.shown { "whole" } else { "no" }.to_owned()
 }
 
@@ -264,7 +270,7 @@ fn in_words(form: PublishForm) -> &'static str {
 }
 
 /// What became of a request for a free name.
-fn made(shown: &Shown) -> String {
+fn made(shown: &TrialResult) -> String {
     match shown.code {
         _ if shown.shown => "made".to_owned(),
         Some(code) => format!("refused ({code})"),
@@ -274,7 +280,7 @@ fn made(shown: &Shown) -> String {
 }
 
 /// What became of a request for an existing name.
-fn refusal(shown: &Shown, replaced: bool) -> String {
+fn refusal(shown: &TrialResult, replaced: bool) -> String {
     match shown.code {
         _ if replaced => "replaces".to_owned(),
         Some(code) if shown.shown => format!("refuses ({code})"),
@@ -285,7 +291,7 @@ fn refusal(shown: &Shown, replaced: bool) -> String {
 }
 
 /// What became of a request to replace.
-fn replacing(shown: &Shown) -> String {
+fn replacing(shown: &TrialResult) -> String {
     match shown.code {
         _ if shown.shown => "replaces".to_owned(),
         Some(code) => format!("refused ({code})"),

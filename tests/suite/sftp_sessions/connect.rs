@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use uuid::Uuid;
-use waybill_remote::{ConnectError, Endpoint, SecretRef, Session, SessionLimits, Sessions, SftpEndpoint};
+use waybill_remote::{ConnectError, Endpoint, SecretRef, Session, SessionCache, SessionLimits, SftpEndpoint};
 use waybill_tests::Sshd;
 use waybill_tests::sftp_server::{Action, Behaviour, Fault, When};
 
@@ -94,7 +94,7 @@ async fn del_08_a_directory_that_is_not_there_is_named() -> anyhow::Result<()> {
 #[tokio::test]
 async fn one_session_is_kept_for_the_next_job_and_never_shared() -> anyhow::Result<()> {
     let partner = Partner::start(Behaviour::default()).await?;
-    let sessions = Sessions::new(SessionLimits::default(), Duration::from_secs(60));
+    let sessions = SessionCache::new(SessionLimits::default(), Duration::from_secs(60));
     let destination = Uuid::new_v4();
     let connections = || partner.server.log().iter().map(|logged| logged.connection).max();
 
@@ -132,14 +132,14 @@ async fn a_kept_session_is_not_used_for_another_place_nor_after_its_time() -> an
     moved.directory = "elsewhere".to_owned();
     let moved = Endpoint::Sftp(moved);
 
-    let sessions = Sessions::new(SessionLimits::default(), Duration::from_secs(60));
+    let sessions = SessionCache::new(SessionLimits::default(), Duration::from_secs(60));
     let first = sessions.checkout(destination, &partner.endpoint()).await?;
     sessions.give_back(destination, &partner.endpoint(), first).await;
     let second = sessions.checkout(destination, &moved).await?;
     second.stat("a").await?;
     assert!(second.server().directory.ends_with("elsewhere") && connections() == Some(2), "{:?}", second.server());
 
-    let impatient = Sessions::new(SessionLimits::default(), Duration::ZERO);
+    let impatient = SessionCache::new(SessionLimits::default(), Duration::ZERO);
     let third = impatient.checkout(destination, &partner.endpoint()).await?;
     impatient.give_back(destination, &partner.endpoint(), third).await;
     impatient.checkout(destination, &partner.endpoint()).await?.stat("a").await?;

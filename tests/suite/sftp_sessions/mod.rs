@@ -18,7 +18,7 @@ use tempfile::TempDir;
 use tokio_util::sync::CancellationToken;
 use waybill_remote::{
     Endpoint, Fence, FenceRefused, Journal, Names, PublishPermit, SecretRef, Session, SessionLimits, SftpEndpoint,
-    Writer, WriterParts,
+    Writer, WriterParts, WriterTimes,
 };
 use waybill_rules::job::contract::{Auxiliary, Contract};
 use waybill_rules::job::evidence::{Answer, PublishForm};
@@ -202,7 +202,8 @@ fn losing(
         session: session.clone(),
         names: Arc::clone(names),
         file: file.clone(),
-        licence: PublishPermit { form, overwrite_agreed: form.overwrites(), baseline_showed_file: form.overwrites() },
+        permit: PublishPermit { form, overwrite_agreed: form.overwrites(), baseline_showed_file: form.overwrites() },
+        times: WriterTimes::default(),
         listing_hidden: false,
         lost: lost.clone(),
         fence: Arc::clone(record) as Arc<dyn Fence>,

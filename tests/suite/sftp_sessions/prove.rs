@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use tokio_util::sync::CancellationToken;
-use waybill_remote::{Proof, RemoteError, ScratchNames, Session, check, choose_form, prove};
+use waybill_remote::{CheckPlan, RemoteError, ScratchNames, ServerProof, Session, check_server, choose_form, prove};
 use waybill_rules::job::contract::Contract;
 use waybill_rules::job::evidence::PublishForm;
 use waybill_rules::job::names::NamePattern;
@@ -12,7 +12,7 @@ use waybill_tests::sftp_server::{Action, Behaviour, HardLink, RenameOver, Rename
 
 use super::{Partner, openssh_session};
 
-async fn proof(session: &Session) -> anyhow::Result<Proof> {
+async fn proof(session: &Session) -> anyhow::Result<ServerProof> {
     let scratch = ScratchNames::mint(&NamePattern::parse(".{attempt}.part")?, "k.csv")?;
     Ok(prove(session, &scratch).await?)
 }
@@ -63,7 +63,7 @@ async fn del_05_servers_are_found_out_and_left_clean() -> anyhow::Result<()> {
         assert_eq!(choose_form(&proof, &contract, false), plain, "{what}: {proof:#?}");
         assert_eq!(choose_form(&proof, &contract, true), over, "{what}: {proof:#?}");
         assert!(partner.server.names_in("").is_empty() && proof.left_behind.is_empty(), "{what}");
-        assert_eq!(serde_json::from_value::<Proof>(serde_json::to_value(&proof)?)?, proof);
+        assert_eq!(serde_json::from_value::<ServerProof>(serde_json::to_value(&proof)?)?, proof);
     }
     Ok(())
 }
@@ -105,7 +105,8 @@ async fn del_05_a_check_tells_folders_of_answers_sizes_and_times_each_by_itself(
         partner.server.make_directory("answers")?;
         partner.server.put("answers/yesterday.txt", "ok")?;
         let answers: BTreeSet<String> = answers.iter().map(|folder| (*folder).to_owned()).collect();
-        Ok(check(&partner.session().await?, &scratch, &answers, &CancellationToken::new()).await?.seen)
+        let plan = CheckPlan { acknowledgment_folders: answers, ..CheckPlan::default() };
+        Ok(check_server(&partner.session().await?, &scratch, &plan, &CancellationToken::new()).await?.seen)
     };
     let listed = async |answers: &[&str]| -> anyhow::Result<_> {
         let seen = checked(Behaviour::default(), answers).await?;
@@ -133,8 +134,8 @@ async fn del_05_a_check_that_is_asked_to_stop_ends_at_its_next_step_and_leaves_n
         let partner = Partner::start(Behaviour::default()).await?;
         let session = partner.session().await?;
         let (gate, stop) = (partner.server.hold(When::Before, held), CancellationToken::new());
-        let no_answers = BTreeSet::new();
-        let checking = check(&session, &scratch, &no_answers, &stop);
+        let plan = CheckPlan::default();
+        let checking = check_server(&session, &scratch, &plan, &stop);
         let stopping = async {
             gate.reached().await?;
             stop.cancel();

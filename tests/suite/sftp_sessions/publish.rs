@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use tokio_util::sync::CancellationToken;
-use waybill_remote::{Names, Reader, RemoteError, Sent};
+use waybill_remote::{Names, Reader, RemoteError, SentFile};
 use waybill_rules::job::contract::{Acknowledgment, Contract};
 use waybill_rules::job::evidence::{Answer, PublishForm};
 use waybill_rules::job::facts::Found;
@@ -70,7 +70,7 @@ async fn fen_09_each_form_sends_whole_then_fences_then_publishes_once() -> anyho
         let sending = writer.outcome(PATIENCE).await;
         assert_eq!(sending.publish, Some((form, Answer::Acknowledged)));
         // What is sent at the publish is read back there.
-        assert_eq!((sent.read_back, sending.sent), (form.has_temporary(), Some(Sent { read_back: true, ..sent })));
+        assert_eq!((sent.read_back, sending.sent), (form.has_temporary(), Some(SentFile { read_back: true, ..sent })));
         assert_eq!(sending.temporary_removed, (form == PublishForm::Link).then_some(true));
     }
     Ok(())

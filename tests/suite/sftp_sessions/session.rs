@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use sha2::{Digest as _, Sha256 as Hasher};
 use tokio_util::sync::CancellationToken;
-use waybill_remote::{RemoteError, Session, SessionLimits, look};
+use waybill_remote::{RemoteError, Session, SessionLimits};
 use waybill_rules::job::facts::{FileFacts, Found, Sha256};
 use waybill_rules::job::verdict::compare::likeness;
 use waybill_rules::job::verdict::{Compared, Likeness};
@@ -51,10 +51,10 @@ async fn an_upload_arrives_byte_for_byte_at_openssh() -> anyhow::Result<()> {
         let name = format!("{bytes}.bin");
         session.upload(&name, &file, &CancellationToken::new()).await?;
         assert!(std::fs::read(sshd.files().join(&name))? == content, "{bytes} bytes");
-        let seen = look(&session, &name, file.bytes().max(1)).await;
+        let seen = session.observe(&name, file.bytes().max(1)).await;
         assert_eq!(seen.sha256, Some(file.sha256()));
         // With a limit of 0, not even an empty file is opened.
-        assert_eq!(look(&session, &name, file.bytes().saturating_sub(1)).await.sha256, None);
+        assert_eq!(session.observe(&name, file.bytes().saturating_sub(1)).await.sha256, None);
     }
     let again = session.upload("1.bin", &built(&directory, b"x").await?, &CancellationToken::new()).await.unwrap_err();
     assert!(!again.may_exist && again.error.is_refusal(), "an existing file is not opened: {again:?}");
@@ -130,7 +130,7 @@ async fn del_12_a_server_that_returns_little_at_once_is_read_whole() -> anyhow::
 async fn del_12_a_server_that_tells_no_kinds_shows_files_that_are_read_back() -> anyhow::Result<()> {
     let partner = Partner::start(Behaviour { permissions: false, ..Behaviour::default() }).await?;
     partner.server.put("k.csv", "content")?;
-    let seen = look(&partner.session().await?, "k.csv", 100).await;
+    let seen = partner.session().await?.observe("k.csv", 100).await;
     assert!(matches!(&seen.found, Found::Present(entry) if entry.kind == "unknown"), "{seen:?}");
     let known = FileFacts { name: "k.csv".to_owned(), bytes: 7, sha256: Sha256(Hasher::digest("content").into()) };
     assert_eq!(likeness(&known, &seen), Likeness { size: Compared::Same, checksum: Compared::Same });
@@ -160,15 +160,15 @@ async fn a_request_whose_caller_is_dropped_is_still_finished() -> anyhow::Result
 async fn absent_is_said_by_the_server_or_not_at_all() -> anyhow::Result<()> {
     let partner = Partner::start(Behaviour::default()).await?;
     let session = partner.impatient_session().await?;
-    assert_eq!(look(&session, "a", 0).await.found, Found::Absent);
+    assert_eq!(session.observe("a", 0).await.found, Found::Absent);
     partner.server.once(When::Before, Action::Stat, Fault::refuse(4, "no"));
-    assert!(matches!(look(&session, "a", 0).await.found, Found::Unknown { .. }));
+    assert!(matches!(session.observe("a", 0).await.found, Found::Unknown { .. }));
     partner.server.put("hidden", "1")?;
     partner.server.set_behaviour(Behaviour { listing: Listing::Forbidden, ..Behaviour::default() });
-    assert!(matches!(look(&session, "hidden", 0).await.found, Found::NotVisible { .. }));
+    assert!(matches!(session.observe("hidden", 0).await.found, Found::NotVisible { .. }));
     partner.server.once(When::Before, Action::Stat, Fault::Hang);
-    assert!(matches!(look(&session, "a", 0).await.found, Found::Unknown { .. }));
-    assert!(matches!(look(&session, "a", 0).await.found, Found::Unknown { .. }), "nor on a dead session");
+    assert!(matches!(session.observe("a", 0).await.found, Found::Unknown { .. }));
+    assert!(matches!(session.observe("a", 0).await.found, Found::Unknown { .. }), "nor on a dead session");
     Ok(())
 }
 

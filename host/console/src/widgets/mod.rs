@@ -7,7 +7,7 @@ pub mod text;
 
 use maud::{Markup, html};
 use waybill_operations::destinations::status_word;
-use waybill_remote::{Finding, Standing};
+use waybill_remote::{Finding, FindingStatus};
 
 use crate::visit::Visit;
 
@@ -35,10 +35,10 @@ pub fn copyable(text: &str) -> Markup {
 
 pub fn findings(visit: &Visit<'_>, all: &[Finding]) -> Markup {
     let order = [
-        (Standing::Contradicts, "contradicts"),
-        (Standing::Agrees, "agrees"),
-        (Standing::NotShown, "unverified"),
-        (Standing::Noted, "note"),
+        (FindingStatus::Contradicts, "contradicts"),
+        (FindingStatus::Agrees, "agrees"),
+        (FindingStatus::NotShown, "unverified"),
+        (FindingStatus::Noted, "note"),
     ];
     html! {
         ul.rows {

@@ -77,7 +77,7 @@ pub async fn look_for_held(bundles: &Bundles, job: &Job) -> Result<NamesFound, O
             Message::new(format!("The partner's server could not be checked: {why}")),
         )
     };
-    let session = waybill_remote::connect(&destination.account(), &SessionLimits::default())
+    let session = Session::open(&destination.account(), &SessionLimits::default())
         .await
         .map_err(|error| failed(error.to_string()))?;
     let found = list(&session, manifest, &job.delivery_key).await;

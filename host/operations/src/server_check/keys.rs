@@ -1,12 +1,12 @@
 //! The finding about a destination's OpenPGP keys for encryption and signing.
 
 use waybill_plugin::Destination;
-use waybill_remote::{Finding, Standing};
+use waybill_remote::{Finding, FindingStatus};
 
 /// Returns `None` if the destination does not use OpenPGP. This blocks while it reads the keys.
 pub(super) fn finding(destination: &Destination) -> Option<Finding> {
     let (stands, sentence) = match destination.envelope() {
-        Err(error) => (Standing::Contradicts, error.why),
+        Err(error) => (FindingStatus::Contradicts, error.why),
         Ok(envelope) if !envelope.is_openpgp() => return None,
         Ok(envelope) => {
             let readers: Vec<&str> = envelope.recipients.iter().map(|one| one.fingerprint.as_str()).collect();
@@ -29,7 +29,7 @@ pub(super) fn finding(destination: &Destination) -> Option<Finding> {
                     others.join(", ")
                 );
             }
-            (Standing::Agrees, sentence)
+            (FindingStatus::Agrees, sentence)
         }
     };
     Some(Finding { about: "OpenPGP".to_owned(), stands, sentence, next: None })

@@ -1,7 +1,7 @@
 //! What the databases say about a destination's queries, as findings. A wrong query fails its jobs; if its database could not be
 //! reached, nothing is known about it, and its jobs return to the queue.
 
-use waybill_remote::{Finding, Standing};
+use waybill_remote::{Finding, FindingStatus};
 use waybill_source::{Described, SourceError};
 
 /// One finding per query.
@@ -16,14 +16,14 @@ fn finding(described: Described) -> Finding {
             let columns: Vec<String> = columns.iter().map(|column| format!("{} {}", column.name, column.of)).collect();
             let runs = described.conventions.map(|words| format!("; it runs with {words}")).unwrap_or_default();
             let sentence = format!("valid; it returns {}{runs}", columns.join(", "));
-            Finding { about, stands: Standing::Agrees, sentence, next: None }
+            Finding { about, stands: FindingStatus::Agrees, sentence, next: None }
         }
         Err(error) => Finding {
             about,
             stands: if error.remedy().is_some() && !matches!(error, SourceError::Forbidden { .. }) {
-                Standing::NotShown
+                FindingStatus::NotShown
             } else {
-                Standing::Contradicts
+                FindingStatus::Contradicts
             },
             next: Some(next(&error).to_owned()),
             sentence: error.to_string(),

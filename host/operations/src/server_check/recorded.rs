@@ -5,7 +5,8 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 use waybill_bundle::{Limits, NamePatterns};
 use waybill_remote::{
-    About, Finding, Proof, ServerVisibility, Standing, choose_form, contradictions, contradicts_read_back, findings,
+    Finding, FindingInputs, FindingStatus, ServerProof, ServerVisibility, choose_form, contradictions,
+    contradicts_read_back, findings,
 };
 use waybill_rules::job::contract::Contract;
 use waybill_store::{self as store, Pool, RecordedCheck};
@@ -48,13 +49,13 @@ impl CheckSummary {
 pub fn summarize(check: &RecordedCheck, contract: &Contract, names: &NamePatterns, limits: &Limits) -> CheckSummary {
     let banner = check.server.as_ref().and_then(|server| server.get("banner")).and_then(|banner| banner.as_str());
     let seen: Option<ServerVisibility> = check.seen.clone().and_then(|seen| serde_json::from_value(seen).ok());
-    let proof: Option<Proof> = check.proof.clone().and_then(|proof| serde_json::from_value(proof).ok());
+    let proof: Option<ServerProof> = check.proof.clone().and_then(|proof| serde_json::from_value(proof).ok());
     let unreadable = || "it was recorded by another version of this program; run the check again".to_owned();
     let (problem, findings) = match (&check.problem, proof, seen) {
         (Some(problem), ..) => (Some(problem.clone()), Vec::new()),
         (None, None, _) | (None, _, None) => (Some(unreadable()), Vec::new()),
         (None, Some(proof), Some(seen)) => {
-            let about = About {
+            let about = FindingInputs {
                 banner: banner.unwrap_or_default(),
                 proof: &proof,
                 seen: Some(&seen),
@@ -84,7 +85,7 @@ pub async fn cannot_overwrite(pool: &Pool, tenant: Uuid, destination: Uuid) -> R
     let Some(agreement) = store::agreement_in_force(pool, tenant, destination).await? else { return Ok(None) };
     let Some(checked) = &agreement.checked else { return Ok(None) };
     let Some(check) = store::latest_check(pool, destination, checked).await? else { return Ok(None) };
-    let proof: Option<Proof> = check.proof.and_then(|proof| serde_json::from_value(proof).ok());
+    let proof: Option<ServerProof> = check.proof.and_then(|proof| serde_json::from_value(proof).ok());
     let contract: Option<Contract> = serde_json::from_value(agreement.contract).ok();
     let none = proof.zip(contract).is_some_and(|(proof, contract)| choose_form(&proof, &contract, true).is_none());
     Ok(none.then(|| words::at(check.finished_at)))
@@ -94,10 +95,10 @@ pub async fn cannot_overwrite(pool: &Pool, tenant: Uuid, destination: Uuid) -> R
 pub fn findings_text(findings: &[Finding]) -> String {
     let mut lines = Vec::new();
     for (stands, word) in [
-        (Standing::Contradicts, "CONTRADICTS"),
-        (Standing::Agrees, "agrees"),
-        (Standing::NotShown, "unverified"),
-        (Standing::Noted, "note"),
+        (FindingStatus::Contradicts, "CONTRADICTS"),
+        (FindingStatus::Agrees, "agrees"),
+        (FindingStatus::NotShown, "unverified"),
+        (FindingStatus::Noted, "note"),
     ] {
         for finding in findings.iter().filter(|finding| finding.stands == stands) {
             lines.push(format!("  {word:11}  {}: {}", finding.about, finding.sentence));

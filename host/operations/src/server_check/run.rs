@@ -8,7 +8,7 @@ use uuid::Uuid;
 use waybill_bundle::Manifest;
 use waybill_plugin::Destination;
 use waybill_remote::{
-    self as remote, About, Finding, ScratchNames, ServerFacts, ServerVisibility, SessionLimits, Standing,
+    self as remote, Finding, FindingInputs, FindingStatus, ScratchNames, ServerFacts, ServerVisibility, SessionLimits,
     contradictions, findings,
 };
 use waybill_rules::job::names::{NamePattern, Parts};
@@ -72,7 +72,7 @@ pub async fn check(
     let mut report = report(destination, manifest, reached, queries::findings(described), recorded, state);
     let own = destination.clone();
     if let Some(keys) = tokio::task::spawn_blocking(move || super::keys::finding(&own)).await? {
-        if keys.stands == Standing::Contradicts && report.refusal.is_none() {
+        if keys.stands == FindingStatus::Contradicts && report.refusal.is_none() {
             (report.outcome, report.refusal, report.problem) =
                 ("NotPossible", Some(RefusalKind::Conflict), Some(keys.sentence));
         } else {
@@ -101,7 +101,7 @@ enum Reached {
     },
     Proven {
         facts: ServerFacts,
-        check: Box<remote::Check>,
+        check: Box<remote::CheckResult>,
     },
 }
 
@@ -111,7 +111,7 @@ async fn reach(destination: &Destination, manifest: &Manifest) -> Reached {
         Ok(scratch) => scratch,
         Err(error) => return Reached::Nothing { problem: error.to_string(), again: false },
     };
-    let session = match waybill_remote::connect(&destination.account(), &SessionLimits::default()).await {
+    let session = match waybill_remote::Session::open(&destination.account(), &SessionLimits::default()).await {
         Ok(session) => session,
         Err(error) => {
             return Reached::Nothing { problem: error.to_string(), again: !error.needs_attention() };
@@ -119,7 +119,7 @@ async fn reach(destination: &Destination, manifest: &Manifest) -> Reached {
     };
     let facts = session.server().clone();
     let plan = destination.check_plan(manifest);
-    let checked = remote::check_as_planned(&session, &scratch, &plan, &CancellationToken::new()).await;
+    let checked = remote::check_server(&session, &scratch, &plan, &CancellationToken::new()).await;
     session.close().await;
     match checked {
         Ok(check) => Reached::Proven { facts, check: Box::new(check) },
@@ -184,7 +184,7 @@ fn report(
         Reached::Nothing { problem, .. } => (None, None, Some(problem), Vec::new()),
         Reached::Server { facts, problem } => (Some(facts), None, Some(problem), Vec::new()),
         Reached::Proven { facts, check } => {
-            let mut found = findings(&About {
+            let mut found = findings(&FindingInputs {
                 banner: &facts.banner,
                 proof: &check.proof,
                 seen: Some(&check.seen),
@@ -195,7 +195,7 @@ fn report(
             found.extend(state.as_ref().and_then(|state| vanished_delivery(state, manifest)));
             found.extend(manifest.notes().into_iter().map(|sentence| Finding {
                 about: "acknowledgment".to_owned(),
-                stands: Standing::Noted,
+                stands: FindingStatus::Noted,
                 sentence,
                 next: None,
             }));
@@ -232,7 +232,7 @@ fn vanished_delivery(state: &DestinationState, manifest: &Manifest) -> Option<Fi
     let attention = state.attention.as_ref().filter(|attention| attention.why.starts_with(read_back::VANISHED))?;
     (manifest.limits.read_back_mib > 0 && !manifest.contract.collects).then(|| Finding {
         about: "read_back_mib".to_owned(),
-        stands: Standing::Contradicts,
+        stands: FindingStatus::Contradicts,
         sentence: format!("at {}, {}", crate::words::at(attention.since), read_back::VANISHED),
         next: Some(format!(
             "if the server removes a file once it is downloaded, {}; if the partner itself took the file, resume the destination",
@@ -257,5 +257,5 @@ pub fn waits(state: &DestinationState) -> Option<String> {
 
 /// The findings of queries whose database could not be asked.
 pub fn not_asked(queries: &[Finding]) -> impl Iterator<Item = &Finding> {
-    queries.iter().filter(|finding| finding.stands == Standing::NotShown)
+    queries.iter().filter(|finding| finding.stands == FindingStatus::NotShown)
 }

@@ -204,7 +204,7 @@ impl Destination {
         };
         let (final_name, contract) = (manifest.names.final_name.to_string(), &manifest.contract);
         let may_make = ["yes", "true"].into_iter().any(|word| self.setting_is("make_directories", word));
-        let folders = waybill_remote::Folders {
+        let folders = waybill_remote::CheckFolders {
             of_temporaries: fixed_folder(&manifest.names.temporary.to_string().replace("{final}", &final_name)),
             of_finals: fixed_folder(&final_name)
                 .filter(|_| !contract.exclusive_create && contract.whole_at_close.is_none()),
@@ -213,7 +213,7 @@ impl Destination {
             must_exist: !may_make && !contract.is_hidden() && manifest.destination.builtin().is_some(),
         };
         waybill_remote::CheckPlan {
-            answers: manifest.answers_folders(),
+            acknowledgment_folders: manifest.answers_folders(),
             folders,
             wait_before_publish: contract.wait_before_publish.unwrap_or_default(),
         }

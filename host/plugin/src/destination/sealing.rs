@@ -75,8 +75,8 @@ impl Destination {
         let now = OffsetDateTime::now_utc();
         let recipients = self.setting("recipients").map(|text| waybill_envelope::recipients(text, now));
         let signer = self.signing_key.as_ref().map(|signing| {
-            let read = |secret| {
-                waybill_remote::read_secret(secret).map_err(|error| KeyError::new(format!("for signing, {error}")))
+            let read = |secret: &waybill_remote::SecretRef| {
+                secret.read().map_err(|error| KeyError::new(format!("for signing, {error}")))
             };
             let passphrase = signing.passphrase.as_ref().map(read).transpose()?.unwrap_or_default();
             Signer::read(&read(&signing.key)?, passphrase, now)

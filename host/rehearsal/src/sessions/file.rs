@@ -5,7 +5,7 @@ use std::path::Path;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 use waybill_remote::Endpoint;
-use waybill_remote::recorded::{Server, Step, unfounded};
+use waybill_remote::recorded::{RecordedServer, RecordedStep, first_invalid_step};
 
 use crate::case::CaseFault;
 
@@ -19,7 +19,7 @@ const FORM: u32 = 1;
 pub(crate) struct Session {
     pub name: String,
     pub header: Header,
-    pub steps: Vec<Step>,
+    pub steps: Vec<RecordedStep>,
 }
 
 /// The first line of the file.
@@ -30,7 +30,7 @@ pub(crate) struct Header {
     pub session: u32,
     pub case: String,
     pub attempt: Uuid,
-    pub server: Server,
+    pub server: RecordedServer,
     /// What the host concluded at once, and by a later look if it made one.
     pub concluded: String,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -117,7 +117,7 @@ impl Session {
         for (at, line) in lines.enumerate() {
             steps.push(serde_json::from_str(&ids.show(line)).map_err(|error| broken(at + 2, &error))?);
         }
-        match unfounded(&steps) {
+        match first_invalid_step(&steps) {
             Some((at, why)) => Err(fault(at + 2, format!("{why}; restore the line, or record the session again"))),
             None => Ok(Self { name: name.to_owned(), header, steps }),
         }
@@ -125,7 +125,7 @@ impl Session {
 }
 
 impl Header {
-    pub fn new(case: &str, attempt: Uuid, server: Server, concluded: String, later: Option<String>) -> Self {
+    pub fn new(case: &str, attempt: Uuid, server: RecordedServer, concluded: String, later: Option<String>) -> Self {
         Self { session: FORM, case: case.to_owned(), attempt, server, concluded, later }
     }
 }
@@ -205,7 +205,7 @@ fn replace_word(text: &str, word: &str, stand_in: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use waybill_remote::recorded::{Answer, Lack, Request};
+    use waybill_remote::recorded::{MissingFeature, RecordedReply, RecordedRequest};
     use waybill_remote::{SecretRef, SftpEndpoint};
 
     use super::*;
@@ -222,17 +222,18 @@ mod tests {
     }
 
     fn session(ids: &Ids) -> Session {
-        let server = Server {
+        let server = RecordedServer {
             banner: "SSH-2.0-mft.acme.example".to_owned(),
             extensions: [("fsync@openssh.com".to_owned(), "1".to_owned())].into(),
             directory: "/home/us/in".to_owned(),
-            lacks: [Lack::HardLinks].into(),
+            lacks: [MissingFeature::HardLinks].into(),
             creates_whole: false,
             largest_bytes: None,
         };
         let name = format!("{}-{}", ids.attempt, ids.scratch[1]);
-        let answer = Answer::Refused { code: Some(4), text: "us may not use /home/us/in".to_owned(), may_exist: false };
-        let steps = vec![Step { request: Request::Remove { name }, answer }];
+        let answer =
+            RecordedReply::Refused { code: Some(4), text: "us may not use /home/us/in".to_owned(), may_exist: false };
+        let steps = vec![RecordedStep { request: RecordedRequest::Remove { name }, answer }];
         let header = Header::new("contacts", ids.attempt, server, "Completed(checksum)".to_owned(), None);
         Session { name: "first".to_owned(), header, steps }
     }
@@ -247,7 +248,7 @@ mod tests {
         assert!(text.contains("{user} may not use /home/{user}/in"), "server{{user}}: {text}");
         let read = Session::read("first", &text).unwrap();
         let again = Ids::again(ids.attempt);
-        let Request::Remove { name } = &read.steps[0].request else { panic!("{read:?}") };
+        let RecordedRequest::Remove { name } = &read.steps[0].request else { panic!("{read:?}") };
         assert_eq!(*name, format!("{}-{}", ids.attempt, again.scratch[1]));
         assert_eq!(read.to_text(&again, &endpoint()).unwrap(), text);
     }

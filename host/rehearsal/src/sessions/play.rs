@@ -6,8 +6,8 @@ use std::time::Duration;
 use tokio::time::Instant;
 use waybill_attempt::{self as attempt, AttemptContext, AttemptRecord, SharedResources, StopSignal};
 use waybill_plugin::{CallMeasurement, Meter};
-use waybill_remote::recorded::{self, Difference};
-use waybill_remote::{self as remote, ScratchNames, SessionLimits, Sessions};
+use waybill_remote::recorded::{self, ReplayDifference};
+use waybill_remote::{self as remote, ScratchNames, SessionCache, SessionLimits};
 use waybill_rules::job::evidence::{Answer, Evidence};
 use waybill_rules::job::facts::FileFacts;
 use waybill_rules::job::verdict::Conclusion;
@@ -47,7 +47,7 @@ pub(super) async fn play(
     let meter = Meter::default();
     // The plugin is not told the server's real address.
     let destination = runner.destination(0, "", meter.clone());
-    let sessions = Sessions::new(SessionLimits::default(), IDLE);
+    let sessions = SessionCache::new(SessionLimits::default(), IDLE);
     sessions.give_back(destination.id, &destination.endpoint, over.clone()).await;
     let asked = session.clone();
     let record = Arc::new(MemoryRecord::new(move || asked.asked(), RecordFaults::default(), proof, None));
@@ -175,8 +175,8 @@ fn changed_conclusions(recorded: &Session, played: &SessionRun) -> Vec<String> {
     told.collect()
 }
 
-fn sentence(difference: &Difference) -> String {
-    let Difference { number, recorded, asked } = difference;
+fn sentence(difference: &ReplayDifference) -> String {
+    let ReplayDifference { number, recorded, asked } = difference;
     let what = match (recorded, asked) {
         (Some(recorded), Some(asked)) => {
             format!("request {number} differs from the recorded one: it was {recorded}, now it is {asked}")

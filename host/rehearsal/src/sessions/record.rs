@@ -8,7 +8,7 @@ use serde::Serialize;
 use tokio::time::Instant;
 use waybill_bundle::{DestinationEntry, Part};
 use waybill_plugin::{Bundle, Meter};
-use waybill_remote::recorded::{self, Answer, Request, Step};
+use waybill_remote::recorded::{self, RecordedReply, RecordedRequest, RecordedStep};
 use waybill_remote::{self as remote, Names, SessionLimits};
 use waybill_rules::job::facts::{FileFacts, Found};
 
@@ -102,7 +102,8 @@ pub async fn record(
     let mut measured = meter.calls();
     let (mut sessions, mut final_name) = (Vec::new(), None);
     if let Some(expected) = checked.expected.filter(|_| checked.checks.iter().all(|check| check.passed)) {
-        let server = remote::connect(&account, &SessionLimits::default()).await.map_err(RehearsalError::NotReached)?;
+        let server =
+            remote::Session::open(&account, &SessionLimits::default()).await.map_err(RehearsalError::NotReached)?;
         let held = record_at_server(&runner, &server, &entry, &expected, options, against).await;
         server.close().await;
         match held? {
@@ -254,28 +255,28 @@ fn check_name(name: &str) -> Result<(), RehearsalError> {
 }
 
 /// The names that the session created and did not remove, according to the server's replies.
-fn left(steps: &[Step]) -> Vec<String> {
+fn left(steps: &[RecordedStep]) -> Vec<String> {
     let mut left = BTreeSet::new();
-    for Step { request, .. } in steps.iter().filter(|step| step.answer == Answer::Done) {
+    for RecordedStep { request, .. } in steps.iter().filter(|step| step.answer == RecordedReply::Done) {
         match request {
-            Request::Create { name, .. } | Request::MakeDirectory { name } => {
+            RecordedRequest::Create { name, .. } | RecordedRequest::MakeDirectory { name } => {
                 left.insert(name.clone());
             }
-            Request::Hardlink { to, .. } => {
+            RecordedRequest::Hardlink { to, .. } => {
                 left.insert(to.clone());
             }
-            Request::Rename { from, to } | Request::PosixRename { from, to } => {
+            RecordedRequest::Rename { from, to } | RecordedRequest::PosixRename { from, to } => {
                 left.remove(from);
                 left.insert(to.clone());
             }
-            Request::Remove { name } => {
+            RecordedRequest::Remove { name } => {
                 left.remove(name);
             }
-            Request::Stat { .. }
-            | Request::List { .. }
-            | Request::Read { .. }
-            | Request::Digest { .. }
-            | Request::FreeBytes => {}
+            RecordedRequest::Stat { .. }
+            | RecordedRequest::List { .. }
+            | RecordedRequest::Read { .. }
+            | RecordedRequest::Digest { .. }
+            | RecordedRequest::FreeBytes => {}
         }
     }
     left.into_iter().collect()

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use uuid::Uuid;
 use waybill_remote::{
-    DirectoryEndpoint, Endpoint, RemoteError, ScratchNames, Session, SessionLimits, Sessions, choose_form, look, prove,
+    DirectoryEndpoint, Endpoint, RemoteError, ScratchNames, Session, SessionCache, SessionLimits, choose_form, prove,
 };
 use waybill_rules::job::contract::Contract;
 use waybill_rules::job::evidence::{Answer, PublishForm};
@@ -99,7 +99,7 @@ async fn absent_not_visible_and_no_regular_file_are_told_apart() -> anyhow::Resu
     session.create("in/k.csv", b"0123456789".to_vec()).await?;
     assert_eq!(session.read("in/k.csv", 4, 3).await?, b"456");
     assert_eq!(session.read("in/k.csv", 8, 100).await?, b"89");
-    let listing = look(&session, "in/k.csv", 10).await;
+    let listing = session.observe("in/k.csv", 10).await;
     assert!(matches!(&listing.found, Found::Present(entry) if entry.bytes == Some(10) && entry.kind == "file"));
     assert!(listing.sha256.is_some_and(|sha256| sha256.to_string().starts_with("84d89877f0d4041efb6bf91a16f0248f")));
     assert!(matches!(session.read_digest("in/k.csv", 9).await, Err(RemoteError::Invalid { .. })));
@@ -122,7 +122,7 @@ async fn a_directory_that_is_no_longer_there_proves_no_absence() -> anyhow::Resu
     let around = tempfile::tempdir()?;
     let path = around.path().join("outbox");
     std::fs::create_dir(&path)?;
-    let sessions = Sessions::new(SessionLimits::default(), Duration::from_secs(60));
+    let sessions = SessionCache::new(SessionLimits::default(), Duration::from_secs(60));
     let destination = Uuid::new_v4();
     let kept = sessions.checkout(destination, &endpoint(&path)).await?;
     kept.create("k.csv", b"one".to_vec()).await?;

@@ -1,6 +1,6 @@
 //! The same single requests before a store that is not ours. A whole delivery to it is in `suite/servers/products.rs`.
 
-use waybill_remote::{Endpoint, ObjectsEndpoint, RemoteError, Session, SessionLimits, look};
+use waybill_remote::{Endpoint, ObjectsEndpoint, RemoteError, Session, SessionLimits};
 use waybill_rules::job::facts::Found;
 use waybill_tests::Moto;
 use waybill_tests::object_store::PREFIX;
@@ -69,7 +69,7 @@ async fn names_that_must_be_encoded_ranges_listings_and_removals_are_the_same_to
     assert_eq!(session.read("theirs+%41.csv", 8, 100).await?, b"89");
     assert_eq!(session.read("theirs+%41.csv", 10, 100).await?, b"");
     assert_eq!(session.read("empty.csv", 0, 100).await?, b"");
-    let listing = look(&session, "theirs+%41.csv", 10).await;
+    let listing = session.observe("theirs+%41.csv", 10).await;
     assert!(matches!(&listing.found, Found::Present(entry) if entry.bytes == Some(10)), "{listing:?}");
     assert!(listing.sha256.is_some_and(|sha256| sha256.to_string().starts_with("84d89877f0d4041efb6bf91a16f0248f")));
 

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use waybill_remote::{Endpoint, RemoteError, Session, SessionLimits, choose_form, look, prove};
+use waybill_remote::{Endpoint, RemoteError, Session, SessionLimits, choose_form, prove};
 use waybill_rules::job::contract::Contract;
 use waybill_rules::job::evidence::{Answer, PublishForm};
 use waybill_rules::job::facts::Found;
@@ -94,7 +94,7 @@ async fn absent_not_visible_and_a_bucket_that_is_gone_are_told_apart() -> anyhow
     assert_eq!(session.read("in/k.csv", 8, 100).await?, b"89");
     assert_eq!(session.read("in/k.csv", 10, 100).await?, b"");
     assert_eq!(session.read("in/empty.csv", 0, 100).await?, b"");
-    let listing = look(&session, "in/k.csv", 10).await;
+    let listing = session.observe("in/k.csv", 10).await;
     assert!(matches!(&listing.found, Found::Present(entry) if entry.bytes == Some(10) && entry.kind == "file"));
     assert!(listing.sha256.is_some_and(|sha256| sha256.to_string().starts_with("84d89877f0d4041efb6bf91a16f0248f")));
     assert!(matches!(session.read_digest("in/k.csv", 9).await, Err(RemoteError::Invalid { .. })));
