@@ -5,6 +5,8 @@
 //! - An error's variant says what is known about the request's effect, and a refusal carries one of SFTP's codes.
 //! - A request without a clear reply ends the session.
 //! - A request runs to its end even if its caller stops waiting.
+//!
+//! The futures are boxed. Otherwise every crate that awaits a request would compile all transports again.
 
 use std::time::Duration;
 
@@ -57,8 +59,7 @@ impl Session {
     /// Opens a session at the account's directory. Nothing is written there.
     ///
     /// This login is not rationed, so it is meant for a person's command. A host's own work goes through
-    /// [`crate::LoginLimiter`]. The future is boxed, so that the handshakes are compiled once and do not enlarge every
-    /// caller's future.
+    /// [`crate::LoginLimiter`].
     pub fn open<'a>(account: &'a Account, limits: &'a SessionLimits) -> BoxFuture<'a, Result<Self, ConnectError>> {
         Box::pin(async move {
             let Account { endpoint, access, password_methods } = account;
@@ -99,14 +100,16 @@ impl Session {
     }
 
     /// Waits for running requests, at most for [`SessionLimits::goodbye`], and ends the connection.
-    pub async fn close(&self) {
-        match self {
-            Self::Sftp(session) => session.close().await,
-            Self::Directory(session) => session.close().await,
-            Self::Objects(session) => session.close().await,
-            // The caller that started the recording closes the real session.
-            Self::Recorded(_) => {}
-        }
+    pub fn close(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            match self {
+                Self::Sftp(session) => session.close().await,
+                Self::Directory(session) => session.close().await,
+                Self::Objects(session) => session.close().await,
+                // The caller that started the recording closes the real session.
+                Self::Recorded(_) => {}
+            }
+        })
     }
 
     /// True if no clone and no request of this session is alive elsewhere.
@@ -140,23 +143,27 @@ impl Session {
     }
 
     /// Fails unless the server replies, and the destination's directory is still the folder that the session works in.
-    pub(crate) async fn ping(&self) -> Result<(), RemoteError> {
-        match self {
-            Self::Sftp(session) => session.ping().await,
-            Self::Directory(session) => session.ping().await,
-            Self::Objects(session) => session.ping().await,
-            Self::Recorded(session) => session.ping().await,
-        }
+    pub(crate) fn ping(&self) -> BoxFuture<'_, Result<(), RemoteError>> {
+        Box::pin(async move {
+            match self {
+                Self::Sftp(session) => session.ping().await,
+                Self::Directory(session) => session.ping().await,
+                Self::Objects(session) => session.ping().await,
+                Self::Recorded(session) => session.ping().await,
+            }
+        })
     }
 
     /// Observes a name. The result is [`Found::Absent`] only if the server said so.
-    pub async fn stat(&self, name: &str) -> Result<Found, RemoteError> {
-        match self {
-            Self::Sftp(session) => session.stat(name).await,
-            Self::Directory(session) => session.stat(name).await,
-            Self::Objects(session) => session.stat(name).await,
-            Self::Recorded(session) => session.stat(name).await,
-        }
+    pub fn stat<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<Found, RemoteError>> {
+        Box::pin(async move {
+            match self {
+                Self::Sftp(session) => session.stat(name).await,
+                Self::Directory(session) => session.stat(name).await,
+                Self::Objects(session) => session.stat(name).await,
+                Self::Recorded(session) => session.stat(name).await,
+            }
+        })
     }
 
     /// Lists at most `most` entries of a directory whose file names begin with `prefix` and that `wanted` accepts.
@@ -168,70 +175,94 @@ impl Session {
         most: usize,
         wanted: impl Fn(&str) -> bool + Send + 'static,
     ) -> Result<Vec<Entry>, RemoteError> {
-        match self {
-            Self::Sftp(session) => session.list(directory, prefix, most, wanted).await,
-            Self::Directory(session) => session.list(directory, prefix, most, wanted).await,
-            Self::Objects(session) => session.list(directory, prefix, most, wanted).await,
-            Self::Recorded(session) => session.list(directory, prefix, most, Box::new(wanted)).await,
-        }
+        self.list_boxed(directory, prefix, most, Box::new(wanted)).await
     }
 
-    pub async fn make_directory(&self, name: &str) -> Result<(), RemoteError> {
-        match self {
-            Self::Sftp(session) => session.make_directory(name).await,
-            Self::Directory(session) => session.make_directory(name).await,
-            Self::Objects(session) => session.make_directory(name),
-            Self::Recorded(session) => session.make_directory(name).await,
-        }
+    fn list_boxed<'a>(
+        &'a self,
+        directory: &'a str,
+        prefix: &'a str,
+        most: usize,
+        wanted: Box<dyn Fn(&str) -> bool + Send>,
+    ) -> BoxFuture<'a, Result<Vec<Entry>, RemoteError>> {
+        Box::pin(async move {
+            match self {
+                Self::Sftp(session) => session.list(directory, prefix, most, wanted).await,
+                Self::Directory(session) => session.list(directory, prefix, most, wanted).await,
+                Self::Objects(session) => session.list(directory, prefix, most, wanted).await,
+                Self::Recorded(session) => session.list(directory, prefix, most, wanted).await,
+            }
+        })
+    }
+
+    pub fn make_directory<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<(), RemoteError>> {
+        Box::pin(async move {
+            match self {
+                Self::Sftp(session) => session.make_directory(name).await,
+                Self::Directory(session) => session.make_directory(name).await,
+                Self::Objects(session) => session.make_directory(name),
+                Self::Recorded(session) => session.make_directory(name).await,
+            }
+        })
     }
 
     /// How many bytes this account may still write in the destination's directory, if the server reports that.
-    pub async fn free_bytes(&self) -> Result<Option<u64>, RemoteError> {
-        match self {
-            Self::Sftp(session) => session.free_bytes().await,
-            Self::Directory(session) => session.free_bytes().await,
-            Self::Objects(_) => Ok(None),
-            Self::Recorded(session) => session.free_bytes().await,
-        }
+    pub fn free_bytes(&self) -> BoxFuture<'_, Result<Option<u64>, RemoteError>> {
+        Box::pin(async move {
+            match self {
+                Self::Sftp(session) => session.free_bytes().await,
+                Self::Directory(session) => session.free_bytes().await,
+                Self::Objects(_) => Ok(None),
+                Self::Recorded(session) => session.free_bytes().await,
+            }
+        })
     }
 
-    pub async fn remove(&self, name: &str) -> Result<(), RemoteError> {
-        match self {
-            Self::Sftp(session) => session.remove(name).await,
-            Self::Directory(session) => session.remove(name).await,
-            Self::Objects(session) => session.remove(name).await,
-            Self::Recorded(session) => session.remove(name).await,
-        }
+    pub fn remove<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<(), RemoteError>> {
+        Box::pin(async move {
+            match self {
+                Self::Sftp(session) => session.remove(name).await,
+                Self::Directory(session) => session.remove(name).await,
+                Self::Objects(session) => session.remove(name).await,
+                Self::Recorded(session) => session.remove(name).await,
+            }
+        })
     }
 
     /// Renames a file. Servers differ in what they do to an existing target. A local directory refuses it.
-    pub async fn rename(&self, from: &str, to: &str) -> Result<(), RemoteError> {
-        match self {
-            Self::Sftp(session) => session.rename(from, to).await,
-            Self::Directory(session) => session.rename(from, to).await,
-            Self::Objects(_) => Err(objects::Session::not_offered()),
-            Self::Recorded(session) => session.rename(from, to).await,
-        }
+    pub fn rename<'a>(&'a self, from: &'a str, to: &'a str) -> BoxFuture<'a, Result<(), RemoteError>> {
+        Box::pin(async move {
+            match self {
+                Self::Sftp(session) => session.rename(from, to).await,
+                Self::Directory(session) => session.rename(from, to).await,
+                Self::Objects(_) => Err(objects::Session::not_offered()),
+                Self::Recorded(session) => session.rename(from, to).await,
+            }
+        })
     }
 
     /// Gives a file a second name, which must be free. Some servers confirm the link without creating it.
-    pub async fn hardlink(&self, from: &str, to: &str) -> Result<(), RemoteError> {
-        match self {
-            Self::Sftp(session) => session.hardlink(from, to).await,
-            Self::Directory(session) => session.hardlink(from, to).await,
-            Self::Objects(_) => Err(objects::Session::not_offered()),
-            Self::Recorded(session) => session.hardlink(from, to).await,
-        }
+    pub fn hardlink<'a>(&'a self, from: &'a str, to: &'a str) -> BoxFuture<'a, Result<(), RemoteError>> {
+        Box::pin(async move {
+            match self {
+                Self::Sftp(session) => session.hardlink(from, to).await,
+                Self::Directory(session) => session.hardlink(from, to).await,
+                Self::Objects(_) => Err(objects::Session::not_offered()),
+                Self::Recorded(session) => session.hardlink(from, to).await,
+            }
+        })
     }
 
     /// Renames a file, and replaces an existing target.
-    pub async fn posix_rename(&self, from: &str, to: &str) -> Result<(), RemoteError> {
-        match self {
-            Self::Sftp(session) => session.posix_rename(from, to).await,
-            Self::Directory(session) => session.posix_rename(from, to).await,
-            Self::Objects(_) => Err(objects::Session::not_offered()),
-            Self::Recorded(session) => session.posix_rename(from, to).await,
-        }
+    pub fn posix_rename<'a>(&'a self, from: &'a str, to: &'a str) -> BoxFuture<'a, Result<(), RemoteError>> {
+        Box::pin(async move {
+            match self {
+                Self::Sftp(session) => session.posix_rename(from, to).await,
+                Self::Directory(session) => session.posix_rename(from, to).await,
+                Self::Objects(_) => Err(objects::Session::not_offered()),
+                Self::Recorded(session) => session.posix_rename(from, to).await,
+            }
+        })
     }
 
     /// Why a kind of request is not available, or `None` if it can be sent.
@@ -263,13 +294,15 @@ impl Session {
     }
 
     /// Creates a small file, which must not exist yet.
-    pub async fn create(&self, name: &str, content: Vec<u8>) -> Result<(), CreateError> {
-        if let Self::Recorded(session) = self {
-            return session.create(name, content).await;
-        }
-        let size_and_digest = (content.len() as u64, Sha256(Hasher::digest(&content).into()));
-        self.create_from(name, size_and_digest, stream::iter([Ok(Bytes::from(content))]), UploadVisibility::AtOnce)
-            .await
+    pub fn create<'a>(&'a self, name: &'a str, content: Vec<u8>) -> BoxFuture<'a, Result<(), CreateError>> {
+        Box::pin(async move {
+            if let Self::Recorded(session) = self {
+                return session.create(name, content).await;
+            }
+            let size_and_digest = (content.len() as u64, Sha256(Hasher::digest(&content).into()));
+            self.create_from(name, size_and_digest, stream::iter([Ok(Bytes::from(content))]), UploadVisibility::AtOnce)
+                .await
+        })
     }
 
     /// Uploads a built file under a name that must not exist yet, and has it flushed to disk where possible. A server
@@ -280,34 +313,36 @@ impl Session {
     }
 
     /// Uploads like [`Self::upload`]. `visibility` says whether the upload may be ended after a failure or a deadline.
-    pub(crate) async fn upload_as(
-        &self,
-        name: &str,
-        file: &SpoolFile,
-        lost: &CancellationToken,
+    pub(crate) fn upload_as<'a>(
+        &'a self,
+        name: &'a str,
+        file: &'a SpoolFile,
+        lost: &'a CancellationToken,
         visibility: UploadVisibility,
-    ) -> Result<(), CreateError> {
-        if let Self::Recorded(session) = self {
-            return session.upload(name, file, lost).await;
-        }
-        let size_and_digest = (file.bytes(), file.sha256());
-        let (file, lost) = (file.clone(), lost.clone());
-        let offsets = (0..file.bytes()).step_by(SPOOL_BLOCK);
-        // One block is read ahead while the last one is sent.
-        let blocks = stream::iter(offsets)
-            .map(move |offset| {
-                let (file, lost) = (file.clone(), lost.clone());
-                async move {
-                    if lost.is_cancelled() {
-                        return Err(RemoteError::job_lost());
+    ) -> BoxFuture<'a, Result<(), CreateError>> {
+        Box::pin(async move {
+            if let Self::Recorded(session) = self {
+                return session.upload(name, file, lost).await;
+            }
+            let size_and_digest = (file.bytes(), file.sha256());
+            let (file, lost) = (file.clone(), lost.clone());
+            let offsets = (0..file.bytes()).step_by(SPOOL_BLOCK);
+            // One block is read ahead while the last one is sent.
+            let blocks = stream::iter(offsets)
+                .map(move |offset| {
+                    let (file, lost) = (file.clone(), lost.clone());
+                    async move {
+                        if lost.is_cancelled() {
+                            return Err(RemoteError::job_lost());
+                        }
+                        file.read_at(offset, SPOOL_BLOCK)
+                            .await
+                            .map_err(|error| RemoteError::NotSent { why: error.to_string() })
                     }
-                    file.read_at(offset, SPOOL_BLOCK)
-                        .await
-                        .map_err(|error| RemoteError::NotSent { why: error.to_string() })
-                }
-            })
-            .buffered(2);
-        self.create_from(name, size_and_digest, blocks, visibility).await
+                })
+                .buffered(2);
+            self.create_from(name, size_and_digest, blocks, visibility).await
+        })
     }
 
     /// Only an object store needs `size_and_digest`, which it signs before it sends the content.
@@ -333,23 +368,27 @@ impl Session {
     }
 
     /// Reads at most `most` bytes from `offset`.
-    pub async fn read(&self, name: &str, offset: u64, most: u32) -> Result<Vec<u8>, RemoteError> {
-        match self {
-            Self::Sftp(session) => session.read(name, offset, most).await,
-            Self::Directory(session) => session.read(name, offset, most).await,
-            Self::Objects(session) => session.read(name, offset, most).await,
-            Self::Recorded(session) => session.read(name, offset, most).await,
-        }
+    pub fn read<'a>(&'a self, name: &'a str, offset: u64, most: u32) -> BoxFuture<'a, Result<Vec<u8>, RemoteError>> {
+        Box::pin(async move {
+            match self {
+                Self::Sftp(session) => session.read(name, offset, most).await,
+                Self::Directory(session) => session.read(name, offset, most).await,
+                Self::Objects(session) => session.read(name, offset, most).await,
+                Self::Recorded(session) => session.read(name, offset, most).await,
+            }
+        })
     }
 
     /// Reads a file back, and returns its digest and length. Fails if it has more than `most` bytes.
-    pub async fn read_digest(&self, name: &str, most: u64) -> Result<(Sha256, u64), RemoteError> {
-        match self {
-            Self::Sftp(session) => session.read_digest(name, most).await,
-            Self::Directory(session) => session.read_digest(name, most).await,
-            Self::Objects(session) => session.read_digest(name, most).await,
-            Self::Recorded(session) => session.read_digest(name, most).await,
-        }
+    pub fn read_digest<'a>(&'a self, name: &'a str, most: u64) -> BoxFuture<'a, Result<(Sha256, u64), RemoteError>> {
+        Box::pin(async move {
+            match self {
+                Self::Sftp(session) => session.read_digest(name, most).await,
+                Self::Directory(session) => session.read_digest(name, most).await,
+                Self::Objects(session) => session.read_digest(name, most).await,
+                Self::Recorded(session) => session.read_digest(name, most).await,
+            }
+        })
     }
 }
 
