@@ -1,4 +1,4 @@
-//! Certificates of a private authority, as a house signs them for a store of its own.
+//! Certificates of a private authority, as a company signs them for a store of its own.
 
 use std::ops::Range;
 use std::sync::Arc;

@@ -33,7 +33,7 @@ impl Moto {
         }
         let directory = TestDirectory::new("moto")?;
         let file = |name: &str| directory.path().join(name);
-        let authority = Authority::new("an authority of the house")?;
+        let authority = Authority::new("a private authority")?;
         fs::write(file("ca.pem"), authority.pem())?;
         let identity = authority.signed(&["localhost", "127.0.0.1"])?;
         fs::write(file("certificate.pem"), identity.pem())?;

@@ -15,11 +15,6 @@ pub fn status(id: u32, code: u32, text: &str) -> Vec<u8> {
     )
 }
 
-/// A STATUS without strings, as drafts before version 3 had it.
-pub fn bare_status(id: u32, code: u32) -> Vec<u8> {
-    packet(request::STATUS, &[id.to_be_bytes(), code.to_be_bytes()].concat())
-}
-
 pub fn handle(id: u32, handle: &[u8]) -> Vec<u8> {
     packet(request::HANDLE, &[&id.to_be_bytes()[..], &string(handle)].concat())
 }

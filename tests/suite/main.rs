@@ -1,7 +1,6 @@
-//! The whole suite in one binary, so that wasmtime is linked once.
+//! The tests that call the host's crates directly. They are one binary, so that wasmtime is linked once.
 //!
-//! `kit` proves the fixtures, `tidy` holds the architecture; the other modules show the requirements of
-//! `requirements.txt`, each test named by the id that it shows.
+//! `tests/README.md` lists the folders, and `tests/requirements.md` explains the ids in the tests' names.
 
 #![expect(
     clippy::unwrap_used,

@@ -3,20 +3,16 @@
 //! They are in this package and not in `tests/suite` because Cargo builds a program only for its own package's tests.
 #![cfg(test)]
 
-mod acme;
 mod database;
 mod files;
 mod hosts;
 mod http;
 mod input;
 mod job_commands;
-mod lab;
 mod outcomes;
 mod partners;
 mod plugin_commands;
 mod proof;
 mod quick_start;
 mod schedules;
-mod service;
-mod site;
 mod tutorial;

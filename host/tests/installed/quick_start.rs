@@ -1,13 +1,12 @@
 //! The README's quick start, run as it stands.
 
 use anyhow::Context as _;
-
-use super::site::{Site, repository};
+use waybill_tests::{Installation, repository};
 
 #[tokio::test]
 async fn the_quick_start_delivers_the_file_that_it_shows() -> anyhow::Result<()> {
-    let site = Site::new()?;
-    let place = site.path("try").display().to_string();
+    let installation = Installation::new()?;
+    let place = installation.path("try").display().to_string();
     let readme = std::fs::read_to_string(repository().join("README.md"))?.replace("/tmp/waybill-try", &place);
     let section = readme.split("\n## ").find(|section| section.starts_with("Quick start")).context("no quick start")?;
     let blocks: Vec<_> = section.split("\n```").skip(1).step_by(2).filter_map(|block| block.split_once('\n')).collect();
@@ -18,9 +17,9 @@ async fn the_quick_start_delivers_the_file_that_it_shows() -> anyhow::Result<()>
     assert!(install.contains("cargo install --locked --path host"), "tests/installed.sh runs another: {install}");
     assert!(first.lines().chain(second.lines()).filter(|line| !line.ends_with('\\')).count() <= 5);
 
-    let host = site.start(&first.replace("waybill serve", "exec waybill serve"))?;
+    let host = installation.start(&first.replace("waybill serve", "exec waybill serve"))?;
     host.logs("the bundle is served bundle=\"acme\"").await?;
-    let said = site.ok(&format!("cd {place}\n{second}")).stdout.replace('\r', "");
+    let said = installation.ok(&format!("cd {place}\n{second}")).stdout.replace('\r', "");
     assert!(said.trim_end().ends_with(delivered), "{said}");
 
     host.logs("/login/link").await?;
@@ -28,11 +27,11 @@ async fn the_quick_start_delivers_the_file_that_it_shows() -> anyhow::Result<()>
     let url = link.split("/login").next().context("no address")?;
     let by_curl =
         by_curl.replace("LINK", &link).replace("http://127.0.0.1:8470", url).replace("curl -N", "exec curl -N");
-    site.start(&format!("cd {place}\n{by_curl}"))?.logs("\"delivery_key\":\"by-curl\"").await?;
+    installation.start(&format!("cd {place}\n{by_curl}"))?.logs("\"delivery_key\":\"by-curl\"").await?;
     let completed = format!("curl -s -b try/cookies '{url}/v1/jobs?status=Completed'");
-    waybill_tests::wait::until("its delivery", async || Ok(site.ok(&completed).stdout.find("by-curl"))).await?;
-    assert_eq!(site.ok("cat try/inbox/*by-curl*").stdout.replace('\r', "").trim_end(), *delivered);
-    site.run(&format!("waybill login {link}")).says(1, &["used already"]);
+    waybill_tests::wait::until("its delivery", async || Ok(installation.ok(&completed).stdout.find("by-curl"))).await?;
+    assert_eq!(installation.ok("cat try/inbox/*by-curl*").stdout.replace('\r', "").trim_end(), *delivered);
+    installation.run(&format!("waybill login {link}")).says(1, &["used already"]);
     host.stop();
     Ok(())
 }

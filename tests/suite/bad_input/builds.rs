@@ -2,23 +2,23 @@
 
 use sqlx::{AssertSqlSafe, Executor as _};
 use waybill_rules::job::status::{FailureReason, Status};
-use waybill_tests::house::{PlannedQuery, TENANT};
-use waybill_tests::{Database, House, Plan, Reach, Sshd, wait};
+use waybill_tests::in_process_host::{PlannedQuery, TENANT};
+use waybill_tests::{Database, InProcessHost, Plan, Sshd, wait};
 
 use super::{assert_sentence, cause};
 
 /// Runs one job to its failed build and returns the cause, after checking that the partner has seen nothing.
 async fn failed_build(plan: Plan) -> anyhow::Result<String> {
     let server = Sshd::start().await?;
-    let house = House::before(&Reach::openssh(&server)?, plan).await?;
-    let (_worker, _dispatcher) = (house.worker().await?, house.dispatcher().await?);
-    let id = house.create().await?;
-    let job = house.until_ended(id).await?;
+    let host = InProcessHost::openssh(&server, plan).await?;
+    let (_worker, _dispatcher) = (host.worker().await?, host.dispatcher().await?);
+    let id = host.create().await?;
+    let job = host.until_ended(id).await?;
     assert_eq!((job.status, job.failure_reason), (Status::Failed, Some(FailureReason::BuildFailed)));
     assert_eq!(job.attempt_count, 1, "the same input fails the same way");
     assert_eq!(server.operations()?, [], "the partner was asked for something");
     assert_eq!(std::fs::read_dir(server.files())?.count(), 0);
-    cause(&house, id).await
+    cause(&host, id).await
 }
 
 #[tokio::test]
@@ -71,13 +71,13 @@ async fn bad_input_a_build_that_fails_late_gives_back_what_had_reached_the_disk(
     let sql = "select id, repeat(chr(120), 4000) as name from generate_series(1, 500) as id where :tenant::uuid is not null \
                union all select 1 / length(pg_advisory_xact_lock(1)::text), null";
     let plan = Plan { query: Some(PlannedQuery { url: tenants.url(), sql }), ..Plan::default() };
-    let house = House::before(&Reach::openssh(&server)?, plan).await?;
-    let (_worker, _dispatcher) = (house.worker().await?, house.dispatcher().await?);
-    let id = house.create().await?;
-    wait::until("a partial file", async || Ok((house.spooled_bytes()? > 1 << 20).then_some(()))).await?;
+    let host = InProcessHost::openssh(&server, plan).await?;
+    let (_worker, _dispatcher) = (host.worker().await?, host.dispatcher().await?);
+    let id = host.create().await?;
+    wait::until("a partial file", async || Ok((host.spooled_bytes()? > 1 << 20).then_some(()))).await?;
     gate.execute("SELECT pg_advisory_unlock(1)").await?;
-    house.until(id, Status::Failed).await?;
-    assert_sentence(&cause(&house, id).await?, &["division by zero"]);
+    host.until(id, Status::Failed).await?;
+    assert_sentence(&cause(&host, id).await?, &["division by zero"]);
     assert_eq!(server.operations()?, [], "the partner was asked for something");
-    wait::until("its space to be free", async || Ok((house.spooled_bytes()? == 0).then_some(()))).await
+    wait::until("its space to be free", async || Ok((host.spooled_bytes()? == 0).then_some(()))).await
 }

@@ -6,10 +6,10 @@ use sqlx::{AssertSqlSafe, Executor as _};
 use waybill_embedded::postgres::Address;
 use waybill_rules::job::status::{FailureReason, Status};
 use waybill_store as store;
-use waybill_tests::house::{DESTINATION, PlannedQuery, TENANT};
-use waybill_tests::{Database, House, Plan, Reach, Sshd};
+use waybill_tests::in_process_host::{DESTINATION, PlannedQuery, TENANT};
+use waybill_tests::{Database, InProcessHost, Plan, Sshd};
 
-use super::{assert_sentence, handed_back};
+use super::assert_sentence;
 
 const SQL: &str = "select id, name from people where tenant_id = :tenant::uuid order by id";
 
@@ -30,7 +30,7 @@ fn plan(url: String, sql: &'static str) -> Plan {
 
 /// The whole file, under its name at the partner.
 fn delivered(server: &Sshd, job: uuid::Uuid) -> anyhow::Result<String> {
-    Ok(std::fs::read_to_string(server.files().join(House::final_name(job)))?)
+    Ok(std::fs::read_to_string(server.files().join(InProcessHost::final_name(job)))?)
 }
 
 const WHOLE: &str = "id,name\r\n1,person 1\r\n2,person 2\r\n3,person 3\r\n";
@@ -43,22 +43,22 @@ async fn lse_08_a_tenants_database_that_is_away_costs_no_job_and_pauses_the_dest
     let there = tenants.address();
     let crm = Address { socket_directory: directory.path().join("crm"), port: there.port };
     let url = crm.url(waybill_embedded::postgres::SUPERUSER, tenants.name());
-    let house = House::before(&Reach::openssh(&server)?, plan(url, SQL)).await?;
-    let (_worker, _dispatcher) = (house.worker().await?, house.dispatcher().await?);
-    let id = house.create().await?;
-    let why = handed_back(&house, id).await?;
+    let host = InProcessHost::openssh(&server, plan(url, SQL)).await?;
+    let (_worker, _dispatcher) = (host.worker().await?, host.dispatcher().await?);
+    let id = host.create().await?;
+    let why = host.until_released(id).await?;
     assert_sentence(&why, &["rows", "cannot be reached", tenants.name(), "check that it is running"]);
     assert_eq!(server.operations()?, [], "the partner was asked for something");
-    let job = house.job(id).await?;
+    let job = host.job(id).await?;
     assert_eq!((job.status, job.attempt_count), (Status::Queued, 1));
-    let state = store::destination_state(&house.api, DESTINATION).await?;
+    let state = store::destination_state(&host.api, DESTINATION).await?;
     assert!(state.is_some_and(|state| state.pause.is_some() && state.attention.is_none()));
 
-    house.until_unreached(7).await?;
-    assert_eq!(house.job(id).await?.attempt_count, 1, "the outage uses up the job's attempts");
+    host.until_unreached(7).await?;
+    assert_eq!(host.job(id).await?.attempt_count, 1, "the outage uses up the job's attempts");
 
     std::os::unix::fs::symlink(&there.socket_directory, &crm.socket_directory)?;
-    let job = house.until_woken(id).await?;
+    let job = host.until_woken(id).await?;
     assert_eq!((job.status, job.attempt_count), (Status::Completed, 2));
     assert_eq!(delivered(&server, id)?, WHOLE);
     Ok(())
@@ -82,16 +82,16 @@ async fn lse_08_a_query_that_is_broken_off_is_run_again_and_no_guest_makes_a_sho
         destination: "settings = { name = 'contacts-{key}.csv', behaviour = 'swallow-lost-rows' }\n".to_owned(),
         ..plan(tenants.url(), sql)
     };
-    let house = House::before(&Reach::openssh(&server)?, plan).await?;
-    let (_worker, _dispatcher) = (house.worker().await?, house.dispatcher().await?);
-    let id = house.create().await?;
-    assert_sentence(&handed_back(&house, id).await?, &["rows", "canceled the query", "40001"]);
+    let host = InProcessHost::openssh(&server, plan).await?;
+    let (_worker, _dispatcher) = (host.worker().await?, host.dispatcher().await?);
+    let id = host.create().await?;
+    assert_sentence(&host.until_released(id).await?, &["rows", "canceled the query", "40001"]);
     assert_eq!(server.operations()?, [], "the partner was asked for something");
-    let state = store::destination_state(&house.api, DESTINATION).await?;
+    let state = store::destination_state(&host.api, DESTINATION).await?;
     assert!(state.is_some_and(|state| state.pause.is_none() && state.attention.is_none()));
 
     admin.execute("DELETE FROM conflict").await?;
-    let job = house.until_woken(id).await?;
+    let job = host.until_woken(id).await?;
     assert_eq!(job.status, Status::Completed);
     assert_eq!(delivered(&server, id)?, "person 1\nperson 2\nperson 3\n");
     Ok(())
@@ -103,33 +103,33 @@ async fn lse_08_a_login_that_the_database_refuses_waits_for_a_person_and_nothing
     let (server, (tenants, admin)) = (Sshd::start().await?, people().await?);
     let role = format!("crm_{}", tenants.name());
     let url = tenants.address().url(&role, tenants.name());
-    let house = House::before(&Reach::openssh(&server)?, plan(url, SQL)).await?;
-    let (_worker, _dispatcher) = (house.worker().await?, house.dispatcher().await?);
-    let id = house.create().await?;
-    assert_sentence(&handed_back(&house, id).await?, &["rows", "refuses the login", &role, "correct the url"]);
-    let state = store::destination_state(&house.api, DESTINATION).await?;
+    let host = InProcessHost::openssh(&server, plan(url, SQL)).await?;
+    let (_worker, _dispatcher) = (host.worker().await?, host.dispatcher().await?);
+    let id = host.create().await?;
+    assert_sentence(&host.until_released(id).await?, &["rows", "refuses the login", &role, "correct the url"]);
+    let state = store::destination_state(&host.api, DESTINATION).await?;
     let attention = state.and_then(|state| state.attention).map(|attention| attention.why);
     assert!(attention.as_deref().is_some_and(|why| why.contains("refuses the login")), "{attention:?}");
     // Another job waits without an attempt of its own.
-    let other = house.create().await?;
+    let other = host.create().await?;
     waybill_tests::wait::until("the other job to be deferred by policy", async || {
         let row: Option<(bool,)> = sqlx::query_as(
             "SELECT deliveries > 0 AND ready_at > clock_timestamp() + interval '1 minute' FROM wakeups WHERE job_id = $1",
         )
         .bind(other)
-        .fetch_optional(&house.admin)
+        .fetch_optional(&host.admin)
         .await?;
         Ok(row.filter(|(deferred,)| *deferred))
     })
     .await?;
-    assert_eq!(house.job(other).await?.attempt_count, 0);
+    assert_eq!(host.job(other).await?.attempt_count, 0);
 
     admin.execute(AssertSqlSafe(format!("CREATE ROLE {role} LOGIN"))).await?;
     admin.execute(AssertSqlSafe(format!("GRANT SELECT ON people TO {role}"))).await?;
-    assert!(store::resume_destination(&house.api, TENANT, DESTINATION, "ada").await?.is_some());
-    let job = house.until_woken(id).await?;
+    assert!(store::resume_destination(&host.api, TENANT, DESTINATION, "ada").await?.is_some());
+    let job = host.until_woken(id).await?;
     assert_eq!((job.status, job.attempt_count), (Status::Completed, 2));
-    assert_eq!(house.until_ended(other).await?.status, Status::Completed);
+    assert_eq!(host.until_ended(other).await?.status, Status::Completed);
     assert_eq!(delivered(&server, id)?, WHOLE);
     Ok(())
 }
@@ -140,10 +140,10 @@ async fn lse_08_data_that_stays_away_ends_a_job_at_the_cap_of_attempts() -> anyh
     // A port that was just free.
     let port = std::net::TcpListener::bind("127.0.0.1:0")?.local_addr()?.port();
     let plan = plan(format!("postgres://crm@127.0.0.1:{port}/crm"), "select 1 as id where :tenant is not null");
-    let house = House::before(&Reach::openssh(&server)?, Plan { max_attempts: 1, ..plan }).await?;
-    let (_worker, _dispatcher) = (house.worker().await?, house.dispatcher().await?);
-    let id = house.create().await?;
-    let job = house.until_ended(id).await?;
+    let host = InProcessHost::openssh(&server, Plan { max_attempts: 1, ..plan }).await?;
+    let (_worker, _dispatcher) = (host.worker().await?, host.dispatcher().await?);
+    let id = host.create().await?;
+    let job = host.until_ended(id).await?;
     assert_eq!((job.status, job.failure_reason), (Status::Failed, Some(FailureReason::AttemptsExhausted)));
     assert_eq!(server.operations()?, [], "the partner was asked for something");
     Ok(())

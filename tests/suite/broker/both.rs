@@ -7,22 +7,21 @@ use uuid::Uuid;
 use waybill_broker::{Nats, Published, Publisher, Receiver, Wakeup};
 use waybill_rules::job::status::Role;
 use waybill_tests::nats::NatsServer;
-use waybill_tests::{failover, wait};
+use waybill_tests::{SeededDatabase, failover, wait};
 
 use super::{HOLD, publish};
-use crate::store::world::World;
 
 const SHORT: Duration = Duration::from_millis(300);
 
 struct Broker {
-    world: World,
+    db: SeededDatabase,
     publisher: Publisher,
     nats: Option<Nats>,
     server: Option<NatsServer>,
 }
 
 impl Broker {
-    async fn on(world: World, mut server: Option<NatsServer>) -> anyhow::Result<Self> {
+    async fn on(db: SeededDatabase, mut server: Option<NatsServer>) -> anyhow::Result<Self> {
         let mut nats = None;
         if let Some(server) = &mut server {
             let connected = Nats::connect(&server.url()).await.map_err(anyhow::Error::from_boxed)?;
@@ -30,8 +29,8 @@ impl Broker {
             nats = Some(connected);
         }
         Ok(Self {
-            publisher: Publisher::new(world.pool(Role::Dispatcher).await?).with_nats(nats.clone()),
-            world,
+            publisher: Publisher::new(db.pool(Role::Dispatcher).await?).with_nats(nats.clone()),
+            db,
             nats,
             server,
         })
@@ -39,22 +38,22 @@ impl Broker {
 
     async fn both() -> anyhow::Result<[Self; 2]> {
         Ok([
-            Self::on(World::new().await?, None).await?,
-            Self::on(World::new().await?, Some(NatsServer::start().await?)).await?,
+            Self::on(SeededDatabase::new().await?, None).await?,
+            Self::on(SeededDatabase::new().await?, Some(NatsServer::start().await?)).await?,
         ])
     }
 
     fn receiver(&self, hold: Duration) -> Receiver {
-        Receiver::new(self.world.worker.clone(), "worker", hold).with_nats(self.nats.clone())
+        Receiver::new(self.db.worker.clone(), "worker", hold).with_nats(self.nats.clone())
     }
 
     async fn publish(&self) -> anyhow::Result<Uuid> {
-        publish(&self.publisher, self.world.queued().await?).await
+        publish(&self.publisher, self.db.queued().await?).await
     }
 
     async fn next(&self, hold: Duration) -> anyhow::Result<Wakeup> {
         wait::until("a wake-up", async || {
-            Ok(self.receiver(hold).receive(&[self.world.destination], 1).await.unwrap_or_default().pop())
+            Ok(self.receiver(hold).receive(&[self.db.destination], 1).await.unwrap_or_default().pop())
         })
         .await
     }
@@ -96,7 +95,7 @@ async fn brk_01_out_07_each_message_reaches_one_consumer_although_it_is_publishe
     for broker in Broker::both().await? {
         let mut published = BTreeSet::new();
         for _ in 0..12 {
-            let job = broker.world.queued().await?;
+            let job = broker.db.queued().await?;
             let message = publish(&broker.publisher, job).await?;
             assert_eq!(broker.publisher.publish(message, job).await?, Published::Duplicate);
             published.insert(message);
@@ -106,7 +105,7 @@ async fn brk_01_out_07_each_message_reaches_one_consumer_although_it_is_publishe
             let (one, other) = tokio::try_join!(broker.next(HOLD), broker.next(HOLD))?;
             assert!(published.remove(&one.message) && published.remove(&other.message));
         }
-        assert_eq!(broker.receiver(HOLD).receive(&[broker.world.destination], 5).await?, []);
+        assert_eq!(broker.receiver(HOLD).receive(&[broker.db.destination], 5).await?, []);
     }
     Ok(())
 }
@@ -115,7 +114,7 @@ async fn brk_01_out_07_each_message_reaches_one_consumer_although_it_is_publishe
 async fn brk_01_held_and_waiting_wakeups_survive_a_restart_of_the_server() -> anyhow::Result<()> {
     let mut postgres = failover::Server::primary().await?;
     for server in [None, Some(NatsServer::start().await?)] {
-        let mut broker = Broker::on(World::on(postgres.database()).await?, server).await?;
+        let mut broker = Broker::on(SeededDatabase::on(postgres.database()).await?, server).await?;
         let mut published = BTreeSet::from([broker.publish().await?, broker.publish().await?]);
         broker.next(SHORT).await?;
         match &mut broker.server {

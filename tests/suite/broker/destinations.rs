@@ -11,8 +11,8 @@ use waybill_store::{
     self as store, Authorization, FinishedCheck, JoinOutcome, JoinedDestination, NewJob, PAUSE_CAP, PAUSE_FIRST,
     PauseOutcome, PolicyFacts, Switch, SwitchOutcome,
 };
-
-use crate::store::world::{Attempt, CHECKED, World, check_of};
+use waybill_tests::seeded_database::{CHECKED, check_of};
+use waybill_tests::{Attempt, SeededDatabase};
 
 const PROBE: Duration = Duration::from_secs(30);
 
@@ -32,67 +32,67 @@ fn joined(tenant: Uuid, revision: i32) -> JoinedDestination {
 }
 
 /// Joins one destination alone.
-async fn join(world: &World, one: &JoinedDestination) -> anyhow::Result<JoinOutcome> {
-    let mut answers = store::upsert_destinations(&world.worker, std::slice::from_ref(one), &BTreeMap::new()).await?.0;
+async fn join(db: &SeededDatabase, one: &JoinedDestination) -> anyhow::Result<JoinOutcome> {
+    let mut answers = store::upsert_destinations(&db.worker, std::slice::from_ref(one), &BTreeMap::new()).await?.0;
     let (id, joining) = answers.pop().context("no answer")?;
     assert!(id == one.id && answers.is_empty(), "{answers:?}");
     Ok(joining)
 }
 
-async fn facts(world: &World, job: Uuid, period: Option<Duration>) -> anyhow::Result<PolicyFacts> {
-    store::policy_facts(&world.worker, job, period).await?.context("no such job")
+async fn facts(db: &SeededDatabase, job: Uuid, period: Option<Duration>) -> anyhow::Result<PolicyFacts> {
+    store::policy_facts(&db.worker, job, period).await?.context("no such job")
 }
 
 /// Lets an interval of every pause pass.
-async fn pass(world: &World, interval: &str) -> anyhow::Result<()> {
+async fn pass(db: &SeededDatabase, interval: &str) -> anyhow::Result<()> {
     let statement = format!(
         "UPDATE destinations SET paused_at = paused_at - interval '{interval}',
                 paused_until = paused_until - interval '{interval}', probe_until = probe_until - interval '{interval}'"
     );
-    world.run(Role::Worker, &statement).await?;
+    db.run(Role::Worker, &statement).await?;
     Ok(())
 }
 
 #[tokio::test]
 async fn plg_01_the_newest_manifest_stands_and_the_operators_switch_is_kept() -> anyhow::Result<()> {
-    let world = World::new().await?;
-    let first = joined(world.tenant, 2);
-    assert_eq!(join(&world, &first).await?, JoinOutcome::Joined);
-    world.run(Role::Api, &format!("UPDATE destinations SET enabled = false WHERE id = '{}'", first.id)).await?;
-    store::mark_attention(&world.worker, first.id, "the partner refuses our key").await?;
+    let db = SeededDatabase::new().await?;
+    let first = joined(db.tenant, 2);
+    assert_eq!(join(&db, &first).await?, JoinOutcome::Joined);
+    db.run(Role::Api, &format!("UPDATE destinations SET enabled = false WHERE id = '{}'", first.id)).await?;
+    store::mark_attention(&db.worker, first.id, "the partner refuses our key").await?;
 
     let newer = JoinedDestination { name: "south".to_owned(), revision: 3, ..first.clone() };
-    assert_eq!(join(&world, &newer).await?, JoinOutcome::Joined);
-    assert_eq!(join(&world, &first).await?, JoinOutcome::Older { in_force: 3 });
+    assert_eq!(join(&db, &newer).await?, JoinOutcome::Joined);
+    assert_eq!(join(&db, &first).await?, JoinOutcome::Older { in_force: 3 });
     let edited = JoinedDestination { name: "west".to_owned(), ..newer.clone() };
-    assert_eq!(join(&world, &edited).await?, JoinOutcome::Joined, "the same revision replaces");
+    assert_eq!(join(&db, &edited).await?, JoinOutcome::Joined, "the same revision replaces");
     // The operator's part is free under a revision; the partner's is not.
     let digests = |builder: &str, settings: &str| json!({ "builder": builder, "manifest": "m", "settings": settings });
     let (fourth, other) = (JoinedDestination { revision: 4, digests: digests("b", "s"), ..edited.clone() }, "c");
-    assert_eq!(join(&world, &fourth).await?, JoinOutcome::Joined);
+    assert_eq!(join(&db, &fourth).await?, JoinOutcome::Joined);
     let settings = JoinedDestination { digests: digests("b", "t"), ..fourth.clone() };
-    assert_eq!(join(&world, &settings).await?, JoinOutcome::Joined);
+    assert_eq!(join(&db, &settings).await?, JoinOutcome::Joined);
     let unraised = JoinedDestination { name: "lost".to_owned(), digests: digests(other, "u"), ..fourth.clone() };
     let refused = JoinOutcome::SameRevision { differ: vec!["builder".to_owned()] };
-    assert_eq!(join(&world, &unraised).await?, refused);
+    assert_eq!(join(&db, &unraised).await?, refused);
 
-    let state = store::destination_state(&world.worker, first.id).await?.context("it is gone")?;
+    let state = store::destination_state(&db.worker, first.id).await?.context("it is gone")?;
     assert_eq!((state.name.as_str(), state.revision), ("west", 4));
     assert!(!state.enabled, "joining switched it on");
     assert_eq!(state.attention.map(|attention| attention.why).as_deref(), Some("the partner refuses our key"));
     let folded =
         format!("SELECT count(*) FROM destinations WHERE id = '{}' AND endpoint = 'sftp.partner.test:22'", first.id);
-    assert_eq!(world.count(&folded).await?, 1);
+    assert_eq!(db.count(&folded).await?, 1);
     Ok(())
 }
 
 #[tokio::test]
 async fn plg_01_hosts_that_join_a_new_destination_at_the_same_instant_all_serve_it() -> anyhow::Result<()> {
-    let world = World::new().await?;
+    let db = SeededDatabase::new().await?;
     // The instant is short, so it is tried often.
     for round in 0..500 {
-        let new = JoinedDestination { name: format!("new {round}"), ..joined(world.tenant, 1) };
-        let answers = futures::future::try_join_all([(); 4].map(|()| join(&world, &new))).await?;
+        let new = JoinedDestination { name: format!("new {round}"), ..joined(db.tenant, 1) };
+        let answers = futures::future::try_join_all([(); 4].map(|()| join(&db, &new))).await?;
         assert_eq!(answers, vec![JoinOutcome::Joined; 4]);
     }
     Ok(())
@@ -100,10 +100,10 @@ async fn plg_01_hosts_that_join_a_new_destination_at_the_same_instant_all_serve_
 
 #[tokio::test]
 async fn plg_01_of_destinations_that_take_one_name_at_the_same_instant_one_gets_it() -> anyhow::Result<()> {
-    let world = World::new().await?;
+    let db = SeededDatabase::new().await?;
     for round in 0..100 {
-        let rivals = [(); 4].map(|()| JoinedDestination { name: format!("new {round}"), ..joined(world.tenant, 1) });
-        let mut answers = futures::future::try_join_all(rivals.iter().map(|one| join(&world, one))).await?;
+        let rivals = [(); 4].map(|()| JoinedDestination { name: format!("new {round}"), ..joined(db.tenant, 1) });
+        let mut answers = futures::future::try_join_all(rivals.iter().map(|one| join(&db, one))).await?;
         let first = answers.iter().position(|answer| *answer == JoinOutcome::Joined).context("nobody got the name")?;
         let _joined = answers.remove(first);
         assert_eq!(answers, vec![JoinOutcome::NameTaken { by: rivals[first].id }; 3]);
@@ -112,8 +112,8 @@ async fn plg_01_of_destinations_that_take_one_name_at_the_same_instant_one_gets_
 }
 
 /// A destination's row, by its columns.
-async fn row(world: &World, id: Uuid) -> anyhow::Result<serde_json::Map<String, serde_json::Value>> {
-    let mut connection = world.login(Role::Reader).await?;
+async fn row(db: &SeededDatabase, id: Uuid) -> anyhow::Result<serde_json::Map<String, serde_json::Value>> {
+    let mut connection = db.login(Role::Reader).await?;
     let row: serde_json::Value = sqlx::query_scalar("SELECT to_jsonb(one) FROM destinations AS one WHERE id = $1")
         .bind(id)
         .fetch_one(&mut connection)
@@ -125,10 +125,10 @@ async fn row(world: &World, id: Uuid) -> anyhow::Result<serde_json::Map<String, 
 #[tokio::test]
 async fn plg_01_all_that_a_bundle_says_of_a_destination_is_taken_over_and_nothing_else_is_touched() -> anyhow::Result<()>
 {
-    let world = World::new().await?;
+    let db = SeededDatabase::new().await?;
     let digests = |manifest: &str, settings: &str| json!({ "builder": "b", "destination": "d", "manifest": manifest, "settings": settings, "contract": settings });
-    let first = JoinedDestination { digests: digests("first", "first"), ..joined(world.tenant, 1) };
-    assert_eq!(join(&world, &first).await?, JoinOutcome::Joined);
+    let first = JoinedDestination { digests: digests("first", "first"), ..joined(db.tenant, 1) };
+    assert_eq!(join(&db, &first).await?, JoinOutcome::Joined);
     let raised = JoinedDestination {
         name: "south".to_owned(),
         revision: 2,
@@ -150,9 +150,9 @@ async fn plg_01_all_that_a_bundle_says_of_a_destination_is_taken_over_and_nothin
         ..raised.clone()
     };
     for next in [raised, edited] {
-        let before = row(&world, first.id).await?;
-        assert_eq!(join(&world, &next).await?, JoinOutcome::Joined);
-        let after = row(&world, first.id).await?;
+        let before = row(&db, first.id).await?;
+        assert_eq!(join(&db, &next).await?, JoinOutcome::Joined);
+        let after = row(&db, first.id).await?;
         let mut expected = before.clone();
         for (column, value) in [
             ("name", json!(next.name)),
@@ -174,45 +174,45 @@ async fn plg_01_all_that_a_bundle_says_of_a_destination_is_taken_over_and_nothin
 
 #[tokio::test]
 async fn plg_01_a_destination_never_changes_hands_and_names_are_unique_in_a_tenant() -> anyhow::Result<()> {
-    let world = World::new().await?;
-    let ours = joined(world.tenant, 1);
-    assert_eq!(join(&world, &ours).await?, JoinOutcome::Joined);
+    let db = SeededDatabase::new().await?;
+    let ours = joined(db.tenant, 1);
+    assert_eq!(join(&db, &ours).await?, JoinOutcome::Joined);
     for foreign in [
         JoinedDestination { tenant: Uuid::new_v4(), revision: 9, ..ours.clone() },
         JoinedDestination { partner: "another".to_owned(), revision: 9, ..ours.clone() },
     ] {
-        assert_eq!(join(&world, &foreign).await?, JoinOutcome::Foreign);
+        assert_eq!(join(&db, &foreign).await?, JoinOutcome::Foreign);
     }
     let same_name = JoinedDestination { id: Uuid::new_v4(), ..ours.clone() };
-    assert_eq!(join(&world, &same_name).await?, JoinOutcome::NameTaken { by: ours.id });
+    assert_eq!(join(&db, &same_name).await?, JoinOutcome::NameTaken { by: ours.id });
     let elsewhere = JoinedDestination { tenant: Uuid::new_v4(), ..same_name };
-    assert_eq!(join(&world, &elsewhere).await?, JoinOutcome::Joined);
+    assert_eq!(join(&db, &elsewhere).await?, JoinOutcome::Joined);
     Ok(())
 }
 
 #[tokio::test]
 async fn plg_01_destinations_are_joined_together_or_not_at_all() -> anyhow::Result<()> {
-    let world = World::new().await?;
+    let db = SeededDatabase::new().await?;
     let named = |id: u128, name: &str, revision: i32| JoinedDestination {
         id: Uuid::from_u128(id),
         name: name.to_owned(),
-        ..joined(world.tenant, revision)
+        ..joined(db.tenant, revision)
     };
     let all = [named(2, "b", 1), named(1, "a", 1), named(3, "c", 1)];
     let ids = |answers: &[(Uuid, JoinOutcome)]| answers.iter().map(|(id, _)| id.as_u128()).collect::<Vec<_>>();
-    let answers = store::upsert_destinations(&world.worker, &all[..2], &BTreeMap::new()).await?.0;
+    let answers = store::upsert_destinations(&db.worker, &all[..2], &BTreeMap::new()).await?.0;
     assert_eq!(ids(&answers), [1, 2], "two hosts that join the same take the rows in one order");
-    assert_eq!(join(&world, &all[2]).await?, JoinOutcome::Joined);
+    assert_eq!(join(&db, &all[2]).await?, JoinOutcome::Joined);
     let nul = JoinedDestination { manifest: json!({ "delimiter": "\0" }), ..named(2, "b", 2) };
     for (second, refusal) in [(named(2, "c", 2), "NameTaken"), (nul, "Unfit { why: \"")] {
         let answers =
-            store::upsert_destinations(&world.worker, &[named(1, "a", 2), second, named(3, "c", 2)], &BTreeMap::new())
+            store::upsert_destinations(&db.worker, &[named(1, "a", 2), second, named(3, "c", 2)], &BTreeMap::new())
                 .await?
                 .0;
         assert_eq!(ids(&answers), [1, 2], "it went on after a refusal");
         assert!(format!("{:?}", answers[1].1).starts_with(refusal), "{answers:?}");
         for one in &all {
-            let state = store::destination_state(&world.worker, one.id).await?.context("it is gone")?;
+            let state = store::destination_state(&db.worker, one.id).await?.context("it is gone")?;
             assert_eq!((state.revision, &state.name), (1, &one.name), "after {refusal}");
         }
     }
@@ -221,231 +221,229 @@ async fn plg_01_destinations_are_joined_together_or_not_at_all() -> anyhow::Resu
 
 #[tokio::test]
 async fn plg_01_two_destinations_change_names_and_one_name_is_never_two_destinations() -> anyhow::Result<()> {
-    let world = World::new().await?;
+    let db = SeededDatabase::new().await?;
     let named = |id: u128, name: &str| JoinedDestination {
         id: Uuid::from_u128(id),
         name: name.to_owned(),
-        ..joined(world.tenant, 1)
+        ..joined(db.tenant, 1)
     };
     for pair in [[named(1, "a"), named(2, "b")], [named(1, "b"), named(2, "a")]] {
-        let answers = store::upsert_destinations(&world.worker, &pair, &BTreeMap::new()).await?.0;
+        let answers = store::upsert_destinations(&db.worker, &pair, &BTreeMap::new()).await?.0;
         assert!(answers.iter().all(|(_, joining)| *joining == JoinOutcome::Joined), "{answers:?}");
     }
-    assert_eq!(join(&world, &named(3, "b")).await?, JoinOutcome::NameTaken { by: Uuid::from_u128(1) });
-    let both = store::upsert_destinations(&world.worker, &[named(1, "c"), named(2, "c")], &BTreeMap::new()).await?.0;
+    assert_eq!(join(&db, &named(3, "b")).await?, JoinOutcome::NameTaken { by: Uuid::from_u128(1) });
+    let both = store::upsert_destinations(&db.worker, &[named(1, "c"), named(2, "c")], &BTreeMap::new()).await?.0;
     assert_eq!(both, [(Uuid::from_u128(1), JoinOutcome::NameTaken { by: Uuid::from_u128(2) })]);
     let names = "SELECT count(*) FROM destinations WHERE name = CASE right(id::text, 1) WHEN '1' THEN 'b' WHEN '2' THEN 'a' END";
-    assert_eq!(world.count(names).await?, 2);
+    assert_eq!(db.count(names).await?, 2);
     Ok(())
 }
 
 #[tokio::test]
 async fn clm_06_a_pause_grows_as_policy_reckons_and_one_job_at_a_time_probes() -> anyhow::Result<()> {
-    let world = World::new().await?;
-    let (probing, waiting) = (world.queued().await?, world.queued().await?);
-    let destination = world.destination;
-    assert!(!store::take_probe(&world.worker, destination, probing, PROBE).await?, "it is not paused");
+    let db = SeededDatabase::new().await?;
+    let (probing, waiting) = (db.queued().await?, db.queued().await?);
+    let destination = db.destination;
+    assert!(!store::take_probe(&db.worker, destination, probing, PROBE).await?, "it is not paused");
     for failures in 1..=8 {
         let expected = growing_delay(failures, PAUSE_FIRST, PAUSE_CAP);
-        let pausing = store::pause_destination(&world.worker, destination, probing).await?;
+        let pausing = store::pause_destination(&db.worker, destination, probing).await?;
         assert_eq!(pausing, PauseOutcome::Paused { failures: i32::try_from(failures)?, delay: expected });
-        let under_way = store::pause_destination(&world.worker, destination, waiting).await?;
+        let under_way = store::pause_destination(&db.worker, destination, waiting).await?;
         assert_eq!(under_way, PauseOutcome::AlreadyPaused, "one outage counted twice");
-        let pause = facts(&world, waiting, None).await?.pause.context("no pause")?;
+        let pause = facts(&db, waiting, None).await?.pause.context("no pause")?;
         assert!(
             pause.left <= expected && pause.left + pause.since >= expected.saturating_sub(Duration::from_millis(1))
         );
-        assert!(!store::take_probe(&world.worker, destination, probing, PROBE).await?, "its delay is not over");
+        assert!(!store::take_probe(&db.worker, destination, probing, PROBE).await?, "its delay is not over");
 
-        pass(&world, "15 minutes").await?;
-        assert!(store::take_probe(&world.worker, destination, probing, PROBE).await?);
-        assert!(!store::take_probe(&world.worker, destination, waiting, PROBE).await?, "two jobs probe at once");
-        assert_eq!(facts(&world, waiting, None).await?.pause.context("no pause")?.probing, Some(probing));
-        assert_eq!(facts(&world, probing, None).await?.pause.context("no pause")?.probing, None, "it waits for itself");
+        pass(&db, "15 minutes").await?;
+        assert!(store::take_probe(&db.worker, destination, probing, PROBE).await?);
+        assert!(!store::take_probe(&db.worker, destination, waiting, PROBE).await?, "two jobs probe at once");
+        assert_eq!(facts(&db, waiting, None).await?.pause.context("no pause")?.probing, Some(probing));
+        assert_eq!(facts(&db, probing, None).await?.pause.context("no pause")?.probing, None, "it waits for itself");
     }
-    assert!(store::clear_pause(&world.worker, destination).await?);
-    assert!(!store::clear_pause(&world.worker, destination).await?);
-    assert_eq!(facts(&world, waiting, None).await?.pause, None);
-    assert_eq!(store::pause_destination(&world.worker, Uuid::new_v4(), probing).await?, PauseOutcome::Absent);
+    assert!(store::clear_pause(&db.worker, destination).await?);
+    assert!(!store::clear_pause(&db.worker, destination).await?);
+    assert_eq!(facts(&db, waiting, None).await?.pause, None);
+    assert_eq!(store::pause_destination(&db.worker, Uuid::new_v4(), probing).await?, PauseOutcome::Absent);
     Ok(())
 }
 
 #[tokio::test]
 async fn clm_06_a_probe_keeps_its_place_while_its_attempt_lives_and_no_longer() -> anyhow::Result<()> {
-    let world = World::new().await?;
-    let (first, second) = (world.queued().await?, world.queued().await?);
-    let _ = store::pause_destination(&world.worker, world.destination, first).await?;
-    pass(&world, "15 minutes").await?;
-    assert!(store::take_probe(&world.worker, world.destination, first, PROBE).await?);
-    let claimed = world.claimed(first).await?;
-    pass(&world, "15 minutes").await?;
-    assert!(!store::take_probe(&world.worker, world.destination, second, PROBE).await?, "a build is under way");
-    world.expire(Attempt { job: first, attempt: claimed.attempt }).await?;
-    assert!(store::take_probe(&world.worker, world.destination, second, PROBE).await?, "a dead worker kept the probe");
-    let state = store::destination_state(&world.worker, world.destination).await?.context("it is gone")?;
+    let db = SeededDatabase::new().await?;
+    let (first, second) = (db.queued().await?, db.queued().await?);
+    let _ = store::pause_destination(&db.worker, db.destination, first).await?;
+    pass(&db, "15 minutes").await?;
+    assert!(store::take_probe(&db.worker, db.destination, first, PROBE).await?);
+    let claimed = db.claimed(first).await?;
+    pass(&db, "15 minutes").await?;
+    assert!(!store::take_probe(&db.worker, db.destination, second, PROBE).await?, "a build is under way");
+    db.expire(Attempt { job: first, attempt: claimed.attempt }).await?;
+    assert!(store::take_probe(&db.worker, db.destination, second, PROBE).await?, "a dead worker kept the probe");
+    let state = store::destination_state(&db.worker, db.destination).await?.context("it is gone")?;
     assert_eq!(state.pause.context("no pause")?.probing, Some(second));
     Ok(())
 }
 
 #[tokio::test]
 async fn clm_06_only_the_probing_jobs_own_running_attempt_keeps_the_probe() -> anyhow::Result<()> {
-    let world = World::new().await?;
-    let (first, second, stranger) = (world.queued().await?, world.queued().await?, world.queued().await?);
-    let probe = async |job| store::take_probe(&world.worker, world.destination, job, PROBE).await;
-    let _ = store::pause_destination(&world.worker, world.destination, first).await?;
-    pass(&world, "15 minutes").await?;
+    let db = SeededDatabase::new().await?;
+    let (first, second, stranger) = (db.queued().await?, db.queued().await?, db.queued().await?);
+    let probe = async |job| store::take_probe(&db.worker, db.destination, job, PROBE).await;
+    let _ = store::pause_destination(&db.worker, db.destination, first).await?;
+    pass(&db, "15 minutes").await?;
     assert!(probe(first).await?);
-    world.claimed(stranger).await?;
-    pass(&world, "15 minutes").await?;
+    db.claimed(stranger).await?;
+    pass(&db, "15 minutes").await?;
     assert!(probe(second).await?, "a stranger's attempt kept the probe");
-    let attempt = Attempt { job: second, attempt: world.claimed(second).await?.attempt };
-    pass(&world, "15 minutes").await?;
+    let attempt = Attempt { job: second, attempt: db.claimed(second).await?.attempt };
+    pass(&db, "15 minutes").await?;
     assert!(!probe(first).await?, "a build is under way");
-    assert_eq!(world.authorize(attempt).await?, Authorization::Authorized);
+    assert_eq!(db.authorize(attempt).await?, Authorization::Authorized);
     assert!(probe(first).await?, "past cutoff two it has reached the partner");
     Ok(())
 }
 
 #[tokio::test]
 async fn clm_06_attention_stays_until_someone_clears_it() -> anyhow::Result<()> {
-    let world = World::new().await?;
-    let job = world.queued().await?;
-    assert!(store::mark_attention(&world.worker, world.destination, "unknown host key").await?);
-    let since = store::destination_state(&world.worker, world.destination)
+    let db = SeededDatabase::new().await?;
+    let job = db.queued().await?;
+    assert!(store::mark_attention(&db.worker, db.destination, "unknown host key").await?);
+    let since = store::destination_state(&db.worker, db.destination)
         .await?
         .context("gone")?
         .attention
         .context("unmarked")?
         .since;
-    assert!(store::mark_attention(&world.worker, world.destination, "the key is refused").await?);
-    assert_eq!(facts(&world, job, None).await?.attention.as_deref(), Some("the key is refused"));
-    let state = store::destination_state(&world.worker, world.destination).await?.context("gone")?;
+    assert!(store::mark_attention(&db.worker, db.destination, "the key is refused").await?);
+    assert_eq!(facts(&db, job, None).await?.attention.as_deref(), Some("the key is refused"));
+    let state = store::destination_state(&db.worker, db.destination).await?.context("gone")?;
     assert_eq!(state.attention.context("unmarked")?.since, since);
-    store::clear_pause(&world.worker, world.destination).await?;
-    assert!(facts(&world, job, None).await?.attention.is_some());
-    assert!(store::resume_destination(&world.api, world.tenant, world.destination, "rosa").await?.is_some());
-    assert_eq!(facts(&world, job, None).await?.attention, None);
-    assert!(!store::mark_attention(&world.worker, Uuid::new_v4(), "nobody").await?);
+    store::clear_pause(&db.worker, db.destination).await?;
+    assert!(facts(&db, job, None).await?.attention.is_some());
+    assert!(store::resume_destination(&db.api, db.tenant, db.destination, "rosa").await?.is_some());
+    assert_eq!(facts(&db, job, None).await?.attention, None);
+    assert!(!store::mark_attention(&db.worker, Uuid::new_v4(), "nobody").await?);
     Ok(())
 }
 
 #[tokio::test]
 async fn clm_06_policy_reads_terms_clock_and_starts_in_one_look() -> anyhow::Result<()> {
-    let world = World::new().await?;
+    let db = SeededDatabase::new().await?;
     let in_2100 = time::OffsetDateTime::from_unix_timestamp(4_102_444_800)?;
-    let scheduled = world.create(&NewJob { not_before: Some(in_2100), ..world.new_job() }).await?;
-    let later = facts(&world, scheduled, None).await?;
+    let scheduled = db.create(&NewJob { not_before: Some(in_2100), ..db.new_job() }).await?;
+    let later = facts(&db, scheduled, None).await?;
     assert!(later.starts_in > Duration::from_hours(24), "{later:?}");
     assert!(later.weekday <= 6 && later.second_of_day < 86_400, "{later:?}");
-    assert_eq!((later.version, &later.scope, later.enabled), (1, &json!({ "list": "spring" }), true));
+    assert_eq!((later.version, &later.scope, later.enabled), (1, &json!({ "region": "emea" }), true));
 
-    let job = world.queued().await?;
+    let job = db.queued().await?;
     let minute = Some(Duration::from_mins(1));
-    assert_eq!(facts(&world, job, minute).await?.started, 0);
+    assert_eq!(facts(&db, job, minute).await?.started, 0);
     for _ in 0..2 {
-        world.running().await?;
+        db.running().await?;
     }
-    let counted = facts(&world, job, minute).await?;
+    let counted = facts(&db, job, minute).await?;
     assert_eq!((counted.started, counted.starts_in), (2, Duration::ZERO));
     assert!(counted.oldest_start > Duration::ZERO && counted.oldest_start < Duration::from_mins(1));
-    assert_eq!(facts(&world, job, Some(Duration::ZERO)).await?.started, 0, "starts before the period count");
-    assert_eq!(facts(&world, job, None).await?.started, 0);
+    assert_eq!(facts(&db, job, Some(Duration::ZERO)).await?.started, 0, "starts before the period count");
+    assert_eq!(facts(&db, job, None).await?.started, 0);
 
-    let elsewhere = world.destination(world.tenant, json!({})).await?;
-    let elsewhere = world.create(&NewJob { destination: elsewhere, ..world.new_job() }).await?;
-    assert_eq!(facts(&world, elsewhere, minute).await?.started, 0, "another destination's starts count");
+    let elsewhere = db.destination(db.tenant, json!({})).await?;
+    let elsewhere = db.create(&NewJob { destination: elsewhere, ..db.new_job() }).await?;
+    assert_eq!(facts(&db, elsewhere, minute).await?.started, 0, "another destination's starts count");
     Ok(())
 }
 
 #[tokio::test]
 async fn del_05_a_proof_holds_for_the_server_that_gave_it() -> anyhow::Result<()> {
-    let world = World::new().await?;
+    let db = SeededDatabase::new().await?;
     let find = async |fingerprint: &str| {
-        let found = store::find_check(&world.worker, world.destination, CHECKED, fingerprint).await?;
+        let found = store::find_check(&db.worker, db.destination, CHECKED, fingerprint).await?;
         anyhow::Ok(found.map(|showed| showed.proof))
     };
     assert_eq!(find("openssh").await?, None);
     for refuses in [false, true] {
         let proof = json!({ "rename_refuses": refuses });
-        store::keep_check(&world.worker, check_of(world.destination, "openssh", proof)).await?;
+        store::keep_check(&db.worker, check_of(db.destination, "openssh", proof)).await?;
     }
     assert_eq!(find("openssh").await?, Some(json!({ "rename_refuses": true })), "the latest counts");
     assert_eq!(find("another").await?, None);
-    let elsewhere = world.destination(world.tenant, json!({})).await?;
-    assert_eq!(store::find_check(&world.worker, elsewhere, CHECKED, "openssh").await?, None);
+    let elsewhere = db.destination(db.tenant, json!({})).await?;
+    assert_eq!(store::find_check(&db.worker, elsewhere, CHECKED, "openssh").await?, None);
 
     // A later check that met the same server and could prove nothing: it has to be tried again.
-    world
-        .run(
-            Role::Worker,
-            &format!(
-                "INSERT INTO destination_checks (id, tenant_id, destination_id, requested_by)
+    db.run(
+        Role::Worker,
+        &format!(
+            "INSERT INTO destination_checks (id, tenant_id, destination_id, requested_by)
          VALUES ('{}', '{}', '{}', 'olga')",
-                Uuid::nil(),
-                world.tenant,
-                world.destination
-            ),
-        )
-        .await?;
-    world
-        .run(
-            Role::Worker,
-            &format!(
+            Uuid::nil(),
+            db.tenant,
+            db.destination
+        ),
+    )
+    .await?;
+    db.run(
+        Role::Worker,
+        &format!(
                 "UPDATE destination_checks SET finished_at = clock_timestamp(), server_fingerprint = 'openssh',
                              checked = '{CHECKED}', problem = 'the scratch directory is full' WHERE finished_at IS NULL"
             ),
-        )
-        .await?;
+    )
+    .await?;
     assert_eq!(find("openssh").await?, None);
     Ok(())
 }
 
 #[tokio::test]
 async fn plg_01_enabling_asks_again_for_what_it_was_decided_by() -> anyhow::Result<()> {
-    let world = World::new().await?;
-    let (destination, contract) = (joined(world.tenant, 1), json!({ "publishes_whole": true }));
+    let db = SeededDatabase::new().await?;
+    let (destination, contract) = (joined(db.tenant, 1), json!({ "publishes_whole": true }));
     let digests = json!({ "checked": CHECKED });
     let destination = JoinedDestination { contract: contract.clone(), digests, ..destination };
-    assert_eq!(join(&world, &destination).await?, JoinOutcome::Joined);
+    assert_eq!(join(&db, &destination).await?, JoinOutcome::Joined);
     let switch = Switch {
-        tenant: world.tenant,
+        tenant: db.tenant,
         destination: destination.id,
         switched_by: "rosa".to_owned(),
         reason: "why".to_owned(),
     };
     let check = async || -> anyhow::Result<Uuid> {
-        store::keep_check(&world.worker, check_of(destination.id, "openssh", json!({}))).await?;
-        Ok(store::latest_check(&world.api, destination.id, CHECKED).await?.context("no check")?.id)
+        store::keep_check(&db.worker, check_of(destination.id, "openssh", json!({}))).await?;
+        Ok(store::latest_check(&db.api, destination.id, CHECKED).await?.context("no check")?.id)
     };
-    assert_eq!(store::disable_destination(&world.api, &switch).await?, SwitchOutcome::Switched { before: true });
+    assert_eq!(store::disable_destination(&db.api, &switch).await?, SwitchOutcome::Switched { before: true });
     let (first, second) = (check().await?, check().await?);
     let enable = async |switch: &Switch, contract: &serde_json::Value, check: Uuid| {
-        store::enable_destination(&world.api, switch, contract, check).await
+        store::enable_destination(&db.api, switch, contract, check).await
     };
     assert_eq!(enable(&switch, &contract, first).await?, SwitchOutcome::Changed, "a later check was not asked for");
     assert_eq!(enable(&switch, &json!({}), second).await?, SwitchOutcome::Changed, "another contract is in force");
     // Its host is another one since; then it is the old one again, and a check of the other in between counts for nothing.
     let moved = JoinedDestination { digests: json!({ "checked": "moved" }), ..destination.clone() };
-    assert_eq!(join(&world, &moved).await?, JoinOutcome::Joined, "the operator's part is free");
+    assert_eq!(join(&db, &moved).await?, JoinOutcome::Joined, "the operator's part is free");
     assert_eq!(enable(&switch, &contract, second).await?, SwitchOutcome::Changed, "the check was another server's");
-    let agreed = store::agreement_in_force(&world.api, world.tenant, destination.id).await?.context("it is gone")?;
+    let agreed = store::agreement_in_force(&db.api, db.tenant, destination.id).await?.context("it is gone")?;
     assert_eq!(agreed.checked.as_deref(), Some("moved"));
     let of_the_other = FinishedCheck { checked: "moved".to_owned(), ..check_of(destination.id, "other", json!({})) };
-    assert!(store::keep_check(&world.worker, of_the_other).await?);
-    assert_eq!(join(&world, &destination).await?, JoinOutcome::Joined);
+    assert!(store::keep_check(&db.worker, of_the_other).await?);
+    assert_eq!(join(&db, &destination).await?, JoinOutcome::Joined);
     let foreign = Switch { tenant: Uuid::new_v4(), ..switch.clone() };
     assert_eq!(enable(&foreign, &contract, second).await?, SwitchOutcome::Absent);
-    assert_eq!(store::disable_destination(&world.api, &foreign).await?, SwitchOutcome::Absent);
-    let state = store::destination_state(&world.api, destination.id).await?.context("it is gone")?;
+    assert_eq!(store::disable_destination(&db.api, &foreign).await?, SwitchOutcome::Absent);
+    let state = store::destination_state(&db.api, destination.id).await?.context("it is gone")?;
     assert!(!state.enabled, "a refused switch was written");
     assert_eq!(enable(&switch, &contract, second).await?, SwitchOutcome::Switched { before: false });
     let recorded = "SELECT count(*) FROM audit WHERE actor = 'rosa' AND detail ->> 'reason' = 'why'";
-    assert_eq!(world.count(recorded).await?, 2, "one row a switch that was written");
+    assert_eq!(db.count(recorded).await?, 2, "one row a switch that was written");
     let others = format!("SELECT count(*) FROM destinations WHERE id <> '{}' AND NOT enabled", destination.id);
-    assert_eq!(world.count(&others).await?, 0);
-    let unknown = store::keep_check(&world.worker, check_of(Uuid::new_v4(), "openssh", json!({}))).await?;
-    assert!(!unknown && store::agreement_in_force(&world.api, Uuid::new_v4(), destination.id).await?.is_none());
-    let agreed = store::agreement_in_force(&world.api, world.tenant, destination.id).await?.context("it is gone")?;
+    assert_eq!(db.count(&others).await?, 0);
+    let unknown = store::keep_check(&db.worker, check_of(Uuid::new_v4(), "openssh", json!({}))).await?;
+    assert!(!unknown && store::agreement_in_force(&db.api, Uuid::new_v4(), destination.id).await?.is_none());
+    let agreed = store::agreement_in_force(&db.api, db.tenant, destination.id).await?.context("it is gone")?;
     assert_eq!((agreed.contract, agreed.manifest), (contract, destination.manifest));
     Ok(())
 }

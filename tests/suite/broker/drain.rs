@@ -10,8 +10,7 @@ use waybill_broker::Published;
 use waybill_outbox::{DispatcherSettings, Drain, DrainPolicy, Emission, Emitter};
 use waybill_rules::job::status::Role;
 use waybill_store::{self as store, BROKER_CHANNEL, ClaimedEntry, OutboxAnswer, Pool, Setback, dead_letters};
-
-use crate::store::world::World;
+use waybill_tests::SeededDatabase;
 
 const PUBLISHED: Emission = Emission::Published(Published::Accepted);
 const FAILED: Emission = Emission::Failed { code: "no", why: String::new() };
@@ -19,7 +18,7 @@ const DEFERRED: Emission = Emission::Deferred { code: "later", after: Duration::
 
 struct Outbox {
     pool: Pool,
-    world: World,
+    db: SeededDatabase,
 }
 
 /// Answers the same every time, once as many drains as it waits for are in it.
@@ -40,11 +39,11 @@ fn scripted(answer: Emission, together: usize) -> Arc<Scripted> {
 
 impl Outbox {
     async fn with_entries(entries: usize) -> anyhow::Result<Self> {
-        let world = World::new().await?;
+        let db = SeededDatabase::new().await?;
         for _ in 0..entries {
-            world.queued().await?;
+            db.queued().await?;
         }
-        Ok(Self { pool: world.pool(Role::Dispatcher).await?, world })
+        Ok(Self { pool: db.pool(Role::Dispatcher).await?, db })
     }
 
     fn drain(&self, emitter: Arc<dyn Emitter>, policy: DrainPolicy) -> Drain {
@@ -68,7 +67,7 @@ impl Outbox {
     }
 
     async fn dead_reasons(&self) -> anyhow::Result<String> {
-        let api = &self.world.api;
+        let api = &self.db.api;
         let dead = dead_letters::read(api, &dead_letters::find(api, false, None, None, 10).await?).await?;
         Ok(dead.into_iter().filter_map(|entry| entry.dead_reason_code).collect())
     }
@@ -136,9 +135,9 @@ async fn out_09_out_10_a_stale_dispatcher_changes_nothing() -> anyhow::Result<()
 #[tokio::test]
 async fn out_06_a_page_that_is_refused_is_published_entry_by_entry() -> anyhow::Result<()> {
     let outbox = Outbox::with_entries(4).await?;
-    let world = &outbox.world;
-    world.run(Role::Owner, &format!("ALTER TABLE wakeups ADD CHECK (job_id <> '{}')", world.queued().await?)).await?;
-    let drained = outbox.drain(Arc::new(super::publisher(world).await?), DrainPolicy::default()).run_once().await?;
+    let db = &outbox.db;
+    db.run(Role::Owner, &format!("ALTER TABLE wakeups ADD CHECK (job_id <> '{}')", db.queued().await?)).await?;
+    let drained = outbox.drain(Arc::new(super::publisher(db).await?), DrainPolicy::default()).run_once().await?;
     assert_eq!((drained.completed[&Published::Accepted], drained.failed["broker_refused"]), (4, 1));
     Ok(())
 }

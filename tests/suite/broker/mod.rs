@@ -14,17 +14,16 @@ use uuid::Uuid;
 use waybill_broker::{Published, Publisher, Receiver};
 use waybill_rules::job::status::Role;
 use waybill_store::{self as store, ClaimedEntry, Pool};
-
-use crate::store::world::World;
+use waybill_tests::SeededDatabase;
 
 pub const HOLD: Duration = Duration::from_secs(60);
 
-pub fn receiver(world: &World, worker: &str) -> Receiver {
-    Receiver::new(world.worker.clone(), worker, HOLD)
+pub fn receiver(db: &SeededDatabase, worker: &str) -> Receiver {
+    Receiver::new(db.worker.clone(), worker, HOLD)
 }
 
-pub async fn publisher(world: &World) -> anyhow::Result<Publisher> {
-    Ok(Publisher::new(world.pool(Role::Dispatcher).await?))
+pub async fn publisher(db: &SeededDatabase) -> anyhow::Result<Publisher> {
+    Ok(Publisher::new(db.pool(Role::Dispatcher).await?))
 }
 
 /// Publishes a wake-up for a queued job, and returns its message id.
@@ -41,19 +40,19 @@ pub async fn claim(dispatcher: &Pool, page: u32) -> anyhow::Result<Vec<ClaimedEn
 }
 
 /// Lets an interval pass for all wake-ups: what they wait for comes that much nearer.
-pub async fn pass(world: &World, interval: &str) -> anyhow::Result<()> {
+pub async fn pass(db: &SeededDatabase, interval: &str) -> anyhow::Result<()> {
     let statement = format!(
         "UPDATE wakeups SET ready_at = ready_at - interval '{interval}', taken_until = taken_until - interval '{interval}'"
     );
-    world.run(Role::Worker, &statement).await?;
+    db.run(Role::Worker, &statement).await?;
     Ok(())
 }
 
 /// The same for the outbox.
-pub async fn pass_outbox(world: &World, interval: &str) -> anyhow::Result<()> {
+pub async fn pass_outbox(db: &SeededDatabase, interval: &str) -> anyhow::Result<()> {
     let statement = format!(
         "UPDATE outbox_claims SET ready_at = ready_at - interval '{interval}', expires_at = expires_at - interval '{interval}'"
     );
-    world.run(Role::Dispatcher, &statement).await?;
+    db.run(Role::Dispatcher, &statement).await?;
     Ok(())
 }

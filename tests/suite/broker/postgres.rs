@@ -7,82 +7,81 @@ use uuid::Uuid;
 use waybill_broker::{Published, Wakeup};
 use waybill_rules::job::status::Role;
 use waybill_store::NewJob;
-use waybill_tests::wait;
+use waybill_tests::{SeededDatabase, wait};
 
 use super::{pass, publish, publisher, receiver};
-use crate::store::world::World;
 
-async fn one(world: &World, worker: &str) -> anyhow::Result<Wakeup> {
-    let mut received = receiver(world, worker).receive(&[world.destination], 10).await?;
+async fn one(db: &SeededDatabase, worker: &str) -> anyhow::Result<Wakeup> {
+    let mut received = receiver(db, worker).receive(&[db.destination], 10).await?;
     anyhow::ensure!(received.len() == 1, "{received:?}");
     received.pop().context("one")
 }
 
 #[tokio::test]
 async fn clm_06_a_wakeup_that_is_handed_back_comes_back_after_its_delay_however_often() -> anyhow::Result<()> {
-    let world = World::new().await?;
-    let job = world.queued().await?;
-    publish(&publisher(&world).await?, job).await?;
-    let receiver = receiver(&world, "worker-1");
+    let db = SeededDatabase::new().await?;
+    let job = db.queued().await?;
+    publish(&publisher(&db).await?, job).await?;
+    let receiver = receiver(&db, "worker-1");
     for time in 1..=7 {
-        let wakeup = one(&world, "worker-1").await?;
+        let wakeup = one(&db, "worker-1").await?;
         assert_eq!((wakeup.job, wakeup.deliveries), (job, time));
         assert!(receiver.hand_back(&wakeup, Duration::from_hours(1)).await?);
-        pass(&world, "59 minutes").await?;
-        assert_eq!(receiver.receive(&[world.destination], 10).await?, [], "it came too early");
-        pass(&world, "1 minute").await?;
+        pass(&db, "59 minutes").await?;
+        assert_eq!(receiver.receive(&[db.destination], 10).await?, [], "it came too early");
+        pass(&db, "1 minute").await?;
     }
-    assert_eq!(world.found(job).await?.attempt_count, 0);
+    assert_eq!(db.found(job).await?.attempt_count, 0);
     Ok(())
 }
 
 #[tokio::test]
 async fn brk_03_a_wakeup_is_received_only_where_its_destination_is_served() -> anyhow::Result<()> {
-    let world = World::new().await?;
-    let other = world.destination(world.tenant, json!({})).await?;
-    publish(&publisher(&world).await?, world.queued().await?).await?;
-    let receiver = receiver(&world, "worker-1");
+    let db = SeededDatabase::new().await?;
+    let other = db.destination(db.tenant, json!({})).await?;
+    publish(&publisher(&db).await?, db.queued().await?).await?;
+    let receiver = receiver(&db, "worker-1");
     assert_eq!(receiver.receive(&[other], 10).await?, []);
     assert_eq!(receiver.receive(&[], 10).await?, []);
-    assert_eq!(receiver.receive(&[other, world.destination], 10).await?.len(), 1);
+    assert_eq!(receiver.receive(&[other, db.destination], 10).await?.len(), 1);
     Ok(())
 }
 
 #[tokio::test]
 async fn brk_01_a_wakeup_whose_consumer_died_comes_again_when_its_hold_ends() -> anyhow::Result<()> {
-    let world = World::new().await?;
-    publish(&publisher(&world).await?, world.queued().await?).await?;
-    let (dead, living) = (receiver(&world, "worker-1"), receiver(&world, "worker-2"));
-    let lost = one(&world, "worker-1").await?;
-    pass(&world, "59 seconds").await?;
-    assert_eq!(living.receive(&[world.destination], 10).await?, [], "it is still held");
-    pass(&world, "1 second").await?;
-    let again = one(&world, "worker-2").await?;
+    let db = SeededDatabase::new().await?;
+    publish(&publisher(&db).await?, db.queued().await?).await?;
+    let (dead, living) = (receiver(&db, "worker-1"), receiver(&db, "worker-2"));
+    let lost = one(&db, "worker-1").await?;
+    pass(&db, "59 seconds").await?;
+    assert_eq!(living.receive(&[db.destination], 10).await?, [], "it is still held");
+    pass(&db, "1 second").await?;
+    let again = one(&db, "worker-2").await?;
     assert_eq!((again.message, again.deliveries), (lost.message, 2));
 
     assert!(!dead.hand_back(&lost, Duration::ZERO).await?);
     assert!(!dead.settle(&lost).await?, "the late consumer settled what another holds");
     assert!(living.settle(&again).await?);
-    pass(&world, "1 day").await?;
-    assert_eq!(living.receive(&[world.destination], 10).await?, []);
+    pass(&db, "1 day").await?;
+    assert_eq!(living.receive(&[db.destination], 10).await?, []);
     Ok(())
 }
 
 #[tokio::test]
 async fn cre_04_priority_orders_wakeups_across_destinations_and_of_each_the_time_they_wait() -> anyhow::Result<()> {
-    let world = World::new().await?;
-    let other = world.destination(world.tenant, json!({})).await?;
-    let publisher = publisher(&world).await?;
+    let db = SeededDatabase::new().await?;
+    let other = db.destination(db.tenant, json!({})).await?;
+    let publisher = publisher(&db).await?;
     let mut jobs = Vec::new();
-    for (destination, priority) in [(world.destination, 0), (other, 5), (world.destination, 0), (other, -1)] {
-        let job = world.create(&NewJob { destination, priority, ..world.new_job() }).await?;
+    for (destination, priority) in [(db.destination, 0), (other, 5), (db.destination, 0), (other, -1)] {
+        let job = db.create(&NewJob { destination, priority, ..db.new_job() }).await?;
         publish(&publisher, job).await?;
         jobs.push(job);
     }
-    let receiver = receiver(&world, "worker-1");
+    let receiver = receiver(&db, "worker-1");
     let mut received = Vec::new();
     for _ in 0..2 {
-        let two = receiver.receive(&[world.destination, other], 2).await?;
+        let two = receiver.receive(&[db.destination, other], 2).await?;
         assert_eq!(two.len(), 2);
         received.extend(two.iter().map(|wakeup| wakeup.job));
     }
@@ -92,20 +91,20 @@ async fn cre_04_priority_orders_wakeups_across_destinations_and_of_each_the_time
 
 #[tokio::test]
 async fn brk_03_a_long_backlog_of_one_destination_keeps_no_other_waiting() -> anyhow::Result<()> {
-    let world = World::new().await?;
-    let other = world.destination(world.tenant, json!({})).await?;
-    let publisher = publisher(&world).await?;
+    let db = SeededDatabase::new().await?;
+    let other = db.destination(db.tenant, json!({})).await?;
+    let publisher = publisher(&db).await?;
     for most in [1, 3] {
         let mut jobs = Vec::new();
-        for destination in [[world.destination; 4].as_slice(), &[other; 2]].concat() {
-            let job = world.create(&NewJob { destination, ..world.new_job() }).await?;
+        for destination in [[db.destination; 4].as_slice(), &[other; 2]].concat() {
+            let job = db.create(&NewJob { destination, ..db.new_job() }).await?;
             publish(&publisher, job).await?;
             jobs.push(job);
         }
-        let mut subscription = receiver(&world, "worker-1").subscribe(Duration::from_hours(1));
+        let mut subscription = receiver(&db, "worker-1").subscribe(Duration::from_hours(1));
         let mut received = Vec::new();
         while received.len() < jobs.len() {
-            let some = subscription.next(|| vec![world.destination, other], most).await?;
+            let some = subscription.next(|| vec![db.destination, other], most).await?;
             received.extend(some.iter().map(|wakeup| wakeup.job));
         }
         let in_turn = if most == 1 { [0, 4, 1, 5, 2, 3] } else { [0, 4, 1, 2, 5, 3] };
@@ -116,12 +115,12 @@ async fn brk_03_a_long_backlog_of_one_destination_keeps_no_other_waiting() -> an
 
 #[tokio::test]
 async fn brk_03_a_job_that_is_woken_again_and_again_has_one_wakeup_beside_those_that_are_held() -> anyhow::Result<()> {
-    let world = World::new().await?;
-    let (publisher, receiver) = (publisher(&world).await?, receiver(&world, "worker-1"));
-    let (job, beside) = (world.queued().await?, world.queued().await?);
-    let wakeups = async |of: Uuid| world.count(&format!("SELECT count(*) FROM wakeups WHERE job_id = '{of}'")).await;
+    let db = SeededDatabase::new().await?;
+    let (publisher, receiver) = (publisher(&db).await?, receiver(&db, "worker-1"));
+    let (job, beside) = (db.queued().await?, db.queued().await?);
+    let wakeups = async |of: Uuid| db.count(&format!("SELECT count(*) FROM wakeups WHERE job_id = '{of}'")).await;
     publish(&publisher, job).await?;
-    let held = one(&world, "worker-1").await?;
+    let held = one(&db, "worker-1").await?;
     publish(&publisher, beside).await?;
     for _ in 0..3 {
         publish(&publisher, job).await?;
@@ -132,46 +131,46 @@ async fn brk_03_a_job_that_is_woken_again_and_again_has_one_wakeup_beside_those_
     // A publish that is repeated changes nothing.
     assert_eq!(publisher.publish(last, job).await?, Published::Duplicate);
     assert_eq!((wakeups(job).await?, wakeups(beside).await?), (1, 1));
-    let received = receiver.receive(&[world.destination], 10).await?;
+    let received = receiver.receive(&[db.destination], 10).await?;
     assert!(received.iter().any(|wakeup| wakeup.message == last), "{received:?}");
     Ok(())
 }
 
 #[tokio::test]
 async fn out_07_a_message_that_is_published_twice_is_one_wakeup() -> anyhow::Result<()> {
-    let world = World::new().await?;
-    let (publisher, job, message) = (publisher(&world).await?, world.queued().await?, Uuid::new_v4());
+    let db = SeededDatabase::new().await?;
+    let (publisher, job, message) = (publisher(&db).await?, db.queued().await?, Uuid::new_v4());
     assert_eq!(publisher.publish(message, job).await?, Published::Accepted);
     assert_eq!(publisher.publish(message, job).await?, Published::Duplicate);
-    assert_eq!(one(&world, "worker-1").await?.message, message);
+    assert_eq!(one(&db, "worker-1").await?.message, message);
     // While it is held, too.
     assert_eq!(publisher.publish(message, job).await?, Published::Duplicate);
-    assert_eq!(receiver(&world, "worker-2").receive(&[world.destination], 10).await?, []);
+    assert_eq!(receiver(&db, "worker-2").receive(&[db.destination], 10).await?, []);
     Ok(())
 }
 
 #[tokio::test]
 async fn out_07_a_job_that_is_gone_or_not_queued_has_nothing_to_be_woken_for() -> anyhow::Result<()> {
-    let world = World::new().await?;
-    let publisher = publisher(&world).await?;
-    assert_eq!(publisher.publish(Uuid::new_v4(), world.running().await?.job).await?, Published::NothingToWake);
+    let db = SeededDatabase::new().await?;
+    let publisher = publisher(&db).await?;
+    assert_eq!(publisher.publish(Uuid::new_v4(), db.running().await?.job).await?, Published::NothingToWake);
     assert_eq!(publisher.publish(Uuid::new_v4(), Uuid::new_v4()).await?, Published::NothingToWake);
-    assert_eq!(world.count("SELECT count(*) FROM wakeups").await?, 0);
+    assert_eq!(db.count("SELECT count(*) FROM wakeups").await?, 0);
     Ok(())
 }
 
 #[tokio::test]
 async fn brk_01_two_workers_at_once_never_hold_the_same_wakeup_and_leave_none() -> anyhow::Result<()> {
-    let world = World::new().await?;
-    let publisher = publisher(&world).await?;
+    let db = SeededDatabase::new().await?;
+    let publisher = publisher(&db).await?;
     let mut published = BTreeSet::new();
     for _ in 0..30 {
-        published.insert(publish(&publisher, world.queued().await?).await?);
+        published.insert(publish(&publisher, db.queued().await?).await?);
     }
     let drain = async |worker| -> anyhow::Result<Vec<Uuid>> {
-        let (receiver, mut messages) = (receiver(&world, worker), Vec::new());
+        let (receiver, mut messages) = (receiver(&db, worker), Vec::new());
         loop {
-            let received = receiver.receive(&[world.destination], 3).await?;
+            let received = receiver.receive(&[db.destination], 3).await?;
             if received.is_empty() {
                 return Ok(messages);
             }
@@ -187,31 +186,31 @@ async fn brk_01_two_workers_at_once_never_hold_the_same_wakeup_and_leave_none() 
 
 #[tokio::test]
 async fn brk_01_a_wakeup_that_another_statement_locks_holds_nobody_up() -> anyhow::Result<()> {
-    let world = World::new().await?;
-    let publisher = publisher(&world).await?;
-    let (first, second) = (world.queued().await?, world.queued().await?);
+    let db = SeededDatabase::new().await?;
+    let publisher = publisher(&db).await?;
+    let (first, second) = (db.queued().await?, db.queued().await?);
     for job in [first, second] {
         publish(&publisher, job).await?;
     }
     let lock = format!("SELECT FROM wakeups WHERE job_id = '{first}' FOR UPDATE");
-    let held = world.hold(Role::Worker, &lock).await?;
-    let received = receiver(&world, "worker-1").receive(&[world.destination], 1).await?;
+    let held = db.hold(Role::Worker, &lock).await?;
+    let received = receiver(&db, "worker-1").receive(&[db.destination], 1).await?;
     assert_eq!(received.iter().map(|wakeup| wakeup.job).collect::<Vec<_>>(), [second]);
     held.roll_back().await?;
-    assert_eq!(one(&world, "worker-1").await?.job, first);
+    assert_eq!(one(&db, "worker-1").await?.job, first);
     Ok(())
 }
 
 #[tokio::test]
 async fn brk_01_a_publish_wakes_a_worker_that_waits() -> anyhow::Result<()> {
-    let world = World::new().await?;
-    let (publisher, job) = (publisher(&world).await?, world.queued().await?);
+    let db = SeededDatabase::new().await?;
+    let (publisher, job) = (publisher(&db).await?, db.queued().await?);
     let waiting = tokio::spawn({
-        let (receiver, destination) = (receiver(&world, "worker-1"), world.destination);
+        let (receiver, destination) = (receiver(&db, "worker-1"), db.destination);
         // So long a poll that only the notification can end the wait.
         async move { receiver.subscribe(Duration::from_hours(1)).next(|| vec![destination], 1).await }
     });
-    let mut watching = world.database.admin().await?.acquire().await?.detach();
+    let mut watching = db.database.admin().await?.acquire().await?.detach();
     wait::until("a worker that listens", async || {
         Ok(sqlx::query_scalar::<_, i32>(
             "SELECT pid FROM pg_stat_activity WHERE datname = current_database() AND query LIKE 'LISTEN%' AND state = 'idle'",

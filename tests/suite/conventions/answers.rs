@@ -122,27 +122,27 @@ async fn rec_02_a_bundle_that_goes_away_while_looks_are_due_ends_none_of_them() 
         jobs.push(partner.deliver(key).await?);
     }
     for job in &jobs {
-        partner.house.look_is_due(job.id).await?;
+        partner.host.look_is_due(job.id).await?;
     }
     // As where an operator takes the directory away to put a newer one there.
-    let served = partner.house.registry.bundles();
-    let registry = partner.house.registry.clone();
+    let served = partner.host.registry.bundles();
+    let registry = partner.host.registry.clone();
     partner.server.hook(move |event| {
         if event.action == Action::Stat {
             registry.replace(Vec::new());
         }
         None
     });
-    let looked = partner.house.reconciler().await?.run_once().await?;
+    let looked = partner.host.reconciler().await?.run_once().await?;
     assert!(looked.len() < jobs.len(), "{looked:?}");
     partner.server.clear_hooks();
-    partner.house.registry.replace(served);
+    partner.host.registry.replace(served);
     for job in &jobs {
-        assert!(!partner.house.look_of(job.id).await?.0, "{} is not looked at any more", job.delivery_key);
+        assert!(!partner.host.look_of(job.id).await?.0, "{} is not looked at any more", job.delivery_key);
         put(&partner.server, &format!("answers/{}.txt", job.delivery_key), &format!("ok {}\n", job.delivery_key));
-        partner.house.look_is_due(job.id).await?;
+        partner.host.look_is_due(job.id).await?;
     }
-    let looked = partner.house.reconciler().await?.run_once().await?;
+    let looked = partner.host.reconciler().await?.run_once().await?;
     assert_eq!(looked, vec![LookResult::Reconciled(Status::Completed); jobs.len()]);
     Ok(())
 }
@@ -155,10 +155,10 @@ async fn del_10_past_the_agreed_period_nobody_looks_for_an_answer() -> anyhow::R
     assert_eq!(partner.looked(&job).await?, [LookResult::Quiet]);
     sqlx::query("UPDATE looks SET until = clock_timestamp() - interval '1 second' WHERE job_id = $1")
         .bind(job.id)
-        .execute(&mut partner.house.unguarded().await?)
+        .execute(&mut partner.host.unguarded().await?)
         .await?;
     assert_eq!(partner.looked(&job).await?, [LookResult::Quiet], "the last look, at the end of the period");
-    assert!(partner.house.look_of(job.id).await?.0);
+    assert!(partner.host.look_of(job.id).await?.0);
     let evidence = partner.evidence(&job).await?;
     put(&partner.server, "answers/spring.txt", "no spring\n");
     assert_eq!(partner.looked(&job).await?, []);

@@ -123,7 +123,7 @@ async fn del_10_a_file_beside_the_data_that_could_pass_for_an_answer_is_refused_
     let partner = Partner::agreed(agreed(&contract), &["out"]).await?;
     let job = partner.deliver("today").await?;
     assert_eq!((job.status, job.failure_reason), (Status::Failed, Some(FailureReason::BuildFailed)));
-    let events = partner.house.events(job.id).await?;
+    let events = partner.host.events(job.id).await?;
     let failed = events.iter().find(|event| event.kind == EventKind::Failed).and_then(|event| event.detail.clone());
     assert!(failed.unwrap_or_default().to_string().contains("could be taken for the partner's answer"), "{events:?}");
     assert_eq!(partner.server.times_created("contacts-today.csv"), 0);

@@ -171,7 +171,7 @@ async fn plg_05_a_baseline_without_end_or_of_another_name_ends_the_job_before_an
         assert_eq!((job.status, job.failure_reason), (Status::Failed, Some(FailureReason::BuildFailed)), "{behaviour}");
         let created = partner.server.times_created(&format!("contacts-{behaviour}.csv"));
         assert_eq!((job.delivery_authorized_at, created), (None, 0), "{behaviour}");
-        let recorded = format!("{:?}", partner.house.events(job.id).await?);
+        let recorded = format!("{:?}", partner.host.events(job.id).await?);
         assert!(recorded.len() < 10_000, "{behaviour}: {} bytes were recorded of it", recorded.len());
     }
     Ok(())

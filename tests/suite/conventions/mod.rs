@@ -15,17 +15,16 @@ use waybill_rules::job::evidence::{Evidence, Receipt};
 use waybill_rules::job::model::Job;
 use waybill_rules::job::status::{EventKind, FailureReason, Status};
 use waybill_store::{self as store, NewJob, NewReplacement};
-use waybill_tests::house::{Running, TENANT};
+use waybill_tests::in_process_host::{TENANT, Task};
 use waybill_tests::sftp_server::{Action, Behaviour, HardLink, When};
-use waybill_tests::{House, Plan, Reach, SftpServer};
+use waybill_tests::{InProcessHost, Plan, SftpServer};
 use waybill_upkeep::LookResult;
 
 /// A partner and those who deliver to it.
 struct Partner {
     server: Arc<SftpServer>,
-    house: House,
-    _running: [Running; 2],
-    _directory: tempfile::TempDir,
+    host: InProcessHost,
+    _running: [Task; 2],
 }
 
 /// What became of a job: its status, its failure, and the code of what was concluded.
@@ -40,10 +39,9 @@ impl Partner {
         for folder in folders {
             server.make_directory(folder)?;
         }
-        let directory = tempfile::tempdir()?;
-        let house = House::before(&Reach::in_process(&server, directory.path())?, plan).await?;
-        let running = [house.worker().await?, house.dispatcher().await?];
-        let partner = Self { server, house, _running: running, _directory: directory };
+        let host = InProcessHost::simulated(&server, plan).await?;
+        let running = [host.worker().await?, host.dispatcher().await?];
+        let partner = Self { server, host, _running: running };
         partner.deliver("first").await?;
         Ok(partner)
     }
@@ -54,8 +52,8 @@ impl Partner {
     }
 
     async fn deliver_with(&self, key: &str, scope: serde_json::Value) -> anyhow::Result<Job> {
-        let job = NewJob { scope, delivery_key: key.to_owned(), ..House::new_job() };
-        self.house.until_ended(self.house.create_job(job).await?).await
+        let job = NewJob { scope, delivery_key: key.to_owned(), ..InProcessHost::new_job() };
+        self.host.until_ended(self.host.create_job(job).await?).await
     }
 
     /// The replacement of a job whose person says that nothing can come of it any more, at its end.
@@ -70,8 +68,8 @@ impl Partner {
             overwrite_agreement_ref: None,
             cannot_upload: Some("its host was switched off for good".to_owned()),
         };
-        store::create_replacement(&self.house.api, new).await?.map_err(|refused| anyhow::anyhow!("{refused}"))?;
-        self.house.until_ended(id).await
+        store::create_replacement(&self.host.api, new).await?.map_err(|refused| anyhow::anyhow!("{refused}"))?;
+        self.host.until_ended(id).await
     }
 
     /// From now on the partner does this with each name of these that appears under a final name: it gets the name's key.
@@ -105,14 +103,14 @@ impl Partner {
 
     /// The job's next look comes due and is done.
     async fn looked(&self, job: &Job) -> anyhow::Result<Vec<LookResult>> {
-        self.house.look_is_due(job.id).await?;
-        Ok(self.house.reconciler().await?.run_once().await?)
+        self.host.look_is_due(job.id).await?;
+        Ok(self.host.reconciler().await?.run_once().await?)
     }
 
     /// How a job stands, and the code of the conclusion that brought it there.
     async fn outcome(&self, job: &Job) -> anyhow::Result<Outcome> {
-        let job = self.house.job(job.id).await?;
-        let events = self.house.events(job.id).await?;
+        let job = self.host.job(job.id).await?;
+        let events = self.host.events(job.id).await?;
         let mut ends =
             events.iter().rev().filter(|event| matches!(event.kind, EventKind::Finished | EventKind::Reconciled));
         let proof = ends.find_map(|event| event.detail.as_ref()?.get("proof").cloned()).unwrap_or_default();
@@ -121,7 +119,7 @@ impl Partner {
     }
 
     async fn evidence(&self, job: &Job) -> anyhow::Result<Vec<Evidence>> {
-        let events = self.house.events(job.id).await?;
+        let events = self.host.events(job.id).await?;
         let evidence = events.into_iter().filter(|event| event.kind == EventKind::DeliveryEvidence);
         evidence.map(|event| Ok(serde_json::from_value(event.detail.unwrap_or_default())?)).collect()
     }

@@ -39,11 +39,11 @@ pub struct HeldBuilds {
 }
 
 impl HeldBuilds {
-    pub async fn hold(house: &waybill_tests::House) -> anyhow::Result<Self> {
-        let mut connection = house.admin.acquire().await?.detach();
+    pub async fn hold(host: &waybill_tests::InProcessHost) -> anyhow::Result<Self> {
+        let mut connection = host.admin.acquire().await?.detach();
         sqlx::query("BEGIN").execute(&mut connection).await?;
         sqlx::query("LOCK TABLE crm.contacts IN ACCESS EXCLUSIVE MODE").execute(&mut connection).await?;
-        Ok(Self { connection, watching: house.admin.clone() })
+        Ok(Self { connection, watching: host.admin.clone() })
     }
 
     /// Waits until so many builds wait for the table.

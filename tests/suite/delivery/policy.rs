@@ -3,11 +3,11 @@
 use uuid::Uuid;
 use waybill_rules::job::status::{EventKind, FailureReason, Role, Status};
 use waybill_store::{self as store, Claim, Edit, NewJob, NewReplacement, TermsEdit, Write};
-use waybill_tests::house::{DESTINATION, TENANT};
-use waybill_tests::{House, Plan, Reach, Sshd, wait};
+use waybill_tests::in_process_host::{DESTINATION, TENANT};
+use waybill_tests::seeded_database::digests;
+use waybill_tests::{InProcessHost, Plan, Sshd, wait};
 
 use super::kinds;
-use crate::store::world::digests;
 
 #[tokio::test]
 async fn clm_05_a_job_that_policy_refuses_is_rejected_with_its_reason() -> anyhow::Result<()> {
@@ -17,13 +17,13 @@ async fn clm_05_a_job_that_policy_refuses_is_rejected_with_its_reason() -> anyho
             .to_owned(),
         ..Plan::default()
     };
-    let house = House::before(&Reach::openssh(&server)?, plan).await?;
-    let (_worker, _dispatcher) = (house.worker().await?, house.dispatcher().await?);
-    let id = house.create_with(serde_json::json!({ "everything": "yes" })).await?;
-    let job = house.until_ended(id).await?;
+    let host = InProcessHost::openssh(&server, plan).await?;
+    let (_worker, _dispatcher) = (host.worker().await?, host.dispatcher().await?);
+    let id = host.create_with(serde_json::json!({ "everything": "yes" })).await?;
+    let job = host.until_ended(id).await?;
     assert_eq!((job.status, job.attempt_count), (Status::Rejected, 0));
     assert_eq!(job.rejection.unwrap_or_default()["code"], "scope_forbidden");
-    assert_eq!(kinds(&house.events(id).await?), []);
+    assert_eq!(kinds(&host.events(id).await?), []);
     assert_eq!(server.operations()?, []);
     Ok(())
 }
@@ -33,9 +33,9 @@ async fn clm_05_a_key_that_the_partner_does_not_accept_is_rejected_and_a_replace
 {
     let server = Sshd::start().await?;
     let manifest = Plan::default().manifest.replace("[contract]", "key = '[0-9]{6}'\n[contract]");
-    let house = House::before(&Reach::openssh(&server)?, Plan { manifest, ..Plan::default() }).await?;
+    let host = InProcessHost::openssh(&server, Plan { manifest, ..Plan::default() }).await?;
     // It failed when the partner had no such pattern yet.
-    let (original, attempt, pool) = (house.create().await?, Uuid::new_v4(), house.database.store(Role::Worker).await?);
+    let (original, attempt, pool) = (host.create().await?, Uuid::new_v4(), host.database.store(Role::Worker).await?);
     let claim = Claim {
         job: original,
         version: 1,
@@ -57,58 +57,55 @@ async fn clm_05_a_key_that_the_partner_does_not_accept_is_rejected_and_a_replace
         cannot_upload: None,
     };
     let replaced = replacement.id;
-    store::create_replacement(&house.api, replacement).await?.map_err(|refused| anyhow::anyhow!("{refused}"))?;
+    store::create_replacement(&host.api, replacement).await?.map_err(|refused| anyhow::anyhow!("{refused}"))?;
 
-    let (_worker, _dispatcher) = (house.worker().await?, house.dispatcher().await?);
-    let job = house.until_ended(house.create().await?).await?;
+    let (_worker, _dispatcher) = (host.worker().await?, host.dispatcher().await?);
+    let job = host.until_ended(host.create().await?).await?;
     assert_eq!((job.status, job.attempt_count), (Status::Rejected, 0));
     assert_eq!(job.rejection.unwrap_or_default()["code"], "key_forbidden");
-    assert_eq!(house.until_ended(replaced).await?.status, Status::Completed);
-    let accepted = house.create_job(NewJob { delivery_key: "004711".to_owned(), ..House::new_job() }).await?;
-    assert_eq!(house.until_ended(accepted).await?.status, Status::Completed);
+    assert_eq!(host.until_ended(replaced).await?.status, Status::Completed);
+    let accepted = host.create_job(NewJob { delivery_key: "004711".to_owned(), ..InProcessHost::new_job() }).await?;
+    assert_eq!(host.until_ended(accepted).await?.status, Status::Completed);
     Ok(())
 }
 
 #[tokio::test]
 async fn clm_06_a_job_of_a_disabled_destination_waits_and_is_delivered_once_it_is_enabled() -> anyhow::Result<()> {
     let server = Sshd::start().await?;
-    let house = House::before(&Reach::openssh(&server)?, Plan::default()).await?;
-    sqlx::query("UPDATE destinations SET enabled = false WHERE id = $1")
-        .bind(DESTINATION)
-        .execute(&house.admin)
-        .await?;
-    let (_worker, _dispatcher) = (house.worker().await?, house.dispatcher().await?);
-    let id = house.create().await?;
+    let host = InProcessHost::openssh(&server, Plan::default()).await?;
+    sqlx::query("UPDATE destinations SET enabled = false WHERE id = $1").bind(DESTINATION).execute(&host.admin).await?;
+    let (_worker, _dispatcher) = (host.worker().await?, host.dispatcher().await?);
+    let id = host.create().await?;
     // Deferred twice: each time the wake-up is made ready at once, and comes back deferred.
     for receipts in 1..=2 {
         wait::until("the wake-up to be deferred", async || {
             let row: Option<(i32, bool)> =
                 sqlx::query_as("SELECT deliveries, ready_at > clock_timestamp() AND taken_until IS NULL FROM wakeups WHERE job_id = $1")
                     .bind(id)
-                    .fetch_optional(&house.admin)
+                    .fetch_optional(&host.admin)
                     .await?;
             Ok(row.filter(|(deliveries, deferred)| *deliveries >= receipts && *deferred).map(drop))
         })
         .await?;
-        sqlx::query("UPDATE wakeups SET ready_at = clock_timestamp()").execute(&house.admin).await?;
+        sqlx::query("UPDATE wakeups SET ready_at = clock_timestamp()").execute(&host.admin).await?;
     }
-    sqlx::query("UPDATE destinations SET enabled = true WHERE id = $1").bind(DESTINATION).execute(&house.admin).await?;
+    sqlx::query("UPDATE destinations SET enabled = true WHERE id = $1").bind(DESTINATION).execute(&host.admin).await?;
     wait::until("the job to be delivered", async || {
         sqlx::query("UPDATE wakeups SET ready_at = clock_timestamp() WHERE taken_until IS NULL")
-            .execute(&house.admin)
+            .execute(&host.admin)
             .await?;
-        Ok((house.job(id).await?.status == Status::Completed).then_some(()))
+        Ok((host.job(id).await?.status == Status::Completed).then_some(()))
     })
     .await?;
-    assert_eq!(house.job(id).await?.attempt_count, 1, "being deferred spends no attempt");
+    assert_eq!(host.job(id).await?.attempt_count, 1, "being deferred spends no attempt");
     Ok(())
 }
 
 #[tokio::test]
 async fn clm_03_the_edits_own_wake_up_brings_the_job_back_with_its_new_terms() -> anyhow::Result<()> {
     let server = Sshd::start().await?;
-    let house = House::before(&Reach::openssh(&server)?, Plan::default()).await?;
-    let id = house.create().await?;
+    let host = InProcessHost::openssh(&server, Plan::default()).await?;
+    let id = host.create().await?;
     let edit = TermsEdit {
         tenant: TENANT,
         job: id,
@@ -118,17 +115,17 @@ async fn clm_03_the_edits_own_wake_up_brings_the_job_back_with_its_new_terms() -
         not_before: None,
         edited_by: "operator".to_owned(),
     };
-    let edited = store::edit_terms(&house.api, edit).await?;
+    let edited = store::edit_terms(&host.api, edit).await?;
     assert!(matches!(edited, Edit::Answered(Write::Written(2))), "{edited:?}");
     // The first wake-up is lost; only the edit's own is left.
     sqlx::query("DELETE FROM outbox_claims WHERE message_id = (SELECT message_id FROM outbox WHERE job_id = $1 ORDER BY created_at LIMIT 1)")
         .bind(id)
-        .execute(&house.admin)
+        .execute(&host.admin)
         .await?;
-    let (_worker, _dispatcher) = (house.worker().await?, house.dispatcher().await?);
-    let job = house.until_ended(id).await?;
+    let (_worker, _dispatcher) = (host.worker().await?, host.dispatcher().await?);
+    let job = host.until_ended(id).await?;
     assert_eq!((job.status, job.version), (Status::Completed, 2));
-    let events = house.events(id).await?;
+    let events = host.events(id).await?;
     assert_eq!(events.first().map(|event| (event.kind, event.version)), Some((EventKind::Claimed, Some(2))));
     Ok(())
 }

@@ -6,33 +6,23 @@ use anyhow::Context as _;
 use uuid::Uuid;
 use waybill_rules::job::status::{EventKind, FailureReason, Status};
 use waybill_store::{self as store, Cancellation};
-use waybill_tests::house::{DESTINATION, TENANT};
+use waybill_tests::in_process_host::{DESTINATION, TENANT};
 use waybill_tests::sftp_server::{Action, Behaviour, Fault, When};
-use waybill_tests::{House, Plan, Reach, SftpServer, Sshd, wait};
+use waybill_tests::{InProcessHost, Plan, Reach, SftpServer, Sshd, wait};
 
 use super::{HeldBuilds, LONG, kinds};
-
-/// Waits for the first release and returns its words.
-async fn released(house: &House, job: uuid::Uuid) -> anyhow::Result<String> {
-    wait::until("the job to be handed back", async || {
-        let events = house.events(job).await?;
-        let event = events.iter().find(|event| event.kind == EventKind::ReleasedByWorker);
-        Ok(event.map(|event| event.detail.clone().unwrap_or_default()["why"].as_str().unwrap_or_default().to_owned()))
-    })
-    .await
-}
 
 #[tokio::test]
 async fn del_08_an_unknown_host_key_needs_attention_and_spends_one_attempt() -> anyhow::Result<()> {
     let server = Sshd::start().await?;
     let other = Sshd::start().await?;
     let reach = Reach { host_key: other.host_key()?, ..Reach::openssh(&server)? };
-    let house = House::before(&reach, Plan::default()).await?;
-    let (_worker, _dispatcher) = (house.worker().await?, house.dispatcher().await?);
-    let id = house.create().await?;
-    let why = released(&house, id).await?;
+    let host = InProcessHost::before(&reach, Plan::default()).await?;
+    let (_worker, _dispatcher) = (host.worker().await?, host.dispatcher().await?);
+    let id = host.create().await?;
+    let why = host.until_released(id).await?;
     assert!(why.contains("host_keys") && why.contains("SHA256:"), "the fix is not named: {why}");
-    assert_one_attempt_then_deferred(&house, id).await
+    assert_one_attempt_then_deferred(&host, id).await
 }
 
 #[tokio::test]
@@ -44,13 +34,13 @@ async fn del_08_a_wrong_password_needs_attention_and_no_secret_is_told() -> anyh
     let file = directory.path().join("password");
     std::fs::write(&file, "canary-5c1e")?;
     std::fs::set_permissions(&file, std::fs::Permissions::from_mode(0o600))?;
-    let house = House::before(&reach, Plan::default()).await?;
-    let (_worker, _dispatcher) = (house.worker().await?, house.dispatcher().await?);
-    let id = house.create().await?;
-    let why = released(&house, id).await?;
+    let host = InProcessHost::before(&reach, Plan::default()).await?;
+    let (_worker, _dispatcher) = (host.worker().await?, host.dispatcher().await?);
+    let id = host.create().await?;
+    let why = host.until_released(id).await?;
     assert!(why.contains("rejects the login") && why.contains("password"), "{why}");
     assert!(!why.contains("canary-5c1e"), "a secret was told: {why}");
-    assert_one_attempt_then_deferred(&house, id).await
+    assert_one_attempt_then_deferred(&host, id).await
 }
 
 #[tokio::test]
@@ -61,74 +51,74 @@ async fn del_08_a_mended_destination_is_resumed_by_a_named_person_and_its_job_is
     let file = directory.path().join("password");
     let right = std::fs::read(&file)?;
     std::fs::write(&file, "wrong")?;
-    let house = House::before(&reach, Plan::default()).await?;
-    let (_worker, _dispatcher) = (house.worker().await?, house.dispatcher().await?);
-    let id = house.create().await?;
-    assert_one_attempt_then_deferred(&house, id).await?;
+    let host = InProcessHost::before(&reach, Plan::default()).await?;
+    let (_worker, _dispatcher) = (host.worker().await?, host.dispatcher().await?);
+    let id = host.create().await?;
+    assert_one_attempt_then_deferred(&host, id).await?;
     std::fs::write(&file, right)?;
-    assert_eq!(store::resume_destination(&house.api, Uuid::new_v4(), DESTINATION, "ada").await?, None);
-    let found = store::resume_destination(&house.api, TENANT, DESTINATION, "ada").await?;
+    assert_eq!(store::resume_destination(&host.api, Uuid::new_v4(), DESTINATION, "ada").await?, None);
+    let found = store::resume_destination(&host.api, TENANT, DESTINATION, "ada").await?;
     assert!(found.is_some_and(|found| found.attention_why.is_some_and(|why| why.contains("rejects the login"))));
     let recorded: (String, String) = sqlx::query_as(
         "SELECT actor, detail ->> 'attention_why' FROM audit WHERE action = 'resume_destination' AND target = $1",
     )
     .bind(DESTINATION.to_string())
-    .fetch_one(&house.admin)
+    .fetch_one(&host.admin)
     .await?;
     assert!(recorded.0 == "ada" && recorded.1.contains("rejects the login"), "{recorded:?}");
-    assert_eq!(store::wake_waiting(&house.api, TENANT, DESTINATION).await?, Some(1));
-    let job = house.until(id, Status::Completed).await?;
+    assert_eq!(store::wake_waiting(&host.api, TENANT, DESTINATION).await?, Some(1));
+    let job = host.until(id, Status::Completed).await?;
     assert_eq!(job.attempt_count, 2);
-    let states = store::destinations_of(&house.api, TENANT).await?;
+    let states = store::destinations_of(&host.api, TENANT).await?;
     assert!(states.len() == 1 && states.iter().all(|state| state.attention.is_none()), "{states:?}");
     Ok(())
 }
 
-async fn assert_one_attempt_then_deferred(house: &House, id: uuid::Uuid) -> anyhow::Result<()> {
-    waits_for_a_person(house, id, 1).await.map(drop)
+async fn assert_one_attempt_then_deferred(host: &InProcessHost, id: uuid::Uuid) -> anyhow::Result<()> {
+    waits_for_a_person(host, id, 1).await.map(drop)
 }
 
 /// The destination waits for a person: policy defers, and no further attempt is spent. What has to be mended.
-pub(super) async fn waits_for_a_person(house: &House, id: uuid::Uuid, attempts: i32) -> anyhow::Result<String> {
-    wait::until("the attempt", async || Ok((house.job(id).await?.attempt_count == attempts).then_some(()))).await?;
-    house.until(id, Status::Queued).await?;
+pub(super) async fn waits_for_a_person(host: &InProcessHost, id: uuid::Uuid, attempts: i32) -> anyhow::Result<String> {
+    wait::until("the attempt", async || Ok((host.job(id).await?.attempt_count == attempts).then_some(()))).await?;
+    host.until(id, Status::Queued).await?;
     let deferred = wait::until("the wake-up to be deferred by policy", async || {
         let row: Option<(i32, bool)> = sqlx::query_as(
             "SELECT deliveries, ready_at > clock_timestamp() + interval '1 minute' FROM wakeups WHERE job_id = $1",
         )
         .bind(id)
-        .fetch_optional(&house.admin)
+        .fetch_optional(&host.admin)
         .await?;
         Ok(row.filter(|(_, later)| *later))
     })
     .await?;
     assert!(deferred.0 >= 1);
-    let job = house.job(id).await?;
+    let job = host.job(id).await?;
     assert_eq!((job.status, job.attempt_count), (Status::Queued, attempts));
-    house.until_attention().await
+    host.until_attention().await
 }
 
 #[tokio::test]
 async fn del_08_an_unreachable_partner_pauses_and_the_job_is_delivered_when_it_is_back() -> anyhow::Result<()> {
     let mut server = Sshd::start().await?;
-    let house = House::before(&Reach::openssh(&server)?, Plan::default()).await?;
+    let host = InProcessHost::openssh(&server, Plan::default()).await?;
     server.stop().await?;
-    let (_worker, _dispatcher) = (house.worker().await?, house.dispatcher().await?);
-    let id = house.create().await?;
-    let why = released(&house, id).await?;
+    let (_worker, _dispatcher) = (host.worker().await?, host.dispatcher().await?);
+    let id = host.create().await?;
+    let why = host.until_released(id).await?;
     assert!(why.contains("127.0.0.1") && why.contains("cannot be reached"), "{why}");
     let state =
-        store::destination_state(&house.api, DESTINATION).await?.ok_or_else(|| anyhow::anyhow!("no destination"))?;
+        store::destination_state(&host.api, DESTINATION).await?.ok_or_else(|| anyhow::anyhow!("no destination"))?;
     assert!(state.pause.is_some() && state.attention.is_none(), "{state:?}");
     // However long it lasts, no further attempt is spent.
-    house.until_unreached(7).await?;
-    assert_eq!(kinds(&house.events(id).await?), [EventKind::Claimed, EventKind::ReleasedByWorker]);
+    host.until_unreached(7).await?;
+    assert_eq!(kinds(&host.events(id).await?), [EventKind::Claimed, EventKind::ReleasedByWorker]);
     server.start_again().await?;
-    let job = house.until_woken(id).await?;
+    let job = host.until_woken(id).await?;
     assert_eq!((job.status, job.attempt_count), (Status::Completed, 2));
     // The pause ends right after the job's own last write.
     wait::until("the pause to end", async || {
-        let state = store::destination_state(&house.api, DESTINATION).await?;
+        let state = store::destination_state(&host.api, DESTINATION).await?;
         Ok(state.is_some_and(|state| state.pause.is_none()).then_some(()))
     })
     .await?;
@@ -140,18 +130,17 @@ async fn lse_08_a_line_cut_under_any_look_before_cutoff_two_costs_the_job_nothin
     // The first look at the final name is the host's, the second the plugin's.
     for nth in [1, 2] {
         let server = SftpServer::start(Behaviour::default()).await?;
-        let directory = tempfile::tempdir()?;
-        let house = House::before(&Reach::in_process(&server, directory.path())?, Plan::default()).await?;
+        let host = InProcessHost::simulated(&server, Plan::default()).await?;
         let mut looks = 0;
         server.hook(move |event| {
             let look = event.action == Action::Stat && event.when == When::Before && event.path.contains("contacts-");
             looks += usize::from(look);
             (look && looks == nth).then_some(Fault::Cut)
         });
-        let (_worker, _dispatcher) = (house.worker().await?, house.dispatcher().await?);
-        let id = house.create().await?;
-        released(&house, id).await.with_context(|| format!("look {nth}"))?;
-        let job = house.job(id).await?;
+        let (_worker, _dispatcher) = (host.worker().await?, host.dispatcher().await?);
+        let id = host.create().await?;
+        host.until_released(id).await.with_context(|| format!("look {nth}"))?;
+        let job = host.job(id).await?;
         assert_eq!((job.status, job.failure_reason, job.delivery_authorized_at), (Status::Queued, None, None), "{nth}");
     }
     Ok(())
@@ -162,10 +151,9 @@ async fn lse_08_a_line_cut_under_any_look_before_cutoff_two_costs_the_job_nothin
 async fn lse_08_a_partner_that_lets_the_plugin_down_before_cutoff_two_costs_the_job_nothing() -> anyhow::Result<()> {
     for (fault, delivered) in [(Fault::refuse(4, "busy"), true), (Fault::Hang, false)] {
         let server = SftpServer::start(Behaviour::default()).await?;
-        let directory = tempfile::tempdir()?;
         let mut plan = Plan::default();
         plan.manifest.push_str("[limits]\ncall_seconds = 2\n");
-        let house = House::before(&Reach::in_process(&server, directory.path())?, plan).await?;
+        let host = InProcessHost::simulated(&server, plan).await?;
         let (mut looks, breaks) = (0, fault.clone());
         server.hook(move |event| {
             let look = event.action == Action::Stat && event.when == When::Before && event.path.contains("contacts-");
@@ -173,15 +161,15 @@ async fn lse_08_a_partner_that_lets_the_plugin_down_before_cutoff_two_costs_the_
             // The second is the plugin's.
             (look && looks == 2).then(|| breaks.clone())
         });
-        let (_worker, _dispatcher) = (house.worker().await?, house.dispatcher().await?);
-        let id = house.create().await?;
+        let (_worker, _dispatcher) = (host.worker().await?, host.dispatcher().await?);
+        let id = host.create().await?;
         if delivered {
-            let job = house.until_ended(id).await?;
+            let job = host.until_ended(id).await?;
             assert_eq!((job.status, job.attempt_count), (Status::Completed, 1), "{fault:?}");
         } else {
-            let why = released(&house, id).await.with_context(|| format!("{fault:?}"))?;
+            let why = host.until_released(id).await.with_context(|| format!("{fault:?}"))?;
             assert!(why.contains("call_seconds"), "{why}");
-            assert_eq!(house.job(id).await?.failure_reason, None);
+            assert_eq!(host.job(id).await?.failure_reason, None);
         }
     }
     Ok(())
@@ -190,13 +178,13 @@ async fn lse_08_a_partner_that_lets_the_plugin_down_before_cutoff_two_costs_the_
 #[tokio::test]
 async fn lse_08_at_the_cap_a_release_ends_the_job() -> anyhow::Result<()> {
     let mut server = Sshd::start().await?;
-    let house = House::before(&Reach::openssh(&server)?, Plan { max_attempts: 1, ..Plan::default() }).await?;
+    let host = InProcessHost::openssh(&server, Plan { max_attempts: 1, ..Plan::default() }).await?;
     server.stop().await?;
-    let (_worker, _dispatcher) = (house.worker().await?, house.dispatcher().await?);
-    let id = house.create().await?;
-    let job = house.until_ended(id).await?;
+    let (_worker, _dispatcher) = (host.worker().await?, host.dispatcher().await?);
+    let id = host.create().await?;
+    let job = host.until_ended(id).await?;
     assert_eq!((job.status, job.failure_reason), (Status::Failed, Some(FailureReason::AttemptsExhausted)));
-    assert_eq!(kinds(&house.events(id).await?), [EventKind::Claimed, EventKind::AttemptsExhausted]);
+    assert_eq!(kinds(&host.events(id).await?), [EventKind::Claimed, EventKind::AttemptsExhausted]);
     Ok(())
 }
 
@@ -204,15 +192,15 @@ async fn lse_08_at_the_cap_a_release_ends_the_job() -> anyhow::Result<()> {
 async fn lse_08_a_stop_request_found_by_a_release_ends_stopped() -> anyhow::Result<()> {
     let mut server = Sshd::start().await?;
     let plan = Plan { watch_stop_every: LONG, first_backoff: Duration::from_secs(3600), ..Plan::default() };
-    let house = House::before(&Reach::openssh(&server)?, plan).await?;
+    let host = InProcessHost::openssh(&server, plan).await?;
     server.stop().await?;
-    let (_worker, _dispatcher) = (house.worker().await?, house.dispatcher().await?);
-    let held = HeldBuilds::hold(&house).await?;
-    let id = house.create().await?;
+    let (_worker, _dispatcher) = (host.worker().await?, host.dispatcher().await?);
+    let held = HeldBuilds::hold(&host).await?;
+    let id = host.create().await?;
     held.reached_by(1).await?;
-    assert!(matches!(house.cancel(id).await?, Cancellation::Recorded(_)));
+    assert!(matches!(host.cancel(id).await?, Cancellation::Recorded(_)));
     held.let_go().await?;
-    house.until(id, Status::Stopped).await?;
-    assert_eq!(kinds(&house.events(id).await?), [EventKind::Claimed, EventKind::Stopped]);
+    host.until(id, Status::Stopped).await?;
+    assert_eq!(kinds(&host.events(id).await?), [EventKind::Claimed, EventKind::Stopped]);
     Ok(())
 }

@@ -1,14 +1,14 @@
-//! A place that files go to, seen from its own side, and a house before it.
+//! A place that files go to, seen from its own side, and a host that delivers to it.
 
 use uuid::Uuid;
 use waybill_rules::job::evidence::{Answer, Evidence, PublishForm, Receipt};
 use waybill_rules::job::model::Job;
 use waybill_rules::job::status::{EventKind, FailureReason, Status};
-use waybill_tests::house::Running;
+use waybill_tests::in_process_host::Task;
 use waybill_tests::object_store::PREFIX;
 use waybill_tests::proxy::{Fault, Moment};
 use waybill_tests::sftp_server::Gate;
-use waybill_tests::{House, Moto, ObjectStore, Plan, Proxy, wait};
+use waybill_tests::{InProcessHost, Moto, ObjectStore, Plan, Proxy, wait};
 
 use crate::delivery::LONG;
 pub use crate::settling::{COMPLETED as DELIVERED, NOT_DELIVERED, UNKNOWN};
@@ -90,22 +90,22 @@ impl Place for Moto {
     }
 }
 
-/// A house before a place.
+/// A host that delivers to a place.
 pub struct Before<P> {
-    pub house: House,
+    pub host: InProcessHost,
     pub place: P,
 }
 
 impl<P: Fresh> Before<P> {
     pub async fn new(plan: Plan) -> anyhow::Result<Self> {
         let place = P::fresh().await?;
-        Ok(Self { house: House::at(&place.lines(), plan).await?, place })
+        Ok(Self { host: InProcessHost::at(&place.lines(), plan).await?, place })
     }
 }
 
 impl<P> Before<P> {
     pub async fn evidence(&self, job: Uuid) -> anyhow::Result<Vec<Evidence>> {
-        crate::delivery::evidence(&self.house.events(job).await?)
+        crate::delivery::evidence(&self.host.events(job).await?)
     }
 
     /// What was answered to the publish; none if it was never sent.
@@ -130,8 +130,8 @@ pub struct Held<P> {
     pub at: Before<P>,
     pub job: Uuid,
     pub gate: Gate,
-    pub worker: Running,
-    _dispatcher: Running,
+    pub worker: Task,
+    _dispatcher: Task,
     _line: Proxy,
 }
 
@@ -139,11 +139,11 @@ impl<P: Fresh> Held<P> {
     pub async fn at_the_fence(moment: Moment) -> anyhow::Result<Self> {
         let plan = Plan { renew_every: LONG, watch_stop_every: LONG, ..Plan::default() };
         let at = Before::<P>::new(plan).await?;
-        let line = Proxy::before(&at.house.database)?;
+        let line = Proxy::before(&at.host.database)?;
         let gate = Gate::default();
         let _held = line.at("intend_publish", Fault::hold(moment, gate.clone()));
-        let (worker, dispatcher) = (at.house.worker_on(&line).await?, at.house.dispatcher().await?);
-        let job = at.house.create().await?;
+        let (worker, dispatcher) = (at.host.worker_on(&line).await?, at.host.dispatcher().await?);
+        let job = at.host.create().await?;
         gate.reached().await?;
         Ok(Self { at, job, gate, worker, _dispatcher: dispatcher, _line: line })
     }
@@ -152,11 +152,11 @@ impl<P: Fresh> Held<P> {
 /// Gives a job to a destination that these lines name and that cannot be reached so: the job is handed back with a sentence,
 /// which is returned, and the destination waits for a person or for better times.
 pub async fn handed_back(lines: &str, wants_a_person: bool) -> anyhow::Result<String> {
-    let house = House::at(lines, Plan::default()).await?;
-    let (_worker, _dispatcher) = (house.worker().await?, house.dispatcher().await?);
-    let id = house.create().await?;
+    let host = InProcessHost::at(lines, Plan::default()).await?;
+    let (_worker, _dispatcher) = (host.worker().await?, host.dispatcher().await?);
+    let id = host.create().await?;
     let why = wait::until("the job to be handed back", async || {
-        let events = house.events(id).await?;
+        let events = host.events(id).await?;
         let released = events.into_iter().find(|event| event.kind == EventKind::ReleasedByWorker);
         Ok(released.map(|event| event.detail.unwrap_or_default().to_string()))
     })
@@ -164,12 +164,12 @@ pub async fn handed_back(lines: &str, wants_a_person: bool) -> anyhow::Result<St
     let attended: bool = wait::until("the destination to be marked", async || {
         let (attention, paused): (bool, bool) =
             sqlx::query_as("SELECT attention_since IS NOT NULL, pause_failures > 0 FROM destinations")
-                .fetch_one(&house.admin)
+                .fetch_one(&host.admin)
                 .await?;
         Ok((attention || paused).then_some(attention))
     })
     .await?;
     assert_eq!(attended, wants_a_person, "{why}");
-    assert_eq!(house.job(id).await?.status, Status::Queued, "{why}");
+    assert_eq!(host.job(id).await?.status, Status::Queued, "{why}");
     Ok(why)
 }

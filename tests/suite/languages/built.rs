@@ -2,53 +2,31 @@
 
 use std::sync::Arc;
 
-use futures::future::BoxFuture;
-use waybill_plugin::{Bundle, CallError, OpenQuery};
-use waybill_source::{Column, Rows, SourceError, Value};
+use waybill_plugin::{Bundle, CallError};
+use waybill_source::Value;
 
 use super::LANGUAGES;
-use crate::plugin::fixture::{Partners, destination};
+use crate::plugin::fixture::{Batches, Partners, destination};
 
 /// Two columns of every kind of value.
-struct Few;
-
-struct FewRows {
-    columns: Vec<Column>,
-    rows: Vec<Vec<Value>>,
-}
-
-impl OpenQuery for Few {
-    fn open<'a>(&'a self, _: &'a str, _: &'a [(String, String)]) -> BoxFuture<'a, Result<Box<dyn Rows>, SourceError>> {
-        let columns = ["id", "name"].map(|name| Column { name: name.to_owned(), of: "text".to_owned() }).to_vec();
-        let text = |text: &str| Value::Text(text.to_owned());
-        let rows = vec![
-            vec![Value::Integer(i64::MIN), text("a;b\tc|d")],
-            vec![Value::Boolean(true), Value::Null],
-            vec![Value::Boolean(false), Value::Bytes(vec![0, 10, 255])],
-            vec![Value::Float(1e-7), text("")],
-            vec![Value::Float(1.0), text("\"")],
-            vec![Value::Null, Value::Float(123_456_789_012_345_680.0)],
-        ];
-        Box::pin(async move { Ok(Box::new(FewRows { columns, rows }) as Box<dyn Rows>) })
-    }
-}
-
-impl Rows for FewRows {
-    fn columns(&self) -> &[Column] {
-        &self.columns
-    }
-
-    fn next(&mut self, _: u32) -> BoxFuture<'_, Result<Vec<Vec<Value>>, SourceError>> {
-        let rows = std::mem::take(&mut self.rows);
-        Box::pin(async move { Ok(rows) })
-    }
+fn few() -> Batches {
+    let text = |text: &str| Value::Text(text.to_owned());
+    let rows = vec![
+        vec![Value::Integer(i64::MIN), text("a;b\tc|d")],
+        vec![Value::Boolean(true), Value::Null],
+        vec![Value::Boolean(false), Value::Bytes(vec![0, 10, 255])],
+        vec![Value::Float(1e-7), text("")],
+        vec![Value::Float(1.0), text("\"")],
+        vec![Value::Null, Value::Float(123_456_789_012_345_680.0)],
+    ];
+    Batches::new(&[("id", "text"), ("name", "text")], vec![rows])
 }
 
 async fn bundles(partners: &Partners) -> anyhow::Result<Vec<(&'static str, Arc<Bundle>)>> {
     for language in LANGUAGES {
         partners.bundle(&language.name.to_lowercase(), language.builder, language.destination, "")?;
     }
-    let turn = waybill_tests::house::compiling().await?;
+    let turn = waybill_tests::in_process_host::compiling().await?;
     let loaded = partners.load().await?;
     drop(turn);
     LANGUAGES
@@ -67,7 +45,7 @@ async fn build(
     bundle: &Bundle,
     settings: &[(&str, &str)],
 ) -> anyhow::Result<Result<(Vec<u8>, u64), CallError>> {
-    Ok(match partners.build(bundle, &destination(bundle, settings, Few)).await {
+    Ok(match partners.build(bundle, &destination(bundle, settings, few())).await {
         Ok(built) => Ok((built.file.read_at(0, 1 << 20).await?.to_vec(), built.rows)),
         Err(error) => Err(error),
     })

@@ -8,8 +8,8 @@ use sqlx::AssertSqlSafe;
 use waybill_rules::job::status::Status;
 use waybill_simulated::Behaviour;
 use waybill_store::NewJob;
-use waybill_tests::house::{PlannedQuery, TENANT};
-use waybill_tests::{Database, House, Plan, Reach, SftpServer};
+use waybill_tests::in_process_host::{PlannedQuery, TENANT};
+use waybill_tests::{Database, InProcessHost, Plan, SftpServer};
 
 use super::{LANGUAGES, Language};
 
@@ -34,7 +34,7 @@ const AWKWARD: [&str; 9] = [
     "('last floats', '=1+1', 7, 5e-324, 1, false, '\\xff', '2026-03-02T08:15:00Z', '{}')",
 ];
 
-/// The tenant's data, in a database beside the house's. The scope's `kind` says how much of it is exported.
+/// The tenant's data, in a database beside the host's. The scope's `kind` says how much of it is exported.
 async fn data() -> anyhow::Result<(Database, PlannedQuery)> {
     let database = Database::fresh().await?;
     let admin = database.admin().await?;
@@ -67,7 +67,6 @@ async fn delivered(language: Language, kinds: &[&str]) -> anyhow::Result<BTreeMa
     let server = SftpServer::start(Behaviour::default()).await?;
     server.make_directory("/inbox")?;
     let (_database, query) = data().await?;
-    let password = tempfile::tempdir()?;
     let plan = Plan {
         manifest: MANIFEST.to_owned(),
         destination: DESTINATION_LINES.to_owned(),
@@ -76,13 +75,14 @@ async fn delivered(language: Language, kinds: &[&str]) -> anyhow::Result<BTreeMa
         query: Some(query),
         ..Plan::default()
     };
-    let house = House::before(&Reach::in_process(&server, password.path())?, plan).await?;
-    let (_worker, _dispatcher) = (house.worker().await?, house.dispatcher().await?);
+    let host = InProcessHost::simulated(&server, plan).await?;
+    let (_worker, _dispatcher) = (host.worker().await?, host.dispatcher().await?);
     for kind in kinds {
         let scope = serde_json::json!({ "kind": kind });
-        let id = house.create_job(NewJob { scope, delivery_key: (*kind).to_owned(), ..House::new_job() }).await?;
-        let job = house.until_ended(id).await?;
-        assert_eq!(job.status, Status::Completed, "{}, {kind}: {:?}", language.name, house.events(id).await?);
+        let id =
+            host.create_job(NewJob { scope, delivery_key: (*kind).to_owned(), ..InProcessHost::new_job() }).await?;
+        let job = host.until_ended(id).await?;
+        assert_eq!(job.status, Status::Completed, "{}, {kind}: {:?}", language.name, host.events(id).await?);
         // The day may change between two languages; the name must follow its own job's.
         let day = job.created_at.to_offset(time::UtcOffset::UTC).date();
         let digits = day.to_string().replace('-', "");

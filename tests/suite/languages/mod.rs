@@ -1,4 +1,4 @@
-//! The example plugins in Rust, JavaScript and Python: the same rows must leave the house as the same bytes under the same
+//! The example plugins in Rust, JavaScript and Python: the same rows must be delivered as the same bytes under the same
 //! name, whatever language the partner's engineer chose.
 //!
 //! `delivered` goes the whole way, with real data and a server; `built` compares what a rarer or a wrong setting does;

@@ -3,8 +3,8 @@
 use waybill_rules::job::evidence::{Evidence, PublishForm};
 use waybill_rules::job::status::{FailureReason, Status};
 use waybill_simulated::Behaviour;
-use waybill_tests::house::TENANT;
-use waybill_tests::{House, Plan, Reach, SftpServer};
+use waybill_tests::in_process_host::TENANT;
+use waybill_tests::{InProcessHost, Plan, SftpServer};
 
 use super::LANGUAGES;
 
@@ -14,7 +14,7 @@ const NAME: &str = "weekly.csv";
 async fn plg_07_rpl_07_each_language_replaces_last_weeks_file_where_that_is_agreed_and_nobody_elses()
 -> anyhow::Result<()> {
     for language in LANGUAGES {
-        let (server, password) = (SftpServer::start(Behaviour::default()).await?, tempfile::tempdir()?);
+        let server = SftpServer::start(Behaviour::default()).await?;
         let contract = "names_reused = true\noverwrites_last = 'mail of 2026-11-02'";
         let plan = Plan {
             manifest: format!("[names]\nfinal = '{NAME}'\n[contract]\n{contract}\n"),
@@ -24,16 +24,16 @@ async fn plg_07_rpl_07_each_language_replaces_last_weeks_file_where_that_is_agre
             rows: 3,
             ..Plan::default()
         };
-        let house = House::before(&Reach::in_process(&server, password.path())?, plan).await?;
-        let (_worker, _dispatcher) = (house.worker().await?, house.dispatcher().await?);
+        let host = InProcessHost::simulated(&server, plan).await?;
+        let (_worker, _dispatcher) = (host.worker().await?, host.dispatcher().await?);
         // One contact more each week: the job's end, the form of its publish, and what is there then.
         let next = async || -> anyhow::Result<_> {
             sqlx::query("INSERT INTO crm.contacts SELECT $1, max(id) + 1, 'New', 'new@example.com' FROM crm.contacts")
                 .bind(TENANT)
-                .execute(&house.admin)
+                .execute(&host.admin)
                 .await?;
-            let job = house.until_ended(house.create().await?).await?;
-            let events = house.events(job.id).await?;
+            let job = host.until_ended(host.create().await?).await?;
+            let events = host.events(job.id).await?;
             let form = events.into_iter().find_map(|event| match serde_json::from_value(event.detail?) {
                 Ok(Evidence::Publish { form, .. }) => Some(form),
                 _ => None,

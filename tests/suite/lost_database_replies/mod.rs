@@ -13,21 +13,20 @@ use uuid::Uuid;
 use waybill_rules::job::status::{EventKind, Role, Status};
 use waybill_store::take_over::{self, Resolution, Resolve, TakeOver};
 use waybill_store::{self as store, Write};
-use waybill_tests::house::Running;
+use waybill_tests::in_process_host::Task;
 use waybill_tests::sftp_server::Behaviour;
-use waybill_tests::{House, Operation, Plan, Proxy, Reach, SftpServer, wait};
+use waybill_tests::{InProcessHost, Operation, Plan, Proxy, SftpServer, wait};
 
 use crate::delivery::{LONG, kinds};
 
-/// A house before the in-process server, with a worker on the line. Renewals come far apart, so that nothing but the test
+/// A host that delivers to the in-process server, with a worker on the line. Renewals come far apart, so that nothing but the test
 /// moves a lease.
 struct OnTheLine {
     server: SftpServer,
-    house: House,
+    host: InProcessHost,
     line: Proxy,
-    worker: Running,
-    _dispatcher: Running,
-    _secret: tempfile::TempDir,
+    worker: Task,
+    _dispatcher: Task,
 }
 
 /// The events of a job that was delivered by its first attempt.
@@ -42,27 +41,26 @@ impl OnTheLine {
     /// The database gives a statement of its worker so long.
     async fn with(plan: Plan, statement_timeout: Duration) -> anyhow::Result<Self> {
         let server = SftpServer::start(Behaviour::default()).await?;
-        let secret = tempfile::tempdir()?;
         let plan = Plan { renew_every: LONG, watch_stop_every: LONG, ..plan };
-        let house = House::before(&Reach::in_process(&server, secret.path())?, plan).await?;
-        let mut line = Proxy::before(&house.database)?;
+        let host = InProcessHost::simulated(&server, plan).await?;
+        let mut line = Proxy::before(&host.database)?;
         line.statement_timeout = statement_timeout;
-        let (worker, dispatcher) = (house.worker_on(&line).await?, house.dispatcher().await?);
-        Ok(Self { server, house, line, worker, _dispatcher: dispatcher, _secret: secret })
+        let (worker, dispatcher) = (host.worker_on(&line).await?, host.dispatcher().await?);
+        Ok(Self { server, host, line, worker, _dispatcher: dispatcher })
     }
 
     /// Delivers one job, so that how the server publishes is known to the jobs that follow.
     async fn proven(self) -> anyhow::Result<Self> {
-        self.house.until(self.house.create().await?, Status::Completed).await?;
+        self.host.until(self.host.create().await?, Status::Completed).await?;
         Ok(self)
     }
 
     /// The job was delivered by its first attempt, every step of it once.
     async fn assert_delivered_once(&self, job: Uuid) -> anyhow::Result<()> {
-        let ended = self.house.until_ended(job).await?;
+        let ended = self.host.until_ended(job).await?;
         assert_eq!((ended.status, ended.attempt_count), (Status::Completed, 1));
-        assert_eq!(kinds(&self.house.events(job).await?), DELIVERED);
-        assert_eq!(self.server.times_created(&House::final_name(job)), 1, "published once");
+        assert_eq!(kinds(&self.host.events(job).await?), DELIVERED);
+        assert_eq!(self.server.times_created(&InProcessHost::final_name(job)), 1, "published once");
         Ok(())
     }
 
@@ -73,14 +71,14 @@ impl OnTheLine {
              WHERE job_id = $1",
         )
         .bind(job)
-        .execute(&self.house.admin)
+        .execute(&self.host.admin)
         .await?;
         Ok(())
     }
 
     async fn wakeups(&self, job: Uuid) -> anyhow::Result<i64> {
         let count = sqlx::query_scalar("SELECT count(*) FROM wakeups WHERE job_id = $1").bind(job);
-        Ok(count.fetch_one(&self.house.admin).await?)
+        Ok(count.fetch_one(&self.host.admin).await?)
     }
 
     /// Waits until every message about the job was received and settled.
@@ -91,7 +89,7 @@ impl OnTheLine {
     /// Ends the worker, which waits for what it has under way, and puts a new one in its place.
     async fn worker_ended(self) -> anyhow::Result<Self> {
         assert!(self.worker.stop().await?, "the worker had something under way");
-        let worker = self.house.worker_on(&self.line).await?;
+        let worker = self.host.worker_on(&self.line).await?;
         Ok(Self { worker, ..self })
     }
 
@@ -99,7 +97,7 @@ impl OnTheLine {
     async fn worker_ended_unread(self) -> anyhow::Result<Self> {
         assert!(self.worker.stop().await?, "the worker had something under way");
         self.line.take_connections_again();
-        let worker = self.house.worker_on(&self.line).await?;
+        let worker = self.host.worker_on(&self.line).await?;
         Ok(Self { worker, ..self })
     }
 
@@ -127,18 +125,18 @@ impl OnTheLine {
     /// The job's whole row, as text.
     async fn row(&self, job: Uuid) -> anyhow::Result<String> {
         let row = sqlx::query("SELECT row_to_json(job)::text AS row FROM export_jobs AS job WHERE id = $1").bind(job);
-        Ok(row.fetch_one(&self.house.admin).await?.try_get("row")?)
+        Ok(row.fetch_one(&self.host.admin).await?.try_get("row")?)
     }
 
     async fn attempt(&self, job: Uuid) -> anyhow::Result<Uuid> {
-        self.house.job(job).await?.attempt.ok_or_else(|| anyhow::anyhow!("no attempt owns the job"))
+        self.host.job(job).await?.attempt.ok_or_else(|| anyhow::anyhow!("no attempt owns the job"))
     }
 
     /// Recovery's part, after the lease ran out: a Running attempt goes back to the queue.
     async fn requeue(&self, job: Uuid) -> anyhow::Result<()> {
         let attempt = self.attempt(job).await?;
-        self.house.expire_lease(job).await?;
-        let recovery = self.house.database.store(Role::Recovery).await?;
+        self.host.expire_lease(job).await?;
+        let recovery = self.host.database.store(Role::Recovery).await?;
         let expired = store::find_expired(&recovery, None, 1).await?;
         assert_eq!(expired.iter().map(|expired| expired.job).collect::<Vec<_>>(), [job], "recovery finds it");
         let taken = take_over::requeue(&recovery, taking(job, attempt), 5).await?;
@@ -149,7 +147,7 @@ impl OnTheLine {
     /// The same of a Delivering attempt, of whose outcome nothing is known.
     async fn resolve(&self, job: Uuid) -> anyhow::Result<()> {
         let attempt = self.attempt(job).await?;
-        self.house.expire_lease(job).await?;
+        self.host.expire_lease(job).await?;
         let resolve = Resolve {
             take_over: taking(job, attempt),
             resolution: Resolution::OutcomeUnknown,
@@ -157,7 +155,7 @@ impl OnTheLine {
             look_after: LONG,
             acknowledgment_within: None,
         };
-        let recovery = self.house.database.store(Role::Recovery).await?;
+        let recovery = self.host.database.store(Role::Recovery).await?;
         let taken = take_over::resolve(&recovery, resolve).await?;
         assert_eq!(taken, Write::Written(()));
         Ok(())

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use uuid::Uuid;
 use waybill_rules::job::status::Status;
 use waybill_tests::proxy::{Fault, Moment};
-use waybill_tests::{House, wait};
+use waybill_tests::{InProcessHost, wait};
 
 use super::OnTheLine;
 
@@ -16,7 +16,7 @@ const BESIDE: [&str; 3] = ["receive_wakeups", "renew", "watch_stop"];
 /// Every statement that a delivery executes, with which execution of it: read from a delivery that nothing disturbed.
 async fn path(on: &OnTheLine) -> anyhow::Result<Vec<(String, usize)>> {
     let before = on.line.executed().len();
-    on.house.until(on.house.create().await?, Status::Completed).await?;
+    on.host.until(on.host.create().await?, Status::Completed).await?;
     let mut counts: BTreeMap<String, usize> = BTreeMap::new();
     let mut path = Vec::new();
     for statement in on.line.executed().split_off(before) {
@@ -38,11 +38,11 @@ async fn path(on: &OnTheLine) -> anyhow::Result<Vec<(String, usize)>> {
 async fn deliver(on: OnTheLine, cut: &(String, usize), moment: Moment) -> anyhow::Result<(OnTheLine, Uuid)> {
     let (statement, nth) = cut;
     let struck = on.line.at_nth(statement, *nth, Fault::cut(moment));
-    let job = on.house.create().await?;
+    let job = on.host.create().await?;
     struck.happened().await?;
     if !gives_up(cut) {
         wait::until(&format!("the job to come past cutoff 2 after {statement} was cut"), async || {
-            let status = on.house.job(job).await?.status;
+            let status = on.host.job(job).await?.status;
             if status == Status::Queued {
                 on.redeliver(job).await?;
             }
@@ -51,12 +51,12 @@ async fn deliver(on: OnTheLine, cut: &(String, usize), moment: Moment) -> anyhow
         .await?;
     }
     let on = on.worker_ended().await?;
-    match on.house.job(job).await?.status {
+    match on.host.job(job).await?.status {
         Status::Delivering => on.resolve(job).await?,
         Status::Running => on.requeue(job).await?,
         _ => {}
     }
-    on.house.until_ended(job).await?;
+    on.host.until_ended(job).await?;
     // What is left of its messages finds the job over.
     on.redeliver(job).await?;
     on.until_settled(job).await?;
@@ -74,11 +74,11 @@ async fn no_call_is_repeated(moment: Moment) -> anyhow::Result<()> {
         let (after, job) = Box::pin(deliver(on, &cut, moment)).await?;
         on = after;
         let place = format!("{cut:?} was cut {moment:?}");
-        assert!(on.server.times_created(&House::final_name(job)) <= 1, "{place}: published twice");
+        assert!(on.server.times_created(&InProcessHost::final_name(job)) <= 1, "{place}: published twice");
         let asked: Vec<String> = on.writes_about(job).iter().map(|operation| format!("{operation:?}")).collect();
         let once: BTreeSet<&String> = asked.iter().collect();
         assert_eq!(once.len(), asked.len(), "{place}: something was asked twice: {asked:#?}");
-        let ended = on.house.job(job).await?;
+        let ended = on.host.job(job).await?;
         assert_eq!(ended.attempt_count, if gives_up(&cut) { 2 } else { 1 }, "{place}: {ended:?}");
     }
     Ok(())

@@ -5,7 +5,7 @@ use std::time::Duration;
 use waybill_rules::job::status::{EventKind, Status};
 use waybill_tests::proxy::{Fault, Moment};
 use waybill_tests::sftp_server::Gate;
-use waybill_tests::{House, Plan, Proxy, Reach, Sshd};
+use waybill_tests::{InProcessHost, Plan, Proxy, Sshd};
 
 use super::{DELIVERED, OnTheLine};
 use crate::delivery::kinds;
@@ -13,7 +13,7 @@ use crate::delivery::kinds;
 async fn cut_after(statement: &str) -> anyhow::Result<()> {
     let on = OnTheLine::new().await?;
     let cut = on.line.at(statement, Fault::cut(Moment::After));
-    let job = on.house.create().await?;
+    let job = on.host.create().await?;
     cut.happened().await?;
     on.assert_delivered_once(job).await?;
     on.until_settled(job).await
@@ -45,7 +45,7 @@ async fn lst_01_a_terminal_write_that_is_never_answered_is_found_in_the_row() ->
     let on = OnTheLine::with(Plan::default(), Duration::from_secs(1)).await?;
     let silence = Gate::default();
     let _struck = on.line.at("finish_delivery", Fault::hold(Moment::After, silence.clone()));
-    let job = on.house.create().await?;
+    let job = on.host.create().await?;
     silence.reached().await?;
     on.assert_delivered_once(job).await?;
     assert!(on.worker.stop().await?, "the attempt waits for an answer that never comes");
@@ -56,18 +56,18 @@ async fn lst_01_a_terminal_write_that_is_never_answered_is_found_in_the_row() ->
 #[tokio::test]
 async fn lst_01_every_answer_of_one_delivery_is_lost() -> anyhow::Result<()> {
     let server = Sshd::start().await?;
-    let house = House::before(&Reach::openssh(&server)?, Plan::default()).await?;
-    let line = Proxy::before(&house.database)?;
-    let (worker, _dispatcher) = (house.worker_on(&line).await?, house.dispatcher().await?);
+    let host = InProcessHost::openssh(&server, Plan::default()).await?;
+    let line = Proxy::before(&host.database)?;
+    let (worker, _dispatcher) = (host.worker_on(&line).await?, host.dispatcher().await?);
     let cuts = ["claim", "authorize_delivery", "intend_publish", "finish_delivery"]
         .map(|statement| line.at(statement, Fault::cut(Moment::After)));
-    let id = house.create().await?;
-    let job = house.until_ended(id).await?;
+    let id = host.create().await?;
+    let job = host.until_ended(id).await?;
     assert_eq!((job.status, job.attempt_count), (Status::Completed, 1));
     assert!(worker.stop().await?);
     assert!(cuts.iter().all(waybill_tests::proxy::Struck::has_happened));
-    assert_eq!(kinds(&house.events(id).await?), DELIVERED);
-    assert_eq!(server.times_created(&House::final_name(id))?, 1);
+    assert_eq!(kinds(&host.events(id).await?), DELIVERED);
+    assert_eq!(server.times_created(&InProcessHost::final_name(id))?, 1);
     Ok(())
 }
 
@@ -76,7 +76,7 @@ async fn lst_01_every_answer_of_one_delivery_is_lost() -> anyhow::Result<()> {
 async fn lst_01_an_authorization_that_never_arrived_is_asked_for_again() -> anyhow::Result<()> {
     let on = OnTheLine::new().await?;
     let cut = on.line.at("authorize_delivery", Fault::cut(Moment::Before));
-    let job = on.house.create().await?;
+    let job = on.host.create().await?;
     cut.happened().await?;
     on.assert_delivered_once(job).await
 }
@@ -87,12 +87,12 @@ async fn lst_01_a_fence_or_a_terminal_write_that_never_arrived_is_repeated_and_t
     let on = OnTheLine::new().await?;
     for statement in ["intend_publish", "finish_delivery"] {
         let cut = on.line.at(statement, Fault::cut(Moment::Before));
-        let job = on.house.create().await?;
+        let job = on.host.create().await?;
         cut.happened().await?;
-        assert_eq!(on.house.until_ended(job).await?.status, Status::Completed);
-        assert_eq!(on.server.times_created(&House::final_name(job)), 1);
+        assert_eq!(on.host.until_ended(job).await?.status, Status::Completed);
+        assert_eq!(on.server.times_created(&InProcessHost::final_name(job)), 1);
         assert_eq!(
-            kinds(&on.house.events(job).await?),
+            kinds(&on.host.events(job).await?),
             [EventKind::Claimed, EventKind::DeliveryAuthorized, EventKind::PublishIntended, EventKind::Finished]
         );
     }

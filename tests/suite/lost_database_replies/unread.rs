@@ -6,7 +6,7 @@ use waybill_rules::job::evidence::{Answer, Evidence};
 use waybill_rules::job::status::{EventKind, Status};
 use waybill_tests::proxy::{Fault, Moment};
 use waybill_tests::sftp_server::{self, Action, When};
-use waybill_tests::{House, Plan};
+use waybill_tests::{InProcessHost, Plan};
 use waybill_upkeep::LookResult;
 
 use super::{DELIVERED, OnTheLine};
@@ -16,11 +16,11 @@ use crate::delivery::{evidence, kinds};
 async fn lst_02_a_claim_that_never_arrived_leaves_its_message_and_the_job_runs_once() -> anyhow::Result<()> {
     let on = OnTheLine::new().await?;
     let cut = on.line.at("claim", Fault::cut(Moment::Before).then_refusing());
-    let job = on.house.create().await?;
+    let job = on.host.create().await?;
     cut.happened().await?;
     let on = on.worker_ended_unread().await?;
-    assert_eq!(on.house.job(job).await?.status, Status::Queued);
-    assert_eq!(kinds(&on.house.events(job).await?), []);
+    assert_eq!(on.host.job(job).await?.status, Status::Queued);
+    assert_eq!(kinds(&on.host.events(job).await?), []);
     assert_eq!(on.wakeups(job).await?, 1, "unsettled");
     on.redeliver(job).await?;
     on.assert_delivered_once(job).await?;
@@ -31,23 +31,23 @@ async fn lst_02_a_claim_that_never_arrived_leaves_its_message_and_the_job_runs_o
 async fn lst_03_a_claim_that_committed_is_left_to_recovery_and_its_message_does_nothing() -> anyhow::Result<()> {
     let on = OnTheLine::new().await?;
     let cut = on.line.at("claim", Fault::cut(Moment::After).then_refusing());
-    let job = on.house.create().await?;
+    let job = on.host.create().await?;
     cut.happened().await?;
     let on = on.worker_ended_unread().await?;
-    let claimed = on.house.job(job).await?;
+    let claimed = on.host.job(job).await?;
     assert_eq!((claimed.status, claimed.attempt_count), (Status::Running, 1));
     assert_eq!(on.wakeups(job).await?, 0, "the claim has settled it");
-    assert_eq!(kinds(&on.house.events(job).await?), [EventKind::Claimed]);
+    assert_eq!(kinds(&on.host.events(job).await?), [EventKind::Claimed]);
     assert_eq!(on.server.operations(), [], "nothing was asked of the partner");
 
     on.requeue(job).await?;
-    let ended = on.house.until_ended(job).await?;
+    let ended = on.host.until_ended(job).await?;
     assert_eq!((ended.status, ended.attempt_count), (Status::Completed, 2));
     assert_ne!(ended.attempt, claimed.attempt);
     let mut expected = vec![EventKind::Claimed, EventKind::RequeuedByRecovery];
     expected.extend(DELIVERED);
-    assert_eq!(kinds(&on.house.events(job).await?), expected);
-    assert_eq!(on.server.times_created(&House::final_name(job)), 1);
+    assert_eq!(kinds(&on.host.events(job).await?), expected);
+    assert_eq!(on.server.times_created(&InProcessHost::final_name(job)), 1);
     Ok(())
 }
 
@@ -66,15 +66,15 @@ async fn lst_05_del_03_the_publishs_answer_is_recorded_again_before_what_came_af
             published |= event.when == When::After && event.action == Action::Remove && event.path.contains(".part");
             gone.then_some(sftp_server::Fault::Cut)
         });
-        let job = on.house.create().await?;
-        assert_eq!(on.house.until_ended(job).await?.status, Status::OutcomeUnknown);
+        let job = on.host.create().await?;
+        assert_eq!(on.host.until_ended(job).await?.status, Status::OutcomeUnknown);
         assert!(cut.has_happened());
         // The partner has moved the file, although it is to stay.
         on.server.clear_hooks();
-        assert!(on.server.collect(&House::final_name(job)));
-        on.house.look_is_due(job).await?;
-        assert_eq!(on.house.reconciler().await?.run_once().await?, [LookResult::Open], "{moment:?}");
-        let recorded = evidence(&on.house.events(job).await?)?;
+        assert!(on.server.collect(&InProcessHost::final_name(job)));
+        on.host.look_is_due(job).await?;
+        assert_eq!(on.host.reconciler().await?.run_once().await?, [LookResult::Open], "{moment:?}");
+        let recorded = evidence(&on.host.events(job).await?)?;
         let answers =
             recorded.iter().filter(|one| matches!(one, Evidence::Publish { answer: Answer::Acknowledged, .. }));
         assert_eq!(answers.count(), times, "{moment:?}: {recorded:?}");

@@ -6,13 +6,12 @@ use std::collections::BTreeSet;
 use sqlx::{AssertSqlSafe, Connection, PgConnection};
 use uuid::Uuid;
 use waybill_rules::job::status::{EDGES, EVENT_KINDS, EventKind, Role, Status};
-
-use crate::store::world::World;
+use waybill_tests::SeededDatabase;
 
 #[tokio::test]
 async fn prm_02_the_tables_hold_the_edges_and_kinds_of_the_job_module() -> anyhow::Result<()> {
-    let world = World::new().await?;
-    let mut reader = world.login(Role::Reader).await?;
+    let db = SeededDatabase::new().await?;
+    let mut reader = db.login(Role::Reader).await?;
     let stored: BTreeSet<(String, Option<String>, String)> =
         sqlx::query_as("SELECT role, from_status, to_status FROM allowed_transitions")
             .fetch_all(&mut reader)
@@ -34,10 +33,10 @@ async fn prm_02_the_tables_hold_the_edges_and_kinds_of_the_job_module() -> anyho
     Ok(())
 }
 
-/// A world whose rows have no constraints and whose columns every login may write, so that only the guards are left.
-async fn guards_only() -> anyhow::Result<World> {
-    let world = World::new().await?;
-    let admin = world.database.admin().await?;
+/// A database whose rows have no constraints and whose columns every login may write, so that only the guards are left.
+async fn guards_only() -> anyhow::Result<SeededDatabase> {
+    let db = SeededDatabase::new().await?;
+    let admin = db.database.admin().await?;
     sqlx::raw_sql(
         "DO $$ DECLARE each record; BEGIN
              FOR each IN SELECT conrelid::regclass AS of, conname FROM pg_constraint
@@ -52,7 +51,7 @@ async fn guards_only() -> anyhow::Result<World> {
     )
     .execute(&admin)
     .await?;
-    Ok(world)
+    Ok(db)
 }
 
 /// The SQLSTATE of a statement in a transaction that is rolled back; `None` if it would have written.
@@ -71,32 +70,32 @@ async fn tried(connection: &mut PgConnection, statement: &str) -> anyhow::Result
     }
 }
 
-fn insert(world: &World, job: Uuid, status: Status) -> String {
+fn insert(db: &SeededDatabase, job: Uuid, status: Status) -> String {
     format!(
         "INSERT INTO export_jobs (id, tenant_id, status, version, destination_id, delivery_key, created_by, woken_at, known_system, known_timeline)
          VALUES ('{job}', '{}', '{status}', 1, '{}', '{job}', 'olga', clock_timestamp(), 1, 1)",
-        world.tenant, world.destination
+        db.tenant, db.destination
     )
 }
 
 #[tokio::test]
 async fn prm_02_every_role_takes_only_its_edges_on_insert_and_on_update() -> anyhow::Result<()> {
-    let world = guards_only().await?;
+    let db = guards_only().await?;
     let mut jobs = Vec::new();
-    let admin = world.database.admin().await?;
+    let admin = db.database.admin().await?;
     // One row of each status, put there past the guards by the superuser.
     let mut planting = admin.acquire().await?;
     sqlx::query("SET session_replication_role = replica").execute(&mut *planting).await?;
     for status in Status::ALL {
         let job = Uuid::new_v4();
-        sqlx::query(AssertSqlSafe(insert(&world, job, *status))).execute(&mut *planting).await?;
+        sqlx::query(AssertSqlSafe(insert(&db, job, *status))).execute(&mut *planting).await?;
         jobs.push((*status, job));
     }
     for role in Role::ALL {
-        let mut connection = world.login(*role).await?;
+        let mut connection = db.login(*role).await?;
         for to in Status::ALL {
             let allowed = EDGES.contains(&(*role, None, *to));
-            let answer = tried(&mut connection, &insert(&world, Uuid::new_v4(), *to)).await?;
+            let answer = tried(&mut connection, &insert(&db, Uuid::new_v4(), *to)).await?;
             assert_eq!(answer.as_deref(), (!allowed).then_some("WB001"), "{} creates {to}", role.login());
             for (from, job) in &jobs {
                 let allowed = EDGES.contains(&(*role, Some(*from), *to));
@@ -114,9 +113,9 @@ async fn prm_02_every_role_takes_only_its_edges_on_insert_and_on_update() -> any
 
 #[tokio::test]
 async fn prm_02_every_role_records_only_its_kinds_of_event() -> anyhow::Result<()> {
-    let world = guards_only().await?;
+    let db = guards_only().await?;
     for role in Role::ALL {
-        let mut connection = world.login(*role).await?;
+        let mut connection = db.login(*role).await?;
         for kind in EventKind::ALL {
             let statement = format!(
                 "INSERT INTO export_attempt_events (job_id, attempt_id, kind) VALUES (gen_random_uuid(), gen_random_uuid(), '{kind}')"
@@ -133,9 +132,9 @@ async fn prm_02_every_role_records_only_its_kinds_of_event() -> anyhow::Result<(
 async fn cor_02_a_correction_is_refused_for_every_role_but_the_correctors() -> anyhow::Result<()> {
     use waybill_rules::job::status::FailureReason;
     use waybill_store::DeliveryOutcome;
-    let world = World::new().await?;
-    let completed = world.ended(DeliveryOutcome::Completed).await?.job;
-    let failed = world.ended(DeliveryOutcome::Failed(FailureReason::NotDelivered)).await?.job;
+    let db = SeededDatabase::new().await?;
+    let completed = db.ended(DeliveryOutcome::Completed).await?.job;
+    let failed = db.ended(DeliveryOutcome::Failed(FailureReason::NotDelivered)).await?.job;
     for role in Role::ALL.iter().filter(|role| **role != Role::Corrector) {
         for statement in [
             format!(
@@ -143,7 +142,7 @@ async fn cor_02_a_correction_is_refused_for_every_role_but_the_correctors() -> a
             ),
             format!("UPDATE export_jobs SET status = 'Completed', failure_reason = NULL WHERE id = '{failed}'"),
         ] {
-            let code = world.refused(*role, &statement).await?;
+            let code = db.refused(*role, &statement).await?;
             assert!(code == "42501" || code == "WB001", "{}: {code}", role.login());
         }
     }

@@ -6,11 +6,10 @@ use anyhow::Context;
 use sqlx::{AssertSqlSafe, Connection, PgConnection};
 use waybill_rules::job::status::Role;
 
-use crate::store::world::World;
-
 const INSUFFICIENT_PRIVILEGE: &str = "42501";
 
 use Role::{Api, Corrector, Dispatcher, Reader, Reconciler, Recovery, Worker};
+use waybill_tests::SeededDatabase;
 
 /// They can only be read.
 const VIEWS: [&str; 5] =
@@ -228,12 +227,12 @@ async fn let_through(connection: &mut PgConnection, statement: &str) -> anyhow::
 
 #[tokio::test]
 async fn prm_01_every_privilege_on_every_column_is_granted_exactly_where_listed() -> anyhow::Result<()> {
-    let world = World::new().await?;
-    let mut admin = world.database.admin().await?.acquire().await?.detach();
+    let db = SeededDatabase::new().await?;
+    let mut admin = db.database.admin().await?.acquire().await?.detach();
     let tables = tables(&mut admin).await?;
     let (mut wrong, mut tried) = (Vec::new(), 0);
     for role in ALL {
-        let mut connection = world.login(*role).await?;
+        let mut connection = db.login(*role).await?;
         for (table, columns) in &tables {
             for column in columns {
                 for (privilege, list, statement) in [
@@ -297,7 +296,7 @@ async fn typed(statement: String, table: &str, column: &str, admin: &mut PgConne
 
 #[tokio::test]
 async fn prm_01_no_login_creates_anything() -> anyhow::Result<()> {
-    let world = World::new().await?;
+    let db = SeededDatabase::new().await?;
     for role in ALL {
         for statement in [
             "CREATE TABLE mine (a integer)",
@@ -312,7 +311,7 @@ async fn prm_01_no_login_creates_anything() -> anyhow::Result<()> {
             if *role == Corrector && statement.starts_with("SET ROLE waybill_corrector") {
                 continue;
             }
-            let mut connection = world.login(*role).await?;
+            let mut connection = db.login(*role).await?;
             let refused = sqlx::raw_sql(AssertSqlSafe(statement)).execute(&mut connection).await.err();
             let code =
                 refused.as_ref().and_then(|error| error.as_database_error()).and_then(sqlx::error::DatabaseError::code);
@@ -324,9 +323,9 @@ async fn prm_01_no_login_creates_anything() -> anyhow::Result<()> {
 
 #[tokio::test]
 async fn prm_02_a_temporary_table_does_not_stand_in_for_the_list_of_edges() -> anyhow::Result<()> {
-    let world = World::new().await?;
-    let job = world.ended(waybill_store::DeliveryOutcome::OutcomeUnknown).await?.job;
-    let mut connection = world.login(Worker).await?;
+    let db = SeededDatabase::new().await?;
+    let job = db.ended(waybill_store::DeliveryOutcome::OutcomeUnknown).await?.job;
+    let mut connection = db.login(Worker).await?;
     let tried = sqlx::raw_sql(AssertSqlSafe(format!(
         "CREATE TEMPORARY TABLE allowed_transitions (role text, from_status text, to_status text);
          INSERT INTO allowed_transitions VALUES ('waybill_worker', 'OutcomeUnknown', 'Completed');

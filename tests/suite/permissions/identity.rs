@@ -3,23 +3,22 @@
 
 use sqlx::AssertSqlSafe;
 use waybill_rules::job::status::Role;
+use waybill_tests::SeededDatabase;
 
-use crate::store::world::World;
-
-async fn with_every_column() -> anyhow::Result<World> {
-    let world = World::new().await?;
+async fn with_every_column() -> anyhow::Result<SeededDatabase> {
+    let db = SeededDatabase::new().await?;
     let grant = "GRANT UPDATE ON export_jobs TO waybill_api, waybill_worker, waybill_recovery, waybill_reconciler, waybill_corrector";
-    sqlx::query(AssertSqlSafe(grant)).execute(&world.database.admin().await?).await?;
-    Ok(world)
+    sqlx::query(AssertSqlSafe(grant)).execute(&db.database.admin().await?).await?;
+    Ok(db)
 }
 
 #[tokio::test]
 async fn prm_03_the_identity_of_a_job_never_changes_for_any_role() -> anyhow::Result<()> {
     use waybill_store::DeliveryOutcome;
-    let world = with_every_column().await?;
-    let (queued, running) = (world.queued().await?, world.running().await?.job);
-    let unknown = world.ended(DeliveryOutcome::OutcomeUnknown).await?.job;
-    let completed = world.ended(DeliveryOutcome::Completed).await?.job;
+    let db = with_every_column().await?;
+    let (queued, running) = (db.queued().await?, db.running().await?.job);
+    let unknown = db.ended(DeliveryOutcome::OutcomeUnknown).await?.job;
+    let completed = db.ended(DeliveryOutcome::Completed).await?.job;
     for (role, job, allowed) in [
         (Role::Api, queued, "priority = 1"),
         (Role::Worker, running, "lease_expires_at = clock_timestamp()"),
@@ -38,10 +37,10 @@ async fn prm_03_the_identity_of_a_job_never_changes_for_any_role() -> anyhow::Re
             "overwrite_agreement_ref = 'a letter'",
         ] {
             let statement = format!("UPDATE export_jobs SET {allowed}, {change} WHERE id = '{job}'");
-            assert_eq!(world.refused(role, &statement).await?, "WB002", "{} {change}", role.login());
+            assert_eq!(db.refused(role, &statement).await?, "WB002", "{} {change}", role.login());
         }
         assert_eq!(
-            world.run(role, &format!("UPDATE export_jobs SET {allowed} WHERE id = '{job}'")).await?,
+            db.run(role, &format!("UPDATE export_jobs SET {allowed} WHERE id = '{job}'")).await?,
             1,
             "{allowed}"
         );
@@ -51,9 +50,9 @@ async fn prm_03_the_identity_of_a_job_never_changes_for_any_role() -> anyhow::Re
 
 #[tokio::test]
 async fn prm_03_facts_of_an_attempt_are_written_with_their_edge_only() -> anyhow::Result<()> {
-    let world = with_every_column().await?;
+    let db = with_every_column().await?;
     let (queued, running, delivering, intended) =
-        (world.queued().await?, world.running().await?.job, world.delivering().await?.job, world.intended().await?.job);
+        (db.queued().await?, db.running().await?.job, db.delivering().await?.job, db.intended().await?.job);
     let facts = "expected_file_name = 'a', expected_file_bytes = 1, expected_file_sha256 = sha256('a'), delivery_authorized_at = clock_timestamp()";
     for (role, job, change) in [
         (Role::Api, queued, facts),
@@ -80,19 +79,19 @@ async fn prm_03_facts_of_an_attempt_are_written_with_their_edge_only() -> anyhow
         (Role::Api, queued, "cancellation_request_id = gen_random_uuid()"),
     ] {
         let statement = format!("UPDATE export_jobs SET {change} WHERE id = '{job}'");
-        assert_eq!(world.refused(role, &statement).await?, "WB003", "{} {change}", role.login());
+        assert_eq!(db.refused(role, &statement).await?, "WB003", "{} {change}", role.login());
     }
     Ok(())
 }
 
 #[tokio::test]
 async fn prm_03_the_first_stop_request_stands() -> anyhow::Result<()> {
-    let world = with_every_column().await?;
-    let job = world.running().await?.job;
-    world.cancel(job).await?;
+    let db = with_every_column().await?;
+    let job = db.running().await?.job;
+    db.cancel(job).await?;
     for change in ["stop_request_id = NULL", "stop_request_id = gen_random_uuid()"] {
         let statement = format!("UPDATE export_jobs SET {change} WHERE id = '{job}'");
-        assert_eq!(world.refused(Role::Api, &statement).await?, "WB003", "{change}");
+        assert_eq!(db.refused(Role::Api, &statement).await?, "WB003", "{change}");
     }
     Ok(())
 }

@@ -8,18 +8,18 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use serde_json::json;
 use tokio_util::sync::CancellationToken;
-use waybill_plugin::{BuiltFile, Bundle, CallError, Destination, OpenQuery, PluginReport};
+use waybill_plugin::{BuiltFile, Bundle, CallError, Destination, PluginReport};
 use waybill_remote::{
     Fence, FenceRefused, Journal, Names, PublishPermit, Reader, Session, SessionLimits, WriteOutcome, Writer,
     WriterParts, WriterTimes,
 };
 use waybill_rules::job::evidence::{Answer, PublishForm};
 use waybill_rules::job::facts::{FileFacts, Found};
-use waybill_source::{Column, Rows, SourceError, Value};
+use waybill_source::Value;
 use waybill_tests::sftp_server::{Action, Behaviour, Fault, SftpServer, When};
 use waybill_tests::ssh;
 
-use super::fixture::{Partners, SHORT_LIMITS, Table, destination, destination_of, expected, job};
+use super::fixture::{Batches, Partners, SHORT_LIMITS, Table, destination, destination_of, expected, job};
 
 const FINAL: &str = "contacts-k-1.csv";
 const ROWS: u64 = 3;
@@ -273,30 +273,8 @@ async fn plg_08_every_text_of_a_report_is_kept_without_what_the_builder_was_hand
 }
 
 /// A row that holds what the host itself says.
-struct OneRow(&'static str);
-
-impl OpenQuery for OneRow {
-    fn open<'a>(&'a self, _: &'a str, _: &'a [(String, String)]) -> BoxFuture<'a, Result<Box<dyn Rows>, SourceError>> {
-        let columns = vec![Column { name: "name".to_owned(), of: "text".to_owned() }];
-        let rows = Listed { columns, row: Some(vec![Value::Text(self.0.to_owned())]) };
-        Box::pin(async move { Ok(Box::new(rows) as Box<dyn Rows>) })
-    }
-}
-
-struct Listed {
-    columns: Vec<Column>,
-    row: Option<Vec<Value>>,
-}
-
-impl Rows for Listed {
-    fn columns(&self) -> &[Column] {
-        &self.columns
-    }
-
-    fn next(&mut self, _: u32) -> BoxFuture<'_, Result<Vec<Vec<Value>>, SourceError>> {
-        let rows = self.row.take().into_iter().collect();
-        Box::pin(async move { Ok(rows) })
-    }
+fn one_row(text: &str) -> Batches {
+    Batches::new(&[("name", "text")], vec![vec![vec![Value::Text(text.to_owned())]]])
 }
 
 #[tokio::test]
@@ -304,7 +282,7 @@ async fn plg_08_a_name_of_the_hosts_own_stays_exact_although_a_row_holds_a_part_
     for (row, message) in [(FINAL, FINAL), ("contacts", FINAL), ("accepted", "accepted")] {
         let rehearsal = Rehearsal::start("").await?;
         let destination = rehearsal.destination(&[("behaviour", "quote"), ("message", message)]);
-        let one = super::fixture::destination(&rehearsal.bundle, &[], OneRow(row));
+        let one = super::fixture::destination(&rehearsal.bundle, &[], one_row(row));
         let built = rehearsal.partners.build(&rehearsal.bundle, &one).await?;
         let reported = rehearsal.report_on(&destination, built).await?.0?;
         assert_eq!(reported.listing.map(|listing| listing.at).as_deref(), Some(message), "{row}");

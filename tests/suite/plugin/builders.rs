@@ -3,15 +3,14 @@
 use std::io::Read as _;
 use std::sync::Arc;
 
-use futures::future::BoxFuture;
 use time::OffsetDateTime;
 use time::macros::datetime;
 use tokio_util::sync::CancellationToken;
 use waybill_plugin::{Bundle, CallError, OpenQuery};
 use waybill_rules::job::model::ClaimedJob;
-use waybill_source::{Column, Rows, SourceError, Value};
+use waybill_source::Value;
 
-use super::fixture::{Partners, Table, destination, job};
+use super::fixture::{Batches, Partners, Table, destination, job};
 use super::gpg::Gpg;
 
 const NOW: OffsetDateTime = datetime!(2026-03-02 08:15:00 UTC);
@@ -26,7 +25,7 @@ async fn bundle(partners: &Partners, builder: &str, limits: &str) -> anyhow::Res
             if builder.starts_with("fixed") { "20" } else { "name" }
         ),
     )?;
-    let turn = waybill_tests::house::compiling().await?;
+    let turn = waybill_tests::in_process_host::compiling().await?;
     let loaded = partners.load().await?;
     drop(turn);
     let found = loaded.into_iter().find(|bundle| bundle.partner == builder);
@@ -70,31 +69,10 @@ async fn gzip_is_the_same_bytes_every_time_and_reads_back_as_the_plain_file() ->
     Ok(())
 }
 
-/// So many rows of one long text, a few a batch.
-struct Long(usize);
-
-impl OpenQuery for Long {
-    fn open<'a>(&'a self, _: &'a str, _: &'a [(String, String)]) -> BoxFuture<'a, Result<Box<dyn Rows>, SourceError>> {
-        let columns = vec![Column { name: "name".to_owned(), of: "text".to_owned() }];
-        Box::pin(async move { Ok(Box::new(LongRows { columns, left: self.0 }) as Box<dyn Rows>) })
-    }
-}
-
-struct LongRows {
-    columns: Vec<Column>,
-    left: usize,
-}
-
-impl Rows for LongRows {
-    fn columns(&self) -> &[Column] {
-        &self.columns
-    }
-
-    fn next(&mut self, _: u32) -> BoxFuture<'_, Result<Vec<Vec<Value>>, SourceError>> {
-        let now = self.left.min(4);
-        self.left -= now;
-        Box::pin(async move { Ok(vec![vec![Value::Text("x".repeat(64 * 1024))]; now]) })
-    }
+/// So many rows of one long text, four in a batch.
+fn long_rows(rows: usize) -> Batches {
+    let rows = vec![vec![Value::Text("x".repeat(64 * 1024))]; rows];
+    Batches::new(&[("name", "text")], rows.chunks(4).map(<[_]>::to_vec).collect())
 }
 
 #[tokio::test]
@@ -106,11 +84,11 @@ async fn a_file_larger_than_the_memory_is_compressed_and_encrypted_on_the_way() 
     let key = gpg.key("rsa2048", "encr", "never")?;
     let recipients = gpg.public(&key)?;
     let settings = [("recipients", recipients.as_str())];
-    let message = built(&partners, &bundle, &settings, Long(ROWS), NOW).await??;
+    let message = built(&partners, &bundle, &settings, long_rows(ROWS), NOW).await??;
     assert!(message.len() > ROWS * 64 * 1024, "{} bytes", message.len());
     assert_eq!(gpg.decrypt(&message)?.len(), "name\r\n".len() + ROWS * (64 * 1024 + 2));
     let settings = [("recipients", recipients.as_str()), ("compress", "gzip")];
-    let message = built(&partners, &bundle, &settings, Long(ROWS), NOW).await??;
+    let message = built(&partners, &bundle, &settings, long_rows(ROWS), NOW).await??;
     assert!(message.len() < 64 * 1024, "{} bytes", message.len());
     Ok(())
 }

@@ -34,7 +34,7 @@ impl Partners {
 
     /// Over compiled components that all tests share, for guests that take seconds to compile.
     pub fn sharing_the_cache() -> anyhow::Result<Self> {
-        Self::over(tempfile::tempdir()?, waybill_tests::house::compiled())
+        Self::over(tempfile::tempdir()?, waybill_tests::in_process_host::compiled())
     }
 
     fn over(directory: tempfile::TempDir, cache_dir: PathBuf) -> anyhow::Result<Self> {
@@ -179,6 +179,37 @@ impl OpenQuery for Away {
         let why = "nobody listens".to_owned();
         let error = SourceError::Unreachable { query: query.to_owned(), at: "nowhere".to_owned(), why };
         Box::pin(async move { Err(error) })
+    }
+}
+
+/// These batches of rows, under every query name.
+#[derive(Clone)]
+pub struct Batches {
+    columns: Vec<Column>,
+    batches: std::vec::IntoIter<Vec<Vec<Value>>>,
+}
+
+impl Batches {
+    /// `columns` holds each column's name and type.
+    pub fn new(columns: &[(&str, &str)], batches: Vec<Vec<Vec<Value>>>) -> Self {
+        let columns = columns.iter().map(|&(name, of)| Column { name: name.to_owned(), of: of.to_owned() }).collect();
+        Self { columns, batches: batches.into_iter() }
+    }
+}
+
+impl OpenQuery for Batches {
+    fn open<'a>(&'a self, _: &'a str, _: &'a [(String, String)]) -> BoxFuture<'a, Result<Box<dyn Rows>, SourceError>> {
+        Box::pin(async move { Ok(Box::new(self.clone()) as Box<dyn Rows>) })
+    }
+}
+
+impl Rows for Batches {
+    fn columns(&self) -> &[Column] {
+        &self.columns
+    }
+
+    fn next(&mut self, _: u32) -> BoxFuture<'_, Result<Vec<Vec<Value>>, SourceError>> {
+        Box::pin(async move { Ok(self.batches.next().unwrap_or_default()) })
     }
 }
 

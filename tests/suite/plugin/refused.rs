@@ -7,7 +7,7 @@ use waybill_bundle::Limits;
 use waybill_plugin::{PluginSettings, Plugins, Registry};
 use waybill_rules::job::status::Role;
 use waybill_tests::Database;
-use waybill_tests::house::{compiled, compiling};
+use waybill_tests::in_process_host::{compiled, compiling};
 use waybill_upkeep::{BundleChange, Registrar};
 
 use super::fixture::{HOST_KEY, Partners, destination_of, guest, manifest};

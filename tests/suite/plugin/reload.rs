@@ -11,16 +11,17 @@ use waybill_rules::job::status::{EventKind, Status};
 use waybill_service::app::Host;
 use waybill_service::config::Config;
 use waybill_store::{self as store, NewJob};
-use waybill_tests::house::{DESTINATION, TENANT};
-use waybill_tests::{House, Plan, Reach, Sshd, wait};
+use waybill_tests::files::copy;
+use waybill_tests::in_process_host::{DESTINATION, TENANT};
+use waybill_tests::{InProcessHost, Plan, Sshd, wait};
 use waybill_upkeep::{BundleChange, Registrar};
 
 use super::fixture::guest;
 use super::refused::{component_importing, patched};
 use crate::delivery::HeldBuilds;
 
-pub(super) fn acme(house: &House) -> PathBuf {
-    house.partners().join("acme")
+pub(super) fn acme(host: &InProcessHost) -> PathBuf {
+    host.partners().join("acme")
 }
 
 /// Rewrites a file of a bundle.
@@ -30,15 +31,6 @@ pub(super) fn edit(bundle: &Path, file: &str, change: impl Fn(&str) -> String) -
     let changed = change(&text);
     anyhow::ensure!(changed != text, "{file} has nothing to change");
     Ok(std::fs::write(path, changed)?)
-}
-
-pub(super) fn copy(from: &Path, to: &Path) -> anyhow::Result<()> {
-    std::fs::create_dir_all(to)?;
-    for entry in std::fs::read_dir(from)? {
-        let entry = entry?;
-        std::fs::copy(entry.path(), to.join(entry.file_name()))?;
-    }
-    Ok(())
 }
 
 /// Two looks: one that notices, one that finds it settled.
@@ -59,17 +51,17 @@ pub(super) fn removed(bundle: &str) -> BundleChange {
     BundleChange::Removed { bundle: bundle.to_owned() }
 }
 
-/// A house whose registrar has taken its bundle in.
-pub(super) async fn house(server: &Sshd) -> anyhow::Result<(House, Registrar)> {
-    let house = House::before(&Reach::openssh(server)?, Plan::default()).await?;
-    let registrar = house.registrar().await?;
+/// A host whose registrar has taken its bundle in.
+pub(super) async fn host(server: &Sshd) -> anyhow::Result<(InProcessHost, Registrar)> {
+    let host = InProcessHost::openssh(server, Plan::default()).await?;
+    let registrar = host.registrar().await?;
     assert_eq!(settled(&registrar).await?, [added("acme")]);
-    Ok((house, registrar))
+    Ok((host, registrar))
 }
 
 /// The digests that the claim of a job's first attempt recorded.
-async fn claimed_with(house: &House, job: Uuid) -> anyhow::Result<Digests> {
-    let events = house.events(job).await?;
+async fn claimed_with(host: &InProcessHost, job: Uuid) -> anyhow::Result<Digests> {
+    let events = host.events(job).await?;
     let claim = events.into_iter().find(|event| event.kind == EventKind::Claimed).context("no claim")?;
     Ok(serde_json::from_value(claim.detail.context("no detail")?)?)
 }
@@ -77,70 +69,74 @@ async fn claimed_with(house: &House, job: Uuid) -> anyhow::Result<Digests> {
 #[tokio::test]
 async fn plg_01_a_bundle_dropped_into_a_running_host_is_served_without_a_restart() -> anyhow::Result<()> {
     let server = Sshd::start().await?;
-    let house = House::before(&Reach::openssh(&server)?, Plan::default()).await?;
+    let host = InProcessHost::openssh(&server, Plan::default()).await?;
     let directory = tempfile::tempdir()?;
     let mut config = Config::default();
-    config.database.url = Some(house.database.url());
+    config.database.url = Some(host.database.url());
     config.directories.partners = directory.path().join("partners");
     config.directories.data = directory.path().join("data");
     config.plugins.every_seconds = 1;
     std::fs::create_dir(&config.directories.partners)?;
     let shutdown = CancellationToken::new();
-    let host = Host::start(&config, shutdown.clone()).await?;
-    assert!(host.summary().contains("add a bundle there to start delivering"), "{}", host.summary());
+    let served = Host::start(&config, shutdown.clone()).await?;
+    assert!(served.summary().contains("add a bundle there to start delivering"), "{}", served.summary());
     let told = async {
-        let told = onboarded(&house, &config.directories.partners).await;
+        let told = onboarded(&host, &config.directories.partners).await;
         shutdown.cancel();
         told
     };
-    let (ended, told) = tokio::join!(host.run(), told);
+    let (ended, told) = tokio::join!(served.run(), told);
     assert!(ended, "something was under way");
     told
 }
 
-/// Puts the house's bundle before a running host, and then a newer revision of it.
-async fn onboarded(house: &House, partners: &Path) -> anyhow::Result<()> {
-    let first = house.create().await?;
-    copy(&acme(house), &partners.join("acme"))?;
-    house.until(first, Status::Completed).await?;
+/// Puts the host's bundle before a running host, and then a newer revision of it.
+async fn onboarded(host: &InProcessHost, partners: &Path) -> anyhow::Result<()> {
+    let first = host.create().await?;
+    copy(&acme(host), &partners.join("acme"))?;
+    host.until(first, Status::Completed).await?;
     edit(&partners.join("acme"), "partner.toml", |text| text.replace("revision = 1", "revision = 2"))?;
     wait::until("the new revision", async || {
-        let state = store::destination_state(&house.api, DESTINATION).await?;
+        let state = store::destination_state(&host.api, DESTINATION).await?;
         Ok(state.filter(|state| state.revision == 2))
     })
     .await?;
-    let second = house.create().await?;
-    house.until(second, Status::Completed).await?;
-    assert_ne!(claimed_with(house, first).await?.manifest, claimed_with(house, second).await?.manifest);
+    let second = host.create().await?;
+    host.until(second, Status::Completed).await?;
+    assert_ne!(claimed_with(host, first).await?.manifest, claimed_with(host, second).await?.manifest);
     Ok(())
 }
 
 #[tokio::test]
 async fn plg_01_a_replacement_is_for_new_attempts_and_one_under_way_keeps_what_it_started_with() -> anyhow::Result<()> {
     let server = Sshd::start().await?;
-    let (house, registrar) = house(&server).await?;
-    let (_worker, _dispatcher) = (house.worker().await?, house.dispatcher().await?);
-    let held = HeldBuilds::hold(&house).await?;
-    let first = house.create().await?;
+    let (host, registrar) = host(&server).await?;
+    let (_worker, _dispatcher) = (host.worker().await?, host.dispatcher().await?);
+    let held = HeldBuilds::hold(&host).await?;
+    let first = host.create().await?;
     held.reached_by(1).await?;
 
-    edit(&acme(&house), "partner.toml", |text| {
+    edit(&acme(&host), "partner.toml", |text| {
         text.replace("revision = 1", "revision = 2").replace("'contacts-{key}.csv'", "'second-{key}.csv'")
     })?;
-    edit(&acme(&house), "destinations.toml", |text| {
+    edit(&acme(&host), "destinations.toml", |text| {
         text.replace("name = 'contacts-{key}.csv'", "name = 'second-{key}.csv'")
     })?;
     assert_eq!(settled(&registrar).await?, [replaced("acme", 2)]);
-    let now = house.registry.find(DESTINATION).context("it is not served")?;
-    assert_eq!((now.bundle.manifest.revision, house.job(first).await?.status), (2, Status::Running));
+    let now = host.registry.find(DESTINATION).context("it is not served")?;
+    assert_eq!((now.bundle.manifest.revision, host.job(first).await?.status), (2, Status::Running));
     held.let_go().await?;
 
-    house.until(first, Status::Completed).await?;
-    let second = house.create().await?;
-    house.until(second, Status::Completed).await?;
-    let (old, new) = (house.bundle.destinations[0].digests.clone(), now.destination.digests.clone());
-    assert_eq!((claimed_with(&house, first).await?, claimed_with(&house, second).await?), (old, new));
-    assert_eq!(server.times_created(&House::final_name(first))?, 1, "its name is of the bundle that it started with");
+    host.until(first, Status::Completed).await?;
+    let second = host.create().await?;
+    host.until(second, Status::Completed).await?;
+    let (old, new) = (host.bundle.destinations[0].digests.clone(), now.destination.digests.clone());
+    assert_eq!((claimed_with(&host, first).await?, claimed_with(&host, second).await?), (old, new));
+    assert_eq!(
+        server.times_created(&InProcessHost::final_name(first))?,
+        1,
+        "its name is of the bundle that it started with"
+    );
     assert_eq!(server.times_created(&format!("second-{}.csv", second.simple()))?, 1);
     Ok(())
 }
@@ -149,35 +145,35 @@ async fn plg_01_a_replacement_is_for_new_attempts_and_one_under_way_keeps_what_i
 async fn plg_01_a_removed_bundle_leaves_its_jobs_queued_and_they_run_when_it_is_back() -> anyhow::Result<()> {
     const OTHER: Uuid = Uuid::from_u128(0xde57_0002);
     let server = Sshd::start().await?;
-    let (house, registrar) = house(&server).await?;
-    let other = house.partners().join("beta");
-    copy(&acme(&house), &other)?;
+    let (host, registrar) = host(&server).await?;
+    let other = host.partners().join("beta");
+    copy(&acme(&host), &other)?;
     edit(&other, "partner.toml", |text| text.replace("'acme'", "'beta'"))?;
     edit(&other, "destinations.toml", |text| {
         text.replace("'acme'", "'beta'").replace(&DESTINATION.to_string(), &OTHER.to_string())
     })?;
     assert_eq!(settled(&registrar).await?, [added("beta")]);
-    let aside = house.partners().join(".acme");
-    std::fs::rename(acme(&house), &aside)?;
+    let aside = host.partners().join(".acme");
+    std::fs::rename(acme(&host), &aside)?;
     assert_eq!(settled(&registrar).await?, [removed("acme")]);
 
-    let (_worker, _dispatcher) = (house.worker().await?, house.dispatcher().await?);
-    let waiting = house.create().await?;
+    let (_worker, _dispatcher) = (host.worker().await?, host.dispatcher().await?);
+    let waiting = host.create().await?;
     let woken = async || -> anyhow::Result<Option<i32>> {
         let row = sqlx::query_scalar("SELECT deliveries FROM wakeups WHERE job_id = $1").bind(waiting);
-        Ok(row.fetch_optional(&house.admin).await?)
+        Ok(row.fetch_optional(&host.admin).await?)
     };
     wait::until("its wake-up", async || woken().await).await?;
     // A later job of a bundle that is served runs past it.
-    let id = house.create_job(NewJob { destination: OTHER, ..House::new_job() }).await?;
-    house.until(id, Status::Completed).await?;
-    let left = house.job(waiting).await?;
+    let id = host.create_job(NewJob { destination: OTHER, ..InProcessHost::new_job() }).await?;
+    host.until(id, Status::Completed).await?;
+    let left = host.job(waiting).await?;
     assert_eq!((left.status, left.attempt_count), (Status::Queued, 0));
     assert_eq!(woken().await?, Some(0), "a host received what it does not serve");
 
-    std::fs::rename(&aside, acme(&house))?;
+    std::fs::rename(&aside, acme(&host))?;
     assert_eq!(settled(&registrar).await?, [added("acme")]);
-    house.until(waiting, Status::Completed).await?;
+    host.until(waiting, Status::Completed).await?;
     Ok(())
 }
 
@@ -186,49 +182,49 @@ async fn plg_01_what_the_old_rules_put_off_starts_as_soon_as_the_new_ones_allow_
     let server = Sshd::start().await?;
     let rules = "rules = { rate = { jobs = 1, seconds = 86400 } }\n";
     let plan = Plan { destination: Plan::default().destination + rules, ..Plan::default() };
-    let house = House::before(&Reach::openssh(&server)?, plan).await?;
-    let registrar = house.registrar().await?;
+    let host = InProcessHost::openssh(&server, plan).await?;
+    let registrar = host.registrar().await?;
     assert_eq!(settled(&registrar).await?, [added("acme")]);
-    let (_worker, _dispatcher) = (house.worker().await?, house.dispatcher().await?);
-    let first = house.create().await?;
-    house.until(first, Status::Completed).await?;
-    let second = house.create().await?;
+    let (_worker, _dispatcher) = (host.worker().await?, host.dispatcher().await?);
+    let first = host.create().await?;
+    host.until(first, Status::Completed).await?;
+    let second = host.create().await?;
     wait::until("the second job to be put off", async || {
         let later = sqlx::query_scalar(
             "SELECT ready_at > clock_timestamp() + interval '1 minute' FROM wakeups WHERE job_id = $1",
         );
-        let later: Option<bool> = later.bind(second).fetch_optional(&house.admin).await?;
+        let later: Option<bool> = later.bind(second).fetch_optional(&host.admin).await?;
         Ok(later.filter(|later| *later))
     })
     .await?;
 
-    edit(&acme(&house), "destinations.toml", |text| text.replace("jobs = 1", "jobs = 2"))?;
+    edit(&acme(&host), "destinations.toml", |text| text.replace("jobs = 1", "jobs = 2"))?;
     assert_eq!(settled(&registrar).await?, [replaced("acme", 1)]);
-    house.until(second, Status::Completed).await?;
+    host.until(second, Status::Completed).await?;
     Ok(())
 }
 
 #[tokio::test]
 async fn plg_01_a_write_counts_only_when_it_is_settled() -> anyhow::Result<()> {
     let server = Sshd::start().await?;
-    let (house, registrar) = house(&server).await?;
+    let (host, registrar) = host(&server).await?;
     for revision in 2..5 {
-        edit(&acme(&house), "partner.toml", |text| {
+        edit(&acme(&host), "partner.toml", |text| {
             text.replace(&format!("revision = {}", revision - 1), &format!("revision = {revision}"))
         })?;
         assert_eq!(registrar.run_once().await?, [], "revision {revision} was taken in at once");
     }
     assert_eq!(registrar.run_once().await?, [replaced("acme", 4)]);
-    assert_eq!(house.registry.bundles()[0].manifest.revision, 4);
+    assert_eq!(host.registry.bundles()[0].manifest.revision, 4);
     assert_eq!(registrar.run_once().await?, []);
     // A directory that cannot be read, as a mount that is away, takes nothing away.
-    let aside = house.partners().with_file_name("aside");
-    std::fs::rename(house.partners(), &aside)?;
+    let aside = host.partners().with_file_name("aside");
+    std::fs::rename(host.partners(), &aside)?;
     for _ in 0..3 {
         assert!(registrar.run_once().await.is_err());
     }
-    assert_eq!(house.registry.destinations(), [DESTINATION]);
-    std::fs::rename(&aside, house.partners())?;
+    assert_eq!(host.registry.destinations(), [DESTINATION]);
+    std::fs::rename(&aside, host.partners())?;
     assert_eq!(registrar.run_once().await?, []);
     Ok(())
 }
@@ -236,10 +232,10 @@ async fn plg_01_a_write_counts_only_when_it_is_settled() -> anyhow::Result<()> {
 #[tokio::test]
 async fn plg_02_a_broken_replacement_is_told_in_one_sentence_and_the_old_version_serves() -> anyhow::Result<()> {
     let server = Sshd::start().await?;
-    let (house, registrar) = house(&server).await?;
+    let (host, registrar) = host(&server).await?;
     let no_tenant = "[destination.queries.all]\nsql = 'select 1'\nurl_env = 'URL'\n";
-    let manifest = std::fs::read_to_string(acme(&house).join("partner.toml"))?;
-    let destinations = std::fs::read_to_string(acme(&house).join("destinations.toml"))?;
+    let manifest = std::fs::read_to_string(acme(&host).join("partner.toml"))?;
+    let destinations = std::fs::read_to_string(acme(&host).join("destinations.toml"))?;
     let (good_builder, destination) = (guest("csv-builder"), DESTINATION.to_string());
     let foreign = [destination.as_str(), "belongs to another tenant"];
     let broken: Vec<(&str, Vec<u8>, &[&str])> = vec![
@@ -273,7 +269,7 @@ async fn plg_02_a_broken_replacement_is_told_in_one_sentence_and_the_old_version
         ),
     ];
     for (file, bytes, parts) in &broken {
-        let path = acme(&house).join(file);
+        let path = acme(&host).join(file);
         let good = std::fs::read(&path)?;
         std::fs::write(&path, bytes)?;
         let changes = settled(&registrar).await?;
@@ -282,37 +278,37 @@ async fn plg_02_a_broken_replacement_is_told_in_one_sentence_and_the_old_version
         for part in *parts {
             assert!(why.contains(part), "{part:?} is not in: {why}");
         }
-        let served = house.registry.find(DESTINATION).context("the old version is gone")?;
-        assert_eq!(served.destination.digests, house.bundle.destinations[0].digests, "{why}");
+        let served = host.registry.find(DESTINATION).context("the old version is gone")?;
+        assert_eq!(served.destination.digests, host.bundle.destinations[0].digests, "{why}");
         assert_eq!(registrar.run_once().await?, [], "told again and again");
         std::fs::write(&path, good)?;
         assert_eq!(settled(&registrar).await?, [replaced("acme", 1)]);
     }
-    std::fs::remove_file(acme(&house).join("destination.wasm"))?;
+    std::fs::remove_file(acme(&host).join("destination.wasm"))?;
     let changes = settled(&registrar).await?;
     assert!(matches!(changes.as_slice(), [BundleChange::Refused { serving: true, .. }]), "{changes:?}");
     // And it delivers, with files that are no longer there.
-    let (_worker, _dispatcher) = (house.worker().await?, house.dispatcher().await?);
-    let job = house.create().await?;
-    house.until(job, Status::Completed).await?;
+    let (_worker, _dispatcher) = (host.worker().await?, host.dispatcher().await?);
+    let job = host.create().await?;
+    host.until(job, Status::Completed).await?;
     Ok(())
 }
 
 #[tokio::test]
 async fn plg_01_what_the_operator_writes_takes_effect_under_the_same_revision() -> anyhow::Result<()> {
     let server = Sshd::start().await?;
-    let (house, registrar) = house(&server).await?;
+    let (host, registrar) = host(&server).await?;
     std::fs::create_dir(server.files().join("elsewhere"))?;
-    edit(&acme(&house), "destinations.toml", |text| {
+    edit(&acme(&host), "destinations.toml", |text| {
         text.replace("directory = '.'", "directory = 'elsewhere'").replace("name = 'acme'", "name = 'acme, moved'")
     })?;
     assert_eq!(settled(&registrar).await?, [replaced("acme", 1)]);
-    let state = store::destination_state(&house.api, DESTINATION).await?.context("it is gone")?;
+    let state = store::destination_state(&host.api, DESTINATION).await?.context("it is gone")?;
     assert_eq!((state.name.as_str(), state.revision), ("acme, moved", 1));
-    let (_worker, _dispatcher) = (house.worker().await?, house.dispatcher().await?);
-    let job = house.create().await?;
-    house.until(job, Status::Completed).await?;
-    assert_eq!(server.times_created(&format!("elsewhere/{}", House::final_name(job)))?, 1);
+    let (_worker, _dispatcher) = (host.worker().await?, host.dispatcher().await?);
+    let job = host.create().await?;
+    host.until(job, Status::Completed).await?;
+    assert_eq!(server.times_created(&format!("elsewhere/{}", InProcessHost::final_name(job)))?, 1);
     Ok(())
 }
 
@@ -321,37 +317,37 @@ async fn plg_01_what_the_operator_writes_takes_effect_under_the_same_revision() 
 #[tokio::test]
 async fn plg_01_a_host_with_an_older_manifest_serves_it_and_leaves_the_newer_one_in_force() -> anyhow::Result<()> {
     let server = Sshd::start().await?;
-    let (house, registrar) = house(&server).await?;
-    let aside = house.partners().join(".older");
-    copy(&acme(&house), &aside)?;
-    edit(&acme(&house), "partner.toml", |text| {
+    let (host, registrar) = host(&server).await?;
+    let aside = host.partners().join(".older");
+    copy(&acme(&host), &aside)?;
+    edit(&acme(&host), "partner.toml", |text| {
         format!("{}collects = true\n", text.replace("revision = 1", "revision = 2"))
     })?;
     assert_eq!(settled(&registrar).await?, [replaced("acme", 2)]);
     let row = async || -> anyhow::Result<serde_json::Value> {
         let row = sqlx::query_scalar("SELECT to_jsonb(one) FROM destinations AS one WHERE id = $1").bind(DESTINATION);
-        Ok(row.fetch_one(&house.admin).await?)
+        Ok(row.fetch_one(&host.admin).await?)
     };
     let in_force = row().await?;
-    let contract = serde_json::to_value(&house.registry.bundles()[0].manifest.contract)?;
+    let contract = serde_json::to_value(&host.registry.bundles()[0].manifest.contract)?;
     assert_eq!((&in_force["revision"], &in_force["contract"]), (&2.into(), &contract));
-    assert_ne!(serde_json::to_value(&house.bundle.manifest.contract)?, contract, "the new contract is the old one");
+    assert_ne!(serde_json::to_value(&host.bundle.manifest.contract)?, contract, "the new contract is the old one");
 
     // This host is the other one now: its bundle is of the first revision, with an edit of its operator's.
-    std::fs::remove_dir_all(acme(&house))?;
-    std::fs::rename(&aside, acme(&house))?;
-    edit(&acme(&house), "destinations.toml", |text| text.replace("name = 'acme'", "name = 'acme, older'"))?;
+    std::fs::remove_dir_all(acme(&host))?;
+    std::fs::rename(&aside, acme(&host))?;
+    edit(&acme(&host), "destinations.toml", |text| text.replace("name = 'acme'", "name = 'acme, older'"))?;
     let older = BundleChange::Older { bundle: "acme".to_owned(), revision: 1, in_database: 2 };
     assert_eq!(settled(&registrar).await?, [older], "it was refused, or called newer than it is");
-    let served = house.registry.find(DESTINATION).context("it is not served")?;
+    let served = host.registry.find(DESTINATION).context("it is not served")?;
     assert_eq!((served.bundle.manifest.revision, served.destination.name.as_str()), (1, "acme, older"));
     assert_eq!(row().await?, in_force, "what is in force was changed by an older bundle");
-    let (_worker, _dispatcher) = (house.worker().await?, house.dispatcher().await?);
-    let job = house.create().await?;
-    house.until(job, Status::Completed).await?;
-    assert_eq!(claimed_with(&house, job).await?, served.destination.digests);
+    let (_worker, _dispatcher) = (host.worker().await?, host.dispatcher().await?);
+    let job = host.create().await?;
+    host.until(job, Status::Completed).await?;
+    assert_eq!(claimed_with(&host, job).await?, served.destination.digests);
     // What it was delivered under is the older contract, and the attempt says so.
-    let events = house.events(job).await?;
+    let events = host.events(job).await?;
     let baseline =
         events.iter().filter_map(|event| event.detail.as_ref()).find(|detail| detail["evidence"] == "baseline");
     let own = serde_json::to_value(&served.bundle.manifest.contract)?;
@@ -362,15 +358,15 @@ async fn plg_01_a_host_with_an_older_manifest_serves_it_and_leaves_the_newer_one
 #[tokio::test]
 async fn plg_02_a_bundle_refused_for_what_another_holds_is_served_once_that_is_gone() -> anyhow::Result<()> {
     let server = Sshd::start().await?;
-    let (house, registrar) = house(&server).await?;
+    let (host, registrar) = host(&server).await?;
     // Earlier in the order of names, and still the second to come.
-    copy(&acme(&house), &house.partners().join("aaa"))?;
+    copy(&acme(&host), &host.partners().join("aaa"))?;
     let changes = settled(&registrar).await?;
     let [BundleChange::Refused { bundle, why, serving: false }] = changes.as_slice() else { panic!("{changes:?}") };
     assert!(bundle == "aaa" && why.contains("already used by bundle acme"), "{why}");
-    let served = house.registry.bundles();
+    let served = host.registry.bundles();
     assert_eq!(served.iter().map(|bundle| bundle.directory.as_str()).collect::<Vec<_>>(), ["acme"]);
-    std::fs::remove_dir_all(acme(&house))?;
+    std::fs::remove_dir_all(acme(&host))?;
     assert_eq!(settled(&registrar).await?, [removed("acme"), added("aaa")]);
     assert_eq!(Arc::strong_count(&served[0]), 1, "the old bundle is held by nobody but this test");
     Ok(())

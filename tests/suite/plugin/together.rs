@@ -12,20 +12,21 @@ use waybill_rules::job::status::{Role, Status};
 use waybill_service::app::Host;
 use waybill_service::config::Config;
 use waybill_store::{self as store, NewJob};
-use waybill_tests::house::{DESTINATION, plugins};
-use waybill_tests::{House, Sshd, wait};
+use waybill_tests::files::copy;
+use waybill_tests::in_process_host::{DESTINATION, plugins};
+use waybill_tests::{InProcessHost, Sshd, wait};
 use waybill_upkeep::{BundleChange, Registrar};
 
 use super::fixture::guest;
-use super::reload::{acme, added, copy, edit, house, removed, replaced, settled};
+use super::reload::{acme, added, edit, host, removed, replaced, settled};
 use crate::delivery::HeldBuilds;
 
 const OTHER: Uuid = Uuid::from_u128(0xde57_0002);
 
-/// A copy of the house's bundle that another partner could have, with a destination of its own.
-fn another(house: &House, partner: &str, destination: Uuid) -> anyhow::Result<()> {
-    let to = house.partners().join(partner);
-    copy(&acme(house), &to)?;
+/// A copy of the host's bundle that another partner could have, with a destination of its own.
+fn another(host: &InProcessHost, partner: &str, destination: Uuid) -> anyhow::Result<()> {
+    let to = host.partners().join(partner);
+    copy(&acme(host), &to)?;
     edit(&to, "partner.toml", |text| text.replace("'acme'", &format!("'{partner}'")))?;
     edit(&to, "destinations.toml", |text| {
         text.replace("'acme'", &format!("'{partner}'")).replace(&DESTINATION.to_string(), &destination.to_string())
@@ -53,20 +54,20 @@ async fn opened(file: &Path, times: usize) -> anyhow::Result<()> {
 #[tokio::test]
 async fn plg_01_while_a_version_is_compiled_the_old_one_delivers_and_others_come_and_go() -> anyhow::Result<()> {
     let server = Sshd::start().await?;
-    let (house, _) = house(&server).await?;
+    let (host, _) = host(&server).await?;
     let directory = tempfile::tempdir()?;
     let cache_dir = directory.path().canonicalize()?.join("compiled");
     let compiler = Plugins::open(&PluginSettings::new(cache_dir.clone()))?;
-    let pool = house.database.store(Role::Worker).await?;
-    let registrar = Registrar::new(pool, compiler, house.partners(), house.registry.clone())
+    let pool = host.database.store(Role::Worker).await?;
+    let registrar = Registrar::new(pool, compiler, host.partners(), host.registry.clone())
         .scanning_every(Duration::from_millis(20));
     assert_eq!(settled(&registrar).await?, [added("acme")]);
 
     // Nothing is compiled while another process has its turn.
     let turn = std::fs::File::create(cache_dir.join("lock"))?;
     turn.lock()?;
-    std::fs::write(acme(&house).join("builder.wasm"), guest("json-lines-builder"))?;
-    raise(&acme(&house), 1)?;
+    std::fs::write(acme(&host).join("builder.wasm"), guest("json-lines-builder"))?;
+    raise(&acme(&host), 1)?;
     assert_eq!(registrar.run_once().await?, []);
     let registrar = Arc::new(registrar);
     let running = tokio::spawn({
@@ -75,21 +76,21 @@ async fn plg_01_while_a_version_is_compiled_the_old_one_delivers_and_others_come
     });
     opened(&cache_dir.join("lock"), 2).await?;
 
-    let (_worker, _dispatcher) = (house.worker().await?, house.dispatcher().await?);
-    let job = house.create().await?;
-    house.until(job, Status::Completed).await?;
-    let served = |destination| house.registry.find(destination).map(|served| served.bundle.manifest.revision);
+    let (_worker, _dispatcher) = (host.worker().await?, host.dispatcher().await?);
+    let job = host.create().await?;
+    host.until(job, Status::Completed).await?;
+    let served = |destination| host.registry.find(destination).map(|served| served.bundle.manifest.revision);
     assert_eq!(served(DESTINATION), Some(1));
     // The builder that both bundles of before have is in the cache.
-    let beta = house.partners().join("beta");
-    another(&house, "beta", OTHER)?;
+    let beta = host.partners().join("beta");
+    another(&host, "beta", OTHER)?;
     std::fs::copy(plugins()?.join("csv-builder.wasm"), beta.join("builder.wasm"))?;
     wait::until("the other bundle", async || Ok(served(OTHER))).await?;
     std::fs::remove_dir_all(&beta)?;
     wait::until("the other bundle to be gone", async || Ok(served(OTHER).is_none().then_some(()))).await?;
 
     // What was read before this is not what is there when it is compiled.
-    raise(&acme(&house), 2)?;
+    raise(&acme(&host), 2)?;
     drop(turn);
     let mut changes = running.await??;
     wait::until("the newest version", async || {
@@ -105,50 +106,50 @@ async fn plg_01_while_a_version_is_compiled_the_old_one_delivers_and_others_come
 #[tokio::test]
 async fn plg_01_a_replaced_component_is_for_new_attempts_and_one_under_way_keeps_the_first() -> anyhow::Result<()> {
     let server = Sshd::start().await?;
-    let (house, registrar) = house(&server).await?;
-    let (_worker, _dispatcher) = (house.worker().await?, house.dispatcher().await?);
-    let held = HeldBuilds::hold(&house).await?;
-    let first = house.create().await?;
+    let (host, registrar) = host(&server).await?;
+    let (_worker, _dispatcher) = (host.worker().await?, host.dispatcher().await?);
+    let held = HeldBuilds::hold(&host).await?;
+    let first = host.create().await?;
     held.reached_by(1).await?;
-    std::fs::write(acme(&house).join("builder.wasm"), guest("json-lines-builder"))?;
-    raise(&acme(&house), 1)?;
+    std::fs::write(acme(&host).join("builder.wasm"), guest("json-lines-builder"))?;
+    raise(&acme(&host), 1)?;
     assert_eq!(settled(&registrar).await?, [replaced("acme", 2)]);
     held.let_go().await?;
-    house.until(first, Status::Completed).await?;
-    let second = house.create().await?;
-    house.until(second, Status::Completed).await?;
+    host.until(first, Status::Completed).await?;
+    let second = host.create().await?;
+    host.until(second, Status::Completed).await?;
     let begin = |job| -> anyhow::Result<Vec<u8>> {
-        let file = std::fs::read(server.files().join(House::final_name(job)))?;
+        let file = std::fs::read(server.files().join(InProcessHost::final_name(job)))?;
         Ok(file.into_iter().take(2).collect())
     };
     assert_eq!((begin(first)?.as_slice(), begin(second)?.as_slice()), (b"id".as_slice(), b"{\"".as_slice()));
     Ok(())
 }
 
-/// The house's worker makes four attempts at once.
+/// The host's worker makes four attempts at once.
 #[tokio::test]
 async fn plg_03_a_partner_whose_builds_do_not_end_leaves_a_place_to_another() -> anyhow::Result<()> {
     let server = Sshd::start().await?;
-    let (house, registrar) = house(&server).await?;
-    another(&house, "beta", OTHER)?;
+    let (host, registrar) = host(&server).await?;
+    another(&host, "beta", OTHER)?;
     // Beside the table for which the other builds wait.
     let one = "(select 1 as id, current_user::text as name, current_user::text as email) as one";
-    edit(&house.partners().join("beta"), "destinations.toml", |text| {
+    edit(&host.partners().join("beta"), "destinations.toml", |text| {
         text.replace("crm.contacts", one).replace("tenant_id = :tenant::uuid", ":tenant::uuid is not null")
     })?;
     assert_eq!(settled(&registrar).await?, [added("beta")]);
-    let held = HeldBuilds::hold(&house).await?;
-    let (_worker, _dispatcher) = (house.worker().await?, house.dispatcher().await?);
+    let held = HeldBuilds::hold(&host).await?;
+    let (_worker, _dispatcher) = (host.worker().await?, host.dispatcher().await?);
     let mut slow = Vec::new();
     for _ in 0..6 {
-        slow.push(house.create().await?);
+        slow.push(host.create().await?);
     }
     held.reached_by(3).await?;
-    let other = house.create_job(NewJob { destination: OTHER, ..House::new_job() }).await?;
-    house.until(other, Status::Completed).await?;
+    let other = host.create_job(NewJob { destination: OTHER, ..InProcessHost::new_job() }).await?;
+    host.until(other, Status::Completed).await?;
     held.let_go().await?;
     for job in slow {
-        house.until(job, Status::Completed).await?;
+        host.until(job, Status::Completed).await?;
     }
     Ok(())
 }
@@ -158,25 +159,25 @@ async fn plg_02_a_bundle_of_which_one_destination_is_refused_changes_no_row_and_
 -> anyhow::Result<()> {
     const SECOND: Uuid = Uuid::from_u128(0xde57_0003);
     let server = Sshd::start().await?;
-    let (house, registrar) = house(&server).await?;
-    another(&house, "beta", OTHER)?;
+    let (host, registrar) = host(&server).await?;
+    another(&host, "beta", OTHER)?;
     assert_eq!(settled(&registrar).await?, [added("beta")]);
-    let destinations = std::fs::read_to_string(acme(&house).join("destinations.toml"))?;
+    let destinations = std::fs::read_to_string(acme(&host).join("destinations.toml"))?;
     let second = |name: &str| {
         let more = destinations.replace("'acme'", &format!("'{name}'"));
         format!("{destinations}{}", more.replace(&DESTINATION.to_string(), &SECOND.to_string()))
     };
-    raise(&acme(&house), 1)?;
-    std::fs::write(acme(&house).join("destinations.toml"), second("beta"))?;
+    raise(&acme(&host), 1)?;
+    std::fs::write(acme(&host).join("destinations.toml"), second("beta"))?;
     let changes = settled(&registrar).await?;
     let [BundleChange::Refused { why, serving: true, .. }] = changes.as_slice() else { panic!("{changes:?}") };
     assert!(why.contains("a destination named \"beta\""), "{why}");
-    let revision = async |id| anyhow::Ok(store::destination_state(&house.api, id).await?.map(|state| state.revision));
+    let revision = async |id| anyhow::Ok(store::destination_state(&host.api, id).await?.map(|state| state.revision));
     assert_eq!((revision(DESTINATION).await?, revision(SECOND).await?), (Some(1), None));
 
     // Corrected under the same revision.
-    edit(&acme(&house), "partner.toml", |text| text.replace("publishes_whole = true\n", ""))?;
-    std::fs::write(acme(&house).join("destinations.toml"), second("acme, two"))?;
+    edit(&acme(&host), "partner.toml", |text| text.replace("publishes_whole = true\n", ""))?;
+    std::fs::write(acme(&host).join("destinations.toml"), second("acme, two"))?;
     assert_eq!(settled(&registrar).await?, [replaced("acme", 2)]);
     assert_eq!((revision(DESTINATION).await?, revision(SECOND).await?), (Some(2), Some(2)));
     Ok(())
@@ -185,23 +186,23 @@ async fn plg_02_a_bundle_of_which_one_destination_is_refused_changes_no_row_and_
 #[tokio::test]
 async fn plg_02_an_error_of_the_moment_leaves_one_bundle_for_later_and_the_others_are_served() -> anyhow::Result<()> {
     let server = Sshd::start().await?;
-    let (house, registrar) = house(&server).await?;
+    let (host, registrar) = host(&server).await?;
     for statement in [
         "CREATE FUNCTION fail() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
              RAISE EXCEPTION 'a moment' USING ERRCODE = '55P03'; END $$",
         "CREATE TRIGGER fails BEFORE INSERT ON destinations FOR EACH ROW WHEN (new.partner = 'aaa') EXECUTE FUNCTION fail()",
     ] {
-        sqlx::query(statement).execute(&house.admin).await?;
+        sqlx::query(statement).execute(&host.admin).await?;
     }
-    another(&house, "aaa", OTHER)?;
-    another(&house, "beta", Uuid::from_u128(0xde57_0003))?;
+    another(&host, "aaa", OTHER)?;
+    another(&host, "beta", Uuid::from_u128(0xde57_0003))?;
     assert_eq!(registrar.run_once().await?, []);
     for _ in 0..2 {
         assert!(registrar.run_once().await.is_err());
-        let served = house.registry.bundles();
+        let served = host.registry.bundles();
         assert_eq!(served.iter().map(|bundle| bundle.partner.as_str()).collect::<Vec<_>>(), ["acme", "beta"]);
     }
-    sqlx::query("DROP TRIGGER fails ON destinations").execute(&house.admin).await?;
+    sqlx::query("DROP TRIGGER fails ON destinations").execute(&host.admin).await?;
     assert_eq!(registrar.run_once().await?, [added("aaa")]);
     Ok(())
 }
@@ -209,18 +210,18 @@ async fn plg_02_an_error_of_the_moment_leaves_one_bundle_for_later_and_the_other
 #[tokio::test]
 async fn plg_01_bundles_that_change_names_all_at_once_are_served_under_the_new_ones() -> anyhow::Result<()> {
     let server = Sshd::start().await?;
-    let (house, registrar) = house(&server).await?;
-    another(&house, "beta", OTHER)?;
-    another(&house, "gamma", Uuid::from_u128(0xde57_0003))?;
+    let (host, registrar) = host(&server).await?;
+    another(&host, "beta", OTHER)?;
+    another(&host, "gamma", Uuid::from_u128(0xde57_0003))?;
     assert_eq!(settled(&registrar).await?, [added("beta"), added("gamma")]);
     // Each directory becomes its neighbour.
-    let at = |name: &str| house.partners().join(name);
+    let at = |name: &str| host.partners().join(name);
     for (from, to) in [("acme", ".aside"), ("beta", "acme"), ("gamma", "beta"), (".aside", "gamma")] {
         std::fs::rename(at(from), at(to))?;
     }
     assert_eq!(settled(&registrar).await?, ["acme", "beta", "gamma"].map(|bundle| replaced(bundle, 1)));
     let served = || -> BTreeMap<String, String> {
-        let bundles = house.registry.bundles();
+        let bundles = host.registry.bundles();
         bundles.iter().map(|bundle| (bundle.directory.clone(), bundle.partner.clone())).collect()
     };
     let named = |pairs: [(&str, &str); 3]| -> BTreeMap<String, String> {
@@ -242,10 +243,10 @@ async fn plg_01_bundles_that_change_names_all_at_once_are_served_under_the_new_o
 #[tokio::test]
 async fn plg_01_a_graceful_stop_does_not_wait_for_a_compiler() -> anyhow::Result<()> {
     let server = Sshd::start().await?;
-    let (house, _) = house(&server).await?;
+    let (host, _) = host(&server).await?;
     let directory = tempfile::tempdir()?;
     let mut config = Config::default();
-    config.database.url = Some(house.database.url());
+    config.database.url = Some(host.database.url());
     config.directories.partners = directory.path().join("partners");
     config.directories.data = directory.path().join("data");
     config.plugins.every_seconds = 1;
@@ -253,18 +254,18 @@ async fn plg_01_a_graceful_stop_does_not_wait_for_a_compiler() -> anyhow::Result
     config.worker.shutdown_seconds = 3600;
     std::fs::create_dir(&config.directories.partners)?;
     let shutdown = tokio_util::sync::CancellationToken::new();
-    let host = Host::start(&config, shutdown.clone()).await?;
+    let served = Host::start(&config, shutdown.clone()).await?;
     let data = config.directories.data.canonicalize()?;
     let told = async {
         // Its compiler waits for its turn, which never comes.
         let turn = std::fs::File::create(data.join("compiled/lock"))?;
         turn.lock()?;
-        copy(&acme(&house), &config.directories.partners.join("acme"))?;
+        copy(&acme(&host), &config.directories.partners.join("acme"))?;
         let waiting = opened(&data.join("compiled/lock"), 2).await;
         shutdown.cancel();
         anyhow::Ok((waiting?, turn))
     };
-    let bounded = tokio::time::timeout(wait::BOUND, async { tokio::join!(host.run(), told) });
+    let bounded = tokio::time::timeout(wait::BOUND, async { tokio::join!(served.run(), told) });
     let (ended, told) = bounded.await.context("the host waits for its compiler")?;
     let ((), turn) = told?;
     drop(turn);
@@ -275,11 +276,11 @@ async fn plg_01_a_graceful_stop_does_not_wait_for_a_compiler() -> anyhow::Result
 #[tokio::test]
 async fn plg_01_a_host_starts_without_what_is_not_compiled_and_serves_it_when_it_is() -> anyhow::Result<()> {
     let server = Sshd::start().await?;
-    let (house, _) = house(&server).await?;
+    let (host, _) = host(&server).await?;
     let directory = tempfile::tempdir()?;
     let mut config = Config::default();
-    config.database.url = Some(house.database.url());
-    config.directories.partners = house.partners();
+    config.database.url = Some(host.database.url());
+    config.directories.partners = host.partners();
     config.directories.data = directory.path().join("data");
     config.plugins.every_seconds = 1;
     let compiled = config.directories.data.join("compiled");
@@ -288,17 +289,17 @@ async fn plg_01_a_host_starts_without_what_is_not_compiled_and_serves_it_when_it
     turn.lock()?;
     let shutdown = tokio_util::sync::CancellationToken::new();
     let starting = tokio::time::timeout(wait::BOUND, Host::start(&config, shutdown.clone()));
-    let host = starting.await.context("the start waits for a compiler")??;
-    let summary = host.summary();
+    let served = starting.await.context("the start waits for a compiler")??;
+    let summary = served.summary();
     assert!(summary.contains("serving 0 partners") && summary.contains("bundle acme is still compiling"), "{summary}");
     let told = async {
-        let job = house.create().await?;
+        let job = host.create().await?;
         drop(turn);
-        let completed = house.until(job, Status::Completed).await;
+        let completed = host.until(job, Status::Completed).await;
         shutdown.cancel();
         completed
     };
-    let (ended, told) = tokio::join!(host.run(), told);
+    let (ended, told) = tokio::join!(served.run(), told);
     told?;
     assert!(ended, "something was under way");
     Ok(())
@@ -307,18 +308,18 @@ async fn plg_01_a_host_starts_without_what_is_not_compiled_and_serves_it_when_it
 #[tokio::test]
 async fn plg_01_a_compile_is_not_waited_for_once_its_bundle_is_gone() -> anyhow::Result<()> {
     let server = Sshd::start().await?;
-    let (house, _) = house(&server).await?;
+    let (host, _) = host(&server).await?;
     let cache = tempfile::tempdir()?;
     let compiler = Plugins::open(&PluginSettings::new(cache.path().join("compiled")))?;
     let turn = std::fs::File::create(cache.path().join("compiled/lock"))?;
     turn.lock()?;
-    let pool = house.database.store(Role::Worker).await?;
+    let pool = host.database.store(Role::Worker).await?;
     let registrar =
-        Registrar::new(pool, compiler, house.partners(), Registry::default()).scanning_every(Duration::from_millis(20));
+        Registrar::new(pool, compiler, host.partners(), Registry::default()).scanning_every(Duration::from_millis(20));
     assert_eq!(registrar.run_once().await?, []);
     let gone = async {
         opened(&cache.path().canonicalize()?.join("compiled/lock"), 2).await?;
-        anyhow::Ok(std::fs::remove_dir_all(acme(&house))?)
+        anyhow::Ok(std::fs::remove_dir_all(acme(&host))?)
     };
     let both = async { tokio::join!(registrar.run_once(), gone) };
     let (changes, gone) = tokio::time::timeout(wait::BOUND, both).await.context("the compile is waited for")?;
@@ -331,19 +332,19 @@ async fn plg_01_a_compile_is_not_waited_for_once_its_bundle_is_gone() -> anyhow:
 #[tokio::test]
 async fn plg_02_a_bundle_refused_for_a_destinations_name_is_served_once_that_is_given_up() -> anyhow::Result<()> {
     let server = Sshd::start().await?;
-    let (house, registrar) = house(&server).await?;
-    another(&house, "beta", OTHER)?;
-    edit(&house.partners().join("beta"), "destinations.toml", |text| text.replace("'beta'", "'acme'"))?;
+    let (host, registrar) = host(&server).await?;
+    another(&host, "beta", OTHER)?;
+    edit(&host.partners().join("beta"), "destinations.toml", |text| text.replace("'beta'", "'acme'"))?;
     let changes = settled(&registrar).await?;
     let [BundleChange::Refused { bundle, why, serving: false }] = changes.as_slice() else { panic!("{changes:?}") };
     assert!(bundle == "beta" && why.contains("a destination named \"acme\""), "{why}");
     assert_eq!(registrar.run_once().await?, [], "told again and again");
-    edit(&acme(&house), "destinations.toml", |text| text.replace("'acme'", "'acme, moved'"))?;
+    edit(&acme(&host), "destinations.toml", |text| text.replace("'acme'", "'acme, moved'"))?;
     assert_eq!(settled(&registrar).await?, [replaced("acme", 1), added("beta")]);
 
     // Each of the two takes the other's.
-    edit(&acme(&house), "destinations.toml", |text| text.replace("'acme, moved'", "'acme'"))?;
-    edit(&house.partners().join("beta"), "destinations.toml", |text| text.replace("'acme'", "'acme, moved'"))?;
+    edit(&acme(&host), "destinations.toml", |text| text.replace("'acme, moved'", "'acme'"))?;
+    edit(&host.partners().join("beta"), "destinations.toml", |text| text.replace("'acme'", "'acme, moved'"))?;
     assert_eq!(settled(&registrar).await?, [replaced("acme", 1), replaced("beta", 1)]);
     Ok(())
 }

@@ -5,9 +5,9 @@ use waybill_rules::job::evidence::{Evidence, Receipt};
 use waybill_rules::job::status::Status;
 use waybill_simulated::Behaviour;
 use waybill_store::NewJob;
-use waybill_tests::house::PlannedQuery;
+use waybill_tests::in_process_host::PlannedQuery;
 use waybill_tests::sftp_server::{Action, When};
-use waybill_tests::{Database, House, Plan, Reach, SftpServer, wait};
+use waybill_tests::{Database, InProcessHost, Plan, SftpServer, wait};
 use waybill_upkeep::LookResult;
 
 use super::fixture::guest;
@@ -22,7 +22,6 @@ async fn delivered(builder: &'static str, destination: &'static str) -> anyhow::
     let server = SftpServer::start(Behaviour::default()).await?;
     server.make_directory("/out")?;
     let data = Database::fresh().await?;
-    let password = tempfile::tempdir()?;
     let plan = Plan {
         manifest: MANIFEST.to_owned(),
         destination:
@@ -36,11 +35,11 @@ async fn delivered(builder: &'static str, destination: &'static str) -> anyhow::
         }),
         ..Plan::default()
     };
-    let house = House::before(&Reach::in_process(&server, password.path())?, plan).await?;
-    let (_worker, _dispatcher) = (house.worker().await?, house.dispatcher().await?);
-    let id = house.create_job(NewJob { delivery_key: "K-1".to_owned(), ..House::new_job() }).await?;
-    let job = house.until_ended(id).await?;
-    assert_eq!(job.status, Status::Completed, "{builder}, {destination}: {:?}", house.events(id).await?);
+    let host = InProcessHost::simulated(&server, plan).await?;
+    let (_worker, _dispatcher) = (host.worker().await?, host.dispatcher().await?);
+    let id = host.create_job(NewJob { delivery_key: "K-1".to_owned(), ..InProcessHost::new_job() }).await?;
+    let job = host.until_ended(id).await?;
+    assert_eq!(job.status, Status::Completed, "{builder}, {destination}: {:?}", host.events(id).await?);
     let mut files = Vec::new();
     for name in server.names_in("/out") {
         let bytes = server.read(&format!("/out/{name}")).unwrap_or_default();

@@ -1,4 +1,4 @@
-//! The store tests' world with the logins that come after the worker, and what a partner's silence leaves behind.
+//! A [`SeededDatabase`] with the logins that come after the worker, and what a partner's silence leaves behind.
 
 use std::ops::Deref;
 use std::time::Duration;
@@ -15,30 +15,30 @@ use waybill_store::{
     self as store, Authorization, CorrectedOutcome, Correction, Decision, DeliveryOutcome, EvidenceKind,
     NewReplacement, Pool, ReconciledOutcome, Reconciliation, ReconciliationByHand, StoreError, TakeOverKind, Write,
 };
-
-use crate::store::world::{Attempt, Held, MAX_ATTEMPTS, World};
+use waybill_tests::seeded_database::{MAX_ATTEMPTS, OpenTransaction};
+use waybill_tests::{Attempt, SeededDatabase};
 
 pub struct Actors {
-    world: World,
+    db: SeededDatabase,
     pub recovery: Pool,
     pub reconciler: Pool,
     pub corrector: Pool,
 }
 
 impl Deref for Actors {
-    type Target = World;
-    fn deref(&self) -> &World {
-        &self.world
+    type Target = SeededDatabase;
+    fn deref(&self) -> &SeededDatabase {
+        &self.db
     }
 }
 
 impl Actors {
     pub async fn new() -> anyhow::Result<Self> {
-        let world = World::new().await?;
-        let recovery = world.pool(Role::Recovery).await?;
-        let reconciler = world.pool(Role::Reconciler).await?;
-        let corrector = world.pool(Role::Corrector).await?;
-        Ok(Self { world, recovery, reconciler, corrector })
+        let db = SeededDatabase::new().await?;
+        let recovery = db.pool(Role::Recovery).await?;
+        let reconciler = db.pool(Role::Reconciler).await?;
+        let corrector = db.pool(Role::Corrector).await?;
+        Ok(Self { db, recovery, reconciler, corrector })
     }
 
     /// An attempt that went silent in the state that each takeover is for.
@@ -59,7 +59,7 @@ impl Actors {
         let job = self.queued().await?;
         for _ in 1..MAX_ATTEMPTS {
             let attempt = self.claimed(job).await?.attempt;
-            let release = World::release(Attempt { job, attempt });
+            let release = SeededDatabase::release(Attempt { job, attempt });
             store::release(&self.worker, release, true).await?.written().context("the release was refused")?;
         }
         Ok(Attempt { job, attempt: self.claimed(job).await?.attempt })
@@ -72,14 +72,6 @@ impl Actors {
 
     pub async fn resolve(&self, of: Attempt, resolution: Resolution) -> anyhow::Result<Write<()>> {
         Ok(take_over::resolve(&self.recovery, resolving(of, resolution, "run-1")).await?)
-    }
-
-    /// A delivery that recovery could not settle.
-    pub async fn unknown(&self, passed_the_fence: bool) -> anyhow::Result<Attempt> {
-        let of = if passed_the_fence { self.intended().await? } else { self.delivering().await? };
-        self.expire(of).await?;
-        self.resolve(of, Resolution::OutcomeUnknown).await?.written().context("the takeover was refused")?;
-        Ok(of)
     }
 
     pub async fn reconcile(&self, of: Attempt, conclusion: ReconciledOutcome) -> anyhow::Result<Write<()>> {
@@ -131,7 +123,7 @@ impl Actors {
         of: Attempt,
         sha256: Sha256,
     ) -> anyhow::Result<Authorization> {
-        let mut delivery = World::delivery(Attempt { job: original, attempt: of.attempt });
+        let mut delivery = SeededDatabase::delivery(Attempt { job: original, attempt: of.attempt });
         delivery.job = of.job;
         delivery.expected.sha256 = sha256;
         Ok(store::authorize_delivery(&self.worker, delivery, None).await?)
@@ -268,30 +260,30 @@ impl Actors {
 
     /// An uncommitted event: the statement that records the same kind does its other work, then waits here. So the test
     /// can stop it just before its commit.
-    pub async fn hold(&self, role: Role, of: Attempt, kind: EventKind) -> anyhow::Result<Held> {
+    pub async fn hold(&self, role: Role, of: Attempt, kind: EventKind) -> anyhow::Result<OpenTransaction> {
         let statement = format!(
             "INSERT INTO export_attempt_events (job_id, attempt_id, kind, worker_id, observed_by, detail)
              VALUES ('{}', '{}', '{kind}', 'holder', 'holder', '{{}}')",
             of.job, of.attempt
         );
-        self.world.hold(role, &statement).await
+        self.db.hold(role, &statement).await
     }
 
     /// A transaction of a role that has run this statement and stays open.
-    pub async fn hold_statement(&self, role: Role, statement: &str) -> anyhow::Result<Held> {
-        self.world.hold(role, statement).await
+    pub async fn hold_statement(&self, role: Role, statement: &str) -> anyhow::Result<OpenTransaction> {
+        self.db.hold(role, statement).await
     }
 
     /// The correction of a Failed job to Completed, by its own statement, not committed yet. The other way to hold a
     /// statement open would lock the job's row by itself, since an event refers to it.
-    pub async fn open_correction(&self, of: Attempt) -> anyhow::Result<Held> {
+    pub async fn open_correction(&self, of: Attempt) -> anyhow::Result<OpenTransaction> {
         let (tenant, job, attempt) = (self.tenant.to_string(), of.job.to_string(), of.attempt.to_string());
         let values = [&tenant, &job, &attempt, "Failed", "Completed", "NotDelivered", "rosa", "{}"];
         let mut statement = include_str!("../../../host/store/src/outcomes/correct.sql").to_owned();
         for (number, value) in values.iter().enumerate().map(|(index, value)| (index + 1, value)) {
             statement = statement.replace(&format!("${number}"), &format!("'{value}'"));
         }
-        self.world.hold(Role::Corrector, &statement).await
+        self.db.hold(Role::Corrector, &statement).await
     }
 
     /// Detail of the one event of a kind.

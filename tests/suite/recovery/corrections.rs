@@ -6,9 +6,9 @@ use waybill_store::{
     self as store, Authorization, CorrectedOutcome, Correction, CorrectionRefused, DeliveryOutcome, ReconciledOutcome,
     TakeOverKind,
 };
+use waybill_tests::Attempt;
 
 use super::actors::{Actors, NOT_DELIVERED};
-use crate::store::world::Attempt;
 
 const TO_FAILED: CorrectedOutcome = CorrectedOutcome::ToFailed(FailureReason::NotDelivered);
 

@@ -7,9 +7,9 @@ use uuid::Uuid;
 use waybill_rules::job::facts::Sha256;
 use waybill_store::take_over::Resolution;
 use waybill_store::{self as store, FenceRequest, ReconciledOutcome};
+use waybill_tests::Attempt;
 
 use super::actors::Actors;
-use crate::store::world::Attempt;
 
 /// A replacement that is Delivering and has not passed its fence.
 async fn delivering(actors: &Actors, original: Uuid) -> anyhow::Result<Attempt> {

@@ -5,9 +5,9 @@ use uuid::Uuid;
 use waybill_rules::job::facts::Sha256;
 use waybill_rules::job::status::{EventKind, FailureReason, Role, Status};
 use waybill_store::{self as store, EvidenceKind, ReconciledOutcome, Reconciliation, ReconciliationByHand, Write};
+use waybill_tests::Attempt;
 
 use super::actors::{Actors, NOT_DELIVERED, reconciliation};
-use crate::store::world::Attempt;
 
 const SAME: Sha256 = Sha256([7; 32]);
 const OTHER: Sha256 = Sha256([8; 32]);

@@ -7,9 +7,9 @@ use waybill_store::{
     self as store, Authorization, CorrectedOutcome, DeliveryOutcome, NewReplacement, Release, ReplacementRefused,
     TakeOverKind, TermsEdit,
 };
+use waybill_tests::{Attempt, SeededDatabase};
 
 use super::actors::{Actors, NOT_DELIVERED};
-use crate::store::world::{Attempt, World};
 
 const OTHER: Sha256 = Sha256([8; 32]);
 
@@ -219,7 +219,7 @@ async fn bring(actors: &Actors, original: Uuid, status: Status, reason: FailureR
         Status::Failed if reason == FailureReason::NotDelivered => finish(NOT_DELIVERED).await?,
         Status::Failed if reason == FailureReason::AttemptsExhausted => {
             let of = running().await?;
-            let release = Release { max_attempts: 1, ..World::release(of) };
+            let release = Release { max_attempts: 1, ..SeededDatabase::release(of) };
             store::release(worker, release, true).await?.written().context("released")?;
         }
         Status::Failed => {
@@ -286,7 +286,7 @@ async fn aut_06_a_correction_waits_for_a_replacements_open_authorization() -> an
     let job = actors.replacement(original.job).await?;
     let of = Attempt { job, attempt: actors.claimed(job).await?.attempt };
     let held = actors.hold(Role::Worker, of, EventKind::DeliveryAuthorized).await?;
-    let mut delivery = World::delivery(original);
+    let mut delivery = SeededDatabase::delivery(original);
     (delivery.job, delivery.attempt) = (of.job, of.attempt);
     let authorized = tokio::spawn({
         let pool = actors.worker.clone();
@@ -316,7 +316,7 @@ async fn aut_06_a_replacements_authorization_waits_for_an_open_correction() -> a
         async move { store::correct(&pool, correction).await }
     });
     let correcting = actors.blocked_by(held.pid).await?;
-    let mut delivery = World::delivery(original);
+    let mut delivery = SeededDatabase::delivery(original);
     (delivery.job, delivery.attempt) = (of.job, of.attempt);
     let authorized = tokio::spawn({
         let pool = actors.worker.clone();

@@ -1,8 +1,8 @@
 use waybill_rules::job::status::Role;
 use waybill_store::{self as store, AttemptStage, DeliveryOutcome, ExpiredAttempt, TakeOverKind};
+use waybill_tests::seeded_database::MAX_ATTEMPTS;
 
 use super::actors::{Actors, CASES};
-use crate::store::world::MAX_ATTEMPTS;
 
 #[tokio::test]
 async fn rcv_01_the_scan_finds_expired_attempts_and_nothing_else() -> anyhow::Result<()> {

@@ -3,24 +3,24 @@ use std::time::Duration;
 use uuid::Uuid;
 use waybill_rules::job::status::{Role, Status};
 use waybill_store::{self as store, SweptJob};
+use waybill_tests::SeededDatabase;
 
 use super::actors::Actors;
-use crate::store::world::World;
 
 const THRESHOLD: Duration = Duration::from_secs(30 * 60);
 
 /// A queued job whose last wake-up was written this many minutes ago.
-async fn waiting(world: &World, minutes: u32) -> anyhow::Result<Uuid> {
-    let job = world.queued().await?;
-    woken(world, job, minutes).await?;
+async fn waiting(db: &SeededDatabase, minutes: u32) -> anyhow::Result<Uuid> {
+    let job = db.queued().await?;
+    woken(db, job, minutes).await?;
     Ok(job)
 }
 
-async fn woken(world: &World, job: Uuid, minutes: u32) -> anyhow::Result<()> {
+async fn woken(db: &SeededDatabase, job: Uuid, minutes: u32) -> anyhow::Result<()> {
     let statement = format!(
         "UPDATE export_jobs SET woken_at = clock_timestamp() - interval '{minutes} minutes' WHERE id = '{job}'"
     );
-    anyhow::ensure!(world.run(Role::Recovery, &statement).await? == 1);
+    anyhow::ensure!(db.run(Role::Recovery, &statement).await? == 1);
     Ok(())
 }
 

@@ -10,14 +10,13 @@ use waybill_store::{
     self as store, Authorization, Claim, CreatedOnce, Delivery, Edit, HeldBack, KeyedCreation, ReconciledOutcome,
     SwitchOutcome, TermsEdit, Write,
 };
-use waybill_tests::Proxy;
 use waybill_tests::proxy::{Fault, Moment};
+use waybill_tests::{Attempt, Proxy, SeededDatabase};
 
 use super::partners::switch;
 use super::told::replaced;
 use super::{SOON, Stage, another_tenant, bring, delivery, reader};
 use crate::recovery::actors::{Actors, reconciliation};
-use crate::store::world::{Attempt, World};
 
 #[tokio::test]
 async fn evidence_is_appended_once_however_much_an_attempt_has_on_record() -> anyhow::Result<()> {
@@ -73,12 +72,12 @@ async fn a_job_of_a_destination_that_is_switched_off_waits_while_others_go_on() 
         store::disable_destination(&actors.api, &switch(actors.tenant, actors.destination)).await?,
         SwitchOutcome::Switched { before: true }
     );
-    match store::claim(&actors.worker, World::claim(waits, 1), None).await? {
+    match store::claim(&actors.worker, SeededDatabase::claim(waits, 1), None).await? {
         Write::Refused(found) => assert!(!found.destination_enabled),
         other => panic!("{other:?}"),
     }
     assert!(actors.found(goes).await?.destination_enabled);
-    assert!(store::claim(&actors.worker, World::claim(goes, 1), None).await?.is_written());
+    assert!(store::claim(&actors.worker, SeededDatabase::claim(goes, 1), None).await?.is_written());
     Ok(())
 }
 
@@ -97,7 +96,8 @@ async fn lst_01_a_claim_tells_of_its_own_job_and_original_with_and_without_its_a
         let (replacement, plain) = (actors.replacement(original).await?, actors.create(&new("winter")).await?);
         let ask = async |job: Uuid| {
             let struck = lose.then(|| line.at("claim", Fault::cut(Moment::After)));
-            let claimed = store::claim(&worker, World::claim(job, 1), None).await?.written().context("claimed")?;
+            let claimed =
+                store::claim(&worker, SeededDatabase::claim(job, 1), None).await?.written().context("claimed")?;
             assert!(struck.is_none_or(|struck| struck.has_happened()));
             anyhow::Ok(claimed)
         };
@@ -128,7 +128,7 @@ async fn lst_01_another_jobs_claim_and_an_ended_one_are_no_answer() -> anyhow::R
         // This attempt's job is no longer Running.
         (delivering.job, delivering.attempt),
     ] {
-        let answer = store::claim(&actors.worker, Claim { attempt, ..World::claim(job, 1) }, None).await?;
+        let answer = store::claim(&actors.worker, Claim { attempt, ..SeededDatabase::claim(job, 1) }, None).await?;
         assert!(matches!(answer, Write::Refused(_)), "{answer:?}");
     }
     Ok(())

@@ -8,10 +8,10 @@ use futures::future::BoxFuture;
 use serde_json::json;
 use uuid::Uuid;
 use waybill_store::{self as store, JoinOutcome, JoinedDestination, NewJob, PauseOutcome};
+use waybill_tests::seeded_database::{CHECKED, check_of};
 
 use super::{SOON, STAGES, Stage, another_tenant, bring, everything, of};
 use crate::recovery::actors::Actors;
-use crate::store::world::{CHECKED, check_of};
 
 type Run = for<'a> fn(&'a Actors, Uuid, Uuid) -> BoxFuture<'a, anyhow::Result<()>>;
 

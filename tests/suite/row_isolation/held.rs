@@ -8,12 +8,11 @@ use waybill_rules::job::status::{FailureReason, Role, Status};
 use waybill_store::{
     self as store, Cancellation, CorrectedOutcome, Correction, Decision, DeliveryOutcome, TakeOverKind, Write,
 };
-use waybill_tests::Proxy;
 use waybill_tests::proxy::{Fault, Moment, Rewrite};
+use waybill_tests::{Proxy, SeededDatabase};
 
 use super::{Stage, another_tenant, bring, everything};
 use crate::recovery::actors::Actors;
-use crate::store::world::World;
 
 const TO_FAILED: CorrectedOutcome = CorrectedOutcome::ToFailed(FailureReason::NotDelivered);
 
@@ -83,10 +82,10 @@ async fn lst_01_only_the_attempts_own_release_settles_its_lost_answer() -> anyho
     let line = Proxy::before(&actors.database)?;
     let worker = line.store(&actors.database, Role::Worker).await?;
     let released = bring(&actors, &actors.new_job(), Stage::Running).await?;
-    assert!(store::release(&worker, World::release(released), true).await?.is_written());
+    assert!(store::release(&worker, SeededDatabase::release(released), true).await?.is_written());
     let of = bring(&actors, &actors.new_job(), Stage::Running).await?;
     let struck = line.at("release", Fault::cut(Moment::Before));
-    let answer = store::release(&worker, World::release(of), true).await;
+    let answer = store::release(&worker, SeededDatabase::release(of), true).await;
     assert!(struck.has_happened() && !matches!(answer, Ok(Write::Written(_))), "{answer:?}");
     assert_eq!(actors.status(of.job).await?, Status::Running);
     Ok(())

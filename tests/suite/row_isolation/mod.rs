@@ -24,9 +24,9 @@ use waybill_rules::job::facts::{FileFacts, Sha256};
 use waybill_rules::job::status::Role;
 use waybill_store::take_over::{self, Resolution};
 use waybill_store::{self as store, Authorization, Cancellation, Creation, Delivery, DeliveryOutcome, NewJob};
+use waybill_tests::{Attempt, SeededDatabase};
 
 use crate::recovery::actors::{Actors, NOT_DELIVERED, resolving};
-use crate::store::world::{Attempt, World};
 
 /// How far a job is brought.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -123,7 +123,7 @@ pub async fn delivery(actors: &Actors, of: Attempt) -> anyhow::Result<Delivery> 
         expected: FileFacts { name: name.clone(), bytes: 1_234, sha256: Sha256([7; 32]) },
         directory: format!("/{}", job.tenant),
         last_part: name,
-        ..World::delivery(of)
+        ..SeededDatabase::delivery(of)
     })
 }
 

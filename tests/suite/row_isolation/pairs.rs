@@ -10,10 +10,11 @@ use waybill_store::{
     self as store, CorrectedOutcome, DeliveryOutcome, Edit, EvidenceKind, NextLook, ReconciledOutcome, Reconciliation,
     ReconciliationByHand, TakeOverKind, TermsEdit, Write,
 };
+use waybill_tests::seeded_database::{LEASE, MAX_ATTEMPTS};
+use waybill_tests::{Attempt, SeededDatabase};
 
 use super::{SOON, STAGES, Stage, another_tenant, bring, delivery, everything, of};
 use crate::recovery::actors::{Actors, NOT_DELIVERED, reconciliation, resolving};
-use crate::store::world::{Attempt, LEASE, MAX_ATTEMPTS, World};
 
 /// A write, and where it may take place.
 struct Act {
@@ -66,7 +67,7 @@ const ACTS: &[Act] = &[
         store::finish_stopped(&actors.worker, of.job, of.attempt, "building").await?.is_written()
     }),
     act!("release", &[Stage::Running, Stage::Stopping], false, |actors, tenant, of| {
-        store::release(&actors.worker, World::release(of), true).await?.is_written()
+        store::release(&actors.worker, SeededDatabase::release(of), true).await?.is_written()
     }),
     act!("requeue", &[Stage::Running], true, |actors, tenant, of| {
         take_over::requeue(&actors.recovery, taking(of), MAX_ATTEMPTS).await?.is_written()

@@ -5,10 +5,10 @@ use serde_json::json;
 use uuid::Uuid;
 use waybill_rules::job::status::Role;
 use waybill_store::{self as store, FinishedCheck, PublishedWakeup, Switch, SwitchOutcome};
+use waybill_tests::seeded_database::{CHECKED, check_of};
 
 use super::{SOON, another_tenant};
 use crate::recovery::actors::Actors;
-use crate::store::world::{CHECKED, check_of};
 
 #[tokio::test]
 async fn clm_06_a_check_that_has_not_ended_proves_nothing_and_takes_nothing_away() -> anyhow::Result<()> {

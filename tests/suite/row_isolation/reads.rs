@@ -8,10 +8,10 @@ use uuid::Uuid;
 use waybill_rules::job::on_record::AttemptOnRecord;
 use waybill_rules::job::status::Status;
 use waybill_store::{self as store, Edit, FinalPlace, JobFilter, NewReplacement, PolicyFacts, TermsEdit, Write};
+use waybill_tests::Attempt;
 
 use super::{SOON, Stage, another_tenant, bring, go_on, of, reader};
 use crate::recovery::actors::Actors;
-use crate::store::world::Attempt;
 
 /// What is read about.
 struct Subject {

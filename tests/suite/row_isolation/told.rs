@@ -6,10 +6,10 @@ use anyhow::Context;
 use uuid::Uuid;
 use waybill_rules::job::facts::FileFacts;
 use waybill_store::{self as store, Authorization, Delivery, NewReplacement};
+use waybill_tests::Attempt;
 
 use super::{Stage, another_tenant, bring, delivery, go_on};
 use crate::recovery::actors::Actors;
-use crate::store::world::Attempt;
 
 fn named(of: Attempt, delivery: Delivery, endpoint: &str, directory: &str, name: &str) -> Delivery {
     let Delivery { expected, reused, .. } = delivery;

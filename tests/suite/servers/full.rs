@@ -2,7 +2,7 @@
 //! what tells.
 
 use waybill_rules::job::status::Status;
-use waybill_tests::{House, PartnerServer, Plan, Product, Reach, SmallDisk, wait};
+use waybill_tests::{InProcessHost, PartnerServer, Plan, Product, Reach, SmallDisk, wait};
 
 use crate::settling::NOT_DELIVERED;
 
@@ -13,22 +13,22 @@ const MANY_ROWS: i32 = 60_000;
 struct Full {
     _server: PartnerServer,
     disk: SmallDisk,
-    house: House,
+    host: InProcessHost,
 }
 
 async fn full(product: Product, plan: Plan) -> anyhow::Result<Full> {
     let server = PartnerServer::start(product).await?;
     let disk = SmallDisk::mount(&server.files().join("incoming"), 1024)?;
     let reach = Reach { directory: "incoming".to_owned(), ..server.reach() };
-    let house = House::before(&reach, Plan { rows: MANY_ROWS, ..plan }).await?;
-    Ok(Full { _server: server, disk, house })
+    let host = InProcessHost::before(&reach, Plan { rows: MANY_ROWS, ..plan }).await?;
+    Ok(Full { _server: server, disk, host })
 }
 
 async fn has_no_file(product: Product) -> anyhow::Result<()> {
-    let Full { _server, disk, house } = full(product, Plan::default()).await?;
-    let (_worker, _dispatcher) = (house.worker().await?, house.dispatcher().await?);
-    let job = house.until_ended(house.create().await?).await?;
-    assert_eq!((job.status, job.failure_reason), NOT_DELIVERED, "{:?}", house.events(job.id).await?);
+    let Full { _server, disk, host } = full(product, Plan::default()).await?;
+    let (_worker, _dispatcher) = (host.worker().await?, host.dispatcher().await?);
+    let job = host.until_ended(host.create().await?).await?;
+    assert_eq!((job.status, job.failure_reason), NOT_DELIVERED, "{:?}", host.events(job.id).await?);
     assert_eq!(job.publish_intended_at, None, "the publish was asked for");
     assert!(job.expected.is_some_and(|expected| expected.bytes > 1 << 20));
     // The temporary file is removed once the end is on record.
@@ -56,10 +56,14 @@ async fn del_07_a_disk_that_fills_during_an_exclusive_create_is_unknown_and_the_
             .to_owned(),
         ..Plan::default()
     };
-    let Full { _server, disk, house } = full(Product::ParamikoStub, plan).await?;
-    let (_worker, _dispatcher) = (house.worker().await?, house.dispatcher().await?);
-    let job = house.until_ended(house.create().await?).await?;
-    assert_eq!((job.status, job.failure_reason), (Status::OutcomeUnknown, None), "{:?}", house.events(job.id).await?);
-    assert_eq!(disk.names()?, [House::final_name(job.id)], "half a file, and no trigger that would have it read");
+    let Full { _server, disk, host } = full(Product::ParamikoStub, plan).await?;
+    let (_worker, _dispatcher) = (host.worker().await?, host.dispatcher().await?);
+    let job = host.until_ended(host.create().await?).await?;
+    assert_eq!((job.status, job.failure_reason), (Status::OutcomeUnknown, None), "{:?}", host.events(job.id).await?);
+    assert_eq!(
+        disk.names()?,
+        [InProcessHost::final_name(job.id)],
+        "half a file, and no trigger that would have it read"
+    );
     Ok(())
 }

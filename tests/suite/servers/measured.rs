@@ -13,8 +13,8 @@ use waybill_remote::{
 };
 use waybill_rules::job::evidence::{Evidence, PublishForm};
 use waybill_rules::job::status::{EventKind, FailureReason, Status};
-use waybill_tests::house::PlannedQuery;
-use waybill_tests::{Database, House, Plan, Reach, SftpServer};
+use waybill_tests::in_process_host::PlannedQuery;
+use waybill_tests::{Database, InProcessHost, Plan, Reach, SftpServer};
 
 use crate::directories_and_buckets::Place;
 
@@ -97,11 +97,11 @@ struct Tried {
     form: Option<PublishForm>,
 }
 
-async fn tried(house: &House, files: &Files<'_>) -> anyhow::Result<Tried> {
-    let destination = house.bundle.destinations.first().ok_or_else(|| anyhow::anyhow!("no destination"))?;
+async fn tried(host: &InProcessHost, files: &Files<'_>) -> anyhow::Result<Tried> {
+    let destination = host.bundle.destinations.first().ok_or_else(|| anyhow::anyhow!("no destination"))?;
     let session = Session::connect(&destination.endpoint, &SessionLimits::default()).await?;
     let facts = session.server().clone();
-    let manifest = &house.bundle.manifest;
+    let manifest = &host.bundle.manifest;
     let scratch = ScratchNames::mint(&manifest.names.temporary, "check.csv")?;
     let check =
         remote::check_server(&session, &scratch, &remote::CheckPlan::default(), &CancellationToken::new()).await?;
@@ -135,16 +135,17 @@ async fn tried(house: &House, files: &Files<'_>) -> anyhow::Result<Tried> {
 /// Tries the server as `waybill partner check` does, then has a worker deliver to it.
 pub async fn measure(server: &str, reach: &Reach, files: &Files<'_>) -> anyhow::Result<Measured> {
     let (plan, _data) = plan("one_name_space = true\nmay_remove_temporaries = true").await?;
-    let house = House::before(reach, plan).await?;
-    let Tried { facts, check, form } = tried(&house, files).await?;
+    let host = InProcessHost::before(reach, plan).await?;
+    let Tried { facts, check, form } = tried(&host, files).await?;
     let proof = &check.proof;
-    let ended = delivered(&house, files, form).await?;
+    let ended = delivered(&host, files, form).await?;
     let exclusively = if form.is_some() {
         "not needed".to_owned()
     } else {
         let (plan, _data) = by_exclusive_create().await?;
         let form = proof.create_refuses.shown && proof.size_after_close.shown;
-        delivered(&House::before(reach, plan).await?, files, form.then_some(PublishForm::ExclusiveCreate)).await?
+        delivered(&InProcessHost::before(reach, plan).await?, files, form.then_some(PublishForm::ExclusiveCreate))
+            .await?
     };
 
     let offers: Vec<&str> = ["hardlink@openssh.com", "posix-rename@openssh.com", "fsync@openssh.com"]
@@ -170,9 +171,9 @@ pub async fn measure(server: &str, reach: &Reach, files: &Files<'_>) -> anyhow::
 /// The same of an object store, which has one form or none.
 pub async fn measure_store(store: &str, place: &dyn Place) -> anyhow::Result<Measured> {
     let (plan, _data) = plan("").await?;
-    let (house, files) = (House::at(&place.lines(), plan).await?, Files::At(place));
-    let Tried { facts, check, form } = tried(&house, &files).await?;
-    let ended = delivered(&house, &files, form).await?;
+    let (host, files) = (InProcessHost::at(&place.lines(), plan).await?, Files::At(place));
+    let Tried { facts, check, form } = tried(&host, &files).await?;
+    let ended = delivered(&host, &files, form).await?;
     let proof = &check.proof;
     let behaviour = [
         store.to_owned(),
@@ -185,43 +186,43 @@ pub async fn measure_store(store: &str, place: &dyn Place) -> anyhow::Result<Mea
 }
 
 /// One delivery to a free name and one to a taken name; how the first ended. The form is the one that was shown.
-async fn delivered(house: &House, files: &Files<'_>, form: Option<PublishForm>) -> anyhow::Result<String> {
+async fn delivered(host: &InProcessHost, files: &Files<'_>, form: Option<PublishForm>) -> anyhow::Result<String> {
     let there_before = files.names()?;
-    let free = house.create().await?;
+    let free = host.create().await?;
     // Without a form the destination waits for a person after the first, and a second job would never end.
-    let taken = if form.is_some() { Some(house.create().await?) } else { None };
+    let taken = if form.is_some() { Some(host.create().await?) } else { None };
     let occupied = match taken {
-        Some(taken) => files.put(&House::final_name(taken), SOMEBODY_ELSES)?.then_some(taken),
+        Some(taken) => files.put(&InProcessHost::final_name(taken), SOMEBODY_ELSES)?.then_some(taken),
         None => None,
     };
-    let (_worker, _dispatcher) = (house.worker().await?, house.dispatcher().await?);
+    let (_worker, _dispatcher) = (host.worker().await?, host.dispatcher().await?);
     let job = if form.is_some() {
-        house.until_ended(free).await?
+        host.until_ended(free).await?
     } else {
-        house.until_attention().await?;
-        house.until(free, Status::Queued).await?
+        host.until_attention().await?;
+        host.until(free, Status::Queued).await?
     };
     if let Some(taken) = occupied {
-        let other = house.until_ended(taken).await?;
+        let other = host.until_ended(taken).await?;
         assert_eq!((other.status, other.failure_reason), (Status::Failed, Some(FailureReason::FinalNameOccupied)));
-        assert_eq!(files.read(&House::final_name(taken))?, SOMEBODY_ELSES, "an existing file was touched");
+        assert_eq!(files.read(&InProcessHost::final_name(taken))?, SOMEBODY_ELSES, "an existing file was touched");
     }
-    let taken = taken.map(House::final_name);
+    let taken = taken.map(InProcessHost::final_name);
     let new: BTreeSet<String> =
         files.names()?.difference(&there_before).filter(|name| Some(*name) != taken.as_ref()).cloned().collect();
     let Some(form) = form else {
         assert_eq!(job.delivery_authorized_at, None, "it was authorized");
         assert_eq!(new, BTreeSet::new(), "something was left at the server");
-        let why = house.until_attention().await?;
+        let why = host.until_attention().await?;
         assert!(
             why.contains("no way to publish a file without risking an existing one"),
             "the refusal has no sentence: {why:?}"
         );
         return Ok("refused; nothing was sent".to_owned());
     };
-    let detail = finished(house, free).await?;
-    assert_eq!(job.status, Status::Completed, "{detail} {:?}", house.events(free).await?);
-    let name = House::final_name(free);
+    let detail = finished(host, free).await?;
+    assert_eq!(job.status, Status::Completed, "{detail} {:?}", host.events(free).await?);
+    let name = InProcessHost::final_name(free);
     let mut expected = BTreeSet::from([name.clone()]);
     if form == PublishForm::ExclusiveCreate {
         expected.insert(format!("{name}.done"));
@@ -231,7 +232,7 @@ async fn delivered(house: &House, files: &Files<'_>, form: Option<PublishForm>) 
     let there = files.read(&name)?;
     assert_eq!(there.len() as u64, file.bytes);
     assert_eq!(<[u8; 32]>::from(Sha256::digest(&there)), file.sha256.0, "the server has other bytes");
-    let published: Vec<PublishForm> = house
+    let published: Vec<PublishForm> = host
         .events(free)
         .await?
         .into_iter()
@@ -247,8 +248,8 @@ async fn delivered(house: &House, files: &Files<'_>, form: Option<PublishForm>) 
 }
 
 /// What the worker's last write says.
-async fn finished(house: &House, job: Uuid) -> anyhow::Result<serde_json::Value> {
-    let events = house.events(job).await?;
+async fn finished(host: &InProcessHost, job: Uuid) -> anyhow::Result<serde_json::Value> {
+    let events = host.events(job).await?;
     let last = events.into_iter().rev().find(|event| event.kind == EventKind::Finished);
     Ok(last.and_then(|event| event.detail).unwrap_or_default())
 }

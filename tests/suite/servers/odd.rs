@@ -2,7 +2,7 @@
 
 use waybill_rules::job::status::{EventKind, Status};
 use waybill_tests::sftp_server::{Action, Behaviour, Fault, HardLink, Listing, RenameOver, When};
-use waybill_tests::{House, Plan, Reach, SftpServer, wait};
+use waybill_tests::{InProcessHost, Plan, SftpServer, wait};
 use waybill_upkeep::LookResult;
 
 use crate::settling::{COMPLETED, NOT_DELIVERED, ONE_STEP, Silent, UNKNOWN, agreed, renames};
@@ -13,7 +13,7 @@ fn takes(behaviour: Behaviour) -> Behaviour {
 
 /// The one appearance of the final name, with the bytes that were authorized.
 async fn appeared_once(silent: &Silent) -> anyhow::Result<()> {
-    let expected = silent.house.job(silent.job).await?.expected.ok_or_else(|| anyhow::anyhow!("no expected file"))?;
+    let expected = silent.host.job(silent.job).await?.expected.ok_or_else(|| anyhow::anyhow!("no expected file"))?;
     let appeared = silent.server.appearances(&silent.name());
     let digests: Vec<_> = appeared.iter().map(|appearance| appearance.sha256).collect();
     assert_eq!(digests, [expected.sha256]);
@@ -53,44 +53,42 @@ async fn del_07_a_partner_that_collects_at_once_and_never_said_so_leaves_an_unkn
 #[tokio::test]
 async fn del_07_a_server_whose_folders_cannot_be_listed_is_delivered_to() -> anyhow::Result<()> {
     let server = SftpServer::start(Behaviour::default()).await?;
-    let directory = tempfile::tempdir()?;
     server.always(When::Before, Action::List, Fault::refuse(3, "listing is forbidden here"));
-    let house = House::before(&Reach::in_process(&server, directory.path())?, Plan::default()).await?;
-    let (_worker, _dispatcher) = (house.worker().await?, house.dispatcher().await?);
-    let id = house.create().await?;
-    assert_eq!(house.until_ended(id).await?.status, Status::Completed);
-    assert_eq!(server.times_written(&House::final_name(id)), 1);
+    let host = InProcessHost::simulated(&server, Plan::default()).await?;
+    let (_worker, _dispatcher) = (host.worker().await?, host.dispatcher().await?);
+    let id = host.create().await?;
+    assert_eq!(host.until_ended(id).await?.status, Status::Completed);
+    assert_eq!(server.times_written(&InProcessHost::final_name(id)), 1);
     Ok(())
 }
 
 /// A server that shows nothing from the first day on; what stands at it afterwards, with the job.
-async fn shows_nothing(contract: &str) -> anyhow::Result<(SftpServer, House, waybill_rules::job::model::Job)> {
+async fn shows_nothing(contract: &str) -> anyhow::Result<(SftpServer, InProcessHost, waybill_rules::job::model::Job)> {
     let server = SftpServer::start(Behaviour { listing: Listing::Forbidden, ..Behaviour::default() }).await?;
-    let directory = tempfile::tempdir()?;
-    let house = House::before(&Reach::in_process(&server, directory.path())?, agreed(contract)).await?;
-    let (_worker, _dispatcher) = (house.worker().await?, house.dispatcher().await?);
-    let id = house.create().await?;
-    house.until_attention().await?;
-    let job = house.until(id, Status::Queued).await?;
-    assert_eq!(server.times_created(&House::final_name(job.id)), 0, "something was sent under the final name");
+    let host = InProcessHost::simulated(&server, agreed(contract)).await?;
+    let (_worker, _dispatcher) = (host.worker().await?, host.dispatcher().await?);
+    let id = host.create().await?;
+    host.until_attention().await?;
+    let job = host.until(id, Status::Queued).await?;
+    assert_eq!(server.times_created(&InProcessHost::final_name(job.id)), 0, "something was sent under the final name");
     assert_eq!(server.names_in("/"), Vec::<String>::new(), "something was left behind");
-    Ok((server, house, job))
+    Ok((server, host, job))
 }
 
 #[tokio::test]
 async fn del_07_a_server_that_shows_nothing_is_sent_nothing_unless_that_was_agreed() -> anyhow::Result<()> {
-    let (_server, house, job) = shows_nothing(ONE_STEP).await?;
+    let (_server, host, job) = shows_nothing(ONE_STEP).await?;
     assert_eq!(job.delivery_authorized_at, None, "it was authorized");
-    let why = house.until_attention().await?;
+    let why = host.until_attention().await?;
     assert!(why.contains("a file that we wrote is not shown under its name"), "{why:?}");
     Ok(())
 }
 
 #[tokio::test]
 async fn del_07_a_server_that_shows_nothing_cannot_prove_how_it_publishes_and_a_person_is_told() -> anyhow::Result<()> {
-    let (_server, house, job) = shows_nothing(&format!("{ONE_STEP}\nlisting_hidden = true")).await?;
+    let (_server, host, job) = shows_nothing(&format!("{ONE_STEP}\nlisting_hidden = true")).await?;
     assert_eq!(job.delivery_authorized_at, None, "it was authorized");
-    let why = house.until_attention().await?;
+    let why = host.until_attention().await?;
     assert!(why.contains("a file is not shown complete after it was written and closed"), "{why:?}");
     assert!(!why.contains("not shown under its name"), "that was agreed: {why:?}");
     Ok(())
@@ -101,21 +99,20 @@ async fn del_07_a_server_that_was_tried_and_shows_nothing_any_more_leaves_an_unk
     let plan = agreed(&format!("{ONE_STEP}\nlisting_hidden = true"));
     let plan = Plan { manifest: plan.manifest.replace("read_back_mib = 0", "read_back_mib = 1"), ..plan };
     let server = SftpServer::start(renames()).await?;
-    let directory = tempfile::tempdir()?;
-    let house = House::before(&Reach::in_process(&server, directory.path())?, plan).await?;
-    let (_worker, _dispatcher) = (house.worker().await?, house.dispatcher().await?);
-    house.until(house.create().await?, Status::Completed).await?;
+    let host = InProcessHost::simulated(&server, plan).await?;
+    let (_worker, _dispatcher) = (host.worker().await?, host.dispatcher().await?);
+    host.until(host.create().await?, Status::Completed).await?;
     server.set_behaviour(Behaviour { listing: Listing::Forbidden, ..renames() });
-    let id = house.create().await?;
-    let job = house.until_ended(id).await?;
+    let id = host.create().await?;
+    let job = host.until_ended(id).await?;
     assert_eq!((job.status, job.failure_reason), UNKNOWN);
-    assert_eq!(server.times_written(&House::final_name(id)), 1, "the partner has it");
-    house.look_is_due(id).await?;
-    assert_eq!(house.reconciler().await?.run_once().await?, [LookResult::Open]);
+    assert_eq!(server.times_written(&InProcessHost::final_name(id)), 1, "the partner has it");
+    host.look_is_due(id).await?;
+    assert_eq!(host.reconciler().await?.run_once().await?, [LookResult::Open]);
     // The right to look is given again.
     server.set_behaviour(renames());
-    house.look_is_due(id).await?;
-    assert_eq!(house.reconciler().await?.run_once().await?, [LookResult::Reconciled(Status::Completed)]);
+    host.look_is_due(id).await?;
+    assert_eq!(host.reconciler().await?.run_once().await?, [LookResult::Reconciled(Status::Completed)]);
     Ok(())
 }
 
@@ -168,10 +165,9 @@ async fn del_07_a_server_that_is_full_has_no_file_and_keeps_no_temporary() -> an
         // The scratch files of the proof fit in it; a delivery does not.
         let behaviour = Behaviour { capacity_bytes: Some(1000), ..behaviour };
         let server = SftpServer::start(behaviour).await?;
-        let directory = tempfile::tempdir()?;
-        let house = House::before(&Reach::in_process(&server, directory.path())?, agreed(ONE_STEP)).await?;
-        let (_worker, _dispatcher) = (house.worker().await?, house.dispatcher().await?);
-        let job = house.until_ended(house.create().await?).await?;
+        let host = InProcessHost::simulated(&server, agreed(ONE_STEP)).await?;
+        let (_worker, _dispatcher) = (host.worker().await?, host.dispatcher().await?);
+        let job = host.until_ended(host.create().await?).await?;
         assert_eq!((job.status, job.failure_reason), NOT_DELIVERED);
         assert_eq!(job.publish_intended_at, None);
         wait::until("nothing to be left", async || Ok(server.names_in("/").is_empty().then_some(()))).await?;

@@ -6,7 +6,7 @@ use tokio::net::TcpListener;
 use waybill_remote::SessionLimits;
 use waybill_rules::job::status::{EventKind, FailureReason, Status};
 use waybill_tests::sftp_server::{Action, Behaviour, Fault, Gate, When};
-use waybill_tests::{House, Plan, Reach, SftpServer, wait};
+use waybill_tests::{InProcessHost, Plan, Reach, SftpServer, wait};
 
 use crate::settling::{NOT_DELIVERED, ONE_STEP, Silent, UNKNOWN, agreed, renames};
 
@@ -27,12 +27,12 @@ async fn del_07_a_server_that_never_greets_is_left_within_the_bound_and_nothing_
     let (server, directory) = (SftpServer::start(Behaviour::default()).await?, tempfile::tempdir()?);
     let reach = Reach { port, ..Reach::in_process(&server, directory.path())? };
     let limits = SessionLimits { connect: BOUND, ..SessionLimits::default() };
-    let house = House::before(&reach, Plan { limits, max_attempts: 1, ..Plan::default() }).await?;
-    let (_worker, _dispatcher) = (house.worker().await?, house.dispatcher().await?);
-    let job = house.until_ended(house.create().await?).await?;
+    let host = InProcessHost::before(&reach, Plan { limits, max_attempts: 1, ..Plan::default() }).await?;
+    let (_worker, _dispatcher) = (host.worker().await?, host.dispatcher().await?);
+    let job = host.until_ended(host.create().await?).await?;
     assert_eq!((job.status, job.failure_reason), (Status::Failed, Some(FailureReason::AttemptsExhausted)));
     assert_eq!(job.delivery_authorized_at, None);
-    let told: String = house
+    let told: String = host
         .events(job.id)
         .await?
         .into_iter()
@@ -45,21 +45,21 @@ async fn del_07_a_server_that_never_greets_is_left_within_the_bound_and_nothing_
 }
 
 /// Waits until the lease was renewed once more.
-async fn renewed(house: &House, job: uuid::Uuid) -> anyhow::Result<()> {
-    let before = house.job(job).await?.lease_expires_at;
+async fn renewed(host: &InProcessHost, job: uuid::Uuid) -> anyhow::Result<()> {
+    let before = host.job(job).await?.lease_expires_at;
     wait::until("another renewal of the lease", async || {
-        Ok((house.job(job).await?.lease_expires_at > before).then_some(()))
+        Ok((host.job(job).await?.lease_expires_at > before).then_some(()))
     })
     .await
 }
 
 #[tokio::test]
 async fn del_07_slow_answers_and_a_stalled_upload_are_waited_for_and_the_file_arrives_once() -> anyhow::Result<()> {
-    let (server, directory) = (SftpServer::start(Behaviour::default()).await?, tempfile::tempdir()?);
+    let server = SftpServer::start(Behaviour::default()).await?;
     let plan = Plan { renew_every: Duration::from_millis(100), ..Plan::default() };
-    let house = House::before(&Reach::in_process(&server, directory.path())?, plan).await?;
-    let (_worker, _dispatcher) = (house.worker().await?, house.dispatcher().await?);
-    house.until(house.create().await?, Status::Completed).await?;
+    let host = InProcessHost::simulated(&server, plan).await?;
+    let (_worker, _dispatcher) = (host.worker().await?, host.dispatcher().await?);
+    host.until(host.create().await?, Status::Completed).await?;
     let slow = [
         (When::Before, Action::Open),
         (When::After, Action::Write),
@@ -68,34 +68,33 @@ async fn del_07_slow_answers_and_a_stalled_upload_are_waited_for_and_the_file_ar
         (When::After, Action::Remove),
     ];
     let gates: Vec<Gate> = slow.into_iter().map(|(when, action)| server.hold(when, action)).collect();
-    let id = house.create().await?;
+    let id = host.create().await?;
     for (gate, (when, action)) in gates.iter().zip(slow) {
         gate.reached().await?;
-        renewed(&house, id).await?;
-        assert_eq!(house.job(id).await?.status, Status::Delivering, "{when:?} {action:?}");
+        renewed(&host, id).await?;
+        assert_eq!(host.job(id).await?.status, Status::Delivering, "{when:?} {action:?}");
         gate.open();
     }
-    let job = house.until_ended(id).await?;
+    let job = host.until_ended(id).await?;
     assert_eq!((job.status, job.attempt_count), (Status::Completed, 1));
-    assert_eq!(server.times_created(&House::final_name(id)), 1);
+    assert_eq!(server.times_created(&InProcessHost::final_name(id)), 1);
     Ok(())
 }
 
 /// A server may bring a whole file to its disk when it is closed.
 #[tokio::test]
 async fn del_07_a_close_that_takes_longer_than_other_requests_is_waited_for() -> anyhow::Result<()> {
-    let (server, directory) = (SftpServer::start(Behaviour::default()).await?, tempfile::tempdir()?);
+    let server = SftpServer::start(Behaviour::default()).await?;
     let limits = SessionLimits { request: BOUND, ..SessionLimits::default() };
-    let house =
-        House::before(&Reach::in_process(&server, directory.path())?, Plan { limits, ..Plan::default() }).await?;
-    let (_worker, _dispatcher) = (house.worker().await?, house.dispatcher().await?);
-    house.until(house.create().await?, Status::Completed).await?;
+    let host = InProcessHost::simulated(&server, Plan { limits, ..Plan::default() }).await?;
+    let (_worker, _dispatcher) = (host.worker().await?, host.dispatcher().await?);
+    host.until(host.create().await?, Status::Completed).await?;
     let gate = server.hold(When::Before, Action::Close);
-    let id = house.create().await?;
+    let id = host.create().await?;
     gate.reached().await?;
     tokio::time::sleep(BOUND + Duration::from_secs(1)).await;
     gate.open();
-    assert_eq!(house.until_ended(id).await?.status, Status::Completed);
+    assert_eq!(host.until_ended(id).await?.status, Status::Completed);
     Ok(())
 }
 

@@ -34,8 +34,7 @@ pub fn hold(measured: &Measured) -> anyhow::Result<()> {
     let lock = File::open(document())?;
     lock.lock()?;
     let text = std::fs::read_to_string(document())?;
-    #[expect(clippy::disallowed_methods, reason = "a switch for whoever runs the tests; the host never reads it")]
-    let bless = std::env::var_os("WAYBILL_BLESS").is_some_and(|value| !value.is_empty());
+    let bless = waybill_tests::files::blessing();
     if bless {
         let text = with_row(&with_row(&text, &measured.behaviour)?, &measured.announced)?;
         std::fs::write(document(), text)?;

@@ -48,12 +48,12 @@ async fn del_09_without_leave_the_temporary_of_a_failed_delivery_is_named_and_le
         let (receipt, temporary) = (silent.receipt().await?, silent.temporary().await?);
         assert!(named(&receipt, &temporary), "publish: {publish}: {receipt:?}");
         // Whatever its worker still does after its end is done then.
-        let another = silent.house.worker().await?;
+        let another = silent.host.worker().await?;
         assert!(std::mem::replace(&mut silent.worker, another).stop().await?, "something was under way");
         assert!(silent.server.read(&temporary).is_some());
         // Nor does anybody else, later.
-        silent.house.recovery().await?.run_once().await?;
-        silent.house.reconciler().await?.run_once().await?;
+        silent.host.recovery().await?.run_once().await?;
+        silent.host.reconciler().await?.run_once().await?;
         assert_eq!(silent.removals().await?, 0, "publish: {publish}");
     }
     Ok(())
@@ -69,7 +69,7 @@ async fn del_09_after_an_unanswered_publish_only_the_reconciler_removes_the_temp
     let temporary = silent.temporary().await?;
     assert_eq!(silent.stands().await?, UNKNOWN);
     silent.receipt().await?;
-    silent.house.recovery().await?.run_once().await?;
+    silent.host.recovery().await?.run_once().await?;
     assert_eq!(silent.removals().await?, 0, "somebody asked before the reconciler's look was due");
     assert!(silent.server.read(&temporary).is_some());
     assert_eq!(silent.looked().await?, [LookResult::Removed]);

@@ -23,8 +23,8 @@ async fn vrd_03_del_10_an_acceptance_that_names_only_the_key_hides_none_that_nam
             (publish && event.when == When::Before).then_some(Fault::Cut)
         })
         .await?;
-        let replacement = silent.house.until_ended(replace(&silent, None).await?).await?;
-        let original = silent.house.job(silent.job).await?;
+        let replacement = silent.host.until_ended(replace(&silent, None).await?).await?;
+        let original = silent.host.job(silent.job).await?;
         for job in [&original, &replacement] {
             assert_eq!((job.status, job.publish_intended_at.is_some()), (Status::OutcomeUnknown, true));
         }
@@ -51,7 +51,7 @@ async fn del_10_beside_an_answer_that_cannot_be_read_only_a_refusal_counts() -> 
             (publish && event.when == When::After).then_some(Fault::Cut)
         })
         .await?;
-        let (key, name) = (silent.house.job(silent.job).await?.delivery_key, silent.name());
+        let (key, name) = (silent.host.job(silent.job).await?.delivery_key, silent.name());
         for number in [1, 2] {
             silent.server.put(&format!("{name}.{number}.ack"), format!("ok {key}\n"))?;
         }

@@ -6,7 +6,7 @@ use waybill_rules::job::evidence::{Answer, Evidence};
 use waybill_rules::job::status::{EventKind, Status};
 use waybill_tests::proxy::{Fault as LineFault, Moment};
 use waybill_tests::sftp_server::{Action, Behaviour, Event, Fault, Gate, RenameSteps, When};
-use waybill_tests::{House, Plan, Proxy, Reach, SftpServer, Sshd, wait};
+use waybill_tests::{InProcessHost, Plan, Proxy, SftpServer, Sshd, wait};
 use waybill_upkeep::LookResult;
 
 use super::{COMPLETED, NOT_DELIVERED, ONE_STEP, Silent, UNKNOWN, agreed, renames};
@@ -47,11 +47,10 @@ impl Cut {
 /// The same delivery again and again, its line cut one request later each time, until the cut comes at the publish.
 async fn cut_at_each_request(behaviour: Behaviour, publish: Action) -> anyhow::Result<()> {
     let server = SftpServer::start(behaviour).await?;
-    let directory = tempfile::tempdir()?;
-    let house = House::before(&Reach::in_process(&server, directory.path())?, agreed(ONE_STEP)).await?;
-    let (_worker, _dispatcher) = (house.worker().await?, house.dispatcher().await?);
+    let host = InProcessHost::simulated(&server, agreed(ONE_STEP)).await?;
+    let (_worker, _dispatcher) = (host.worker().await?, host.dispatcher().await?);
     // How the server publishes is known from the first job on.
-    house.until(house.create().await?, Status::Completed).await?;
+    host.until(host.create().await?, Status::Completed).await?;
     let cut = Arc::new(Mutex::new(Cut::at(When::Before, usize::MAX)));
     let asked = Arc::clone(&cut);
     server.hook(move |event| asked.lock().unwrap().meets(event));
@@ -59,8 +58,8 @@ async fn cut_at_each_request(behaviour: Behaviour, publish: Action) -> anyhow::R
         let mut cut_at = Vec::new();
         loop {
             *cut.lock().unwrap() = Cut::at(when, cut_at.len() + 1);
-            let id = house.create().await?;
-            let job = house.until_ended(id).await?;
+            let id = host.create().await?;
+            let job = host.until_ended(id).await?;
             let met = cut.lock().unwrap().met.take();
             let (action, path) = met.ok_or_else(|| anyhow::anyhow!("nothing was cut: {job:?}"))?;
             cut_at.push(action);
@@ -74,7 +73,7 @@ async fn cut_at_each_request(behaviour: Behaviour, publish: Action) -> anyhow::R
                 break;
             }
             assert_eq!((job.status, job.failure_reason), NOT_DELIVERED, "{place}");
-            let name = House::final_name(id);
+            let name = InProcessHost::final_name(id);
             assert_eq!((server.read(&name), server.times_created(&name)), (None, 0), "{place}");
             assert_eq!(job.publish_intended_at, None, "{place}");
             // What was sent of it is cleared away through another line.
@@ -153,7 +152,7 @@ async fn del_03_cut_at_the_publish_a_tied_acknowledgment_settles_it_later() -> a
     // The partner took the file, so neither listing nor checksum is left.
     assert!(silent.server.collect(&silent.name()));
     assert_eq!(silent.looked().await?, [LookResult::Open]);
-    let job = silent.house.job(silent.job).await?;
+    let job = silent.host.job(silent.job).await?;
     let words = format!("ok {} {}\n", job.delivery_key, job.attempt.unwrap_or_default());
     silent.server.put(&format!("{}.ack", silent.name()), words)?;
     completes_by(&silent, "acknowledged_attempt").await
@@ -209,43 +208,43 @@ async fn del_03_cut_right_after_an_acknowledged_publish_it_is_unknown_until_a_la
 }
 
 /// A job on its way to OpenSSH, held on this side of the `nth` evidence that is appended; the server is gone by then.
-async fn openssh_gone(nth: usize) -> anyhow::Result<(Sshd, House, uuid::Uuid)> {
+async fn openssh_gone(nth: usize) -> anyhow::Result<(Sshd, InProcessHost, uuid::Uuid)> {
     let mut server = Sshd::start().await?;
-    let house = House::before(&Reach::openssh(&server)?, Plan { renew_every: LONG, ..agreed(ONE_STEP) }).await?;
-    let line = Proxy::before(&house.database)?;
-    let (_worker, _dispatcher) = (house.worker_on(&line).await?, house.dispatcher().await?);
-    house.until(house.create().await?, Status::Completed).await?;
+    let host = InProcessHost::openssh(&server, Plan { renew_every: LONG, ..agreed(ONE_STEP) }).await?;
+    let line = Proxy::before(&host.database)?;
+    let (_worker, _dispatcher) = (host.worker_on(&line).await?, host.dispatcher().await?);
+    host.until(host.create().await?, Status::Completed).await?;
     let gate = Gate::default();
     let _struck = line.at_nth("append_evidence", nth, LineFault::hold(Moment::After, gate.clone()));
-    let id = house.create().await?;
+    let id = host.create().await?;
     gate.reached().await?;
     server.stop().await?;
     gate.open();
-    house.until_ended(id).await?;
+    host.until_ended(id).await?;
     server.start_again().await?;
-    Ok((server, house, id))
+    Ok((server, host, id))
 }
 
 #[tokio::test]
 async fn del_03_openssh_gone_before_the_first_byte_there_is_no_final_name_and_it_is_not_delivered() -> anyhow::Result<()>
 {
-    let (server, house, id) = openssh_gone(1).await?;
-    let job = house.job(id).await?;
+    let (server, host, id) = openssh_gone(1).await?;
+    let job = host.job(id).await?;
     assert_eq!((job.status, job.failure_reason), NOT_DELIVERED);
-    assert_eq!(server.times_created(&House::final_name(id))?, 0);
-    assert!(!server.files().join(House::final_name(id)).exists());
+    assert_eq!(server.times_created(&InProcessHost::final_name(id))?, 0);
+    assert!(!server.files().join(InProcessHost::final_name(id)).exists());
     Ok(())
 }
 
 #[tokio::test]
 async fn del_03_openssh_gone_after_the_publish_it_is_unknown_until_it_is_back() -> anyhow::Result<()> {
-    let (server, house, id) = openssh_gone(2).await?;
-    let job = house.job(id).await?;
+    let (server, host, id) = openssh_gone(2).await?;
+    let job = host.job(id).await?;
     assert_eq!((job.status, job.failure_reason), UNKNOWN);
-    house.look_is_due(id).await?;
-    assert_eq!(house.reconciler().await?.run_once().await?, [LookResult::Reconciled(Status::Completed)]);
-    assert_eq!(server.times_created(&House::final_name(id))?, 1);
-    assert!(server.files().join(House::final_name(id)).exists());
+    host.look_is_due(id).await?;
+    assert_eq!(host.reconciler().await?.run_once().await?, [LookResult::Reconciled(Status::Completed)]);
+    assert_eq!(server.times_created(&InProcessHost::final_name(id))?, 1);
+    assert!(server.files().join(InProcessHost::final_name(id)).exists());
     Ok(())
 }
 

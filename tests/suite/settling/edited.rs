@@ -3,7 +3,7 @@
 use anyhow::Context;
 use waybill_rules::job::status::{EventKind, FailureReason, Status};
 use waybill_store as store;
-use waybill_tests::house::DESTINATION;
+use waybill_tests::in_process_host::DESTINATION;
 use waybill_tests::sftp_server::{Action, Event, Fault, When};
 use waybill_tests::{Plan, wait};
 use waybill_upkeep::{BundleChange, LookResult};
@@ -37,21 +37,21 @@ async fn taken(contract: &str) -> anyhow::Result<Silent> {
 /// The operator puts another revision of the bundle there.
 async fn agree_anew(silent: &Silent, contract: &str) -> anyhow::Result<()> {
     let manifest = agreed(contract).manifest;
-    let bundle = silent.house.partners().join("acme");
-    let revision = silent.house.registry.bundles().iter().map(|bundle| bundle.manifest.revision).max().unwrap_or(0) + 1;
+    let bundle = silent.host.partners().join("acme");
+    let revision = silent.host.registry.bundles().iter().map(|bundle| bundle.manifest.revision).max().unwrap_or(0) + 1;
     std::fs::write(bundle.join("partner.toml"), format!("partner = 'acme'\nrevision = {revision}\n{manifest}"))?;
-    let registrar = silent.house.registrar().await?;
+    let registrar = silent.host.registrar().await?;
     wait::until("the new revision", async || {
         let changes = registrar.run_once().await?;
         anyhow::ensure!(!changes.iter().any(|one| matches!(one, BundleChange::Refused { .. })), "{changes:?}");
-        let bundles = silent.house.registry.bundles();
+        let bundles = silent.host.registry.bundles();
         Ok(bundles.iter().any(|bundle| bundle.manifest.revision == revision).then_some(()))
     })
     .await
 }
 
 async fn key(silent: &Silent) -> anyhow::Result<String> {
-    Ok(silent.house.job(silent.job).await?.delivery_key)
+    Ok(silent.host.job(silent.job).await?.delivery_key)
 }
 
 #[tokio::test]
@@ -111,18 +111,18 @@ async fn rpl_05_del_10_beside_an_acceptance_by_one_of_the_contracts_nothing_is_s
         silent.server.put(&answer, format!("{} {key}\n", says.1))?;
         let replacement = replace(&silent, None).await?;
         let why = wait::until("the replacement to be handed back", async || {
-            let events = silent.house.events(replacement).await?;
+            let events = silent.host.events(replacement).await?;
             Ok(events.into_iter().find(|event| event.kind == EventKind::ReleasedByWorker))
         })
         .await?;
         let why = why.detail.unwrap_or_default().to_string();
         assert!(why.contains("may be its acceptance") && why.contains(says.0), "{why}");
-        let state = store::destination_state(&silent.house.api, DESTINATION).await?.context("no destination")?;
+        let state = store::destination_state(&silent.host.api, DESTINATION).await?.context("no destination")?;
         assert_eq!((state.pause, state.attention), (None, None), "one replacement holds up every job");
         // Both contracts read it once the partner writes what both know. It is tried again all the while, so an answer is always there.
         silent.server.put(&format!("old/{key}.txt"), format!("OK {key}\n"))?;
         agree_anew(&silent, &at("old", "OK")).await?;
-        let job = silent.house.until_ended(replacement).await?;
+        let job = silent.host.until_ended(replacement).await?;
         assert_eq!((job.status, job.failure_reason), (Status::Failed, Some(FailureReason::OriginalDelivered)));
         assert!(job.delivery_authorized_at.is_none() && silent.server.times_created(&silent.name()) == 1, "{job:?}");
     }
@@ -147,7 +147,7 @@ async fn rpl_05_del_10_a_folder_that_only_the_earlier_contract_names_may_be_gone
     let last = silent.evidence().await?.into_iter().rev().find_map(|one| one.look().cloned()).unwrap_or_default();
     assert_eq!((last.acknowledgments.len(), last.unread), (1, None));
     // It is sent: the partner has refused the original.
-    let replacement = silent.house.until_ended(replace(&silent, None).await?).await?;
+    let replacement = silent.host.until_ended(replace(&silent, None).await?).await?;
     assert_eq!((replacement.publish_intended_at.is_some(), silent.server.times_created(&silent.name())), (true, 2));
     Ok(())
 }
@@ -165,7 +165,7 @@ async fn rec_04_del_10_an_answer_is_waited_for_as_long_as_either_contract_says()
             "SELECT extract(epoch FROM until - clock_timestamp())::float8 FROM looks WHERE job_id = $1",
         )
         .bind(silent.job)
-        .fetch_one(&silent.house.admin)
+        .fetch_one(&silent.host.admin)
         .await?;
         assert!(left > 80_000.0, "{then}, {now}: {left}");
     }

@@ -67,7 +67,7 @@ async fn fen_06_a_link_is_disproven_only_while_the_partner_keeps_final_names() -
 
     let silent = cut_before_link(&keeps).await?;
     assert_eq!(silent.looked().await?, [LookResult::Removed]);
-    silent.house.ages(silent.job, Duration::from_hours(2)).await?;
+    silent.host.ages(silent.job, Duration::from_hours(2)).await?;
     silent.looked().await?;
     assert_eq!(silent.stands().await?, UNKNOWN, "the look came after the time that final names are kept");
     Ok(())
@@ -146,10 +146,10 @@ async fn fen_06_fen_08_without_leave_or_one_name_space_nothing_is_removed() -> a
 async fn fen_06_a_settle_time_is_waited_for_after_the_removal() -> anyhow::Result<()> {
     let silent = cut_before(renames(), agreed(&format!("{ONE_STEP}\nsettle_seconds = 600"))).await?;
     assert_eq!(silent.looked().await?, [LookResult::Open], "a look within the settle time shows no absence");
-    silent.house.ages(silent.job, Duration::from_secs(601)).await?;
+    silent.host.ages(silent.job, Duration::from_secs(601)).await?;
     assert_eq!(silent.looked().await?, [LookResult::Removed]);
     assert_eq!(silent.looked().await?, [LookResult::Open], "nor does one within it after the removal");
-    silent.house.ages(silent.job, Duration::from_secs(601)).await?;
+    silent.host.ages(silent.job, Duration::from_secs(601)).await?;
     silent.looked().await?;
     assert_eq!(silent.stands().await?, NOT_DELIVERED);
     Ok(())
@@ -190,8 +190,8 @@ async fn fen_07_between_the_link_and_the_removal_of_a_two_step_rename_nothing_is
 async fn fen_11_the_intention_is_on_record_before_the_server_is_asked() -> anyhow::Result<()> {
     let silent = cut_before(renames(), agreed(ONE_STEP)).await?;
     let gate = silent.server.hold(When::Before, Action::Remove);
-    silent.house.look_is_due(silent.job).await?;
-    let reconciler = silent.house.reconciler().await?;
+    silent.host.look_is_due(silent.job).await?;
+    let reconciler = silent.host.reconciler().await?;
     let run = tokio::spawn(async move { reconciler.run_once().await });
     gate.reached().await?;
     let evidence = silent.evidence().await?;
@@ -210,14 +210,14 @@ async fn fen_11_the_intention_is_on_record_before_the_server_is_asked() -> anyho
 async fn fen_11_a_reconciler_that_died_after_its_removal_leaves_an_absence_that_proves_nothing() -> anyhow::Result<()> {
     let silent = cut_before(renames(), agreed(ONE_STEP)).await?;
     let gate = silent.server.hold(When::After, Action::Remove);
-    silent.house.look_is_due(silent.job).await?;
-    let reconciler = silent.house.reconciler().await?;
+    silent.host.look_is_due(silent.job).await?;
+    let reconciler = silent.host.reconciler().await?;
     let run = tokio::spawn(async move { reconciler.run_once().await });
     gate.reached().await?;
     run.abort();
     sqlx::query("UPDATE looks SET expires_at = clock_timestamp() - interval '1 second' WHERE job_id = $1")
         .bind(silent.job)
-        .execute(&mut silent.house.unguarded().await?)
+        .execute(&mut silent.host.unguarded().await?)
         .await?;
     for _ in 0..2 {
         assert_eq!(silent.looked().await?, [LookResult::Open]);
@@ -229,8 +229,8 @@ async fn fen_11_a_reconciler_that_died_after_its_removal_leaves_an_absence_that_
 #[tokio::test]
 async fn fen_11_of_two_reconcilers_one_removes() -> anyhow::Result<()> {
     let silent = cut_before(renames(), agreed(ONE_STEP)).await?;
-    silent.house.look_is_due(silent.job).await?;
-    let (one, other) = (silent.house.reconciler().await?, silent.house.reconciler().await?);
+    silent.host.look_is_due(silent.job).await?;
+    let (one, other) = (silent.host.reconciler().await?, silent.host.reconciler().await?);
     let (one, other) = tokio::join!(one.run_once(), other.run_once());
     let mut looked = one?;
     looked.extend(other?);
@@ -242,9 +242,9 @@ async fn fen_11_of_two_reconcilers_one_removes() -> anyhow::Result<()> {
 #[tokio::test]
 async fn fen_11_without_the_looks_lease_or_once_it_is_settled_no_removal_is_intended() -> anyhow::Result<()> {
     let silent = cut_before(renames(), agreed(ONE_STEP)).await?;
-    let pool = silent.house.database.store(Role::Reconciler).await?;
-    silent.house.look_is_due(silent.job).await?;
-    let destinations = [waybill_tests::house::DESTINATION];
+    let pool = silent.host.database.store(Role::Reconciler).await?;
+    silent.host.look_is_due(silent.job).await?;
+    let destinations = [waybill_tests::in_process_host::DESTINATION];
     let lease = Duration::from_secs(60);
     let look = store::claim_look(&pool, "one", &destinations, lease).await?.unwrap();
     assert_eq!(store::claim_look(&pool, "two", &destinations, lease).await?, None, "the look is leased");
@@ -252,11 +252,11 @@ async fn fen_11_without_the_looks_lease_or_once_it_is_settled_no_removal_is_inte
     assert!(!store::intend_removal(&pool, &another, "run", "x", lease).await?.is_written());
     assert!(store::intend_removal(&pool, &look, "run", "x", lease).await?.is_written());
     let expire = "UPDATE looks SET expires_at = clock_timestamp() - interval '1 second' WHERE job_id = $1";
-    sqlx::query(expire).bind(silent.job).execute(&mut silent.house.unguarded().await?).await?;
+    sqlx::query(expire).bind(silent.job).execute(&mut silent.host.unguarded().await?).await?;
     assert!(!store::intend_removal(&pool, &look, "run", "x", lease).await?.is_written(), "its lease ran out");
     let look = store::claim_look(&pool, "two", &destinations, lease).await?.unwrap();
     let settle = "UPDATE export_jobs SET status = 'Completed' WHERE id = $1";
-    sqlx::query(settle).bind(silent.job).execute(&mut silent.house.unguarded().await?).await?;
+    sqlx::query(settle).bind(silent.job).execute(&mut silent.host.unguarded().await?).await?;
     assert!(!store::intend_removal(&pool, &look, "run", "x", lease).await?.is_written(), "it is settled");
     Ok(())
 }
@@ -271,8 +271,8 @@ async fn fen_11_an_outcome_that_a_person_settles_during_the_look_keeps_its_tempo
         let look = event.when == When::Before && event.action == Action::Stat && event.path.ends_with(&name);
         look.then(|| Fault::Wait(held.clone()))
     });
-    silent.house.look_is_due(silent.job).await?;
-    let reconciler = silent.house.reconciler().await?;
+    silent.host.look_is_due(silent.job).await?;
+    let reconciler = silent.host.reconciler().await?;
     let run = tokio::spawn(async move { reconciler.run_once().await });
     gate.reached().await?;
     reconciled_to_completed(&silent).await?;

@@ -11,9 +11,9 @@ use waybill_rules::job::evidence::Evidence;
 use waybill_rules::job::facts::Found;
 use waybill_rules::job::status::{FailureReason, Role, Status};
 use waybill_store::{self as store, CorrectedOutcome, Correction, Decision, NewJob, ReconciliationByHand};
-use waybill_tests::house::DESTINATION;
+use waybill_tests::in_process_host::DESTINATION;
 use waybill_tests::sftp_server::{Action, Event, Fault, When};
-use waybill_tests::{House, Reach, SftpServer, wait};
+use waybill_tests::{InProcessHost, Reach, SftpServer, wait};
 use waybill_upkeep::LookResult;
 
 use super::{COMPLETED, ONE_STEP, Silent, UNKNOWN, agreed, renames};
@@ -24,7 +24,7 @@ async fn next_look(silent: &Silent) -> anyhow::Result<(i32, f64, bool)> {
         "SELECT looks, extract(epoch FROM next_at - clock_timestamp())::float8 AS wait, ended_at IS NOT NULL AS ended FROM looks WHERE job_id = $1",
     )
     .bind(silent.job)
-    .fetch_one(&silent.house.admin)
+    .fetch_one(&silent.host.admin)
     .await?;
     Ok((row.try_get("looks")?, row.try_get("wait")?, row.try_get("ended")?))
 }
@@ -44,9 +44,9 @@ async fn rec_02_looks_come_at_growing_intervals_and_append_only_what_is_new() ->
     assert!(waits[0] > 50.0 && waits[1] > 110.0 && waits[2] > 230.0, "{waits:?}");
     assert_eq!(next_look(&silent).await?.0, 3);
     assert_eq!(appended[0], appended[2], "looks that found the same were appended again");
-    assert_eq!(silent.house.reconciler().await?.run_once().await?, [], "a look before its time");
+    assert_eq!(silent.host.reconciler().await?.run_once().await?, [], "a look before its time");
     // Something new is appended, and settles it.
-    let expected = silent.house.job(silent.job).await?.expected.unwrap();
+    let expected = silent.host.job(silent.job).await?.expected.unwrap();
     silent.server.put(&silent.name(), vec![b'x'; usize::try_from(expected.bytes)? + 1])?;
     assert_eq!(silent.looked().await?, [LookResult::Open]);
     assert_eq!(silent.evidence().await?.len(), appended[0] + 1);
@@ -77,9 +77,9 @@ const ACKNOWLEDGED: &str = "publishes_whole = true\none_name_space = true\nmay_r
 async fn rec_04_del_10_a_late_refusal_is_appended_and_changes_no_state() -> anyhow::Result<()> {
     let silent = Silent::at(renames(), agreed(ACKNOWLEDGED), When::Before, Action::Rename).await?;
     silent.gate.open();
-    silent.house.until(silent.job, Status::Completed).await?;
+    silent.host.until(silent.job, Status::Completed).await?;
     assert_eq!(silent.looked().await?, [LookResult::Quiet]);
-    let key = silent.house.job(silent.job).await?.delivery_key;
+    let key = silent.host.job(silent.job).await?.delivery_key;
     silent.server.put(&format!("{}.ack", silent.name()), format!("no {key}\n").into_bytes())?;
     let before = silent.evidence().await?.len();
     assert_eq!(silent.looked().await?, [LookResult::Contradicted]);
@@ -91,7 +91,7 @@ async fn rec_04_del_10_a_late_refusal_is_appended_and_changes_no_state() -> anyh
     // The period ends: one more look, and then no more.
     sqlx::query("UPDATE looks SET until = clock_timestamp() - interval '1 second' WHERE job_id = $1")
         .bind(silent.job)
-        .execute(&mut silent.house.unguarded().await?)
+        .execute(&mut silent.host.unguarded().await?)
         .await?;
     assert_eq!(silent.looked().await?, [LookResult::Contradicted]);
     assert_eq!(silent.evidence().await?.len(), before + 1);
@@ -105,7 +105,7 @@ async fn rec_04_a_late_acceptance_settles_an_unknown_outcome_and_contradicts_a_f
     assert_eq!(silent.taken_over().await?.status, Status::OutcomeUnknown);
     silent.server.collect(&silent.temporary().await?);
     assert_eq!(silent.looked().await?, [LookResult::Open]);
-    let key = silent.house.job(silent.job).await?.delivery_key;
+    let key = silent.host.job(silent.job).await?.delivery_key;
     silent.server.put(&format!("{}.ack", silent.name()), format!("ok {key}\n").into_bytes())?;
     assert_eq!(silent.looked().await?, [LookResult::Reconciled(Status::Completed)]);
     Ok(())
@@ -119,7 +119,7 @@ fn decision() -> anyhow::Result<Decision> {
 #[tokio::test]
 async fn rec_04_cor_01_a_refusal_agrees_with_a_record_that_was_corrected_to_failed() -> anyhow::Result<()> {
     let silent = Silent::ended(renames(), agreed(ACKNOWLEDGED), |_, _| None).await?;
-    let job = silent.house.job(silent.job).await?;
+    let job = silent.host.job(silent.job).await?;
     let answer = format!("{}.ack", silent.name());
     silent.server.put(&answer, format!("no {}\n", job.delivery_key))?;
     assert_eq!((silent.looked().await?, silent.stands().await?), (vec![LookResult::Contradicted], COMPLETED));
@@ -130,7 +130,7 @@ async fn rec_04_cor_01_a_refusal_agrees_with_a_record_that_was_corrected_to_fail
         corrected: CorrectedOutcome::ToFailed(FailureReason::NotDelivered),
         decision: decision()?,
     };
-    store::correct(&silent.house.database.store(Role::Corrector).await?, correction).await??;
+    store::correct(&silent.host.database.store(Role::Corrector).await?, correction).await??;
     assert_eq!(silent.looked().await?, [LookResult::Quiet], "the refused file still lies there");
     silent.server.collect(&silent.name());
     assert_eq!(silent.looked().await?, [LookResult::Quiet], "something else changed");
@@ -148,7 +148,7 @@ async fn rec_04_rec_01_what_a_person_knew_is_not_held_against_their_completed() 
     })
     .await?;
     silent.server.clear_hooks();
-    let job = silent.house.job(silent.job).await?;
+    let job = silent.host.job(silent.job).await?;
     let answer = format!("{}.ack", silent.name());
     silent.server.put(&answer, format!("no {}\n", job.delivery_key))?;
     assert_eq!((silent.looked().await?, silent.stands().await?), (vec![LookResult::Open], UNKNOWN));
@@ -161,7 +161,7 @@ async fn rec_04_rec_01_what_a_person_knew_is_not_held_against_their_completed() 
         look_after: Duration::ZERO,
         acknowledgment_within: Some(Duration::from_secs(3600)),
     };
-    let settled = store::reconcile_by_hand(&silent.house.database.store(Role::Corrector).await?, by_hand).await?;
+    let settled = store::reconcile_by_hand(&silent.host.database.store(Role::Corrector).await?, by_hand).await?;
     assert!(settled.is_written());
     silent.server.collect(&silent.name());
     assert_eq!(silent.looked().await?, [LookResult::Quiet], "the refusal was known");
@@ -176,9 +176,13 @@ fn cut(event: &Event<'_>) -> Option<Fault> {
     publish.then_some(Fault::Cut)
 }
 
-/// A second partner beside the house's own, at this server.
-async fn another_partner(house: &House, server: &SftpServer, directory: &std::path::Path) -> anyhow::Result<Uuid> {
-    let (acme, beta) = (house.partners().join("acme"), house.partners().join("beta"));
+/// A second partner beside the host's own, at this server.
+async fn another_partner(
+    host: &InProcessHost,
+    server: &SftpServer,
+    directory: &std::path::Path,
+) -> anyhow::Result<Uuid> {
+    let (acme, beta) = (host.partners().join("acme"), host.partners().join("beta"));
     std::fs::create_dir_all(&beta)?;
     for entry in std::fs::read_dir(&acme)? {
         let entry = entry?;
@@ -197,10 +201,10 @@ async fn another_partner(house: &House, server: &SftpServer, directory: &std::pa
         let text = std::fs::read_to_string(beta.join(file))?;
         std::fs::write(beta.join(file), text.lines().map(changed).collect::<Vec<_>>().join("\n"))?;
     }
-    let registrar = house.registrar().await?;
+    let registrar = host.registrar().await?;
     wait::until("the other partner to be served", async || {
         registrar.run_once().await?;
-        Ok(house.registry.find(id).map(|_| id))
+        Ok(host.registry.find(id).map(|_| id))
     })
     .await
 }
@@ -209,12 +213,12 @@ async fn another_partner(house: &House, server: &SftpServer, directory: &std::pa
 async fn rec_02_a_partner_that_does_not_answer_keeps_no_look_at_another_waiting() -> anyhow::Result<()> {
     let silent = Silent::ended(renames(), agreed(ONE_STEP), |_, event| cut(event)).await?;
     let (other, directory) = (SftpServer::start(renames()).await?, tempfile::tempdir()?);
-    let beta = another_partner(&silent.house, &other, directory.path()).await?;
+    let beta = another_partner(&silent.host, &other, directory.path()).await?;
     other.hook(cut);
     let mut jobs = vec![silent.job];
     for destination in [[DESTINATION; 4].as_slice(), &[beta]].concat() {
-        let job = silent.house.create_job(NewJob { destination, ..House::new_job() }).await?;
-        assert_eq!(silent.house.until_ended(job).await?.status, Status::OutcomeUnknown);
+        let job = silent.host.create_job(NewJob { destination, ..InProcessHost::new_job() }).await?;
+        assert_eq!(silent.host.until_ended(job).await?.status, Status::OutcomeUnknown);
         jobs.push(job);
     }
     let connected = Arc::new(AtomicUsize::new(0));
@@ -228,11 +232,11 @@ async fn rec_02_a_partner_that_does_not_answer_keeps_no_look_at_another_waiting(
         })
     });
     for job in &jobs {
-        silent.house.look_is_due(*job).await?;
+        silent.host.look_is_due(*job).await?;
     }
-    let (reconciler, last) = (silent.house.reconciler().await?, *jobs.last().context("the other partner's")?);
+    let (reconciler, last) = (silent.host.reconciler().await?, *jobs.last().context("the other partner's")?);
     tokio::select! {
-        settled = silent.house.until(last, Status::Completed) => drop(settled?),
+        settled = silent.host.until(last, Status::Completed) => drop(settled?),
         ran = reconciler.run_once() => anyhow::bail!("those that hang were over first: {ran:?}"),
     }
     assert!(connected.load(Ordering::SeqCst) <= 2, "it came only after others had given up");
@@ -244,14 +248,14 @@ async fn rec_02_a_person_has_a_delivered_file_looked_at_again_and_the_record_sta
     let mut plan = agreed(ONE_STEP);
     plan.manifest = plan.manifest.replace("read_back_mib = 0", "read_back_mib = 1");
     let silent = Silent::ended(renames(), plan, |_, _| None).await?;
-    let job = silent.house.job(silent.job).await?;
-    let corrector = silent.house.database.store(Role::Corrector).await?;
+    let job = silent.host.job(silent.job).await?;
+    let corrector = silent.host.database.store(Role::Corrector).await?;
     for (collected, found) in [(false, "our file"), (true, "nothing")] {
         if collected {
             silent.server.collect(&silent.name());
         }
         assert!(store::request_look(&corrector, job.tenant, job.id, job.attempt.context("no attempt")?, "rosa").await?);
-        assert_eq!(silent.house.reconciler().await?.run_once().await?, [LookResult::Quiet], "{found}");
+        assert_eq!(silent.host.reconciler().await?.run_once().await?, [LookResult::Quiet], "{found}");
         let evidence = silent.evidence().await?;
         let Some(Evidence::Observation(seen)) = evidence.last() else { panic!("{evidence:?}") };
         let look = seen.look.as_ref().context("no look")?;
@@ -262,7 +266,7 @@ async fn rec_02_a_person_has_a_delivered_file_looked_at_again_and_the_record_sta
         };
         assert_eq!(shown, job.expected.as_ref().filter(|_| !collected).map(|file| file.bytes), "{look:?}");
         assert_eq!(look.sha256, None, "a settled delivery is not read back: its length is what a look compares");
-        assert_eq!((silent.stands().await?, silent.house.look_of(job.id).await?.0), (COMPLETED, true));
+        assert_eq!((silent.stands().await?, silent.host.look_of(job.id).await?.0), (COMPLETED, true));
     }
     Ok(())
 }

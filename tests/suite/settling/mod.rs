@@ -21,20 +21,19 @@ use uuid::Uuid;
 use waybill_rules::job::evidence::{Answer, Evidence, Receipt};
 use waybill_rules::job::model::Job;
 use waybill_rules::job::status::{EventKind, FailureReason, Status};
-use waybill_tests::house::Running;
+use waybill_tests::in_process_host::Task;
 use waybill_tests::sftp_server::{Action, Behaviour, Event, Fault, Gate, HardLink, When};
-use waybill_tests::{House, Operation, Plan, Reach, SftpServer, wait};
+use waybill_tests::{InProcessHost, Operation, Plan, SftpServer, wait};
 use waybill_upkeep::LookResult;
 
 /// A job that an attempt holds while the partner's server, held at a gate, does not answer it.
 pub struct Silent {
     pub server: SftpServer,
-    pub house: House,
+    pub host: InProcessHost,
     pub job: Uuid,
     pub gate: Gate,
-    pub worker: Running,
-    dispatcher: Option<Running>,
-    _directory: tempfile::TempDir,
+    pub worker: Task,
+    dispatcher: Option<Task>,
 }
 
 /// The words that a contract adds to the names of the default plan.
@@ -69,9 +68,8 @@ impl Silent {
         here: impl Fn(&str, When, Action, &str) -> bool + Send + 'static,
     ) -> anyhow::Result<Self> {
         let server = SftpServer::start(behaviour).await?;
-        let directory = tempfile::tempdir()?;
-        let house = House::before(&Reach::in_process(&server, directory.path())?, plan).await?;
-        Self::held_in(house, server, directory, here).await
+        let host = InProcessHost::simulated(&server, plan).await?;
+        Self::held_in(host, server, here).await
     }
 
     /// The same before a server that an earlier job has made known, so that every request is this job's own.
@@ -81,33 +79,31 @@ impl Silent {
         here: impl Fn(&str, When, Action, &str) -> bool + Send + 'static,
     ) -> anyhow::Result<Self> {
         let server = SftpServer::start(behaviour).await?;
-        let directory = tempfile::tempdir()?;
-        let house = House::before(&Reach::in_process(&server, directory.path())?, plan).await?;
-        let (worker, dispatcher) = (house.worker().await?, house.dispatcher().await?);
-        house.until_ended(house.create().await?).await?;
+        let host = InProcessHost::simulated(&server, plan).await?;
+        let (worker, dispatcher) = (host.worker().await?, host.dispatcher().await?);
+        host.until_ended(host.create().await?).await?;
         dispatcher.stop().await?;
         worker.stop().await?;
-        Self::held_in(house, server, directory, here).await
+        Self::held_in(host, server, here).await
     }
 
     async fn held_in(
-        house: House,
+        host: InProcessHost,
         server: SftpServer,
-        directory: tempfile::TempDir,
         here: impl Fn(&str, When, Action, &str) -> bool + Send + 'static,
     ) -> anyhow::Result<Self> {
-        let job = house.create().await?;
+        let job = host.create().await?;
         let (gate, mut met) = (Gate::default(), false);
-        let (held, name) = (gate.clone(), House::final_name(job));
+        let (held, name) = (gate.clone(), InProcessHost::final_name(job));
         server.hook(move |event| {
             let first = !met && here(&name, event.when, event.action, event.path);
             met |= first;
             first.then(|| Fault::Wait(held.clone()))
         });
-        let worker = house.worker().await?;
-        let dispatcher = Some(house.dispatcher().await?);
+        let worker = host.worker().await?;
+        let dispatcher = Some(host.dispatcher().await?);
         gate.reached().await?;
-        Ok(Self { server, house, job, gate, worker, dispatcher, _directory: directory })
+        Ok(Self { server, host, job, gate, worker, dispatcher })
     }
 
     /// A job that its worker takes to the end, before a server that breaks as `breaks` says of the final name and the event.
@@ -131,18 +127,17 @@ impl Silent {
         for folder in folders {
             server.make_directory(folder)?;
         }
-        let directory = tempfile::tempdir()?;
-        let house = House::before(&Reach::in_process(&server, directory.path())?, plan).await?;
-        let worker = house.worker().await?;
-        let dispatcher = house.dispatcher().await?;
-        house.until_ended(house.create().await?).await?;
+        let host = InProcessHost::simulated(&server, plan).await?;
+        let worker = host.worker().await?;
+        let dispatcher = host.dispatcher().await?;
+        host.until_ended(host.create().await?).await?;
         dispatcher.stop().await?;
-        let job = house.create().await?;
-        let name = House::final_name(job);
+        let job = host.create().await?;
+        let name = InProcessHost::final_name(job);
         server.hook(move |event| breaks(&name, event));
-        let dispatcher = Some(house.dispatcher().await?);
-        house.until_ended(job).await?;
-        Ok(Self { server, house, job, gate: Gate::default(), worker, dispatcher, _directory: directory })
+        let dispatcher = Some(host.dispatcher().await?);
+        host.until_ended(job).await?;
+        Ok(Self { server, host, job, gate: Gate::default(), worker, dispatcher })
     }
 
     /// The lease runs out and recovery takes over.
@@ -150,9 +145,9 @@ impl Silent {
         if let Some(dispatcher) = self.dispatcher.take() {
             dispatcher.stop().await?;
         }
-        self.house.expire_lease(self.job).await?;
-        self.house.recovery().await?.run_once().await?;
-        self.house.job(self.job).await
+        self.host.expire_lease(self.job).await?;
+        self.host.recovery().await?.run_once().await?;
+        self.host.job(self.job).await
     }
 
     /// The next look comes due and is done.
@@ -161,12 +156,12 @@ impl Silent {
     }
 
     pub async fn looked_at(&self, job: Uuid) -> anyhow::Result<Vec<LookResult>> {
-        self.house.look_is_due(job).await?;
-        Ok(self.house.reconciler().await?.run_once().await?)
+        self.host.look_is_due(job).await?;
+        Ok(self.host.reconciler().await?.run_once().await?)
     }
 
     pub fn name(&self) -> String {
-        House::final_name(self.job)
+        InProcessHost::final_name(self.job)
     }
 
     /// The temporary name that the baseline recorded.
@@ -179,7 +174,7 @@ impl Silent {
     }
 
     pub async fn evidence(&self) -> anyhow::Result<Vec<Evidence>> {
-        let events = self.house.events(self.job).await?;
+        let events = self.host.events(self.job).await?;
         Ok(events
             .into_iter()
             .filter(|event| event.kind == EventKind::DeliveryEvidence)
@@ -217,13 +212,13 @@ impl Silent {
 
     /// How the job stands.
     pub async fn stands(&self) -> anyhow::Result<(Status, Option<FailureReason>)> {
-        let job = self.house.job(self.job).await?;
+        let job = self.host.job(self.job).await?;
         Ok((job.status, job.failure_reason))
     }
 
     /// The last event of this kind, with its detail.
     pub async fn detail(&self, kind: EventKind) -> anyhow::Result<serde_json::Value> {
-        let events = self.house.events(self.job).await?;
+        let events = self.host.events(self.job).await?;
         let event = events.into_iter().rev().find(|event| event.kind == kind);
         Ok(event.and_then(|event| event.detail).unwrap_or_default())
     }

@@ -30,7 +30,7 @@ async fn rpl_06_a_file_that_is_shown_not_to_be_the_originals_is_an_occupied_name
         other.extend_from_slice(more.as_bytes());
         silent.server.put(&silent.name(), other.clone())?;
         let before = silent.creations();
-        let replacement = silent.house.until_ended(replace(&silent, None).await?).await?;
+        let replacement = silent.host.until_ended(replace(&silent, None).await?).await?;
         assert_eq!((replacement.status, replacement.failure_reason), OCCUPIED, "{more:?}");
         assert_eq!((silent.creations(), silent.server.read(&silent.name())), (before, Some(other)), "{more:?}");
         assert_eq!(silent.stands().await?, UNKNOWN, "the original is left as it was");

@@ -9,7 +9,7 @@ use waybill_rules::job::facts::Found;
 use waybill_rules::job::status::{CancellationOutcome, EventKind, FailureReason, Status};
 use waybill_store::Cancellation;
 use waybill_tests::sftp_server::{Action, Behaviour, Fault, When};
-use waybill_tests::{House, Plan, Reach, SftpServer, wait};
+use waybill_tests::{InProcessHost, Plan, SftpServer, wait};
 use waybill_upkeep::LookResult;
 
 use super::{COMPLETED, NOT_DELIVERED, ONE_STEP, Silent, UNKNOWN, agreed, renames};
@@ -21,28 +21,27 @@ fn quiet() -> Plan {
 #[tokio::test]
 async fn rcv_03_a_job_that_ends_every_worker_ends_failed_at_the_cap() -> anyhow::Result<()> {
     let server = SftpServer::start(Behaviour::default()).await?;
-    let directory = tempfile::tempdir()?;
     let plan = Plan { max_attempts: 2, ..quiet() };
-    let house = House::before(&Reach::in_process(&server, directory.path())?, plan).await?;
+    let host = InProcessHost::simulated(&server, plan).await?;
     waybill_tests::cap_resources()?;
-    let _dispatcher = house.dispatcher().await?;
+    let _dispatcher = host.dispatcher().await?;
     server.always(When::Before, Action::RealPath, Fault::Hang);
-    let (id, recovery) = (house.create().await?, house.recovery().await?);
+    let (id, recovery) = (host.create().await?, host.recovery().await?);
     for attempt in 1..=2 {
-        let worker = house.worker().await?;
+        let worker = host.worker().await?;
         wait::until("the attempt", async || {
-            let job = house.job(id).await?;
+            let job = host.job(id).await?;
             Ok((job.status == Status::Running && job.attempt_count == attempt).then_some(()))
         })
         .await?;
         worker.crash();
-        house.expire_lease(id).await?;
+        host.expire_lease(id).await?;
         recovery.run_once().await?;
     }
-    let job = house.job(id).await?;
+    let job = host.job(id).await?;
     assert_eq!((job.status, job.failure_reason), (Status::Failed, Some(FailureReason::AttemptsExhausted)));
     assert_eq!(job.attempt_count, 2);
-    assert_eq!(server.times_created(&House::final_name(id)), 0);
+    assert_eq!(server.times_created(&InProcessHost::final_name(id)), 0);
     Ok(())
 }
 
@@ -83,9 +82,9 @@ async fn rcv_04_rcv_07_a_crash_after_the_publish_is_completed_from_evidence_and_
     let proof = silent.detail(EventKind::ResolvedByRecovery).await?;
     assert_eq!((&proof["ground"], &proof["proof"]["conclusion"]), (&"listing".into(), &"listing".into()), "{proof}");
     silent.worker.crash();
-    let _worker = silent.house.worker().await?;
-    assert_eq!(silent.server.times_created(&House::final_name(silent.job)), 1);
-    assert_eq!(silent.house.job(silent.job).await?.attempt_count, 1);
+    let _worker = silent.host.worker().await?;
+    assert_eq!(silent.server.times_created(&InProcessHost::final_name(silent.job)), 1);
+    assert_eq!(silent.host.job(silent.job).await?.attempt_count, 1);
     Ok(())
 }
 
@@ -110,20 +109,19 @@ async fn rcv_08_lse_03_a_late_receipt_of_an_attempt_that_was_taken_over_is_kept_
 #[tokio::test]
 async fn rcv_09_a_cancellation_after_recovery_gave_the_job_back_cancels_it() -> anyhow::Result<()> {
     let server = SftpServer::start(Behaviour::default()).await?;
-    let directory = tempfile::tempdir()?;
-    let house = House::before(&Reach::in_process(&server, directory.path())?, quiet()).await?;
-    let dispatcher = house.dispatcher().await?;
+    let host = InProcessHost::simulated(&server, quiet()).await?;
+    let dispatcher = host.dispatcher().await?;
     server.always(When::Before, Action::RealPath, Fault::Hang);
-    let (id, worker) = (house.create().await?, house.worker().await?);
-    house.until(id, Status::Running).await?;
+    let (id, worker) = (host.create().await?, host.worker().await?);
+    host.until(id, Status::Running).await?;
     worker.crash();
     dispatcher.stop().await?;
-    house.expire_lease(id).await?;
-    house.recovery().await?.run_once().await?;
-    assert_eq!(house.job(id).await?.status, Status::Queued);
-    let Cancellation::Recorded(canceled) = house.cancel(id).await? else { panic!("not recorded") };
+    host.expire_lease(id).await?;
+    host.recovery().await?.run_once().await?;
+    assert_eq!(host.job(id).await?.status, Status::Queued);
+    let Cancellation::Recorded(canceled) = host.cancel(id).await? else { panic!("not recorded") };
     assert_eq!((canceled.outcome, canceled.found_attempt_count), (CancellationOutcome::CanceledWhileQueued, 1));
-    let job = house.job(id).await?;
+    let job = host.job(id).await?;
     assert_eq!((job.status, job.attempt_count), (Status::Canceled, 1));
     Ok(())
 }
@@ -131,31 +129,30 @@ async fn rcv_09_a_cancellation_after_recovery_gave_the_job_back_cancels_it() -> 
 #[tokio::test]
 async fn rcv_10_two_recoveries_at_once_take_each_job_over_once() -> anyhow::Result<()> {
     let server = SftpServer::start(Behaviour::default()).await?;
-    let directory = tempfile::tempdir()?;
-    let house = House::before(&Reach::in_process(&server, directory.path())?, quiet()).await?;
-    let dispatcher = house.dispatcher().await?;
+    let host = InProcessHost::simulated(&server, quiet()).await?;
+    let dispatcher = host.dispatcher().await?;
     server.always(When::Before, Action::RealPath, Fault::Hang);
     let mut jobs = Vec::new();
     for _ in 0..4 {
-        jobs.push(house.create().await?);
+        jobs.push(host.create().await?);
     }
-    let worker = house.worker().await?;
+    let worker = host.worker().await?;
     for id in &jobs {
-        house.until(*id, Status::Running).await?;
+        host.until(*id, Status::Running).await?;
     }
     worker.crash();
     dispatcher.stop().await?;
     for id in &jobs {
-        house.expire_lease(*id).await?;
+        host.expire_lease(*id).await?;
     }
-    let (one, other) = (house.recovery().await?, house.recovery().await?);
+    let (one, other) = (host.recovery().await?, host.recovery().await?);
     let (one, other) = tokio::join!(one.run_once(), other.run_once());
     let taken = [one?, other?].iter().map(|ran| ran.taken_over.values().sum::<u32>()).sum::<u32>();
     assert_eq!(taken, 4);
     for id in jobs {
-        let events = house.events(id).await?;
+        let events = host.events(id).await?;
         let requeued = events.iter().filter(|event| event.kind == EventKind::RequeuedByRecovery).count();
-        assert_eq!((house.job(id).await?.status, requeued), (Status::Queued, 1));
+        assert_eq!((host.job(id).await?.status, requeued), (Status::Queued, 1));
     }
     Ok(())
 }
@@ -177,8 +174,8 @@ async fn rcv_12_a_partner_that_cannot_be_reached_leaves_the_outcome_unknown() ->
 #[tokio::test]
 async fn rcv_13_recovery_takes_nothing_over_within_a_lease_of_the_databases_first_answer() -> anyhow::Result<()> {
     let mut silent = Silent::at(renames(), agreed(ONE_STEP), When::After, Action::Rename).await?;
-    silent.house.expire_lease(silent.job).await?;
-    let recovery = silent.house.recovery_after(Duration::from_hours(1)).await?;
+    silent.host.expire_lease(silent.job).await?;
+    let recovery = silent.host.recovery_after(Duration::from_hours(1)).await?;
     for _ in 0..2 {
         let ran = recovery.run_once().await?;
         assert!(ran.waiting && ran.taken_over.is_empty(), "{ran:?}");
@@ -206,14 +203,13 @@ async fn rcv_12_a_plugin_that_traps_while_it_observes_leaves_the_outcome_unknown
 #[tokio::test]
 async fn vrd_05_plg_05_a_receipt_that_the_plugin_made_up_convinces_nobody() -> anyhow::Result<()> {
     let server = SftpServer::start(Behaviour::default()).await?;
-    let directory = tempfile::tempdir()?;
     let settings = "settings = { name = 'contacts-{key}.csv', query = 'rows', behaviour = 'lie-receipt' }\n";
     let plan = Plan { plugin: "misbehaving-destination", destination: settings.to_owned(), ..Plan::default() };
-    let house = House::before(&Reach::in_process(&server, directory.path())?, plan).await?;
-    let (_worker, _dispatcher) = (house.worker().await?, house.dispatcher().await?);
-    let job = house.until_ended(house.create().await?).await?;
+    let host = InProcessHost::simulated(&server, plan).await?;
+    let (_worker, _dispatcher) = (host.worker().await?, host.dispatcher().await?);
+    let job = host.until_ended(host.create().await?).await?;
     assert_eq!((job.status, job.failure_reason), NOT_DELIVERED);
-    let events = house.events(job.id).await?;
+    let events = host.events(job.id).await?;
     let receipt = events.iter().rev().find(|event| event.kind == EventKind::DeliveryEvidence);
     let receipt = receipt.and_then(|event| event.detail.clone()).unwrap_or_default();
     assert_eq!(receipt["look"]["found"], "absent", "{receipt}");
@@ -224,22 +220,21 @@ async fn vrd_05_plg_05_a_receipt_that_the_plugin_made_up_convinces_nobody() -> a
 #[tokio::test]
 async fn rcv_13_an_outage_that_recovery_saw_makes_it_wait_again() -> anyhow::Result<()> {
     let server = SftpServer::start(Behaviour::default()).await?;
-    let directory = tempfile::tempdir()?;
-    let house = House::before(&Reach::in_process(&server, directory.path())?, quiet()).await?;
-    let recovery = house.recovery_after(Duration::from_secs(1)).await?;
+    let host = InProcessHost::simulated(&server, quiet()).await?;
+    let recovery = host.recovery_after(Duration::from_secs(1)).await?;
     wait::until(
         "recovery to have waited for a lease",
         async || Ok((!recovery.run_once().await?.waiting).then_some(())),
     )
     .await?;
-    let name: String = sqlx::query_scalar("SELECT current_database()").fetch_one(&house.admin).await?;
-    let change = async |statement: String| sqlx::query(sqlx::AssertSqlSafe(statement)).execute(&house.admin).await;
+    let name: String = sqlx::query_scalar("SELECT current_database()").fetch_one(&host.admin).await?;
+    let change = async |statement: String| sqlx::query(sqlx::AssertSqlSafe(statement)).execute(&host.admin).await;
     change(format!("REVOKE CONNECT ON DATABASE {name} FROM PUBLIC")).await?;
     sqlx::query(
         "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = 'waybill_recovery' AND datname = $1",
     )
     .bind(&name)
-    .execute(&house.admin)
+    .execute(&host.admin)
     .await?;
     let away = recovery.run_once().await;
     assert!(away.is_err(), "{away:?}");
@@ -253,14 +248,13 @@ async fn rcv_13_an_outage_that_recovery_saw_makes_it_wait_again() -> anyhow::Res
 #[tokio::test]
 async fn rcv_01_an_attempt_whose_takeover_the_database_refuses_keeps_no_other_one_silent() -> anyhow::Result<()> {
     let server = SftpServer::start(Behaviour::default()).await?;
-    let directory = tempfile::tempdir()?;
-    let house = House::before(&Reach::in_process(&server, directory.path())?, quiet()).await?;
-    let dispatcher = house.dispatcher().await?;
+    let host = InProcessHost::simulated(&server, quiet()).await?;
+    let dispatcher = host.dispatcher().await?;
     server.always(When::Before, Action::RealPath, Fault::Hang);
-    let jobs = [house.create().await?, house.create().await?, house.create().await?];
-    let worker = house.worker().await?;
+    let jobs = [host.create().await?, host.create().await?, host.create().await?];
+    let worker = host.worker().await?;
     for id in jobs {
-        house.until(id, Status::Running).await?;
+        host.until(id, Status::Running).await?;
     }
     worker.crash();
     dispatcher.stop().await?;
@@ -270,13 +264,13 @@ async fn rcv_01_an_attempt_whose_takeover_the_database_refuses_keeps_no_other_on
          CREATE TRIGGER refuse BEFORE UPDATE OF status ON export_jobs FOR EACH ROW WHEN (OLD.id = '{}') EXECUTE FUNCTION refuse()",
         jobs[0]
     );
-    sqlx::raw_sql(sqlx::AssertSqlSafe(statement)).execute(&house.admin).await?;
+    sqlx::raw_sql(sqlx::AssertSqlSafe(statement)).execute(&host.admin).await?;
     for id in jobs {
-        house.expire_lease(id).await?;
+        host.expire_lease(id).await?;
     }
-    let ran = house.recovery().await?.run_once().await?;
+    let ran = host.recovery().await?.run_once().await?;
     assert_eq!((ran.failed, ran.taken_over.get("requeued")), (1, Some(&2)), "{ran:?}");
-    assert_eq!(house.job(jobs[0]).await?.status, Status::Running);
+    assert_eq!(host.job(jobs[0]).await?.status, Status::Running);
     Ok(())
 }
 
@@ -294,16 +288,16 @@ async fn rcv_01_while_a_look_waits_for_its_partner_others_are_taken_over() -> an
         })
     });
     // It hangs before cutoff 2.
-    let beside = silent.house.create().await?;
-    silent.house.until(beside, Status::Running).await?;
+    let beside = silent.host.create().await?;
+    silent.host.until(beside, Status::Running).await?;
     wait::until("its connection", async || Ok((connected.load(Ordering::SeqCst) == 1).then_some(()))).await?;
-    silent.house.expire_lease(silent.job).await?;
-    let recovery = silent.house.recovery().await?;
+    silent.host.expire_lease(silent.job).await?;
+    let recovery = silent.host.recovery().await?;
     let given_back = async {
         wait::until("recovery to connect", async || Ok((connected.load(Ordering::SeqCst) == 2).then_some(()))).await?;
-        silent.house.expire_lease(beside).await?;
+        silent.host.expire_lease(beside).await?;
         wait::until("the other to be given back", async || {
-            let events = silent.house.events(beside).await?;
+            let events = silent.host.events(beside).await?;
             Ok(events.iter().any(|event| event.kind == EventKind::RequeuedByRecovery).then_some(()))
         })
         .await
@@ -320,10 +314,10 @@ async fn rcv_01_while_a_look_waits_for_its_partner_others_are_taken_over() -> an
 async fn rcv_13_a_database_that_stood_still_makes_recovery_wait_again() -> anyhow::Result<()> {
     let lease = Duration::from_secs(2);
     let silent = Silent::at(renames(), agreed(ONE_STEP), When::After, Action::Rename).await?;
-    let recovery = silent.house.recovery_after(lease).await?;
+    let recovery = silent.host.recovery_after(lease).await?;
     wait::until("recovery to have waited", async || Ok((!recovery.run_once().await?.waiting).then_some(()))).await?;
-    silent.house.expire_lease(silent.job).await?;
-    let mut still = silent.house.admin.begin().await?;
+    silent.host.expire_lease(silent.job).await?;
+    let mut still = silent.host.admin.begin().await?;
     sqlx::query("LOCK TABLE export_jobs").execute(&mut *still).await?;
     let over = async {
         tokio::time::sleep(lease).await;
@@ -350,8 +344,8 @@ async fn rec_02_a_plugin_that_takes_too_long_costs_its_own_report_and_no_look_of
     })
     .await?;
     assert_eq!(silent.stands().await?, UNKNOWN);
-    silent.house.look_is_due(silent.job).await?;
-    let reconciler = silent.house.reconciler_with(Duration::from_secs(4)).await?;
+    silent.host.look_is_due(silent.job).await?;
+    let reconciler = silent.host.reconciler_with(Duration::from_secs(4)).await?;
     assert_eq!(reconciler.run_once().await?, [LookResult::Reconciled(Status::Completed)]);
     let seen = silent.evidence().await?.into_iter().rev().find_map(|one| one.look().cloned()).unwrap_or_default();
     assert!(
@@ -366,12 +360,12 @@ async fn rec_02_a_plugin_that_takes_too_long_costs_its_own_report_and_no_look_of
 #[tokio::test]
 async fn fen_03_what_never_passed_the_fence_is_settled_though_nobody_serves_its_destination() -> anyhow::Result<()> {
     let overdue = async |silent: &Silent| -> anyhow::Result<Vec<LookResult>> {
-        silent.house.registry.replace(Vec::new());
+        silent.host.registry.replace(Vec::new());
         assert_eq!(silent.looked().await?, [], "another host may have the bundle");
         sqlx::query("UPDATE looks SET next_at = clock_timestamp() - interval '11 minutes'")
-            .execute(&mut silent.house.unguarded().await?)
+            .execute(&mut silent.host.unguarded().await?)
             .await?;
-        Ok(silent.house.reconciler().await?.run_once().await?)
+        Ok(silent.host.reconciler().await?.run_once().await?)
     };
     let mut silent = Silent::held_at_a_known_server(Behaviour::default(), agreed(ONE_STEP), |_, when, action, _| {
         when == When::Before && action == Action::Write
@@ -390,22 +384,21 @@ async fn fen_03_what_never_passed_the_fence_is_settled_though_nobody_serves_its_
 #[tokio::test]
 async fn rcv_12_a_server_that_does_not_answer_recovery_is_asked_once_and_not_for_each_attempt() -> anyhow::Result<()> {
     let server = SftpServer::start(renames()).await?;
-    let directory = tempfile::tempdir()?;
     let plan = Plan { concurrency: 6, ..agreed(ONE_STEP) };
-    let house = House::before(&Reach::in_process(&server, directory.path())?, plan).await?;
-    let (worker, _dispatcher) = (house.worker().await?, house.dispatcher().await?);
-    house.until_ended(house.create().await?).await?;
+    let host = InProcessHost::simulated(&server, plan).await?;
+    let (worker, _dispatcher) = (host.worker().await?, host.dispatcher().await?);
+    host.until_ended(host.create().await?).await?;
     server.always(When::Before, Action::Rename, Fault::Hang);
     let mut jobs = Vec::new();
     for _ in 0..6 {
-        jobs.push(house.create().await?);
+        jobs.push(host.create().await?);
     }
     for job in &jobs {
-        wait::until("the publish", async || Ok(house.job(*job).await?.publish_intended_at)).await?;
+        wait::until("the publish", async || Ok(host.job(*job).await?.publish_intended_at)).await?;
     }
     worker.crash();
     for job in &jobs {
-        house.expire_lease(*job).await?;
+        host.expire_lease(*job).await?;
     }
     let connected = Arc::new(AtomicUsize::new(0));
     let met = Arc::clone(&connected);
@@ -417,11 +410,11 @@ async fn rcv_12_a_server_that_does_not_answer_recovery_is_asked_once_and_not_for
             Fault::Cut
         })
     });
-    let ran = house.recovery().await?.run_once().await?;
+    let ran = host.recovery().await?.run_once().await?;
     assert_eq!(ran.taken_over.get("resolved"), Some(&6), "{ran:?}");
     assert!(connected.load(Ordering::SeqCst) <= 4, "once for each that was looked at at the same time");
     for job in jobs {
-        assert_eq!(house.job(job).await?.status, Status::OutcomeUnknown);
+        assert_eq!(host.job(job).await?.status, Status::OutcomeUnknown);
     }
     Ok(())
 }

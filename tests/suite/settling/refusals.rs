@@ -97,7 +97,7 @@ async fn del_03_a_refusal_whose_temporary_is_gone_is_unknown() -> anyhow::Result
     // Somebody takes the file away, and the server has nothing to rename any more.
     assert!(silent.server.collect(&silent.temporary().await?));
     silent.gate.open();
-    silent.house.until_ended(silent.job).await?;
+    silent.host.until_ended(silent.job).await?;
     assert_eq!(silent.stands().await?, UNKNOWN);
     assert_eq!(silent.detail(EventKind::Finished).await?["proof"]["code"], "temporary_not_whole");
     Ok(())

@@ -6,7 +6,7 @@ use waybill_rules::job::evidence::{Answer, Evidence, PublishForm};
 use waybill_rules::job::model::Job;
 use waybill_rules::job::status::{EventKind, FailureReason, Role, Status};
 use waybill_store::{self as store, Decision, NewReplacement, ReconciliationByHand};
-use waybill_tests::house::{DESTINATION, TENANT};
+use waybill_tests::in_process_host::{DESTINATION, TENANT};
 use waybill_tests::sftp_server::{Action, Fault, Gate, When};
 use waybill_tests::wait;
 use waybill_upkeep::LookResult;
@@ -37,7 +37,7 @@ pub async fn replace(silent: &Silent, overwrite_agreement_ref: Option<&str>) -> 
         overwrite_agreement_ref: overwrite_agreement_ref.map(str::to_owned),
         cannot_upload: Some("its host was switched off for good".to_owned()),
     };
-    match store::create_replacement(&silent.house.api, new).await? {
+    match store::create_replacement(&silent.host.api, new).await? {
         Ok(()) => Ok(id),
         Err(refused) => anyhow::bail!("{refused}"),
     }
@@ -45,8 +45,8 @@ pub async fn replace(silent: &Silent, overwrite_agreement_ref: Option<&str>) -> 
 
 /// The replacement, run to its end by the worker that is there.
 async fn ended(silent: &Silent, replacement: Uuid) -> anyhow::Result<Job> {
-    let _dispatcher = silent.house.dispatcher().await?;
-    silent.house.until_ended(replacement).await
+    let _dispatcher = silent.host.dispatcher().await?;
+    silent.host.until_ended(replacement).await
 }
 
 /// A person says that the original was delivered.
@@ -55,8 +55,8 @@ pub async fn reconciled_to_completed(silent: &Silent) -> anyhow::Result<()> {
 }
 
 async fn reconciled(silent: &Silent, delivered: bool) -> anyhow::Result<()> {
-    let pool = silent.house.database.store(Role::Corrector).await?;
-    let attempt = silent.house.job(silent.job).await?.attempt.unwrap_or_default();
+    let pool = silent.host.database.store(Role::Corrector).await?;
+    let attempt = silent.host.job(silent.job).await?.attempt.unwrap_or_default();
     let decision = Decision::new("rosa", "the partner has it", "call 17")?;
     let by_hand = ReconciliationByHand {
         tenant: TENANT,
@@ -82,7 +82,7 @@ async fn rpl_05_the_originals_file_is_recognised_and_nothing_is_uploaded() -> an
         let bytes = silent.server.read(&silent.temporary().await?).unwrap_or_default();
         silent.server.put(&silent.name(), bytes.clone())?;
         if acknowledges {
-            let key = silent.house.job(silent.job).await?.delivery_key;
+            let key = silent.host.job(silent.job).await?.delivery_key;
             silent.server.put(&format!("{}.ack", silent.name()), format!("ok {key}\n").into_bytes())?;
         }
         let created = silent.server.operations().iter().filter(|done| done.operation.creates().is_some()).count();
@@ -105,14 +105,14 @@ fn acknowledging() -> String {
 async fn rpl_05_while_the_partners_word_on_the_original_cannot_be_read_nothing_is_sent() -> anyhow::Result<()> {
     let silent = unknown_original(&acknowledging(), 0).await?;
     // The partner has collected and acknowledged the original's file, and its answers cannot be listed.
-    let key = silent.house.job(silent.job).await?.delivery_key;
+    let key = silent.host.job(silent.job).await?.delivery_key;
     silent.server.put(&format!("{}.ack", silent.name()), format!("ok {key}\n").into_bytes())?;
     silent.server.always(When::Before, Action::List, Fault::refuse(4, "not now"));
     let created = silent.server.operations().iter().filter(|done| done.operation.creates().is_some()).count();
     let replacement = replace(&silent, None).await?;
-    let dispatcher = silent.house.dispatcher().await?;
+    let dispatcher = silent.host.dispatcher().await?;
     wait::until("the replacement to be handed back", async || {
-        let events = silent.house.events(replacement).await?;
+        let events = silent.host.events(replacement).await?;
         Ok(events.iter().any(|event| event.kind == EventKind::ReleasedByWorker).then_some(()))
     })
     .await?;
@@ -120,7 +120,7 @@ async fn rpl_05_while_the_partners_word_on_the_original_cannot_be_read_nothing_i
     assert_eq!(now, created, "something was sent");
     // Once they can be, it is told that the original was delivered.
     silent.server.clear_hooks();
-    let job = silent.house.until_ended(replacement).await?;
+    let job = silent.host.until_ended(replacement).await?;
     assert_eq!((job.status, job.failure_reason), ORIGINAL);
     dispatcher.stop().await?;
     Ok(())
@@ -158,7 +158,7 @@ async fn rpl_07_an_agreed_overwrite_completes_only_on_what_can_tell_the_files_ap
         assert_eq!((job.status, job.failure_reason), stands, "{contract}");
         let now = silent.server.read(&silent.name()).unwrap_or_default();
         assert_eq!((now.len(), now == other), (other.len(), false), "{contract}: it was overwritten");
-        let events = silent.house.events(replacement).await?;
+        let events = silent.host.events(replacement).await?;
         let form = events.iter().find_map(|event| match serde_json::from_value(event.detail.clone()?) {
             Ok(Evidence::Publish { form, .. }) => Some(form),
             _ => None,
@@ -172,7 +172,7 @@ async fn rpl_07_an_agreed_overwrite_completes_only_on_what_can_tell_the_files_ap
 async fn without_words(silent: &Silent, replacement: Uuid) -> anyhow::Result<()> {
     sqlx::query("UPDATE export_jobs SET cannot_upload_statement = NULL WHERE id = $1")
         .bind(replacement)
-        .execute(&mut silent.house.unguarded().await?)
+        .execute(&mut silent.host.unguarded().await?)
         .await?;
     Ok(())
 }
@@ -206,7 +206,7 @@ async fn rpl_09_the_replacements_worker_fences_what_is_open_and_lists_again() ->
         if settled_by_hand {
             reconciled(&silent, false).await?;
         }
-        let (looked, held) = silent.house.look_of(silent.job).await?;
+        let (looked, held) = silent.host.look_of(silent.job).await?;
         assert_eq!((looked, held), (settled_by_hand, None));
         let job = ended(&silent, replacement).await?;
         assert_eq!((job.status, job.failure_reason), (Status::Completed, None));
@@ -222,7 +222,7 @@ async fn rpl_09_the_replacements_worker_fences_what_is_open_and_lists_again() ->
             })
             .collect();
         assert_eq!(recorded, ["intended", "removed"], "on the original's record");
-        assert_eq!(silent.house.look_of(silent.job).await?, (settled_by_hand, None), "the look was given back");
+        assert_eq!(silent.host.look_of(silent.job).await?, (settled_by_hand, None), "the look was given back");
         // The original's process, resumed, has nothing left that it could publish.
         let delivered = silent.server.read(&silent.name());
         silent.gate.open();
@@ -231,7 +231,7 @@ async fn rpl_09_the_replacements_worker_fences_what_is_open_and_lists_again() ->
         })
         .await?;
         assert!(delivered.is_some() && silent.server.read(&silent.name()) == delivered);
-        assert_eq!(store::open_attempts(&silent.house.api, TENANT, silent.job).await?.len(), 1, "only the replacement");
+        assert_eq!(store::open_attempts(&silent.host.api, TENANT, silent.job).await?.len(), 1, "only the replacement");
     }
     Ok(())
 }
@@ -251,11 +251,11 @@ async fn rpl_09_a_file_that_came_first_is_found_and_its_temporary_is_left_alone(
         looks += usize::from(look);
         (look && looks == 1).then(|| Fault::Wait(held.clone()))
     });
-    let dispatcher = silent.house.dispatcher().await?;
+    let dispatcher = silent.host.dispatcher().await?;
     gate.reached().await?;
     silent.server.put(&name, bytes.clone())?;
     gate.open();
-    let job = silent.house.until_ended(replacement).await?;
+    let job = silent.host.until_ended(replacement).await?;
     dispatcher.stop().await?;
     assert_eq!((job.status, job.failure_reason), NOT_DELIVERED);
     assert_eq!((silent.server.read(&temporary), silent.server.read(&name)), (Some(bytes.clone()), Some(bytes)));
@@ -267,13 +267,13 @@ async fn rpl_09_a_file_that_came_first_is_found_and_its_temporary_is_left_alone(
 
 /// The operator edits where the destination lies.
 async fn moved(silent: &Silent, from: &str, to: &str) -> anyhow::Result<()> {
-    let file = silent.house.partners().join("acme").join("destinations.toml");
+    let file = silent.host.partners().join("acme").join("destinations.toml");
     let before = std::fs::read_to_string(&file)?;
     let after = before.replace(&format!("directory = '{from}'"), &format!("directory = '{to}'"));
     anyhow::ensure!(after != before, "{before}");
     std::fs::write(&file, after)?;
-    let registrar = silent.house.registrar().await?;
-    let lies = || silent.house.registry.find(DESTINATION).map(|served| served.destination.endpoint.to_string());
+    let registrar = silent.host.registrar().await?;
+    let lies = || silent.host.registry.find(DESTINATION).map(|served| served.destination.endpoint.to_string());
     wait::until("the destination as it is now", async || {
         registrar.run_once().await?;
         Ok(lies().is_some_and(|place| place.ends_with(to)).then_some(()))
@@ -307,17 +307,17 @@ async fn rpl_08_a_file_that_may_lie_in_another_folder_is_neither_looked_for_here
 }
 
 async fn events_text(silent: &Silent, job: Uuid) -> anyhow::Result<String> {
-    let events = silent.house.events(job).await?;
+    let events = silent.host.events(job).await?;
     Ok(events.into_iter().filter_map(|event| event.detail).map(|detail| detail.to_string()).collect())
 }
 
 #[tokio::test]
 async fn rpl_09_a_removal_that_the_server_confirmed_closes_the_earlier_attempt() -> anyhow::Result<()> {
     let silent = unknown_original(&format!("{ONE_STEP}\nsettle_seconds = 0"), 0).await?;
-    let open = store::open_attempts(&silent.house.api, TENANT, silent.job).await?;
+    let open = store::open_attempts(&silent.host.api, TENANT, silent.job).await?;
     assert_eq!(open.len(), 1);
     assert_eq!(silent.looked().await?, [LookResult::Removed]);
-    let open = store::open_attempts(&silent.house.api, TENANT, silent.job).await?;
+    let open = store::open_attempts(&silent.host.api, TENANT, silent.job).await?;
     assert_eq!(open, []);
     Ok(())
 }
@@ -327,17 +327,17 @@ async fn aut_05_a_replacement_of_an_original_that_was_reconciled_to_completed_se
     for building in [false, true] {
         let silent = unknown_original(ONE_STEP, 0).await?;
         let replacement = replace(&silent, None).await?;
-        let held = HeldBuilds::hold(&silent.house).await?;
+        let held = HeldBuilds::hold(&silent.host).await?;
         if !building {
             reconciled_to_completed(&silent).await?;
         }
-        let dispatcher = silent.house.dispatcher().await?;
+        let dispatcher = silent.host.dispatcher().await?;
         held.reached_by(1).await?;
         if building {
             reconciled_to_completed(&silent).await?;
         }
         held.let_go().await?;
-        let job = silent.house.until_ended(replacement).await?;
+        let job = silent.host.until_ended(replacement).await?;
         assert_eq!((job.status, job.failure_reason), ORIGINAL, "while building: {building}");
         assert!(job.delivery_authorized_at.is_none());
         // The one request on the final name is the original's, which the server still holds.
@@ -359,7 +359,7 @@ async fn lse_03_a_takeover_before_the_fence_ends_the_upload_and_removes_its_temp
     silent.gate.open();
     assert_eq!(silent.until_removal().await?, Answer::Acknowledged);
     assert_eq!(silent.server.read(&temporary), None);
-    assert_eq!(silent.house.job(job).await?.status, Status::OutcomeUnknown);
+    assert_eq!(silent.host.job(job).await?.status, Status::OutcomeUnknown);
     assert_eq!(silent.server.times_created(&silent.name()), 0);
     silent.looked().await?;
     assert_eq!(silent.stands().await?, NOT_DELIVERED);
@@ -381,21 +381,21 @@ async fn rcv_11_rec_05_a_replacement_without_a_baseline_is_unknown_and_the_origi
         looks += usize::from(look);
         (look && looks == 3).then(|| Fault::Wait(held.clone()))
     });
-    let dispatcher = silent.house.dispatcher().await?;
+    let dispatcher = silent.host.dispatcher().await?;
     gate.reached().await?;
     dispatcher.stop().await?;
-    assert_eq!(silent.house.job(replacement).await?.status, Status::Delivering);
+    assert_eq!(silent.host.job(replacement).await?.status, Status::Delivering);
     silent.server.put(&silent.name(), bytes)?;
-    silent.house.expire_lease(replacement).await?;
-    silent.house.recovery().await?.run_once().await?;
-    assert_eq!(silent.house.job(replacement).await?.status, Status::OutcomeUnknown);
+    silent.host.expire_lease(replacement).await?;
+    silent.host.recovery().await?.run_once().await?;
+    assert_eq!(silent.host.job(replacement).await?.status, Status::OutcomeUnknown);
     // The replacement never passed the fence, so the file can only be the original's.
     silent.server.collect(&silent.temporary().await?);
     assert_eq!(silent.looked().await?, [LookResult::Reconciled(Status::Completed)]);
     assert_eq!(silent.looked_at(replacement).await?, [LookResult::Reconciled(Status::Failed)]);
-    let job = silent.house.job(replacement).await?;
+    let job = silent.host.job(replacement).await?;
     assert_eq!((job.status, job.failure_reason), NOT_DELIVERED);
-    let events = silent.house.events(replacement).await?;
+    let events = silent.host.events(replacement).await?;
     let reconciled = events.iter().find(|event| event.kind == EventKind::Reconciled);
     let detail = reconciled.and_then(|event| event.detail.clone()).unwrap_or_default();
     assert_eq!(detail["rests_on"], "absent_fence", "{detail}");

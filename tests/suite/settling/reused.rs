@@ -4,10 +4,10 @@ use uuid::Uuid;
 use waybill_rules::job::evidence::{Evidence, PublishForm};
 use waybill_rules::job::model::Job;
 use waybill_rules::job::status::{FailureReason, Status};
-use waybill_tests::house::{Running, TENANT};
+use waybill_tests::in_process_host::{TENANT, Task};
 use waybill_tests::proxy::{Fault, Moment};
 use waybill_tests::sftp_server::Behaviour;
-use waybill_tests::{House, Plan, Proxy, Reach, SftpServer};
+use waybill_tests::{InProcessHost, Plan, Proxy, SftpServer};
 
 const NAME: &str = "weekly.csv";
 const OCCUPIED: (Status, Option<FailureReason>) = (Status::Failed, Some(FailureReason::FinalNameOccupied));
@@ -16,34 +16,32 @@ const DELIVERED: (Status, Option<FailureReason>) = (Status::Completed, None);
 /// A partner that wants one name, whatever the delivery.
 struct Weekly {
     server: SftpServer,
-    house: House,
+    host: InProcessHost,
     line: Proxy,
-    _running: [Running; 2],
-    _directory: tempfile::TempDir,
+    _running: [Task; 2],
 }
 
 impl Weekly {
     async fn agreed(words: &str) -> anyhow::Result<Self> {
         let server = SftpServer::start(Behaviour::default()).await?;
-        let directory = tempfile::tempdir()?;
         let plan = Plan {
             manifest: format!("[names]\nfinal = '{NAME}'\n[contract]\nnames_reused = true\n{words}\n"),
             destination: format!("settings = {{ name = '{NAME}', query = 'rows' }}\n"),
             ..Plan::default()
         };
-        let house = House::before(&Reach::in_process(&server, directory.path())?, plan).await?;
-        let line = Proxy::before(&house.database)?;
-        let running = [house.worker_on(&line).await?, house.dispatcher().await?];
-        Ok(Self { server, house, line, _running: running, _directory: directory })
+        let host = InProcessHost::simulated(&server, plan).await?;
+        let line = Proxy::before(&host.database)?;
+        let running = [host.worker_on(&line).await?, host.dispatcher().await?];
+        Ok(Self { server, host, line, _running: running })
     }
 
     /// Next week's delivery, with one contact more.
     async fn next(&self) -> anyhow::Result<Job> {
         sqlx::query("INSERT INTO crm.contacts SELECT $1, max(id) + 1, 'New', 'new@example.com' FROM crm.contacts")
             .bind(TENANT)
-            .execute(&self.house.admin)
+            .execute(&self.host.admin)
             .await?;
-        self.house.until_ended(self.house.create().await?).await
+        self.host.until_ended(self.host.create().await?).await
     }
 
     fn there(&self) -> Vec<u8> {
@@ -51,7 +49,7 @@ impl Weekly {
     }
 
     async fn form(&self, job: Uuid) -> anyhow::Result<Option<PublishForm>> {
-        let events = self.house.events(job).await?;
+        let events = self.host.events(job).await?;
         Ok(events.into_iter().find_map(|event| match serde_json::from_value(event.detail?) {
             Ok(Evidence::Publish { form, .. }) => Some(form),
             _ => None,

@@ -91,12 +91,12 @@ async fn vrd_04_a_final_name_whose_worker_died_before_the_trigger_is_unknown_unt
     for ((behaviour, form), action) in forms().into_iter().zip([Action::Rename, Action::Close]) {
         let mut silent = Silent::at(behaviour, triggered(form), When::After, action).await?;
         let there = silent.server.read(&silent.name()).unwrap_or_default();
-        let expected = silent.house.job(silent.job).await?.expected.map(|file| file.bytes);
+        let expected = silent.host.job(silent.job).await?.expected.map(|file| file.bytes);
         assert_eq!(Some(u64::try_from(there.len())?), expected, "{form}: the whole file is there");
         assert_eq!(silent.taken_over().await?.status, Status::OutcomeUnknown, "{form}");
         let proof = silent.detail(EventKind::ResolvedByRecovery).await?;
         assert_eq!(proof["proof"]["conclusion"], "trigger_not_confirmed", "{form}");
-        let worker = silent.house.worker().await?;
+        let worker = silent.host.worker().await?;
         std::mem::replace(&mut silent.worker, worker).crash();
         silent.only_a_person_settles_it(0).await?;
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::Context;
 use waybill_rules::job::evidence::Answer;
 use waybill_rules::job::status::{EventKind, Status};
-use waybill_tests::house::PlannedQuery;
+use waybill_tests::in_process_host::PlannedQuery;
 use waybill_tests::sftp_server::{Action, Fault, Gate, When};
 use waybill_tests::{Database, Operation, Plan, wait};
 
@@ -20,7 +20,7 @@ fn large(data: &Database) -> PlannedQuery {
 /// How long the job's file and its temporary are: what was to be sent, and what was.
 async fn lengths(silent: &Silent) -> anyhow::Result<(u64, u64)> {
     let temporary = silent.temporary().await?;
-    let expected = silent.house.job(silent.job).await?.expected.context("no file is expected")?;
+    let expected = silent.host.job(silent.job).await?.expected.context("no file is expected")?;
     let written = silent.server.operations().into_iter().find_map(|done| match done.operation {
         Operation::Close { path, written, .. } if path.ends_with(&temporary) => Some(written),
         _ => None,
@@ -64,11 +64,11 @@ async fn lse_03_a_takeover_that_the_lease_keeper_finds_ends_the_upload_and_remov
         dispatcher.stop().await?;
     }
     // The keeper renews all the while, so it takes a moment at which recovery is faster.
-    let recovery = silent.house.recovery().await?;
+    let recovery = silent.host.recovery().await?;
     wait::until("the takeover", async || {
-        silent.house.expire_lease(silent.job).await?;
+        silent.host.expire_lease(silent.job).await?;
         recovery.run_once().await?;
-        Ok((silent.house.job(silent.job).await?.status == Status::OutcomeUnknown).then_some(()))
+        Ok((silent.host.job(silent.job).await?.status == Status::OutcomeUnknown).then_some(()))
     })
     .await?;
     // A renewal that matched nothing reads what was found, as its connection's last statement.
@@ -81,7 +81,7 @@ async fn lse_03_a_takeover_that_the_lease_keeper_finds_ends_the_upload_and_remov
                   AND activity.query_start > event.recorded_at)",
         )
         .bind(silent.job)
-        .fetch_one(&silent.house.admin)
+        .fetch_one(&silent.host.admin)
         .await?;
         Ok(found.then_some(()))
     })
@@ -92,7 +92,7 @@ async fn lse_03_a_takeover_that_the_lease_keeper_finds_ends_the_upload_and_remov
     let (expected, written) = lengths(&silent).await?;
     assert!(written < expected, "{written} of {expected} bytes were sent");
     assert_eq!(silent.server.times_created(&silent.name()), 0);
-    let events = silent.house.events(silent.job).await?;
+    let events = silent.host.events(silent.job).await?;
     assert!(events.iter().all(|event| event.kind != EventKind::PublishIntended), "the fence was passed");
     silent.looked().await?;
     assert_eq!(silent.stands().await?, NOT_DELIVERED);

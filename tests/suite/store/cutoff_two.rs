@@ -4,28 +4,28 @@ use uuid::Uuid;
 use waybill_rules::job::facts::{FileFacts, Sha256};
 use waybill_rules::job::status::{EventKind, FailureReason, Role, Status};
 use waybill_store::{self as store, Authorization, Delivery, DeliveryOutcome, NewJob, Write};
-
-use super::world::{Attempt, LEASE, World};
+use waybill_tests::seeded_database::LEASE;
+use waybill_tests::{Attempt, SeededDatabase};
 
 #[tokio::test]
 async fn aut_01_a_stop_request_that_came_first_makes_it_refuse() -> anyhow::Result<()> {
-    let world = World::new().await?;
-    let of = world.running().await?;
-    world.cancel(of.job).await?;
-    assert_eq!(world.authorize(of).await?, Authorization::StopRecorded);
-    assert!(store::finish_stopped(&world.worker, of.job, of.attempt, "before delivery").await?.is_written());
-    assert_eq!(world.status(of.job).await?, Status::Stopped);
-    assert_eq!(world.kinds(of.job).await?, [EventKind::Claimed, EventKind::Stopped]);
-    assert_eq!(world.count("SELECT count(*) FROM final_names").await?, 0);
+    let db = SeededDatabase::new().await?;
+    let of = db.running().await?;
+    db.cancel(of.job).await?;
+    assert_eq!(db.authorize(of).await?, Authorization::StopRecorded);
+    assert!(store::finish_stopped(&db.worker, of.job, of.attempt, "before delivery").await?.is_written());
+    assert_eq!(db.status(of.job).await?, Status::Stopped);
+    assert_eq!(db.kinds(of.job).await?, [EventKind::Claimed, EventKind::Stopped]);
+    assert_eq!(db.count("SELECT count(*) FROM final_names").await?, 0);
     Ok(())
 }
 
 #[tokio::test]
 async fn aut_01_a_stop_request_under_way_is_waited_for() -> anyhow::Result<()> {
-    let world = World::new().await?;
-    let of = world.running().await?;
+    let db = SeededDatabase::new().await?;
+    let of = db.running().await?;
     let request = Uuid::new_v4();
-    let held = world
+    let held = db
         .hold(
             Role::Api,
             &format!(
@@ -33,15 +33,15 @@ async fn aut_01_a_stop_request_under_way_is_waited_for() -> anyhow::Result<()> {
                      INSERT INTO cancellation_requests (tenant_id, id, job_id, requested_by, outcome, found_status, found_attempt_count)
                      VALUES ('{}', '{request}', '{}', 'olga', 'StopRequested', 'Running', 1))
                  UPDATE export_jobs SET stop_request_id = '{request}' WHERE id = '{}'",
-                world.tenant, of.job, of.job
+                db.tenant, of.job, of.job
             ),
         )
         .await?;
     let authorized = tokio::spawn({
-        let (pool, delivery) = (world.worker.clone(), World::delivery(of));
+        let (pool, delivery) = (db.worker.clone(), SeededDatabase::delivery(of));
         async move { store::authorize_delivery(&pool, delivery, None).await }
     });
-    world.blocked_by(held.pid).await?;
+    db.blocked_by(held.pid).await?;
     held.commit().await?;
     assert_eq!(authorized.await??, Authorization::StopRecorded);
     Ok(())
@@ -49,49 +49,47 @@ async fn aut_01_a_stop_request_under_way_is_waited_for() -> anyhow::Result<()> {
 
 #[tokio::test]
 async fn aut_02_an_expired_lease_is_refused_until_it_is_renewed() -> anyhow::Result<()> {
-    let world = World::new().await?;
-    let of = world.running().await?;
-    world.expire(of).await?;
-    assert_eq!(world.authorize(of).await?, Authorization::LeaseLapsed);
-    assert_eq!(world.status(of.job).await?, Status::Running);
-    assert!(store::renew(&world.worker, of.job, of.attempt, LEASE).await?.is_written());
-    assert_eq!(world.authorize(of).await?, Authorization::Authorized);
-    assert_eq!(world.kinds(of.job).await?, [EventKind::Claimed, EventKind::DeliveryAuthorized]);
+    let db = SeededDatabase::new().await?;
+    let of = db.running().await?;
+    db.expire(of).await?;
+    assert_eq!(db.authorize(of).await?, Authorization::LeaseLapsed);
+    assert_eq!(db.status(of.job).await?, Status::Running);
+    assert!(store::renew(&db.worker, of.job, of.attempt, LEASE).await?.is_written());
+    assert_eq!(db.authorize(of).await?, Authorization::Authorized);
+    assert_eq!(db.kinds(of.job).await?, [EventKind::Claimed, EventKind::DeliveryAuthorized]);
     Ok(())
 }
 
 #[tokio::test]
 async fn aut_03_after_a_takeover_every_write_of_the_old_attempt_matches_nothing() -> anyhow::Result<()> {
-    let world = World::new().await?;
-    let old = world.running().await?;
-    world.expire(old).await?;
-    assert_eq!(world.run(Role::Recovery, &World::takeover(old)).await?, 1);
-    let new = world.claimed(old.job).await?;
+    let db = SeededDatabase::new().await?;
+    let old = db.running().await?;
+    db.expire(old).await?;
+    assert_eq!(db.run(Role::Recovery, &SeededDatabase::takeover(old)).await?, 1);
+    let new = db.claimed(old.job).await?;
     let new = Attempt { job: old.job, attempt: new.attempt };
-    let events = world.kinds(old.job).await?;
+    let events = db.kinds(old.job).await?;
 
-    assert!(!store::renew(&world.worker, old.job, old.attempt, LEASE).await?.is_written());
+    assert!(!store::renew(&db.worker, old.job, old.attempt, LEASE).await?.is_written());
     assert!(
-        matches!(world.authorize(old).await?, Authorization::NotOwner(found) if found.is(Status::Running, new.attempt))
+        matches!(db.authorize(old).await?, Authorization::NotOwner(found) if found.is(Status::Running, new.attempt))
     );
-    assert!(!store::release(&world.worker, World::release(old), true).await?.is_written());
-    assert!(!store::finish_stopped(&world.worker, old.job, old.attempt, "building").await?.is_written());
+    assert!(!store::release(&db.worker, SeededDatabase::release(old), true).await?.is_written());
+    assert!(!store::finish_stopped(&db.worker, old.job, old.attempt, "building").await?.is_written());
     assert!(
-        !store::finish_failed(&world.worker, old.job, old.attempt, FailureReason::BuildFailed, "late")
-            .await?
-            .is_written()
+        !store::finish_failed(&db.worker, old.job, old.attempt, FailureReason::BuildFailed, "late").await?.is_written()
     );
 
-    assert_eq!(world.authorize(new).await?, Authorization::Authorized);
-    assert!(!world.intend(old).await?.is_written());
+    assert_eq!(db.authorize(new).await?, Authorization::Authorized);
+    assert!(!db.intend(old).await?.is_written());
     for outcome in [
         DeliveryOutcome::Completed,
         DeliveryOutcome::OutcomeUnknown,
         DeliveryOutcome::Failed(FailureReason::NotDelivered),
     ] {
-        assert!(!world.finish(old, outcome).await?.is_written(), "{outcome:?}");
+        assert!(!db.finish(old, outcome).await?.is_written(), "{outcome:?}");
     }
-    let after = world.kinds(old.job).await?;
+    let after = db.kinds(old.job).await?;
     assert_eq!(
         after.get(events.len()..),
         Some([EventKind::DeliveryAuthorized].as_slice()),
@@ -103,39 +101,39 @@ async fn aut_03_after_a_takeover_every_write_of_the_old_attempt_matches_nothing(
 #[tokio::test]
 async fn aut_03_a_takeover_while_delivering_leaves_the_old_attempt_only_its_evidence() -> anyhow::Result<()> {
     use waybill_rules::job::evidence::{Evidence, Receipt};
-    let world = World::new().await?;
-    let of = world.intended().await?;
-    world.expire(of).await?;
-    assert_eq!(world.run(Role::Recovery, &World::takeover(of)).await?, 1);
+    let db = SeededDatabase::new().await?;
+    let of = db.intended().await?;
+    db.expire(of).await?;
+    assert_eq!(db.run(Role::Recovery, &SeededDatabase::takeover(of)).await?, 1);
     assert!(
-        matches!(world.finish(of, DeliveryOutcome::Completed).await?, Write::Refused(found) if found.status == Status::OutcomeUnknown)
+        matches!(db.finish(of, DeliveryOutcome::Completed).await?, Write::Refused(found) if found.status == Status::OutcomeUnknown)
     );
     let receipt = Evidence::Receipt(Receipt::default());
-    assert!(store::append_evidence(&world.worker, of.job, of.attempt, "worker-1", &receipt).await?.is_written());
+    assert!(store::append_evidence(&db.worker, of.job, of.attempt, "worker-1", &receipt).await?.is_written());
     assert!(
-        !store::append_evidence(&world.worker, of.job, Uuid::new_v4(), "worker-1", &receipt).await?.is_written(),
+        !store::append_evidence(&db.worker, of.job, Uuid::new_v4(), "worker-1", &receipt).await?.is_written(),
         "there is no evidence of an attempt that was never claimed"
     );
-    assert_eq!(world.status(of.job).await?, Status::OutcomeUnknown);
+    assert_eq!(db.status(of.job).await?, Status::OutcomeUnknown);
     Ok(())
 }
 
 #[tokio::test]
 async fn aut_04_the_statement_records_name_size_and_digest() -> anyhow::Result<()> {
-    let world = World::new().await?;
-    let of = world.delivering().await?;
-    let row = store::find_job(&world.worker, of.job).await?.context("the job")?;
-    assert_eq!(row.expected, Some(World::delivery(of).expected));
+    let db = SeededDatabase::new().await?;
+    let of = db.delivering().await?;
+    let row = store::find_job(&db.worker, of.job).await?.context("the job")?;
+    assert_eq!(row.expected, Some(SeededDatabase::delivery(of).expected));
     assert!(row.delivery_authorized_at.is_some() && row.publish_intended_at.is_none());
-    assert_eq!(world.count("SELECT count(*) FROM final_names").await?, 1);
+    assert_eq!(db.count("SELECT count(*) FROM final_names").await?, 1);
     Ok(())
 }
 
 /// An original that was reconciled to `Failed/NotDelivered`, and a replacement of it that is being built.
-async fn replaced(world: &World) -> anyhow::Result<(Attempt, Attempt)> {
-    let original = world.ended(DeliveryOutcome::Failed(FailureReason::NotDelivered)).await?;
+async fn replaced(db: &SeededDatabase) -> anyhow::Result<(Attempt, Attempt)> {
+    let original = db.ended(DeliveryOutcome::Failed(FailureReason::NotDelivered)).await?;
     let replacement = Uuid::new_v4();
-    world
+    db
         .run(
             Role::Api,
             &format!(
@@ -148,17 +146,17 @@ async fn replaced(world: &World) -> anyhow::Result<(Attempt, Attempt)> {
             ),
         )
         .await?;
-    let claimed = world.claimed(replacement).await?;
+    let claimed = db.claimed(replacement).await?;
     let of_original = claimed.replacement.clone().context("a replacement")?;
     assert_eq!(of_original.original, original.job);
-    assert_eq!(of_original.original_expected, Some(World::delivery(original).expected));
+    assert_eq!(of_original.original_expected, Some(SeededDatabase::delivery(original).expected));
     assert!(!of_original.overwrite_agreed);
     Ok((original, Attempt { job: replacement, attempt: claimed.attempt }))
 }
 
 /// What a replacement delivers: another file under its original's name.
 fn same_name(original: Attempt, replacement: Attempt) -> Delivery {
-    let under = World::delivery(original);
+    let under = SeededDatabase::delivery(original);
     Delivery {
         job: replacement.job,
         attempt: replacement.attempt,
@@ -175,13 +173,13 @@ fn correction(job: Uuid) -> String {
 
 #[tokio::test]
 async fn aut_05_a_replacement_of_a_completed_original_is_refused() -> anyhow::Result<()> {
-    let world = World::new().await?;
-    let (original, replacement) = replaced(&world).await?;
-    world.run(Role::Corrector, &correction(original.job)).await?;
+    let db = SeededDatabase::new().await?;
+    let (original, replacement) = replaced(&db).await?;
+    db.run(Role::Corrector, &correction(original.job)).await?;
     let delivery = same_name(original, replacement);
-    assert_eq!(store::authorize_delivery(&world.worker, delivery, None).await?, Authorization::OriginalCompleted);
+    assert_eq!(store::authorize_delivery(&db.worker, delivery, None).await?, Authorization::OriginalCompleted);
     let ended = store::finish_failed(
-        &world.worker,
+        &db.worker,
         replacement.job,
         replacement.attempt,
         FailureReason::OriginalDelivered,
@@ -193,17 +191,17 @@ async fn aut_05_a_replacement_of_a_completed_original_is_refused() -> anyhow::Re
 
 #[tokio::test]
 async fn aut_06_authorization_waits_for_a_correction_and_looks_again() -> anyhow::Result<()> {
-    let world = World::new().await?;
-    let (original, replacement) = replaced(&world).await?;
+    let db = SeededDatabase::new().await?;
+    let (original, replacement) = replaced(&db).await?;
     for (how, expected) in
         [("ROLLBACK", Authorization::Authorized), ("COMMIT", Authorization::OriginalCompleted)].into_iter().rev()
     {
-        let held = world.hold(Role::Corrector, &correction(original.job)).await?;
+        let held = db.hold(Role::Corrector, &correction(original.job)).await?;
         let authorized = tokio::spawn({
-            let (pool, delivery) = (world.worker.clone(), same_name(original, replacement));
+            let (pool, delivery) = (db.worker.clone(), same_name(original, replacement));
             async move { store::authorize_delivery(&pool, delivery, None).await }
         });
-        world.blocked_by(held.pid).await?;
+        db.blocked_by(held.pid).await?;
         held.end(how).await?;
         assert_eq!(authorized.await??, expected, "{how}");
         if how == "COMMIT" {
@@ -212,7 +210,7 @@ async fn aut_06_authorization_waits_for_a_correction_and_looks_again() -> anyhow
                 "UPDATE export_jobs SET status = 'Failed', failure_reason = 'NotDelivered' WHERE id = '{}'",
                 original.job
             );
-            world.run(Role::Corrector, &back).await?;
+            db.run(Role::Corrector, &back).await?;
         }
     }
     Ok(())
@@ -220,36 +218,36 @@ async fn aut_06_authorization_waits_for_a_correction_and_looks_again() -> anyhow
 
 #[tokio::test]
 async fn aut_06_a_correction_waits_for_an_authorization() -> anyhow::Result<()> {
-    let world = World::new().await?;
-    let (original, replacement) = replaced(&world).await?;
-    let held = world.hold_event(replacement, EventKind::DeliveryAuthorized).await?;
+    let db = SeededDatabase::new().await?;
+    let (original, replacement) = replaced(&db).await?;
+    let held = db.hold_event(replacement, EventKind::DeliveryAuthorized).await?;
     let authorized = tokio::spawn({
-        let (pool, delivery) = (world.worker.clone(), same_name(original, replacement));
+        let (pool, delivery) = (db.worker.clone(), same_name(original, replacement));
         async move { store::authorize_delivery(&pool, delivery, None).await }
     });
-    let authorizing = world.blocked_by(held.pid).await?;
-    let mut corrector = world.login(Role::Corrector).await?;
+    let authorizing = db.blocked_by(held.pid).await?;
+    let mut corrector = db.login(Role::Corrector).await?;
     let corrected = tokio::spawn(async move {
         sqlx::query(sqlx::AssertSqlSafe(correction(original.job))).execute(&mut corrector).await
     });
-    world.blocked_by(authorizing).await?;
+    db.blocked_by(authorizing).await?;
     held.roll_back().await?;
     assert_eq!(authorized.await??, Authorization::Authorized);
     assert_eq!(corrected.await??.rows_affected(), 1, "it was only late");
-    assert_eq!(world.status(replacement.job).await?, Status::Delivering);
+    assert_eq!(db.status(replacement.job).await?, Status::Delivering);
     Ok(())
 }
 
 #[tokio::test]
 async fn rpl_08_a_replacement_keeps_its_originals_final_name() -> anyhow::Result<()> {
-    let world = World::new().await?;
-    let (original, replacement) = replaced(&world).await?;
-    let answer = store::authorize_delivery(&world.worker, World::delivery(replacement), None).await?;
-    let was = Some(World::delivery(original).expected.name);
-    assert_eq!(answer, Authorization::DiffersFromEarlier { destination: world.destination, name: was });
-    assert_eq!(world.status(replacement.job).await?, Status::Running);
+    let db = SeededDatabase::new().await?;
+    let (original, replacement) = replaced(&db).await?;
+    let answer = store::authorize_delivery(&db.worker, SeededDatabase::delivery(replacement), None).await?;
+    let was = Some(SeededDatabase::delivery(original).expected.name);
+    assert_eq!(answer, Authorization::DiffersFromEarlier { destination: db.destination, name: was });
+    assert_eq!(db.status(replacement.job).await?, Status::Running);
     let same = same_name(original, replacement);
-    assert_eq!(store::authorize_delivery(&world.worker, same, None).await?, Authorization::Authorized);
+    assert_eq!(store::authorize_delivery(&db.worker, same, None).await?, Authorization::Authorized);
     Ok(())
 }
 
@@ -264,36 +262,35 @@ fn under(delivery: Delivery, directory: &str, name: &str) -> Delivery {
 
 #[tokio::test]
 async fn aut_07_two_keys_never_get_one_final_name() -> anyhow::Result<()> {
-    let world = World::new().await?;
-    let first = world.running().await?;
-    let delivery = under(World::delivery(first), "/upload", "Contacts.csv");
-    assert_eq!(store::authorize_delivery(&world.worker, delivery, None).await?, Authorization::Authorized);
-    let holder = store::find_job(&world.worker, first.job).await?.context("the holder")?.delivery_key;
+    let db = SeededDatabase::new().await?;
+    let first = db.running().await?;
+    let delivery = under(SeededDatabase::delivery(first), "/upload", "Contacts.csv");
+    assert_eq!(store::authorize_delivery(&db.worker, delivery, None).await?, Authorization::Authorized);
+    let holder = store::find_job(&db.worker, first.job).await?.context("the holder")?.delivery_key;
 
-    let second = world.running().await?;
-    let delivery = under(World::delivery(second), "/Upload/", "contacts.CSV");
-    let taken = store::authorize_delivery(&world.worker, delivery, None).await?;
+    let second = db.running().await?;
+    let delivery = under(SeededDatabase::delivery(second), "/Upload/", "contacts.CSV");
+    let taken = store::authorize_delivery(&db.worker, delivery, None).await?;
     assert_eq!(taken, Authorization::NameTaken { holder: Some(holder) });
-    assert_eq!(world.status(second.job).await?, Status::Running, "the whole statement was taken back");
-    assert_eq!(world.kinds(second.job).await?, [EventKind::Claimed]);
+    assert_eq!(db.status(second.job).await?, Status::Running, "the whole statement was taken back");
+    assert_eq!(db.kinds(second.job).await?, [EventKind::Claimed]);
     let cause = "another delivery holds the name";
     let ended =
-        store::finish_failed(&world.worker, second.job, second.attempt, FailureReason::FinalNameOccupied, cause)
-            .await?;
+        store::finish_failed(&db.worker, second.job, second.attempt, FailureReason::FinalNameOccupied, cause).await?;
     assert!(ended.is_written());
 
     let tenant = Uuid::new_v4();
-    let destination = world.destination(tenant, json!({})).await?;
-    let foreign = NewJob { tenant, destination, ..world.new_job() };
-    let foreign = world.claimed(world.create(&foreign).await?).await?;
+    let destination = db.destination(tenant, json!({})).await?;
+    let foreign = NewJob { tenant, destination, ..db.new_job() };
+    let foreign = db.claimed(db.create(&foreign).await?).await?;
     let foreign = Attempt { job: foreign.id, attempt: foreign.attempt };
-    let delivery = under(World::delivery(foreign), "/upload", "contacts.csv");
-    let taken = store::authorize_delivery(&world.worker, delivery, None).await?;
+    let delivery = under(SeededDatabase::delivery(foreign), "/upload", "contacts.csv");
+    let taken = store::authorize_delivery(&db.worker, delivery, None).await?;
     assert_eq!(taken, Authorization::NameTaken { holder: None }, "also across tenants, and their keys stay theirs");
 
-    let delivery = under(World::delivery(foreign), "/upload/in", "contacts.csv");
+    let delivery = under(SeededDatabase::delivery(foreign), "/upload/in", "contacts.csv");
     assert_eq!(
-        store::authorize_delivery(&world.worker, delivery, None).await?,
+        store::authorize_delivery(&db.worker, delivery, None).await?,
         Authorization::Authorized,
         "another directory"
     );
@@ -302,9 +299,9 @@ async fn aut_07_two_keys_never_get_one_final_name() -> anyhow::Result<()> {
 
 #[tokio::test]
 async fn aut_07_of_two_at_once_one_waits_and_is_refused() -> anyhow::Result<()> {
-    let world = World::new().await?;
-    let (first, second) = (world.running().await?, world.running().await?);
-    let held = world
+    let db = SeededDatabase::new().await?;
+    let (first, second) = (db.running().await?, db.running().await?);
+    let held = db
         .hold(
             Role::Worker,
             &format!(
@@ -316,53 +313,50 @@ async fn aut_07_of_two_at_once_one_waits_and_is_refused() -> anyhow::Result<()> 
         )
         .await?;
     let authorized = tokio::spawn({
-        let (pool, delivery) = (world.worker.clone(), under(World::delivery(second), "/upload", "contacts.csv"));
+        let (pool, delivery) = (db.worker.clone(), under(SeededDatabase::delivery(second), "/upload", "contacts.csv"));
         async move { store::authorize_delivery(&pool, delivery, None).await }
     });
-    world.blocked_by(held.pid).await?;
+    db.blocked_by(held.pid).await?;
     held.commit().await?;
     assert!(matches!(authorized.await??, Authorization::NameTaken { holder: Some(_) }));
-    assert_eq!(world.status(second.job).await?, Status::Running);
+    assert_eq!(db.status(second.job).await?, Status::Running);
     Ok(())
 }
 
 #[tokio::test]
 async fn aut_07_a_reused_name_is_handed_on_once_its_holder_is_settled() -> anyhow::Result<()> {
-    let world = World::new().await?;
-    let weekly = world.destination(world.tenant, json!({ "names_reused": true })).await?;
+    let db = SeededDatabase::new().await?;
+    let weekly = db.destination(db.tenant, json!({ "names_reused": true })).await?;
     let claimed = async || -> anyhow::Result<Attempt> {
-        let job = world.create(&NewJob { destination: weekly, ..world.new_job() }).await?;
-        let claimed = world.claimed(job).await?;
+        let job = db.create(&NewJob { destination: weekly, ..db.new_job() }).await?;
+        let claimed = db.claimed(job).await?;
         Ok(Attempt { job, attempt: claimed.attempt })
     };
-    let delivery = |of: Attempt| Delivery { reused: true, ..under(World::delivery(of), "/upload", "weekly.csv") };
+    let delivery =
+        |of: Attempt| Delivery { reused: true, ..under(SeededDatabase::delivery(of), "/upload", "weekly.csv") };
 
     let first = claimed().await?;
-    assert_eq!(store::authorize_delivery(&world.worker, delivery(first), None).await?, Authorization::Authorized);
+    assert_eq!(store::authorize_delivery(&db.worker, delivery(first), None).await?, Authorization::Authorized);
     let second = claimed().await?;
     let taken = async |of| -> anyhow::Result<bool> {
-        Ok(matches!(
-            store::authorize_delivery(&world.worker, delivery(of), None).await?,
-            Authorization::NameTaken { .. }
-        ))
+        Ok(matches!(store::authorize_delivery(&db.worker, delivery(of), None).await?, Authorization::NameTaken { .. }))
     };
     assert!(taken(second).await?, "its holder is delivering");
-    world.finish(first, DeliveryOutcome::OutcomeUnknown).await?.written().context("the end")?;
+    db.finish(first, DeliveryOutcome::OutcomeUnknown).await?.written().context("the end")?;
     assert!(taken(second).await?, "its holder's outcome is unknown");
-    world
-        .run(
-            Role::Reconciler,
-            &format!(
-                "UPDATE export_jobs SET status = 'Failed', failure_reason = 'NotDelivered' WHERE id = '{}'",
-                first.job
-            ),
-        )
-        .await?;
+    db.run(
+        Role::Reconciler,
+        &format!(
+            "UPDATE export_jobs SET status = 'Failed', failure_reason = 'NotDelivered' WHERE id = '{}'",
+            first.job
+        ),
+    )
+    .await?;
     let not_reused = Delivery { reused: false, ..delivery(second) };
     assert!(
-        matches!(store::authorize_delivery(&world.worker, not_reused, None).await?, Authorization::NameTaken { .. }),
+        matches!(store::authorize_delivery(&db.worker, not_reused, None).await?, Authorization::NameTaken { .. }),
         "the attempt's own contract does not reuse names"
     );
-    assert_eq!(store::authorize_delivery(&world.worker, delivery(second), None).await?, Authorization::Authorized);
+    assert_eq!(store::authorize_delivery(&db.worker, delivery(second), None).await?, Authorization::Authorized);
     Ok(())
 }

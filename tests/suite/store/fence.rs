@@ -3,19 +3,18 @@ use waybill_rules::job::evidence::Evidence;
 use waybill_rules::job::facts::{Found, Listing};
 use waybill_rules::job::status::{EventKind, Role, Status};
 use waybill_store::{self as store, DeliveryOutcome, Write};
-
-use super::world::World;
+use waybill_tests::SeededDatabase;
 
 #[tokio::test]
 async fn fen_02_a_fence_commits_with_its_form_once() -> anyhow::Result<()> {
-    let world = World::new().await?;
-    let of = world.delivering().await?;
-    assert!(world.intend(of).await?.is_written());
+    let db = SeededDatabase::new().await?;
+    let of = db.delivering().await?;
+    assert!(db.intend(of).await?.is_written());
     assert!(
-        matches!(world.intend(of).await?, Write::Refused(found) if found.publish_intended),
+        matches!(db.intend(of).await?, Write::Refused(found) if found.publish_intended),
         "a second call gets no second leave to publish"
     );
-    let events = store::events_of(&world.worker, of.job).await?;
+    let events = store::events_of(&db.worker, of.job).await?;
     let event = events.last().context("the fence's event")?;
     assert_eq!(event.kind, EventKind::PublishIntended);
     assert_eq!(event.detail, Some(serde_json::json!({ "form": "rename" })));
@@ -24,82 +23,82 @@ async fn fen_02_a_fence_commits_with_its_form_once() -> anyhow::Result<()> {
 
 #[tokio::test]
 async fn fen_02_without_cutoff_two_there_is_no_fence() -> anyhow::Result<()> {
-    let world = World::new().await?;
-    let of = world.running().await?;
-    assert!(matches!(world.intend(of).await?, Write::Refused(found) if found.status == Status::Running));
+    let db = SeededDatabase::new().await?;
+    let of = db.running().await?;
+    assert!(matches!(db.intend(of).await?, Write::Refused(found) if found.status == Status::Running));
     Ok(())
 }
 
 #[tokio::test]
 async fn fen_01_fen_02_a_fence_waits_for_a_takeover_and_writes_nothing() -> anyhow::Result<()> {
-    let world = World::new().await?;
-    let of = world.delivering().await?;
-    world.expire(of).await?;
-    let takeover = world.hold(Role::Recovery, &World::takeover(of)).await?;
+    let db = SeededDatabase::new().await?;
+    let of = db.delivering().await?;
+    db.expire(of).await?;
+    let takeover = db.hold(Role::Recovery, &SeededDatabase::takeover(of)).await?;
     let fence = tokio::spawn({
-        let pool = world.worker.clone();
+        let pool = db.worker.clone();
         async move {
             store::intend_publish(&pool, of.job, of.attempt, waybill_rules::job::evidence::PublishForm::Link).await
         }
     });
-    world.blocked_by(takeover.pid).await?;
+    db.blocked_by(takeover.pid).await?;
     takeover.commit().await?;
     assert!(
         matches!(fence.await??, Write::Refused(found) if found.status == Status::OutcomeUnknown && !found.publish_intended)
     );
-    assert!(!world.kinds(of.job).await?.contains(&EventKind::PublishIntended), "so nothing will be published");
+    assert!(!db.kinds(of.job).await?.contains(&EventKind::PublishIntended), "so nothing will be published");
     Ok(())
 }
 
 #[tokio::test]
 async fn fen_02_a_takeover_waits_for_a_fence_and_has_it_in_view() -> anyhow::Result<()> {
-    let world = World::new().await?;
-    let of = world.delivering().await?;
-    world.expire(of).await?;
-    let held = world.hold_event(of, EventKind::PublishIntended).await?;
+    let db = SeededDatabase::new().await?;
+    let of = db.delivering().await?;
+    db.expire(of).await?;
+    let held = db.hold_event(of, EventKind::PublishIntended).await?;
     let fence = tokio::spawn({
-        let pool = world.worker.clone();
+        let pool = db.worker.clone();
         async move {
             store::intend_publish(&pool, of.job, of.attempt, waybill_rules::job::evidence::PublishForm::Link).await
         }
     });
-    let fencing = world.blocked_by(held.pid).await?;
-    let mut recovery = world.login(Role::Recovery).await?;
+    let fencing = db.blocked_by(held.pid).await?;
+    let mut recovery = db.login(Role::Recovery).await?;
     let takeover = tokio::spawn(async move {
         let seen: Option<bool> = sqlx::query_scalar(sqlx::AssertSqlSafe(format!(
             "{} RETURNING publish_intended_at IS NOT NULL",
-            World::takeover(of)
+            SeededDatabase::takeover(of)
         )))
         .fetch_optional(&mut recovery)
         .await?;
         anyhow::Ok(seen)
     });
-    world.blocked_by(fencing).await?;
+    db.blocked_by(fencing).await?;
     held.roll_back().await?;
     assert!(fence.await??.is_written());
     assert_eq!(takeover.await??, Some(true), "NotDelivered can no longer be concluded from an absent fence");
-    assert_eq!(world.status(of.job).await?, Status::OutcomeUnknown);
+    assert_eq!(db.status(of.job).await?, Status::OutcomeUnknown);
     Ok(())
 }
 
 #[tokio::test]
 async fn fen_03_completed_by_the_worker_demands_the_fence() -> anyhow::Result<()> {
-    let world = World::new().await?;
-    let of = world.delivering().await?;
+    let db = SeededDatabase::new().await?;
+    let of = db.delivering().await?;
     assert!(
-        matches!(world.finish(of, DeliveryOutcome::Completed).await?, Write::Refused(found) if !found.publish_intended)
+        matches!(db.finish(of, DeliveryOutcome::Completed).await?, Write::Refused(found) if !found.publish_intended)
     );
-    assert_eq!(world.status(of.job).await?, Status::Delivering);
+    assert_eq!(db.status(of.job).await?, Status::Delivering);
     Ok(())
 }
 
 #[tokio::test]
 async fn fen_10_the_temporary_name_is_on_record_before_the_fence_and_no_attempt_id_is_used_twice() -> anyhow::Result<()>
 {
-    let world = World::new().await?;
-    let of = world.delivering().await?;
+    let db = SeededDatabase::new().await?;
+    let of = db.delivering().await?;
     let temporary = format!(".{}.part", of.attempt);
-    let at = World::delivery(of).expected.name;
+    let at = SeededDatabase::delivery(of).expected.name;
     let baseline = Evidence::Baseline {
         look: Listing { at, found: Found::Absent, sha256: None, hashed_by: None },
         temporary: Some(temporary.clone()),
@@ -107,17 +106,17 @@ async fn fen_10_the_temporary_name_is_on_record_before_the_fence_and_no_attempt_
         reported: None,
         contract: None,
     };
-    assert!(store::append_evidence(&world.worker, of.job, of.attempt, "worker-1", &baseline).await?.is_written());
-    world.intend(of).await?.written().context("the fence")?;
-    let events = store::events_of(&world.worker, of.job).await?;
+    assert!(store::append_evidence(&db.worker, of.job, of.attempt, "worker-1", &baseline).await?.is_written());
+    db.intend(of).await?.written().context("the fence")?;
+    let events = store::events_of(&db.worker, of.job).await?;
     let place = |kind| events.iter().position(|event| event.kind == kind);
     assert!(place(EventKind::DeliveryEvidence) < place(EventKind::PublishIntended));
     let recorded = events.iter().find(|event| event.kind == EventKind::DeliveryEvidence).context("the baseline")?;
     assert_eq!(recorded.detail.as_ref().and_then(|detail| detail.get("temporary")), Some(&temporary.into()));
 
-    let mut claim = World::claim(world.queued().await?, 1);
+    let mut claim = SeededDatabase::claim(db.queued().await?, 1);
     claim.attempt = of.attempt;
-    let refused = store::claim(&world.worker, claim, None).await.unwrap_err();
+    let refused = store::claim(&db.worker, claim, None).await.unwrap_err();
     assert_eq!(refused.constraint(), Some("uq_attempt_claimed"));
     Ok(())
 }

@@ -2,30 +2,28 @@
 
 use serde_json::Value;
 use sqlx::{AssertSqlSafe, Executor, Row};
-use waybill_tests::failover;
-
-use super::world::World;
+use waybill_tests::{SeededDatabase, failover};
 
 #[tokio::test]
 async fn out_12_dead_letters_retries_and_old_jobs_cost_nothing() -> anyhow::Result<()> {
-    measure(&World::new().await?, 200_000).await
+    measure(&SeededDatabase::new().await?, 200_000).await
 }
 
 #[tokio::test]
 #[ignore = "make scale-check: it needs 10 GB of disk"]
 async fn nor_do_they_at_ten_million_jobs() -> anyhow::Result<()> {
     let server = failover::Server::primary().await?;
-    measure(&World::on(server.database()).await?, 10_000_000).await
+    measure(&SeededDatabase::on(server.database()).await?, 10_000_000).await
 }
 
 #[expect(clippy::print_stdout, reason = "the figures of docs/reference/sizing.md")]
-async fn measure(world: &World, jobs: u32) -> anyhow::Result<()> {
-    let mut connection = world.database.admin().await?.acquire().await?.detach();
+async fn measure(db: &SeededDatabase, jobs: u32) -> anyhow::Result<()> {
+    let mut connection = db.database.admin().await?.acquire().await?.detach();
     let mut run = async |sql: String| connection.fetch_all(AssertSqlSafe(sql)).await;
     run(include_str!("large.sql").replace(":jobs", &jobs.to_string())
         + "SET jit = off; SET max_parallel_workers_per_gather = 0")
     .await?;
-    let (tenant, served) = (world.tenant, format!("'{{{}}}'", world.destination));
+    let (tenant, served) = (db.tenant, format!("'{{{}}}'", db.destination));
     let list = |filter: &str| format!("'{tenant}', {filter}, NULL, NULL, NULL, 50, NULL, NULL, NULL, NULL, NULL, NULL");
     let mut too_many = Vec::new();
     for (statement, arguments, rows, most_pages) in [
@@ -60,8 +58,9 @@ async fn measure(world: &World, jobs: u32) -> anyhow::Result<()> {
         too_many.extend((pages > f64::from(most_pages)).then_some(statement));
     }
     assert_eq!(too_many, [""; 0]);
-    let reconciler = world.pool(waybill_rules::job::status::Role::Reconciler).await?;
-    let first = waybill_store::claim_look(&reconciler, "me", &[world.destination], super::world::LEASE).await?;
+    let reconciler = db.pool(waybill_rules::job::status::Role::Reconciler).await?;
+    let first =
+        waybill_store::claim_look(&reconciler, "me", &[db.destination], waybill_tests::seeded_database::LEASE).await?;
     assert_eq!(first.unwrap().job.as_u128(), 3003, "an unknown outcome comes before older routine looks");
     Ok(())
 }

@@ -6,13 +6,12 @@ use serde_json::json;
 use waybill_rules::job::status::Role;
 use waybill_store::SessionSlot;
 use waybill_store::{self as store, NewJob};
+use waybill_tests::SeededDatabase;
 
-use super::world::World;
-
-async fn ruled(rules: serde_json::Value) -> anyhow::Result<World> {
-    let world = World::new().await?;
-    world.run(Role::Worker, &format!("UPDATE destinations SET rules = '{rules}'")).await?;
-    Ok(world)
+async fn ruled(rules: serde_json::Value) -> anyhow::Result<SeededDatabase> {
+    let db = SeededDatabase::new().await?;
+    db.run(Role::Worker, &format!("UPDATE destinations SET rules = '{rules}'")).await?;
+    Ok(db)
 }
 
 #[tokio::test]
@@ -25,13 +24,13 @@ async fn claims_at_the_same_moment_do_not_pass_a_limit_together() -> anyhow::Res
         (json!({ "endpoint_rate": rate }), 2),
         (json!({ "endpoint_sessions": 3 }), 3),
     ] {
-        let world = ruled(rules.clone()).await?;
+        let db = ruled(rules.clone()).await?;
         waybill_tests::cap_resources()?;
-        let (other, mut claims) = (world.destination(world.tenant, json!({})).await?, Vec::new());
-        for destination in [[world.destination; 8], [other; 8]].concat() {
+        let (other, mut claims) = (db.destination(db.tenant, json!({})).await?, Vec::new());
+        for destination in [[db.destination; 8], [other; 8]].concat() {
             claims.push(store::claim(
-                &world.worker,
-                World::claim(world.create(&NewJob { destination, ..world.new_job() }).await?, 1),
+                &db.worker,
+                SeededDatabase::claim(db.create(&NewJob { destination, ..db.new_job() }).await?, 1),
                 None,
             ));
         }
@@ -43,12 +42,12 @@ async fn claims_at_the_same_moment_do_not_pass_a_limit_together() -> anyhow::Res
 
 #[tokio::test]
 async fn a_look_waits_for_the_slot_of_a_dead_worker_and_then_keeps_claims_out() -> anyhow::Result<()> {
-    let world = ruled(json!({ "sessions": 1 })).await?;
+    let db = ruled(json!({ "sessions": 1 })).await?;
     let claim = async || {
         anyhow::Ok(
             store::claim(
-                &world.worker,
-                store::Claim { lease: Duration::from_secs(1), ..World::claim(world.queued().await?, 1) },
+                &db.worker,
+                store::Claim { lease: Duration::from_secs(1), ..SeededDatabase::claim(db.queued().await?, 1) },
                 None,
             )
             .await?
@@ -56,9 +55,8 @@ async fn a_look_waits_for_the_slot_of_a_dead_worker_and_then_keeps_claims_out() 
         )
     };
     assert!(claim().await?);
-    let look = SessionSlot::wait(&world.pool(Role::Reconciler).await?, world.destination, Duration::from_mins(1))
-        .await?
-        .unwrap();
+    let look =
+        SessionSlot::wait(&db.pool(Role::Reconciler).await?, db.destination, Duration::from_mins(1)).await?.unwrap();
     assert!(!claim().await?);
     look.release().await;
     assert!(claim().await?);

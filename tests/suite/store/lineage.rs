@@ -9,16 +9,15 @@ use waybill_store::take_over::{self, Resolution, Resolve, TakeOver};
 use waybill_store::{
     self as store, Cancellation, HeldBack, LossAcceptance, LossAcceptanceOutcome, LossOf, Pool, Write,
 };
-
-use super::world::{Attempt, World};
+use waybill_tests::{Attempt, SeededDatabase};
 
 fn words(of: LossOf, fences_intact: bool) -> LossAcceptance {
     LossAcceptance { of, fences_intact, statement: "the last minute".to_owned(), accepted_by: "ines".to_owned() }
 }
 
 /// As if the database had been promoted: everything so far was written on the timeline before. Only the superuser can do that to rows.
-async fn forget(world: &World) -> anyhow::Result<()> {
-    let mut admin = world.database.admin().await?.acquire().await?.detach();
+async fn forget(db: &SeededDatabase) -> anyhow::Result<()> {
+    let mut admin = db.database.admin().await?.acquire().await?.detach();
     for statement in [
         "SET session_replication_role = replica",
         "UPDATE export_jobs SET known_timeline = known_timeline - 1",
@@ -29,8 +28,8 @@ async fn forget(world: &World) -> anyhow::Result<()> {
     Ok(())
 }
 
-async fn is_claimed(world: &World, job: Uuid) -> anyhow::Result<bool> {
-    match store::claim(&world.worker, World::claim(job, 1), None).await? {
+async fn is_claimed(db: &SeededDatabase, job: Uuid) -> anyhow::Result<bool> {
+    match store::claim(&db.worker, SeededDatabase::claim(job, 1), None).await? {
         Write::Written(_) => Ok(true),
         Write::Refused(found) => {
             assert!(!found.history_known, "refused for another reason");
@@ -40,14 +39,14 @@ async fn is_claimed(world: &World, job: Uuid) -> anyhow::Result<bool> {
     }
 }
 
-fn by(of: Attempt) -> TakeOver {
+pub fn by(of: Attempt) -> TakeOver {
     TakeOver { job: of.job, attempt: of.attempt, run: Uuid::new_v4().to_string() }
 }
 
 /// `OutcomeUnknown` without a publish fence.
-async fn unfenced(world: &World, recovery: &Pool) -> anyhow::Result<Attempt> {
-    let of = world.delivering().await?;
-    world.expire(of).await?;
+async fn unfenced(db: &SeededDatabase, recovery: &Pool) -> anyhow::Result<Attempt> {
+    let of = db.delivering().await?;
+    db.expire(of).await?;
     let resolve = Resolve {
         take_over: by(of),
         resolution: Resolution::OutcomeUnknown,
@@ -59,7 +58,7 @@ async fn unfenced(world: &World, recovery: &Pool) -> anyhow::Result<Attempt> {
     Ok(of)
 }
 
-fn never_fenced(of: Attempt) -> store::Reconciliation {
+pub fn never_fenced(of: Attempt) -> store::Reconciliation {
     store::Reconciliation {
         job: of.job,
         attempt: of.attempt,
@@ -73,33 +72,33 @@ fn never_fenced(of: Attempt) -> store::Reconciliation {
 
 #[tokio::test]
 async fn ops_04_words_about_one_job_free_that_one_and_words_about_all_the_rest() -> anyhow::Result<()> {
-    let world = World::new().await?;
-    let (corrector, reader) = (world.pool(Role::Corrector).await?, world.pool(Role::Reader).await?);
-    let (one, other) = (world.queued().await?, world.queued().await?);
-    world.running().await?;
+    let db = SeededDatabase::new().await?;
+    let (corrector, reader) = (db.pool(Role::Corrector).await?, db.pool(Role::Reader).await?);
+    let (one, other) = (db.queued().await?, db.queued().await?);
+    db.running().await?;
     assert_eq!(store::database_state(&reader).await?.held_back, HeldBack::default());
-    forget(&world).await?;
+    forget(&db).await?;
     let state = store::database_state(&reader).await?;
     assert_eq!(state.held_back, HeldBack { queued: 2, owned: 1, unproven: 0 });
-    assert!(!is_claimed(&world, one).await? && !is_claimed(&world, other).await?);
+    assert!(!is_claimed(&db, one).await? && !is_claimed(&db, other).await?);
 
     let (system, timeline) = (state.system, state.timeline);
     let recorded = LossAcceptanceOutcome::Recorded { system, timeline };
     assert_eq!(store::accept_loss(&corrector, words(LossOf::Job(one), false)).await?, recorded);
-    assert!(is_claimed(&world, one).await? && !is_claimed(&world, other).await?);
+    assert!(is_claimed(&db, one).await? && !is_claimed(&db, other).await?);
     assert_eq!(store::accept_loss(&corrector, words(LossOf::All { standing: false }, false)).await?, recorded);
-    assert!(is_claimed(&world, other).await?);
+    assert!(is_claimed(&db, other).await?);
     assert_eq!(store::database_state(&reader).await?.held_back, HeldBack::default());
     Ok(())
 }
 
 #[tokio::test]
 async fn ops_04_words_about_a_job_that_lost_nothing_are_not_needed_beside_one_that_did() -> anyhow::Result<()> {
-    let world = World::new().await?;
-    let corrector = world.pool(Role::Corrector).await?;
-    let lost = world.queued().await?;
-    forget(&world).await?;
-    let kept = world.queued().await?;
+    let db = SeededDatabase::new().await?;
+    let corrector = db.pool(Role::Corrector).await?;
+    let lost = db.queued().await?;
+    forget(&db).await?;
+    let kept = db.queued().await?;
     assert_eq!(
         store::accept_loss(&corrector, words(LossOf::Job(kept), true)).await?,
         LossAcceptanceOutcome::NothingLost
@@ -118,9 +117,9 @@ async fn ops_04_words_about_a_job_that_lost_nothing_are_not_needed_beside_one_th
 
 #[tokio::test]
 async fn ops_04_words_without_need_or_without_words_are_not_recorded() -> anyhow::Result<()> {
-    let world = World::new().await?;
-    let corrector = world.pool(Role::Corrector).await?;
-    let job = world.queued().await?;
+    let db = SeededDatabase::new().await?;
+    let corrector = db.pool(Role::Corrector).await?;
+    let job = db.queued().await?;
     let all = LossOf::All { standing: false };
     assert_eq!(store::accept_loss(&corrector, words(all, true)).await?, LossAcceptanceOutcome::NothingLost);
     assert_eq!(
@@ -133,24 +132,24 @@ async fn ops_04_words_without_need_or_without_words_are_not_recorded() -> anyhow
     );
     let silent = LossAcceptance { statement: "  ".to_owned(), ..words(all, true) };
     assert_eq!(store::accept_loss(&corrector, silent).await?, LossAcceptanceOutcome::WordsMissing);
-    assert_eq!(world.count("SELECT count(*) FROM accepted_losses").await?, 0);
+    assert_eq!(db.count("SELECT count(*) FROM accepted_losses").await?, 0);
     let standing = LossOf::All { standing: true };
     assert!(matches!(
         store::accept_loss(&corrector, words(standing, true)).await?,
         LossAcceptanceOutcome::Recorded { .. }
     ));
-    assert!(store::database_state(&world.pool(Role::Reader).await?).await?.standing, "said before a failover");
+    assert!(store::database_state(&db.pool(Role::Reader).await?).await?.standing, "said before a failover");
     Ok(())
 }
 
 #[tokio::test]
 async fn ops_04_a_silent_attempt_and_an_absent_fence_wait_for_the_words_that_fit_them() -> anyhow::Result<()> {
-    let world = World::new().await?;
-    let (corrector, reader) = (world.pool(Role::Corrector).await?, world.pool(Role::Reader).await?);
-    let (recovery, reconciler) = (world.pool(Role::Recovery).await?, world.pool(Role::Reconciler).await?);
-    let (silent, unfenced) = (world.running().await?, unfenced(&world, &recovery).await?);
-    world.expire(silent).await?;
-    forget(&world).await?;
+    let db = SeededDatabase::new().await?;
+    let (corrector, reader) = (db.pool(Role::Corrector).await?, db.pool(Role::Reader).await?);
+    let (recovery, reconciler) = (db.pool(Role::Recovery).await?, db.pool(Role::Reconciler).await?);
+    let (silent, unfenced) = (db.running().await?, unfenced(&db, &recovery).await?);
+    db.expire(silent).await?;
+    forget(&db).await?;
     let held_back = store::database_state(&reader).await?.held_back;
     assert_eq!(held_back, HeldBack { queued: 0, owned: 1, unproven: 1 });
     let never_fenced = || never_fenced(unfenced);
@@ -172,25 +171,25 @@ async fn ops_04_a_silent_attempt_and_an_absent_fence_wait_for_the_words_that_fit
 
 #[tokio::test]
 async fn ops_04_a_standing_acceptance_lets_jobs_move_after_the_next_failover() -> anyhow::Result<()> {
-    let world = World::new().await?;
-    let (corrector, reader) = (world.pool(Role::Corrector).await?, world.pool(Role::Reader).await?);
-    let job = world.queued().await?;
+    let db = SeededDatabase::new().await?;
+    let (corrector, reader) = (db.pool(Role::Corrector).await?, db.pool(Role::Reader).await?);
+    let job = db.queued().await?;
     let standing = words(LossOf::All { standing: true }, true);
     assert!(matches!(store::accept_loss(&corrector, standing).await?, LossAcceptanceOutcome::Recorded { .. }));
-    forget(&world).await?;
+    forget(&db).await?;
     assert_eq!(store::database_state(&reader).await?.held_back, HeldBack::default());
-    assert!(is_claimed(&world, job).await?);
+    assert!(is_claimed(&db, job).await?);
     Ok(())
 }
 
 #[tokio::test]
 async fn ops_04_a_fence_that_may_be_lost_stays_so_until_words_about_that_very_job() -> anyhow::Result<()> {
-    let world = World::new().await?;
-    let corrector = world.pool(Role::Corrector).await?;
-    let (recovery, reconciler) = (world.pool(Role::Recovery).await?, world.pool(Role::Reconciler).await?);
-    let lost = unfenced(&world, &recovery).await?;
-    forget(&world).await?;
-    let later = unfenced(&world, &recovery).await?;
+    let db = SeededDatabase::new().await?;
+    let corrector = db.pool(Role::Corrector).await?;
+    let (recovery, reconciler) = (db.pool(Role::Recovery).await?, db.pool(Role::Reconciler).await?);
+    let lost = unfenced(&db, &recovery).await?;
+    forget(&db).await?;
+    let later = unfenced(&db, &recovery).await?;
     let says = async |of: LossOf, fences_intact: bool| -> anyhow::Result<()> {
         let accepted = store::accept_loss(&corrector, words(of, fences_intact)).await?;
         anyhow::ensure!(matches!(accepted, LossAcceptanceOutcome::Recorded { .. }), "{accepted:?}");
@@ -200,11 +199,11 @@ async fn ops_04_a_fence_that_may_be_lost_stays_so_until_words_about_that_very_jo
     // The same failover once more in other words, and then the next one.
     for promoted in [false, true] {
         if promoted {
-            forget(&world).await?;
+            forget(&db).await?;
         }
         says(LossOf::All { standing: true }, true).await?;
         assert!(!store::reconcile(&reconciler, never_fenced(lost)).await?.is_written(), "promoted again: {promoted}");
-        assert_eq!(store::open_attempts(&world.api, world.tenant, lost.job).await?.len(), 1);
+        assert_eq!(store::open_attempts(&db.api, db.tenant, lost.job).await?.len(), 1);
     }
     // What was written after the loss has lost nothing.
     assert!(store::reconcile(&reconciler, never_fenced(later)).await?.is_written());
@@ -215,17 +214,17 @@ async fn ops_04_a_fence_that_may_be_lost_stays_so_until_words_about_that_very_jo
 
 #[tokio::test]
 async fn can_01_ops_04_nothing_is_canceled_whose_claim_the_database_may_have_lost() -> anyhow::Result<()> {
-    let world = World::new().await?;
-    let corrector = world.pool(Role::Corrector).await?;
-    let job = world.queued().await?;
-    forget(&world).await?;
-    let request = world.cancellation(job);
-    let answer = store::request_cancellation(&world.api, request.clone()).await?;
-    assert_eq!((answer, world.found(job).await?.status), (Cancellation::HistoryUnknown, Status::Queued));
-    assert_eq!(world.count("SELECT count(*) FROM cancellation_requests").await?, 0);
+    let db = SeededDatabase::new().await?;
+    let corrector = db.pool(Role::Corrector).await?;
+    let job = db.queued().await?;
+    forget(&db).await?;
+    let request = db.cancellation(job);
+    let answer = store::request_cancellation(&db.api, request.clone()).await?;
+    assert_eq!((answer, db.found(job).await?.status), (Cancellation::HistoryUnknown, Status::Queued));
+    assert_eq!(db.count("SELECT count(*) FROM cancellation_requests").await?, 0);
     let accepted = store::accept_loss(&corrector, words(LossOf::Job(job), false)).await?;
     assert!(matches!(accepted, LossAcceptanceOutcome::Recorded { .. }));
-    let Cancellation::Recorded(canceled) = store::request_cancellation(&world.api, request).await? else {
+    let Cancellation::Recorded(canceled) = store::request_cancellation(&db.api, request).await? else {
         anyhow::bail!("not recorded")
     };
     assert_eq!(canceled.outcome, CancellationOutcome::CanceledWhileQueued);

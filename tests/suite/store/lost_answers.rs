@@ -6,29 +6,30 @@ use waybill_rules::job::status::{CancellationOutcome, EventKind, Role, Status};
 use waybill_store::{
     self as store, Authorization, Cancellation, Creation, DeliveryOutcome, Finish, Released, StoreError, Write,
 };
-use waybill_tests::Proxy;
 use waybill_tests::proxy::{Fault, Moment};
-
-use super::world::{Attempt, World};
+use waybill_tests::{Attempt, Proxy, SeededDatabase};
 
 #[tokio::test]
 async fn lst_01_an_attempt_finds_itself_after_every_lost_answer() -> anyhow::Result<()> {
     use EventKind::{Claimed, DeliveryAuthorized, Finished, PublishIntended};
-    let world = World::new().await?;
-    let line = Proxy::before(&world.database)?;
-    let worker = line.store(&world.database, Role::Worker).await?;
-    let job = world.queued().await?;
+    let db = SeededDatabase::new().await?;
+    let line = Proxy::before(&db.database)?;
+    let worker = line.store(&db.database, Role::Worker).await?;
+    let job = db.queued().await?;
 
     let struck = line.at("claim", Fault::cut(Moment::After));
-    let claim = World::claim(job, 1);
+    let claim = SeededDatabase::claim(job, 1);
     let of = Attempt { job, attempt: claim.attempt };
     let claimed = store::claim(&worker, claim, None).await?.written().expect("it finds its claim");
     assert_eq!((claimed.attempt, claimed.attempt_count), (of.attempt, 1));
-    assert_eq!(claimed.scope, json!({ "list": "spring" }));
+    assert_eq!(claimed.scope, json!({ "region": "emea" }));
     assert!(struck.has_happened(), "the answer was lost");
 
     let struck = line.at("authorize_delivery", Fault::cut(Moment::After));
-    assert_eq!(store::authorize_delivery(&worker, World::delivery(of), None).await?, Authorization::Authorized);
+    assert_eq!(
+        store::authorize_delivery(&worker, SeededDatabase::delivery(of), None).await?,
+        Authorization::Authorized
+    );
     assert!(struck.has_happened());
 
     let struck = line.at("intend_publish", Fault::cut(Moment::After));
@@ -47,22 +48,22 @@ async fn lst_01_an_attempt_finds_itself_after_every_lost_answer() -> anyhow::Res
     assert!(store::finish_delivery(&worker, finish, None).await?.is_written());
     assert!(struck.has_happened());
 
-    assert_eq!(world.kinds(job).await?, [Claimed, DeliveryAuthorized, PublishIntended, Finished], "each once");
+    assert_eq!(db.kinds(job).await?, [Claimed, DeliveryAuthorized, PublishIntended, Finished], "each once");
     Ok(())
 }
 
 #[tokio::test]
 async fn lst_01_a_release_finds_its_event_after_a_lost_answer() -> anyhow::Result<()> {
-    let world = World::new().await?;
-    let line = Proxy::before(&world.database)?;
-    let worker = line.store(&world.database, Role::Worker).await?;
-    let of = world.running().await?;
+    let db = SeededDatabase::new().await?;
+    let line = Proxy::before(&db.database)?;
+    let worker = line.store(&db.database, Role::Worker).await?;
+    let of = db.running().await?;
     let struck = line.at("release", Fault::cut(Moment::After));
-    assert_eq!(store::release(&worker, World::release(of), true).await?, Write::Written(Released::Queued));
+    assert_eq!(store::release(&worker, SeededDatabase::release(of), true).await?, Write::Written(Released::Queued));
     assert!(struck.has_happened());
 
-    let stopping = world.running().await?;
-    world.cancel(stopping.job).await?;
+    let stopping = db.running().await?;
+    db.cancel(stopping.job).await?;
     let struck = line.at("finish_stopped", Fault::cut(Moment::After));
     assert!(store::finish_stopped(&worker, stopping.job, stopping.attempt, "building").await?.is_written());
     assert!(struck.has_happened());
@@ -71,47 +72,47 @@ async fn lst_01_a_release_finds_its_event_after_a_lost_answer() -> anyhow::Resul
 
 #[tokio::test]
 async fn lst_03_if_the_row_cannot_be_read_either_nobody_guesses() -> anyhow::Result<()> {
-    let world = World::new().await?;
-    let line = Proxy::before(&world.database)?;
-    let worker = line.store(&world.database, Role::Worker).await?;
-    let job = world.queued().await?;
+    let db = SeededDatabase::new().await?;
+    let line = Proxy::before(&db.database)?;
+    let worker = line.store(&db.database, Role::Worker).await?;
+    let job = db.queued().await?;
     let struck = line.at("claim", Fault::cut(Moment::After).then_refusing());
-    let error = store::claim(&worker, World::claim(job, 1), None).await.unwrap_err();
+    let error = store::claim(&worker, SeededDatabase::claim(job, 1), None).await.unwrap_err();
     assert!(struck.has_happened() && matches!(error, StoreError::MaybeCommitted { .. }), "{error:?}");
-    assert_eq!(world.status(job).await?, Status::Running, "it had committed; recovery takes it from here");
-    let again = store::claim(&world.worker, World::claim(job, 1), None).await?;
+    assert_eq!(db.status(job).await?, Status::Running, "it had committed; recovery takes it from here");
+    let again = store::claim(&db.worker, SeededDatabase::claim(job, 1), None).await?;
     assert!(!again.is_written(), "the redelivered message does nothing");
     Ok(())
 }
 
 #[tokio::test]
 async fn lst_04_a_fence_is_never_granted_twice() -> anyhow::Result<()> {
-    let world = World::new().await?;
-    let of = world.intended().await?;
-    let line = Proxy::before(&world.database)?;
-    let worker = line.store(&world.database, Role::Worker).await?;
+    let db = SeededDatabase::new().await?;
+    let of = db.intended().await?;
+    let line = Proxy::before(&db.database)?;
+    let worker = line.store(&db.database, Role::Worker).await?;
     assert!(!store::intend_publish(&worker, of.job, of.attempt, PublishForm::Link).await?.is_written());
     Ok(())
 }
 
 #[tokio::test]
 async fn lst_01_creation_and_cancellation_find_their_record() -> anyhow::Result<()> {
-    let world = World::new().await?;
-    let line = Proxy::before(&world.database)?;
-    let api = line.store(&world.database, Role::Api).await?;
-    let job = world.new_job();
+    let db = SeededDatabase::new().await?;
+    let line = Proxy::before(&db.database)?;
+    let api = line.store(&db.database, Role::Api).await?;
+    let job = db.new_job();
     let struck = line.at("create", Fault::cut(Moment::After));
     assert_eq!(store::create(&api, job.clone(), store::CreationDetails::default()).await?, Creation::Created);
     assert!(struck.has_happened());
-    assert_eq!(world.wakeups(job.id).await?, 1);
+    assert_eq!(db.wakeups(job.id).await?, 1);
 
     // Inside a transaction the lost answer is that of a statement that was not committed: nothing is recorded, and the
     // operator is told to try again with the same id.
-    let request = world.cancellation(job.id);
+    let request = db.cancellation(job.id);
     let struck = line.at("request_cancellation", Fault::cut(Moment::After));
     assert_eq!(store::request_cancellation(&api, request.clone()).await?, Cancellation::Busy);
     assert!(struck.has_happened());
-    assert_eq!(world.status(job.id).await?, Status::Queued);
+    assert_eq!(db.status(job.id).await?, Status::Queued);
     match store::request_cancellation(&api, request).await? {
         Cancellation::Recorded(recorded) => assert_eq!(recorded.outcome, CancellationOutcome::CanceledWhileQueued),
         other => panic!("{other:?}"),
@@ -121,10 +122,10 @@ async fn lst_01_creation_and_cancellation_find_their_record() -> anyhow::Result<
 
 #[tokio::test]
 async fn lst_05_evidence_whose_answer_was_lost_stays_unknown() -> anyhow::Result<()> {
-    let world = World::new().await?;
-    let of = world.delivering().await?;
-    let line = Proxy::before(&world.database)?;
-    let worker = line.store(&world.database, Role::Worker).await?;
+    let db = SeededDatabase::new().await?;
+    let of = db.delivering().await?;
+    let line = Proxy::before(&db.database)?;
+    let worker = line.store(&db.database, Role::Worker).await?;
     let struck = line.at("append_evidence", Fault::cut(Moment::After));
     let receipt = Evidence::Receipt(Receipt::default());
     let error = store::append_evidence(&worker, of.job, of.attempt, "worker-1", &receipt).await.unwrap_err();

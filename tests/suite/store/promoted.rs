@@ -2,17 +2,13 @@
 
 use std::time::Duration;
 
-use uuid::Uuid;
 use waybill_rules::job::status::{Role, Status};
-use waybill_store::take_over::{self, Resolution, Resolve, TakeOver};
+use waybill_store::take_over::{self, Resolution, Resolve};
 use waybill_store::{self as store, DeliveryOutcome, HeldBack, LossAcceptance, LossAcceptanceOutcome, LossOf, Write};
 use waybill_tests::failover::Server;
+use waybill_tests::{Attempt, SeededDatabase};
 
-use super::world::{Attempt, World};
-
-fn by(of: Attempt) -> TakeOver {
-    TakeOver { job: of.job, attempt: of.attempt, run: Uuid::new_v4().to_string() }
-}
+use super::lineage::{by, never_fenced};
 
 fn resolve(of: Attempt) -> Resolve {
     Resolve {
@@ -24,20 +20,8 @@ fn resolve(of: Attempt) -> Resolve {
     }
 }
 
-fn never_fenced(of: Attempt) -> store::Reconciliation {
-    store::Reconciliation {
-        job: of.job,
-        attempt: of.attempt,
-        conclusion: store::ReconciledOutcome::NeverFenced,
-        proof: serde_json::json!({}),
-        run: Uuid::new_v4().to_string(),
-        look_after: Duration::from_secs(60),
-        acknowledgment_within: None,
-    }
-}
-
-async fn says(world: &World, of: LossOf, fences_intact: bool) -> anyhow::Result<()> {
-    let corrector = world.pool(Role::Corrector).await?;
+async fn says(db: &SeededDatabase, of: LossOf, fences_intact: bool) -> anyhow::Result<()> {
+    let corrector = db.pool(Role::Corrector).await?;
     let words =
         LossAcceptance { of, fences_intact, statement: "the last minute".to_owned(), accepted_by: "ines".to_owned() };
     let accepted = store::accept_loss(&corrector, words).await?;
@@ -48,7 +32,7 @@ async fn says(world: &World, of: LossOf, fences_intact: bool) -> anyhow::Result<
 #[tokio::test]
 async fn ops_04_on_a_promoted_copy_nothing_moves_until_a_person_said_what_was_lost() -> anyhow::Result<()> {
     let primary = Server::primary().await?;
-    let before = World::on(primary.database()).await?;
+    let before = SeededDatabase::on(primary.database()).await?;
     let queued = before.queued().await?;
     let (silent, delivering, unfenced) =
         (before.running().await?, before.delivering().await?, before.delivering().await?);
@@ -71,7 +55,7 @@ async fn ops_04_on_a_promoted_copy_nothing_moves_until_a_person_said_what_was_lo
     primary.stop().await?;
 
     let promoted = copy.promote().await?;
-    let after = World::on(promoted.database()).await?;
+    let after = SeededDatabase::on(promoted.database()).await?;
     let reader = after.pool(Role::Reader).await?;
     let there = store::database_state(&reader).await?;
     assert_eq!((there.system, there.timeline), (state.system, promoted.timeline().await?));
@@ -79,7 +63,7 @@ async fn ops_04_on_a_promoted_copy_nothing_moves_until_a_person_said_what_was_lo
     assert_eq!(there.held_back, HeldBack { queued: 1, owned: 2, unproven: 1 });
 
     let (recovery, reconciler) = (after.pool(Role::Recovery).await?, after.pool(Role::Reconciler).await?);
-    let refused = store::claim(&after.worker, World::claim(queued, 1), None).await?;
+    let refused = store::claim(&after.worker, SeededDatabase::claim(queued, 1), None).await?;
     assert!(matches!(&refused, Write::Refused(found) if !found.history_known), "{refused:?}");
     after.expire(silent).await?;
     after.expire(delivering).await?;
@@ -88,11 +72,11 @@ async fn ops_04_on_a_promoted_copy_nothing_moves_until_a_person_said_what_was_lo
     assert!(!store::reconcile(&reconciler, never_fenced(unfenced)).await?.is_written());
     assert_eq!(store::database_state(&reader).await?.held_back, there.held_back);
     // What is created there is held back too.
-    assert!(!store::claim(&after.worker, World::claim(after.queued().await?, 1), None).await?.is_written());
+    assert!(!store::claim(&after.worker, SeededDatabase::claim(after.queued().await?, 1), None).await?.is_written());
 
     says(&after, LossOf::All { standing: false }, false).await?;
     assert_eq!(store::database_state(&reader).await?.held_back, HeldBack { queued: 0, owned: 0, unproven: 1 });
-    assert!(store::claim(&after.worker, World::claim(queued, 1), None).await?.is_written());
+    assert!(store::claim(&after.worker, SeededDatabase::claim(queued, 1), None).await?.is_written());
     assert!(take_over::requeue(&recovery, by(silent), 5).await?.is_written());
     assert!(take_over::resolve(&recovery, resolve(delivering)).await?.is_written());
     // Its fence was among what was lost, so nothing may conclude from its absence.

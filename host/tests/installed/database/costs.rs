@@ -3,16 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 
-use waybill_tests::Proxy;
+use waybill_tests::api_host::backlog;
+use waybill_tests::sftp_partner::KEEPS;
 use waybill_tests::sftp_server::{Action, When};
-
-use crate::acme::{Acme, KEEPS};
-use crate::service::backlog;
+use waybill_tests::{Proxy, SftpPartner};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_job_costs_a_known_number_of_logins_connections_requests_statements_and_commits() -> anyhow::Result<()> {
     const JOBS: usize = 100;
-    let (acme, _postgres) = Acme::with_postgres(&[KEEPS]).await?;
+    let (acme, _postgres) = SftpPartner::with_postgres(&[KEEPS]).await?;
     acme.set_query("SELECT pg_backend_pid() AS connection");
     // Only a hint can wake this dispatcher.
     std::fs::write(acme.path("waybill.toml"), "dispatcher.poll_milliseconds = 3600000")?;

@@ -1,9 +1,9 @@
 //! After a restore, nothing is decided, created or numbered until a person has spoken about it.
 
+use waybill_tests::SftpPartner;
 use waybill_tests::nats::NatsServer;
+use waybill_tests::sftp_partner::{DECIDED, KEEPS};
 use waybill_tests::sftp_server::{Action, Fault, Gate, When};
-
-use crate::acme::{Acme, DECIDED, KEEPS};
 
 const DUMP: &str = "pg_dump --clean $DB >dump.sql";
 const RESTORE: &str = "psql -q -v ON_ERROR_STOP=1 $DB -f dump.sql";
@@ -11,19 +11,19 @@ const HELD: &str = "history_known=false";
 const NUMBERED: &str = "scope = []\nserial = { first = 1 }";
 const EVERY_TWO_SECONDS: &str = "[[destination.schedule]]\nname = 'often'\ncron = '*/2 * * * * *'";
 
-fn in_seconds(acme: &Acme, seconds: i32) -> String {
+fn in_seconds(acme: &SftpPartner, seconds: i32) -> String {
     acme.ok(&format!("/usr/bin/date -u +%FT%TZ -d '{seconds} seconds'")).stdout.trim().to_owned()
 }
 
 /// Names the files `S001.csv` and so on.
-fn name_by_number(acme: &Acme) {
+fn name_by_number(acme: &SftpPartner) {
     acme.edit("partners/acme/partner.toml", "final = \"{key}", "final = \"S*");
     acme.edit("partners/acme/partner.toml", "name = \"{key}", "name = \"S{serial:3}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_held_job_is_not_rejected_edited_or_called_late() -> anyhow::Result<()> {
-    let acme = Acme::new(&[KEEPS]).await?;
+    let acme = SftpPartner::new(&[KEEPS]).await?;
     let host = acme.host().await?;
     acme.ok("waybill destination pause acme --reason backup");
     let soon = in_seconds(&acme, 12);
@@ -50,7 +50,7 @@ async fn a_held_job_is_not_rejected_edited_or_called_late() -> anyhow::Result<()
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_worker_that_outlives_a_restore_neither_fails_its_job_nor_uploads() -> anyhow::Result<()> {
-    let acme = Acme::new(&[KEEPS]).await?;
+    let acme = SftpPartner::new(&[KEEPS]).await?;
     let host = acme.host().await?;
     // For all that the worker knows, this file is the job's own, from the time that was lost.
     acme.server.put("/there.csv", "delivered")?;
@@ -81,7 +81,7 @@ async fn a_worker_that_outlives_a_restore_neither_fails_its_job_nor_uploads() ->
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_failed_key_is_listed_and_its_standing_order_waits_to_be_given_again() -> anyhow::Result<()> {
-    let acme = Acme::new(&[KEEPS]).await?;
+    let acme = SftpPartner::new(&[KEEPS]).await?;
     // This host sweeps once, at its start, so the order has not acted when the backup is made.
     acme.edit("waybill.toml", "sweeper = { every_seconds = 1 }", "sweeper = { every_seconds = 3600 }");
     let host = acme.host().await?;
@@ -123,7 +123,7 @@ async fn a_failed_key_is_listed_and_its_standing_order_waits_to_be_given_again()
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn only_a_standing_acceptance_of_lossless_failovers_releases_schedules_and_counters() -> anyhow::Result<()> {
-    let (acme, postgres) = Acme::with_postgres(&[KEEPS]).await?;
+    let (acme, postgres) = SftpPartner::with_postgres(&[KEEPS]).await?;
     acme.rule("acme", &format!("{NUMBERED}\n{EVERY_TWO_SECONDS}"));
     name_by_number(&acme);
     let worker = acme.start("exec waybill serve --roles worker")?;
@@ -155,7 +155,7 @@ async fn only_a_standing_acceptance_of_lossless_failovers_releases_schedules_and
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn the_last_number_asks_about_open_jobs_and_a_slip_can_be_mended() -> anyhow::Result<()> {
-    let acme = Acme::new(&[KEEPS, "empty = 'wait'"]).await?;
+    let acme = SftpPartner::new(&[KEEPS, "empty = 'wait'"]).await?;
     acme.set_query("SELECT generate_series(1, :n::integer) AS n");
     acme.rule("acme", "scope = ['n']\nserial = { first = 1 }");
     name_by_number(&acme);
@@ -198,7 +198,7 @@ async fn the_last_number_asks_about_open_jobs_and_a_slip_can_be_mended() -> anyh
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_held_key_keeps_its_turn() -> anyhow::Result<()> {
-    let acme = Acme::new(&[KEEPS]).await?;
+    let acme = SftpPartner::new(&[KEEPS]).await?;
     acme.rule("acme", NUMBERED);
     let _host = acme.host().await?;
     let job = acme.unsent("a").await?;
@@ -214,7 +214,7 @@ async fn a_held_key_keeps_its_turn() -> anyhow::Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn an_acceptance_wakes_a_job_whose_wakeup_the_broker_has_used_up() -> anyhow::Result<()> {
-    let (acme, nats) = (Acme::new(&[KEEPS]).await?, NatsServer::start().await?);
+    let (acme, nats) = (SftpPartner::new(&[KEEPS]).await?, NatsServer::start().await?);
     acme.use_nats(&nats);
     let host = acme.host().await?;
     acme.ok("waybill destination pause acme --reason backup");

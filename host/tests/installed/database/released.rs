@@ -2,29 +2,28 @@
 
 use std::collections::BTreeSet;
 
-use waybill_tests::Database;
-
-use crate::site::{Site, repository};
+use waybill_tests::{Database, Installation, repository};
 
 #[tokio::test]
 async fn the_database_of_0_1_0_is_migrated_with_every_row_and_every_job_is_explained() -> anyhow::Result<()> {
     let database = Database::empty("UTF8").await?;
-    let site = migrated(&database, "0.1.0", "applied 0022")?;
+    let installation = migrated(&database, "0.1.0", "applied 0022")?;
     // Eight states, and Failed with each of its five codes.
-    assert_eq!(explain_every_job(&site, 18).len(), 13);
-    assert_eq!(site.ok("waybill database show --json").json()["waiting"]["total"], 3);
+    assert_eq!(explain_every_job(&installation, 18).len(), 13);
+    assert_eq!(installation.ok("waybill database show --json").json()["waiting"]["total"], 3);
     Ok(())
 }
 
 #[tokio::test]
 async fn the_database_of_0_2_0_is_migrated_with_every_row_and_every_job_is_explained() -> anyhow::Result<()> {
     let database = Database::empty("UTF8").await?;
-    let site = migrated(&database, "0.2.0", "applied 0040")?;
-    let states = explain_every_job(&site, 19);
+    let installation = migrated(&database, "0.2.0", "applied 0040")?;
+    let states = explain_every_job(&installation, 19);
     assert!(states.contains("Completed") && states.contains("Queued"), "{states:?}");
-    assert_eq!(site.ok("waybill schedule list --json").json().as_array().unwrap().len(), 1);
-    site.ok("waybill audit; waybill token list; waybill outbox list; waybill destination list; waybill database show");
-    site.ok("waybill database accept --all --lost nothing --dry-run");
+    assert_eq!(installation.ok("waybill schedule list --json").json().as_array().unwrap().len(), 1);
+    installation
+        .ok("waybill audit; waybill token list; waybill outbox list; waybill destination list; waybill database show");
+    installation.ok("waybill database accept --all --lost nothing --dry-run");
     Ok(())
 }
 
@@ -33,39 +32,42 @@ fn the_version_names_the_schema_and_is_none_that_was_released() -> anyhow::Resul
     let migrations = std::fs::read_dir(repository().join("migrations"))?;
     let last = migrations.map(|entry| entry.unwrap().file_name().into_string().unwrap()).max().unwrap();
     let version = env!("CARGO_PKG_VERSION");
-    assert_eq!(Site::new()?.ok("waybill --version").stdout, format!("waybill {version} (schema {})\n", &last[..4]));
+    assert_eq!(
+        Installation::new()?.ok("waybill --version").stdout,
+        format!("waybill {version} (schema {})\n", &last[..4])
+    );
     let dump = repository().join(format!("tests/released/waybill-{version}.sql"));
     assert!(!dump.exists(), "{version} was released; raise the version in Cargo.toml");
     Ok(())
 }
 
 /// Loads the dump of a release, migrates it, and checks that every row is still there with the values that it had.
-fn migrated(database: &Database, version: &str, first_migration: &str) -> anyhow::Result<Site> {
-    let site = Site::on(database)?;
+fn migrated(database: &Database, version: &str, first_migration: &str) -> anyhow::Result<Installation> {
+    let installation = Installation::on(database)?;
     let dump = repository().join(format!("tests/released/waybill-{version}.sql"));
-    site.ok(&format!("psql -q -v ON_ERROR_STOP=1 $DB -f {}", dump.display()));
-    site.run("waybill migrate --admin-url $DB").says(0, &[first_migration]);
+    installation.ok(&format!("psql -q -v ON_ERROR_STOP=1 $DB -f {}", dump.display()));
+    installation.run("waybill migrate --admin-url $DB").says(0, &[first_migration]);
 
     let dump = std::fs::read_to_string(dump)?;
     let mut compared = 0;
     for table in dump.split("\nCOPY ").skip(1) {
         let (columns, rows) = table.split_once(" FROM stdin;\n").unwrap();
-        let now = site.ok(&format!("psql $DB -c 'COPY {columns} TO stdout'")).stdout;
+        let now = installation.ok(&format!("psql $DB -c 'COPY {columns} TO stdout'")).stdout;
         for row in rows.lines().take_while(|row| *row != "\\.") {
             assert!(now.lines().any(|line| line == row), "{columns} lost {row}");
             compared += 1;
         }
     }
     assert!(compared > 200, "{compared}");
-    Ok(site)
+    Ok(installation)
 }
 
 /// Returns the states that the jobs are in.
-fn explain_every_job(site: &Site, expected: usize) -> BTreeSet<String> {
-    let jobs = site.ok("waybill job list --json").json();
+fn explain_every_job(installation: &Installation, expected: usize) -> BTreeSet<String> {
+    let jobs = installation.ok("waybill job list --json").json();
     assert_eq!(jobs.as_array().unwrap().len(), expected);
     let state = |job: &serde_json::Value| {
-        let story = site.ok(&format!("waybill job explain {} --json", job["job"]));
+        let story = installation.ok(&format!("waybill job explain {} --json", job["job"]));
         assert!(!story.stdout.contains("this version"), "{}", story.stdout);
         story.json()["state"].as_str().unwrap().to_owned()
     };

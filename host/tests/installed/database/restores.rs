@@ -1,16 +1,14 @@
 //! A database that forgot sends nothing again by itself.
 
-use waybill_tests::Database;
+use waybill_tests::sftp_partner::{DECIDED, KEEPS};
 use waybill_tests::sftp_server::{Action, When};
-
-use crate::acme::{Acme, DECIDED, KEEPS};
-use crate::site::{Site, repository};
+use waybill_tests::{Database, Installation, SftpPartner, repository};
 
 const REFUSED: &str = "history_known=false";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_dump_loaded_into_its_cluster_holds_its_jobs_until_each_is_closed_or_released() -> anyhow::Result<()> {
-    let acme = Acme::new(&[KEEPS]).await?;
+    let acme = SftpPartner::new(&[KEEPS]).await?;
     acme.host().await?.stop();
     let [taken, kept, missed] = ["taken", "kept", "missed"].map(|key| acme.create(key));
     acme.ok("pg_dump --clean $DB >dump.sql");
@@ -51,7 +49,7 @@ async fn a_dump_loaded_into_its_cluster_holds_its_jobs_until_each_is_closed_or_r
 
 /// The backup is put in place under a running host, and a scheduler repeats a job that it has forgotten.
 async fn a_forgotten_key_waits(promoted: bool) -> anyhow::Result<()> {
-    let (acme, postgres) = Acme::with_postgres(&[KEEPS]).await?;
+    let (acme, postgres) = SftpPartner::with_postgres(&[KEEPS]).await?;
     let host = acme.host().await?;
     let backup = postgres.copy().await?;
     acme.delivered("a").await?;
@@ -84,7 +82,7 @@ async fn after_a_failover_new_jobs_wait_too() -> anyhow::Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_declared_restore_stops_an_upload_at_the_fence() -> anyhow::Result<()> {
-    let acme = Acme::new(&[KEEPS]).await?;
+    let acme = SftpPartner::new(&[KEEPS]).await?;
     let host = acme.host().await?;
     let upload = acme.hold_close(".part");
     let job = acme.create("a");
@@ -99,7 +97,7 @@ async fn a_declared_restore_stops_an_upload_at_the_fence() -> anyhow::Result<()>
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn ops_02_after_a_restore_nothing_promises_that_a_running_or_failed_job_has_not_arrived() -> anyhow::Result<()> {
-    let acme = Acme::new(&[KEEPS]).await?;
+    let acme = SftpPartner::new(&[KEEPS]).await?;
     let host = acme.host().await?;
     let failed = acme.unsent("failed").await?;
     let look = acme.server.hold(When::Before, Action::Stat);
@@ -122,7 +120,7 @@ async fn ops_02_after_a_restore_nothing_promises_that_a_running_or_failed_job_ha
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn ops_05_commits_are_durable_whatever_the_default_and_fsync_off_is_an_error() -> anyhow::Result<()> {
-    let (acme, _postgres) = Acme::with_postgres(&[]).await?;
+    let (acme, _postgres) = SftpPartner::with_postgres(&[]).await?;
     let host = acme.host().await?;
     assert!(host.log().lines().any(|line| line.contains("ERROR") && line.contains("fsync = off")), "{}", host.log());
     host.stop();
@@ -136,17 +134,17 @@ async fn ops_05_commits_are_durable_whatever_the_default_and_fsync_off_is_an_err
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_schema_that_is_missing_older_or_newer_is_said_at_once() -> anyhow::Result<()> {
     let database = Database::empty("UTF8").await?;
-    let site = Site::on(&database)?;
+    let installation = Installation::on(&database)?;
     let refused = |words: &[&str]| {
         for command in ["waybill tenant list", "waybill serve"] {
-            site.run(command).says(1, words);
+            installation.run(command).says(1, words);
         }
     };
     refused(&["no schema", "waybill migrate"]);
-    site.ok(&format!("psql -q $DB -f {}", repository().join("tests/released/waybill-0.1.0.sql").display()));
+    installation.ok(&format!("psql -q $DB -f {}", repository().join("tests/released/waybill-0.1.0.sql").display()));
     refused(&["schema 0021", "waybill migrate"]);
     // What a later release's `migrate` leaves.
-    site.ok(r#"waybill migrate --admin-url $DB; psql $DB -c "INSERT INTO _sqlx_migrations VALUES (9999, 'later', now(), true, '', 0)""#);
+    installation.ok(r#"waybill migrate --admin-url $DB; psql $DB -c "INSERT INTO _sqlx_migrations VALUES (9999, 'later', now(), true, '', 0)""#);
     refused(&["schema 9999", "newer"]);
     Ok(())
 }
@@ -154,8 +152,8 @@ async fn a_schema_that_is_missing_older_or_newer_is_said_at_once() -> anyhow::Re
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn migrate_explains_a_server_that_hides_its_log_position() -> anyhow::Result<()> {
     let database = Database::empty("UTF8").await?;
-    let site = Site::on(&database)?;
-    site.ok("psql $DB -c 'REVOKE EXECUTE ON FUNCTION pg_current_wal_lsn FROM PUBLIC'");
-    site.run("waybill migrate --admin-url $DB").says(1, &["by which Waybill notices a restore"]);
+    let installation = Installation::on(&database)?;
+    installation.ok("psql $DB -c 'REVOKE EXECUTE ON FUNCTION pg_current_wal_lsn FROM PUBLIC'");
+    installation.run("waybill migrate --admin-url $DB").says(1, &["by which Waybill notices a restore"]);
     Ok(())
 }

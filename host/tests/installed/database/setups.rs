@@ -1,16 +1,15 @@
 //! PostgreSQL as sites have it: an owner who is no superuser, passwords, TLS, a pooler.
 
 use rustix::process::Signal;
-use waybill_tests::Database;
 use waybill_tests::certificates::Authority;
+use waybill_tests::installation::ROWS;
 use waybill_tests::services::free_port;
-
-use crate::site::{ROWS, Running, Site};
+use waybill_tests::{Database, Installation, Process};
 
 /// A cluster on loopback that asks for passwords, with the database `ours` of the login `boss`. Its authority is in `ca`.
 struct Cluster {
-    server: Running,
-    site: Site,
+    server: Process,
+    installation: Installation,
     port: u16,
     /// Runs a server under an account that it accepts.
     as_server: &'static str,
@@ -18,9 +17,9 @@ struct Cluster {
 
 impl Cluster {
     async fn start() -> anyhow::Result<Self> {
-        let (mut site, port, authority) = (Site::new()?, free_port()?, Authority::new("ours")?);
+        let (mut installation, port, authority) = (Installation::new()?, free_port()?, Authority::new("ours")?);
         let identity = authority.signed(&["localhost"])?;
-        site.ok(&format!(
+        installation.ok(&format!(
             "echo '{}' >ca; echo '{}' >wrong; echo '{}{}' >pem",
             authority.pem(),
             Authority::new("theirs")?.pem(),
@@ -36,19 +35,19 @@ impl Cluster {
         } else {
             ""
         };
-        let server = site.start(&format!(
+        let server = installation.start(&format!(
             "mkdir -m 777 pg; {as_server} {programs}/initdb -N -E UTF8 -U top --auth-local trust --auth-host scram-sha-256 pg/data
              {as_server} /usr/bin/install -m 600 pem pg/data/server.key; cp pem pg/data/server.crt
              exec {as_server} {programs}/postgres -D pg/data -k $PWD/pg -h 127.0.0.1 -p {port} -F -l -c log_statement=ddl"
         ))?;
         server.logs("ready to accept").await?;
-        site.ok(&format!("psql -h $PWD/pg -p {port} -U top postgres -c \"CREATE ROLE boss LOGIN CREATEROLE PASSWORD 'a+b'\" -c 'CREATE DATABASE ours OWNER boss'"));
-        site.environment = vec![
+        installation.ok(&format!("psql -h $PWD/pg -p {port} -U top postgres -c \"CREATE ROLE boss LOGIN CREATEROLE PASSWORD 'a+b'\" -c 'CREATE DATABASE ours OWNER boss'"));
+        installation.environment = vec![
             ("DB", format!("postgres://boss@localhost:{port}/ours?password=a+b")),
             ("WAYBILL_AS", "rosa".to_owned()),
         ];
-        site.ok("waybill migrate --admin-url $DB --passwords logins; cp logins first; waybill migrate --admin-url $DB --passwords logins");
-        Ok(Self { server, site, port, as_server })
+        installation.ok("waybill migrate --admin-url $DB --passwords logins; cp logins first; waybill migrate --admin-url $DB --passwords logins");
+        Ok(Self { server, installation, port, as_server })
     }
 }
 
@@ -60,11 +59,11 @@ impl Drop for Cluster {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn an_owner_sets_up_the_logins_and_an_address_means_what_it_means_to_psql() -> anyhow::Result<()> {
-    let Cluster { site, port, server, .. } = &Box::pin(Cluster::start()).await?;
-    let logins = site.read("logins")?;
-    assert!(logins == site.read("first")? && logins.lines().count() == 7);
+    let Cluster { installation, port, server, .. } = &Box::pin(Cluster::start()).await?;
+    let logins = installation.read("logins")?;
+    assert!(logins == installation.read("first")? && logins.lines().count() == 7);
     assert!(logins.lines().all(|line| !server.log().contains(line.split_once('=').unwrap().1)));
-    site.ok(". ./logins; umask 077; echo \"*:*:*:waybill_reader:$WAYBILL_PASSWORD_READER\" >.pgpass");
+    installation.ok(". ./logins; umask 077; echo \"*:*:*:waybill_reader:$WAYBILL_PASSWORD_READER\" >.pgpass");
     let url = |host: &str, parameters: &str| format!("'postgres://{host}:{port}/ours?{parameters}'");
     for (host, parameters, connects) in [
         ("localhost", "sslmode=require&connect_timeout=9", true),
@@ -77,16 +76,21 @@ async fn an_owner_sets_up_the_logins_and_an_address_means_what_it_means_to_psql(
         ("localhost", "sslmode=verify-full&sslrootcert=missing", false),
     ] {
         let url = url(host, parameters);
-        assert_eq!(site.run(&format!("psql -U waybill_reader {url} -c SELECT")).code == Some(0), connects, "{url}");
-        let query = site.run(&format!("rm -rf partners; mkdir -p out; SSL_CERT_FILE=ca DB={url}'&user=waybill_reader' waybill partner add acme --to out {ROWS}"));
+        assert_eq!(
+            installation.run(&format!("psql -U waybill_reader {url} -c SELECT")).code == Some(0),
+            connects,
+            "{url}"
+        );
+        let query = installation.run(&format!("rm -rf partners; mkdir -p out; SSL_CERT_FILE=ca DB={url}'&user=waybill_reader' waybill partner add acme --to out {ROWS}"));
         assert_eq!(query.code, Some(if connects { 0 } else { 4 }), "{url}: {}", query.said);
         // What the machine trusts does not count beside a named authority.
-        site.run(&format!("SSL_CERT_FILE=ca WAYBILL_DATABASE_URL={url} waybill tenant list"))
+        installation
+            .run(&format!("SSL_CERT_FILE=ca WAYBILL_DATABASE_URL={url} waybill tenant list"))
             .says((!connects).into(), if connects { &[] } else { &["sslrootcert"] });
     }
     let list = |parameters: &str| format!("WAYBILL_DATABASE_URL={} waybill tenant list", url("localhost", parameters));
-    site.ok(&format!("SSL_CERT_FILE=ca {}", list("sslrootcert=system")));
-    site.run(&list("sslrootcert=system")).says(1, &["sslrootcert"]);
+    installation.ok(&format!("SSL_CERT_FILE=ca {}", list("sslrootcert=system")));
+    installation.run(&list("sslrootcert=system")).says(1, &["sslrootcert"]);
     for (name, value) in [
         ("channel_binding", "require"),
         ("sslpassword", "hush"),
@@ -94,50 +98,52 @@ async fn an_owner_sets_up_the_logins_and_an_address_means_what_it_means_to_psql(
         ("host", "hush,b"),
         ("sslrootcert", "ca"),
     ] {
-        assert!(!site.run(&list(&format!("{name}={value}"))).says(1, &[&format!("`{name}`")]).said.contains("hush"));
+        assert!(
+            !installation.run(&list(&format!("{name}={value}"))).says(1, &[&format!("`{name}`")]).said.contains("hush")
+        );
     }
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_pooler_works_in_session_mode_and_is_named_in_transaction_mode() -> anyhow::Result<()> {
-    let (Cluster { site, port, as_server, .. }, pooled) = (&Box::pin(Cluster::start()).await?, free_port()?);
+    let (Cluster { installation, port, as_server, .. }, pooled) = (&Box::pin(Cluster::start()).await?, free_port()?);
     let behind = format!("host=127.0.0.1 port={port} dbname=ours");
     std::fs::write(
-        site.path("pooler.ini"),
+        installation.path("pooler.ini"),
         format!(
             "[databases]\nsessions = {behind}\ntransactions = {behind} pool_mode=transaction pool_size=1\n[pgbouncer]\nlisten_addr = 127.0.0.1\n\
          listen_port = {pooled}\nunix_socket_dir =\nauth_type = scram-sha-256\nauth_file = users\n"
         ),
     )?;
-    let pooler = site.start(&format!(
+    let pooler = installation.start(&format!(
         r#"sed -E 's/.*_(.*)=(.*)/"waybill_\L\1" "\2"/' logins >users; echo '"boss" "a+b"' >>users; exec {as_server} /usr/sbin/pgbouncer pooler.ini"#
     ))?;
     pooler.logs("process up").await?;
     // A tenant's database may be behind either kind. This one has a single connection for all its clients.
     let tenant = |name| format!("postgres://boss:a+b@127.0.0.1:{pooled}/{name}");
-    site.ok("psql $DB -c \"CREATE TYPE mood AS ENUM ('glad'); CREATE SEQUENCE counter\"; mkdir out");
+    installation.ok("psql $DB -c \"CREATE TYPE mood AS ENUM ('glad'); CREATE SEQUENCE counter\"; mkdir out");
     for (name, pool, sql) in [
         ("acme", "transactions", "1"),
         ("typed", "transactions", "'glad'::mood"),
         ("writes", "sessions", "nextval('counter')"),
     ] {
-        site.ok(&format!("echo {} >{name}.url; waybill partner add {name} --to out --from-file {name}.url --all-rows --sql \"SELECT {sql} AS a\" --no-check", tenant(pool)));
+        installation.ok(&format!("echo {} >{name}.url; waybill partner add {name} --to out --from-file {name}.url --all-rows --sql \"SELECT {sql} AS a\" --no-check", tenant(pool)));
     }
     let through =
         |name| format!("set -a; . ./logins; WAYBILL_DATABASE_URL=postgres://127.0.0.1:{pooled}/{name} exec waybill");
-    site.run(&format!("{} serve", through("transactions"))).says(1, &["PgBouncer", "pool_mode = session"]);
-    let host = site.start(&format!("{} serve", through("sessions")))?;
+    installation.run(&format!("{} serve", through("transactions"))).says(1, &["PgBouncer", "pool_mode = session"]);
+    let host = installation.start(&format!("{} serve", through("sessions")))?;
     for name in ["acme", "typed", "writes"] {
         host.logs(&format!("the bundle is served bundle=\"{name}\"")).await?;
     }
     let create = format!("{} job create --wait --destination", through("sessions"));
-    site.ok(&format!("for name in acme typed acme typed acme acme; do ({create} $name) & done; wait"));
-    let files = site.ok("cat out/*").stdout;
+    installation.ok(&format!("for name in acme typed acme typed acme acme; do ({create} $name) & done; wait"));
+    let files = installation.ok("cat out/*").stdout;
     assert_eq!((files.matches("a\r\n1\r\n").count(), files.matches("glad").count()), (4, 2));
-    site.ok(&format!("{create} acme"));
+    installation.ok(&format!("{create} acme"));
     let inherited = "-c 'SHOW statement_timeout' -c 'SHOW transaction_read_only' -c 'TABLE pg_prepared_statements'";
-    assert_eq!(site.ok(&format!("psql {} -At {inherited}", tenant("transactions"))).stdout, "0\noff\n");
-    site.run(&format!("{create} writes")).says(4, &["read-only"]);
+    assert_eq!(installation.ok(&format!("psql {} -At {inherited}", tenant("transactions"))).stdout, "0\noff\n");
+    installation.run(&format!("{create} writes")).says(4, &["read-only"]);
     Ok(())
 }

@@ -1,12 +1,13 @@
 //! Files to the byte, by the built-in builders' settings alone.
 
-use crate::acme::{Acme, KEEPS};
+use waybill_tests::SftpPartner;
+use waybill_tests::sftp_partner::KEEPS;
 
 /// Settings, the rows of the columns `a` and `b`, and the file at the partner or a part of why the build failed.
 pub type Case = (&'static str, &'static str, Result<&'static [u8], &'static str>);
 
 pub async fn check(builder: &str, cases: &[Case]) -> anyhow::Result<()> {
-    let acme = Acme::new(&[KEEPS]).await?;
+    let acme = SftpPartner::new(&[KEEPS]).await?;
     acme.edit("partners/acme/partner.toml", "builtin = \"csv\"", &format!("builtin = '{builder}'"));
     let path = "partners/acme/destinations.toml";
     let first = acme.read(path)?;
@@ -118,7 +119,7 @@ async fn a_template_escapes_by_format_and_neither_rounds_nor_overflows() -> anyh
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn the_payment_examples_pass_a_schema_and_a_parser_of_others() -> anyhow::Result<()> {
-    let (acme, root) = (Acme::new(&[]).await?, crate::site::repository().display().to_string());
+    let (acme, root) = (SftpPartner::new(&[]).await?, waybill_tests::repository().display().to_string());
     for (bundle, ending) in [("sepa", "xml"), ("nacha", "ach")] {
         let script = format!(
             "cd {root}; waybill plugin test plugins/bundles/{bundle} --fault plain
@@ -130,7 +131,7 @@ async fn the_payment_examples_pass_a_schema_and_a_parser_of_others() -> anyhow::
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_setting_that_nothing_reads_or_that_is_wrong_is_refused_at_its_line() -> anyhow::Result<()> {
-    let acme = Acme::new(&[]).await?;
+    let acme = SftpPartner::new(&[]).await?;
     for (file, table) in [("partner.toml", ""), ("destinations.toml", "\n[destination.settings]")] {
         let path = format!("partners/acme/{file}");
         let sound = acme.read(&path)?.trim_end().to_owned() + table;
@@ -161,7 +162,7 @@ async fn a_setting_that_nothing_reads_or_that_is_wrong_is_refused_at_its_line() 
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_changed_template_is_a_new_revision_and_changed_line_ends_are_not() -> anyhow::Result<()> {
-    let acme = Acme::new(&[KEEPS]).await?;
+    let acme = SftpPartner::new(&[KEEPS]).await?;
     acme.edit("partners/acme/partner.toml", "\"csv\"", "'template'");
     acme.edit("partners/acme/partner.toml", "[options]", "[files]\ntemplate = 'a.j2'\n[options]\nformat = 'text'");
     acme.ok("echo '{{ rows | count }}' >partners/acme/a.j2");

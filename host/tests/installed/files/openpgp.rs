@@ -1,12 +1,13 @@
 //! Encrypted and signed files, judged by GnuPG.
 
-use crate::acme::{Acme, KEEPS};
-use crate::site::{CSV, Ran, Site};
+use waybill_tests::installation::CSV;
+use waybill_tests::sftp_partner::KEEPS;
+use waybill_tests::{CommandOutput, Installation, SftpPartner};
 
-/// Runs a script in which `gpg` has its keys in the site, and `key NAME ALGORITHM USE END` makes one in 2020 as `$key`.
+/// Runs a script in which `gpg` has its keys in the installation, and `key NAME ALGORITHM USE END` makes one in 2020 as `$key`.
 #[track_caller]
-pub fn gpg(site: &Site, script: &str) -> Ran {
-    site.ok(&format!(
+pub fn gpg(installation: &Installation, script: &str) -> CommandOutput {
+    installation.ok(&format!(
         r#"PATH=$PATH:/usr/bin; umask 077; trap 'gpgconf --kill all' EXIT
         gpg() {{ command gpg --batch --pinentry-mode loopback --passphrase "${{phrase:-}}" "$@"; }}
         then_() {{ gpg --faked-system-time '20200101T000000!' "$@"; }}
@@ -16,7 +17,7 @@ pub fn gpg(site: &Site, script: &str) -> Ran {
 }
 
 /// Acme's files are encrypted to two keys, and signed with one that has a passphrase.
-pub fn seal(acme: &Acme) {
+pub fn seal(acme: &SftpPartner) {
     gpg(
         acme,
         "key bank future-default default never; key archive rsa2048 encr never; gpg -a --export >partners/acme/bank.asc
@@ -33,7 +34,7 @@ pub fn seal(acme: &Acme) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn built_and_finished_files_are_compressed_signed_and_encrypted() -> anyhow::Result<()> {
-    let acme = Acme::new(&[KEEPS]).await?;
+    let acme = SftpPartner::new(&[KEEPS]).await?;
     seal(&acme);
     acme.edit("partners/acme/partner.toml", "[options]", "[options]\ncompress = 'gzip'\narmor = 'yes'");
     acme.ok("waybill plugin test partners/acme --fault plain; echo wrong >phrase; echo finished >file");
@@ -54,7 +55,7 @@ async fn built_and_finished_files_are_compressed_signed_and_encrypted() -> anyho
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn keys_are_judged_as_gnupg_judges_them() -> anyhow::Result<()> {
-    let acme = Acme::new(&[KEEPS]).await?;
+    let acme = SftpPartner::new(&[KEEPS]).await?;
     acme.edit("partners/acme/partner.toml", "[options]", "[files]\nrecipients = 'bank.asc'\n[options]");
     gpg(&acme, "key revoker ed25519 cert never");
     let revoker = r"printf 'addrevoker\nrevoker\ny\nsave\n' | gpg --faked-system-time 20200102T000000 --command-fd 0 --edit-key $key";
@@ -89,10 +90,10 @@ async fn keys_are_judged_as_gnupg_judges_them() -> anyhow::Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_builder_that_cannot_declare_runs_with_a_warning_and_sends_no_clear_text() -> anyhow::Result<()> {
-    let acme = Acme::new(&[KEEPS]).await?;
+    let acme = SftpPartner::new(&[KEEPS]).await?;
     seal(&acme);
     std::fs::copy(
-        crate::site::repository().join("target/plugins/earlier-builder.wasm"),
+        waybill_tests::repository().join("target/plugins/earlier-builder.wasm"),
         acme.path("partners/acme/builder.wasm"),
     )?;
     acme.edit("partners/acme/partner.toml", "builtin = \"csv\"", "");
@@ -107,7 +108,7 @@ async fn a_builder_that_cannot_declare_runs_with_a_warning_and_sends_no_clear_te
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_message_has_its_files_name_and_date_and_can_have_a_compression_packet() -> anyhow::Result<()> {
-    let acme = Acme::new(&[KEEPS]).await?;
+    let acme = SftpPartner::new(&[KEEPS]).await?;
     seal(&acme);
     acme.edit("partners/acme/partner.toml", "{key}.csv", "{key}.csv.pgp");
     // A packet is written in pieces of 64 KiB. With its name and date, this file fills exactly two.
@@ -132,7 +133,7 @@ async fn a_message_has_its_files_name_and_date_and_can_have_a_compression_packet
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn after_a_rotation_the_usable_key_is_taken_and_the_other_is_named() -> anyhow::Result<()> {
-    let acme = Acme::new(&[KEEPS]).await?;
+    let acme = SftpPartner::new(&[KEEPS]).await?;
     acme.edit("partners/acme/partner.toml", "[options]", "[files]\nrecipients = 'bank.asc'\n[options]");
     acme.edit(
         "partners/acme/destinations.toml",
@@ -174,7 +175,7 @@ async fn after_a_rotation_the_usable_key_is_taken_and_the_other_is_named() -> an
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn an_empty_export_waits_whatever_is_wrapped_around_it() -> anyhow::Result<()> {
-    let acme = Acme::new(&[KEEPS]).await?;
+    let acme = SftpPartner::new(&[KEEPS]).await?;
     seal(&acme);
     acme.edit("partners/acme/partner.toml", "[options]", "[options]\ncompress = 'gzip'\nheader = 'no'");
     acme.set_query("SELECT 1 AS id WHERE false");

@@ -1,15 +1,14 @@
 //! What is in a file is what the query gives in psql.
 
-use waybill_tests::Database;
-
-use crate::acme::{Acme, KEEPS};
-use crate::site::{ROWS, Site};
+use waybill_tests::installation::ROWS;
+use waybill_tests::sftp_partner::KEEPS;
+use waybill_tests::{Database, Installation, SftpPartner};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_query_has_the_databases_zone_and_date_order_unless_the_destination_names_a_zone() -> anyhow::Result<()> {
     const SQL: &str =
         "SELECT '03.04.2026'::date AS a, (timestamptz '2026-07-01 00:00+02')::date AS b, 19.99::real AS c";
-    let acme = Acme::new(&[KEEPS]).await?;
+    let acme = SftpPartner::new(&[KEEPS]).await?;
     let name = acme.database.name();
     acme.ok(&format!("psql $DB -c \"ALTER DATABASE {name} SET datestyle = 'iso, dmy'; ALTER DATABASE {name} SET timezone = 'Europe/Berlin'\""));
     acme.set_query(SQL);
@@ -33,9 +32,9 @@ async fn a_query_has_the_databases_zone_and_date_order_unless_the_destination_na
 #[tokio::test]
 async fn another_kind_of_database_is_refused_when_the_bundle_is_read() -> anyhow::Result<()> {
     let database = Database::fresh().await?;
-    let site = Site::on(&database)?;
-    site.ok(&format!("mkdir out; waybill partner add acme --to out {ROWS}"));
-    site.ok("sed -i 's,url_env = .*,url = \"mysql://localhost/crm\",' partners/acme/destinations.toml");
-    site.run("waybill partner show acme").says(4, &["destinations.toml line", "only PostgreSQL"]);
+    let installation = Installation::on(&database)?;
+    installation.ok(&format!("mkdir out; waybill partner add acme --to out {ROWS}"));
+    installation.ok("sed -i 's,url_env = .*,url = \"mysql://localhost/crm\",' partners/acme/destinations.toml");
+    installation.run("waybill partner show acme").says(4, &["destinations.toml line", "only PostgreSQL"]);
     Ok(())
 }

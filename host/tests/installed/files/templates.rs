@@ -1,8 +1,9 @@
 //! Templates write the right file or none. The builder's own tests have every operator and filter.
 
+use waybill_tests::sftp_partner::KEEPS;
+use waybill_tests::{Installation, SftpPartner, repository};
+
 use super::formats::{Case, check};
-use crate::acme::{Acme, KEEPS};
-use crate::site::{Site, repository};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_numeric_column_is_compared_by_value_and_a_text_column_as_text() -> anyhow::Result<()> {
@@ -43,7 +44,7 @@ async fn a_value_never_splits_a_segment_of_x12_or_edifact() -> anyhow::Result<()
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn an_uploaded_amount_without_a_type_is_not_sorted_as_text() -> anyhow::Result<()> {
-    let acme = Acme::new(&[KEEPS]).await?;
+    let acme = SftpPartner::new(&[KEEPS]).await?;
     let template = r#"template = '{{ rows | map(attribute="amount") | max }}'"#;
     acme.edit("partners/acme/partner.toml", "\"csv\"", "'template'");
     acme.edit(
@@ -62,9 +63,9 @@ async fn an_uploaded_amount_without_a_type_is_not_sorted_as_text() -> anyhow::Re
 #[test]
 fn the_payment_examples_refuse_what_every_bank_refuses() -> anyhow::Result<()> {
     const IBAN: &str = "DE02120300000000202051";
-    let mut site = Site::new()?;
+    let mut installation = Installation::new()?;
     let cache = repository().join("target/cache/waybill/compiled");
-    site.environment.push(("WAYBILL_PLUGIN_CACHE", cache.display().to_string()));
+    installation.environment.push(("WAYBILL_PLUGIN_CACHE", cache.display().to_string()));
     for (bundle, old, new, refusal) in [
         ("sepa", IBAN, "de02 1203 0000 0000 2020 51", None),
         ("sepa", IBAN, "DE02120300000000202052", Some("check digits")),
@@ -76,7 +77,7 @@ fn the_payment_examples_refuse_what_every_bank_refuses() -> anyhow::Result<()> {
         ("nacha", "021000021", "021000022", Some("check digit")),
         ("nacha", "1200.10", "0.00", Some("above zero")),
     ] {
-        let tested = site.run(&format!(
+        let tested = installation.run(&format!(
             "rm -rf {bundle}; cp -r {}/plugins/bundles/{bundle} .; sed -i 's#{old}#{new}#' {bundle}/tests/rows/payments.csv
              waybill plugin test {bundle} --fault plain",
             repository().display()

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use crate::acme::{Acme, KEEPS};
-use crate::site::repository;
+use waybill_tests::sftp_partner::KEEPS;
+use waybill_tests::{SftpPartner, repository};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_bundle_that_was_read_half_copied_does_not_go_on_delivering() -> anyhow::Result<()> {
-    let acme = Acme::new(&[KEEPS]).await?;
+    let acme = SftpPartner::new(&[KEEPS]).await?;
     let (manifest, plugins) = ("partners/acme/partner.toml", repository().join("target/plugins"));
     let copy = |plugin: &str| std::fs::copy(plugins.join(plugin), acme.path("partners/acme/builder.wasm"));
     acme.edit(manifest, "builtin = \"csv\"", "file = 'builder.wasm'");
@@ -25,7 +25,7 @@ async fn a_bundle_that_was_read_half_copied_does_not_go_on_delivering() -> anyho
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_host_that_starts_waits_for_a_bundle_that_is_being_edited() -> anyhow::Result<()> {
-    let acme = Acme::new(&[KEEPS]).await?;
+    let acme = SftpPartner::new(&[KEEPS]).await?;
     // With the plugins in the cache, nothing but the edits holds it back.
     acme.host().await?.stop();
     acme.edit("waybill.toml", "plugins = { every_seconds = 1 }", "plugins = { every_seconds = 2 }");
@@ -49,7 +49,7 @@ async fn a_host_that_starts_waits_for_a_bundle_that_is_being_edited() -> anyhow:
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn of_two_bundles_with_one_name_the_known_one_wins_after_a_restart() -> anyhow::Result<()> {
-    let acme = Acme::new(&[KEEPS]).await?;
+    let acme = SftpPartner::new(&[KEEPS]).await?;
     acme.ok("cp -r partners/acme old");
     acme.edit("old/partner.toml", "{key}.csv", "old-{key}.csv");
     acme.edit("partners/acme/partner.toml", "revision = 1", "revision = 2");

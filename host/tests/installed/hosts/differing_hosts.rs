@@ -1,25 +1,26 @@
 //! Hosts whose bundles differ from each other or from the database, and the audit of changes to a bundle.
 
-use crate::acme::{Acme, KEEPS};
+use waybill_tests::sftp_partner::KEEPS;
+use waybill_tests::{Process, SftpPartner};
+
 use crate::schedules::periods::{BY_PERIOD, DESTINATIONS, OFTEN, assert_one_chain, files, more_files};
-use crate::site::Running;
 
 const DIFFERS: &str = "differs from the one in force";
 const IN_FORCE: &str = "a change of the destination is in force";
 
 /// Starts a host with the partners directory `old`.
-async fn outdated_host(acme: &Acme) -> anyhow::Result<Running> {
+async fn outdated_host(acme: &SftpPartner) -> anyhow::Result<Process> {
     let host = acme.start("WAYBILL_PARTNERS=old exec waybill serve")?;
     host.logs("the bundle is served").await.map(|()| host)
 }
 
-fn has_a_schedule_in_force(acme: &Acme) -> bool {
+fn has_a_schedule_in_force(acme: &SftpPartner) -> bool {
     acme.ok("waybill schedule list --json").json()[0]["removed"] == false
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_host_that_starts_with_an_older_file_takes_nothing_away_but_an_edit_does() -> anyhow::Result<()> {
-    let acme = Acme::new(&[KEEPS]).await?;
+    let acme = SftpPartner::new(&[KEEPS]).await?;
     acme.set_query(BY_PERIOD);
     acme.ok("cp -r partners old");
     let current = acme.host().await?;
@@ -60,7 +61,7 @@ async fn a_host_that_starts_with_an_older_file_takes_nothing_away_but_an_edit_do
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_schedule_that_a_failover_lost_is_registered_again_and_waits() -> anyhow::Result<()> {
-    let (acme, postgres) = Acme::with_postgres(&[KEEPS]).await?;
+    let (acme, postgres) = SftpPartner::with_postgres(&[KEEPS]).await?;
     let host = acme.serve(&["acme"]).await?;
     let standby = postgres.copy().await?;
     acme.rule("acme", "[[destination.schedule]]\nname = 'daily'\ncron = '0 6 * * *'");
@@ -75,7 +76,7 @@ async fn a_schedule_that_a_failover_lost_is_registered_again_and_waits() -> anyh
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_scheduled_job_never_runs_with_the_query_of_a_revision_that_was_put_back() -> anyhow::Result<()> {
-    let acme = Acme::new(&[KEEPS]).await?;
+    let acme = SftpPartner::new(&[KEEPS]).await?;
     acme.ok("cp -r partners old");
     acme.edit("partners/acme/partner.toml", "revision = 1", "revision = 2");
     acme.set_query(&format!("{BY_PERIOD}, 1 / 0 AS broken"));
@@ -124,7 +125,7 @@ async fn a_scheduled_job_never_runs_with_the_query_of_a_revision_that_was_put_ba
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn the_audit_says_what_changed_in_a_bundle_and_has_no_secret() -> anyhow::Result<()> {
-    let acme = Acme::new(&[KEEPS]).await?;
+    let acme = SftpPartner::new(&[KEEPS]).await?;
     acme.rule("acme", "[[destination.schedule]]\nname = 'daily'\ncron = '0 6 * * *'");
     let host = acme.serve(&["acme"]).await?;
     let new_key = acme.ok("ssh-keygen -q -t ed25519 -N '' -C '' -f new; cat new.pub").stdout;

@@ -1,16 +1,16 @@
 //! Several hosts on one database: limits, fairness and brokers.
 
+use waybill_tests::api_host::backlog;
+use waybill_tests::installation::CSV;
 use waybill_tests::nats::NatsServer;
 use waybill_tests::services::free_port;
+use waybill_tests::sftp_partner::KEEPS;
 use waybill_tests::sftp_server::{Action, Fault, Gate, When};
-
-use crate::acme::{Acme, KEEPS};
-use crate::service::{Service, backlog};
-use crate::site::{CSV, repository};
+use waybill_tests::{ApiHost, SftpPartner, repository};
 
 /// Eight jobs from two hosts to a server that allows one session. Answers how many logins it refused.
 async fn one_session(rules: &str) -> anyhow::Result<usize> {
-    let (acme, port, root) = (Acme::new(&[KEEPS]).await?, free_port()?, repository().display().to_string());
+    let (acme, port, root) = (SftpPartner::new(&[KEEPS]).await?, free_port()?, repository().display().to_string());
     acme.ok("mkdir theirs; echo right >single; ssh-keygen -q -t ed25519 -N '' -f host_key; /bin/chmod 600 single");
     let server = acme.start(&format!(
         "exec {root}/target/servers/python/bin/python {root}/tests/tools/one_session.py {port} host_key theirs"
@@ -46,7 +46,7 @@ async fn a_server_that_allows_one_session_gets_all_its_jobs_without_a_rule() -> 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn swp_02_jobs_that_wait_for_a_rate_or_their_turn_are_not_swept_and_those_without_a_wakeup_raise_an_alert()
 -> anyhow::Result<()> {
-    let (acme, nats) = (Acme::new(&[KEEPS]).await?, NatsServer::start().await?);
+    let (acme, nats) = (SftpPartner::new(&[KEEPS]).await?, NatsServer::start().await?);
     acme.rule("acme", "rate = { jobs = 3, seconds = 3600 }");
     acme.use_nats(&nats);
     backlog(&acme, "acme", 12).await?;
@@ -57,38 +57,38 @@ async fn swp_02_jobs_that_wait_for_a_rate_or_their_turn_are_not_swept_and_those_
     assert_eq!(acme.server.names_in("/").len(), 3);
 
     acme.edit("waybill.toml", "sweeper = {", "sweeper = { threshold_seconds = 1,");
-    let service = Service::of(acme, "").await?;
-    service.create("lost");
-    service.until("waybill doctor", "PROBLEM swept_often").await?.says(4, &["PROBLEM broker"]);
+    let api_host = ApiHost::of(acme, "").await?;
+    api_host.create("lost");
+    api_host.until("waybill doctor", "PROBLEM swept_often").await?.says(4, &["PROBLEM broker"]);
     assert!(
-        service
+        api_host
             .admin
             .get("/metrics")
             .text
             .lines()
             .any(|line| line.starts_with("waybill_jobs_swept_often") && line.ends_with(" 1"))
     );
-    assert_eq!(service.count("export_jobs WHERE sweep_count > 0"), 1);
+    assert_eq!(api_host.count("export_jobs WHERE sweep_count > 0"), 1);
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_slow_destination_leaves_room_for_another_of_its_bundle_and_its_backlog_is_not_swept() -> anyhow::Result<()> {
-    let acme = Acme::new(&[KEEPS]).await?;
+    let acme = SftpPartner::new(&[KEEPS]).await?;
     waybill_tests::cap_resources()?;
     acme.ok("mkdir out");
     acme.add("quick", "--to out", &[KEEPS]);
     acme.set_query("SELECT 1 AS id FROM pg_sleep(200)");
     acme.ok("cat partners/quick/destinations.toml >>partners/acme/destinations.toml; rm -r partners/quick");
     acme.edit("waybill.toml", "sweeper = {", "sweeper = { threshold_seconds = 5,");
-    let service = Service::of(acme, "").await?;
-    service.ok(&service.admin.creating("acme", 12));
-    service
+    let api_host = ApiHost::of(acme, "").await?;
+    api_host.ok(&api_host.admin.creating("acme", 12));
+    api_host
         .until("psql $DB -Atc \"SELECT count(*) FROM export_jobs WHERE woken_at > created_at + '4 s'\"", "6")
         .await?;
-    service.ok("waybill job create --destination quick --wait");
+    api_host.ok("waybill job create --destination quick --wait");
     assert_eq!(
-        (service.count("export_jobs WHERE status = 'Running'"), service.count("export_jobs WHERE sweep_count > 0")),
+        (api_host.count("export_jobs WHERE status = 'Running'"), api_host.count("export_jobs WHERE sweep_count > 0")),
         (6, 0)
     );
     Ok(())
@@ -96,7 +96,7 @@ async fn a_slow_destination_leaves_room_for_another_of_its_bundle_and_its_backlo
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_host_without_the_bundle_leaves_recovery_to_one_that_has_it() -> anyhow::Result<()> {
-    let acme = Acme::new(&[KEEPS]).await?;
+    let acme = SftpPartner::new(&[KEEPS]).await?;
     acme.short_leases();
     acme.no_looks();
     let stranger = acme.start("mkdir none; WAYBILL_PARTNERS=none exec waybill serve --roles upkeep")?;
@@ -115,40 +115,40 @@ async fn a_host_without_the_bundle_leaves_recovery_to_one_that_has_it() -> anyho
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn brk_02_no_job_is_stranded_by_a_broker_that_is_away_or_loses_its_stream_under_load() -> anyhow::Result<()> {
-    let (acme, mut nats) = (Acme::new(&[KEEPS]).await?, NatsServer::start().await?);
+    let (acme, mut nats) = (SftpPartner::new(&[KEEPS]).await?, NatsServer::start().await?);
     acme.use_nats(&nats);
     nats.kill().await?;
-    let service = Service::of(acme, "").await?;
-    service.host.logs("the broker, NATS at 127.0.0.1:").await?;
-    service.admin.get("/readyz").is(200, &[]);
+    let api_host = ApiHost::of(acme, "").await?;
+    api_host.host.logs("the broker, NATS at 127.0.0.1:").await?;
+    api_host.admin.get("/readyz").is(200, &[]);
     let gate = Gate::default();
-    service.server.always(When::Before, Action::Write, Fault::Wait(gate.clone()));
-    service.ok(&service.admin.creating("acme", 30));
+    api_host.server.always(When::Before, Action::Write, Fault::Wait(gate.clone()));
+    api_host.ok(&api_host.admin.creating("acme", 30));
     nats.restart().await?;
     gate.reached().await?;
-    service.until("psql $DB -Atc 'SELECT count(*) = count(published_at) FROM outbox'", "t").await?;
+    api_host.until("psql $DB -Atc 'SELECT count(*) = count(published_at) FROM outbox'", "t").await?;
     nats.delete_stream().await?;
     gate.open();
-    service.completes(30).await?;
-    assert!((1..=30).all(|key| service.publishes(&format!("acme{key}")) == 1));
-    assert!(service.ok("waybill outbox list").stdout == "none\n" && !service.host.log().contains("cret"));
+    api_host.completes(30).await?;
+    assert!((1..=30).all(|key| api_host.publishes(&format!("acme{key}")) == 1));
+    assert!(api_host.ok("waybill outbox list").stdout == "none\n" && !api_host.host.log().contains("cret"));
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_broker_without_jetstream_is_named_by_the_log_the_doctor_and_the_job() -> anyhow::Result<()> {
-    let (acme, mut nats) = (Acme::new(&[KEEPS]).await?, NatsServer::start().await?);
+    let (acme, mut nats) = (SftpPartner::new(&[KEEPS]).await?, NatsServer::start().await?);
     acme.use_nats(&nats);
     nats.restart_without_jetstream().await?;
-    let service = Service::of(acme, "").await?;
-    service.host.logs("check that JetStream is on").await?;
-    let job = service.admin.post("/v1/jobs", &serde_json::json!({ "destination": "acme" })).at("/job");
-    service.until(&format!("waybill job explain {job}"), "It is waiting for the broker").await?;
-    service.run("waybill doctor | cat").says(0, &["cannot reach it", "`-js`"]);
+    let api_host = ApiHost::of(acme, "").await?;
+    api_host.host.logs("check that JetStream is on").await?;
+    let job = api_host.admin.post("/v1/jobs", &serde_json::json!({ "destination": "acme" })).at("/job");
+    api_host.until(&format!("waybill job explain {job}"), "It is waiting for the broker").await?;
+    api_host.run("waybill doctor | cat").says(0, &["cannot reach it", "`-js`"]);
     nats.restart().await?;
-    service.completes(1).await?;
+    api_host.completes(1).await?;
     // A broker that works is no finding.
-    service.until("[[ $(waybill doctor) == *'cannot reach it'* ]] || echo reached", "reached").await?;
-    service.run("waybill doctor | cat").says(0, &["checks found nothing"]);
+    api_host.until("[[ $(waybill doctor) == *'cannot reach it'* ]] || echo reached", "reached").await?;
+    api_host.run("waybill doctor | cat").says(0, &["checks found nothing"]);
     Ok(())
 }

@@ -2,13 +2,11 @@
 
 use serde_json::{Value, json};
 use uuid::Uuid;
-use waybill_tests::Proxy;
+use waybill_tests::api_host::{ApiClient, new_key};
 use waybill_tests::certificates::Authority;
 use waybill_tests::services::free_port;
-
-use crate::acme::{Acme, KEEPS};
-use crate::service::{Client, Service, new_key};
-use crate::site::repository;
+use waybill_tests::sftp_partner::KEEPS;
+use waybill_tests::{ApiHost, Proxy, SftpPartner, repository};
 
 /// The role that each operation needs beside admin; with `*`, for all tenants.
 const NEEDS: [(&str, &str); 8] = [
@@ -33,25 +31,25 @@ const NEEDS: [(&str, &str); 8] = [
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn api_02_every_route_against_every_role_and_another_tenant() -> anyhow::Result<()> {
-    let service = Service::start().await?;
-    let (job, tenant) = (service.admin.queued(), service.admin.get("/v1/tenants").at("/0/tenant"));
-    let destination = service.admin.get("/v1/destinations").at("/0/destination");
+    let api_host = ApiHost::start().await?;
+    let (job, tenant) = (api_host.admin.queued(), api_host.admin.get("/v1/tenants").at("/0/tenant"));
+    let destination = api_host.admin.get("/v1/destinations").at("/0/destination");
     let roles = ["reader", "creator", "operator", "replacer", "reconciler", "admin"];
     let clients = roles
         .map(|role| {
             ["", "--all-tenants"]
-                .map(|over| (role, !over.is_empty(), service.client(&format!("{role} --role {role} {over}"))))
+                .map(|over| (role, !over.is_empty(), api_host.client(&format!("{role} --role {role} {over}"))))
         })
         .concat();
-    let stranger = service.client(&format!("stranger --role admin --tenant {}", Uuid::new_v4()));
-    let nobody = Client { token: String::new(), ..stranger.clone() };
+    let stranger = api_host.client(&format!("stranger --role admin --tenant {}", Uuid::new_v4()));
+    let nobody = ApiClient { token: String::new(), ..stranger.clone() };
     let missing = Uuid::new_v4().to_string();
 
-    for (path, methods) in service.admin.get("/v1/openapi.json").json["paths"].as_object().unwrap() {
+    for (path, methods) in api_host.admin.get("/v1/openapi.json").json["paths"].as_object().unwrap() {
         for (method, operation) in methods.as_object().unwrap() {
             let name = operation["operationId"].as_str().unwrap();
             let (needs, _) = NEEDS.iter().find(|(_, names)| names.split(' ').any(|one| one == name)).expect(name);
-            let ask = |client: &Client, job: &str, destination: &str, query: &str| {
+            let ask = |client: &ApiClient, job: &str, destination: &str, query: &str| {
                 let path =
                     path.replace("{job}", job).replace("{destination}", destination).replace(['{', '}'], "") + query;
                 // Of the requests about the installation, only the role is tried.
@@ -102,18 +100,18 @@ fn valid_body(operation: &Value, job: &str, destination: &str) -> Value {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn api_02_another_tenants_job_takes_the_same_statements_as_a_missing_one() -> anyhow::Result<()> {
-    let service = Service::start().await?;
-    let proxy = Proxy::before(&service.database)?;
-    let url = proxy.address().url("any", service.database.name());
+    let api_host = ApiHost::start().await?;
+    let proxy = Proxy::before(&api_host.database)?;
+    let url = proxy.address().url("any", api_host.database.name());
     let statements = |job: &str| {
         let before = proxy.executed().len();
-        service
+        api_host
             .run(&format!("WAYBILL_DATABASE_URL={url} waybill job explain {job} --tenant {}", Uuid::new_v4()))
             .says(3, &[]);
         // Each connection begins with a SET, and the pool opens one more when the last is not back yet.
         proxy.executed().into_iter().skip(before).filter(|statement| *statement != "SET").collect::<Vec<_>>()
     };
-    let foreign = statements(&service.delivered("a").await?);
+    let foreign = statements(&api_host.delivered("a").await?);
     assert!(
         foreign.last().unwrap().contains("find_job") && foreign == statements(&Uuid::new_v4().to_string()),
         "{foreign:?}"
@@ -123,12 +121,12 @@ async fn api_02_another_tenants_job_takes_the_same_statements_as_a_missing_one()
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn tokens_end_are_never_stored_and_what_they_ask_is_in_the_audit() -> anyhow::Result<()> {
-    let service = Service::of(Acme::new(&[KEEPS]).await?, "trusted_proxies = ['127.0.0.1']").await?;
-    let (api, brief) = (&service.admin, service.client("brief --role reader --expires-in 1s"));
+    let api_host = ApiHost::of(SftpPartner::new(&[KEEPS]).await?, "trusted_proxies = ['127.0.0.1']").await?;
+    let (api, brief) = (&api_host.admin, api_host.client("brief --role reader --expires-in 1s"));
     let create = || api.send("POST", "/v1/tokens", r#"{"name":"shop","roles":["creator"]}"#, &["Idempotency-Key: t"]);
     let made = create().is(201, &[]);
     create().is(409, &["AlreadyDone"]);
-    let shop = Client { token: made.at("/token"), ..api.clone() };
+    let shop = ApiClient { token: made.at("/token"), ..api.clone() };
     assert!(api.get("/v1/tokens").json[2]["last_used_at"].is_null());
     let job = shop.queued();
     assert!(api.get("/v1/tokens").json[2]["last_used_at"].is_string());
@@ -136,46 +134,46 @@ async fn tokens_end_are_never_stored_and_what_they_ask_is_in_the_audit() -> anyh
     shop.send("POST", &format!("/v1/jobs/{job}/cancellations"), r#"{"reason":"not mine"}"#, &through_proxy)
         .is(403, &["role operator"]);
     shop.get("/metrics").is(403, &[]);
-    service.ok(&format!("waybill job cancel {job} --reason twice"));
-    service.run(&format!("waybill token revoke {}", shop.token)).says(2, &[]);
-    service.ok(&format!("waybill token revoke {}", &made.at("/id")[..8]));
+    api_host.ok(&format!("waybill job cancel {job} --reason twice"));
+    api_host.run(&format!("waybill token revoke {}", shop.token)).says(2, &[]);
+    api_host.ok(&format!("waybill token revoke {}", &made.at("/id")[..8]));
     shop.post("/v1/jobs", &json!({})).is(401, &["revoked"]);
-    service
+    api_host
         .until(&format!("{} waybill job list", brief.environment()), "has expired")
         .await?
         .says(1, &["waybill login"]);
 
-    service.run("waybill audit").says(0, &[
+    api_host.run("waybill audit").says(0, &[
         &format!("job.create {job}: Done\n    by shop from 127.0.0.1, token {}", made.at("/id")),
         &format!("job.cancel {job}: Forbidden\n    by shop from 192.0.2.7, token {}\n    reason: not mine", made.at("/id")),
         &format!("job.cancel {job}: CanceledWhileQueued\n    by rosa from local socket, login waybill_api\n    reason: twice"),
         "job.create none: Unauthenticated\n    by shop",
     ]);
-    assert!(!(service.ok("pg_dump $DB").stdout + &service.host.log()).contains(&shop.token));
+    assert!(!(api_host.ok("pg_dump $DB").stdout + &api_host.host.log()).contains(&shop.token));
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_read_only_host_changes_nothing_and_limits_are_refused() -> anyhow::Result<()> {
-    let service = Service::of(Acme::new(&[KEEPS]).await?, "read_only = true\nrequests_per_second = 5").await?;
+    let api_host = ApiHost::of(SftpPartner::new(&[KEEPS]).await?, "read_only = true\nrequests_per_second = 5").await?;
     waybill_tests::cap_resources()?;
-    let api @ Client { url, token } = &service.admin;
+    let api @ ApiClient { url, token } = &api_host.admin;
     let padded = |bytes: usize| api.send("POST", "/v1/jobs", &format!("{{}}{}", " ".repeat(bytes - 2)), &[&new_key()]);
     padded(65_536).is(403, &["ReadOnly"]);
     padded(65_537).is(413, &["65536"]);
     api.send("POST", "/v1/jobs", &"{\"a\":".repeat(5000), &[&new_key()]).is(400, &["recursion limit"]);
     api.get("/v1/jobs?limit=501").is(400, &["1 to 500"]);
-    service
+    api_host
         .run(&format!("curl -si --oauth2-bearer {token} '{url}/v1/jobs?limit=[1-60]'"))
         .says(0, &["200 OK", "429 Too Many", "retry-after: 1"]);
-    service.run(&format!("curl -si '{url}/v1/jobs?limit=[1-120]'")).says(0, &["401 Unauthorized", "429 Too Many"]);
-    service.client("other --role reader").get("/v1/jobs").is(200, &[]);
+    api_host.run(&format!("curl -si '{url}/v1/jobs?limit=[1-120]'")).says(0, &["401 Unauthorized", "429 Too Many"]);
+    api_host.client("other --role reader").get("/v1/jobs").is(200, &[]);
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn beyond_loopback_needs_tls_whose_certificate_the_doctor_watches() -> anyhow::Result<()> {
-    let (acme, authority) = (Acme::new(&[KEEPS]).await?, Authority::new("ours")?);
+    let (acme, authority) = (SftpPartner::new(&[KEEPS]).await?, Authority::new("ours")?);
     acme.run("echo \"http.listen = '0.0.0.0:0'\" >open.toml; waybill serve --config open.toml")
         .says(1, &["certificate_file", "trusted_proxies"]);
     let now = waybill_telemetry::wall_clock();
@@ -186,10 +184,10 @@ async fn beyond_loopback_needs_tls_whose_certificate_the_doctor_watches() -> any
         identity.pem(),
         identity.key_pem()
     ));
-    let service = Service::of(acme, "certificate_file = 'crt'\nkey_file = 'key'").await?;
-    let remote = service.admin.environment().replace("http:", "https:");
-    service.run(&format!("{remote} waybill doctor")).says(1, &["certificate", "SSL_CERT_FILE"]);
-    service
+    let api_host = ApiHost::of(acme, "certificate_file = 'crt'\nkey_file = 'key'").await?;
+    let remote = api_host.admin.environment().replace("http:", "https:");
+    api_host.run(&format!("{remote} waybill doctor")).says(1, &["certificate", "SSL_CERT_FILE"]);
+    api_host
         .run(&format!("{remote} SSL_CERT_FILE=ca waybill doctor"))
         .says(4, &["PROBLEM expiry\n  the certificate crt ends at"]);
     Ok(())
@@ -197,19 +195,19 @@ async fn beyond_loopback_needs_tls_whose_certificate_the_doctor_watches() -> any
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn people_sign_in_at_a_provider_and_get_the_roles_of_their_groups() -> anyhow::Result<()> {
-    let (acme, port) = (Acme::new(&[KEEPS]).await?, free_port()?);
+    let (acme, port) = (SftpPartner::new(&[KEEPS]).await?, free_port()?);
     acme.ok("echo 'a secret+/' >secret");
     let oidc = format!(
         "public_url = 'URL'\n[http.oidc]\nissuer = 'http://127.0.0.1:{port}'\nclient_id = 'waybill'\nsecret_file = 'secret'\n\
          access = [{{ claim = 'groups', value = 'ops', roles = ['operator'], tenants = ['*'] }}]"
     );
-    let service = Service::of(acme, &oidc).await?;
-    let (url, tools) = (&service.admin.url, repository().join("target/tools/node").display().to_string());
-    service.admin.get("/login").is(503, &["provider"]);
-    let provider = service.start(&format!("exec {tools}/node {tools}/provider.js {port} {url}/login/callback"))?;
+    let api_host = ApiHost::of(acme, &oidc).await?;
+    let (url, tools) = (&api_host.admin.url, repository().join("target/tools/node").display().to_string());
+    api_host.admin.get("/login").is(503, &["provider"]);
+    let provider = api_host.start(&format!("exec {tools}/node {tools}/provider.js {port} {url}/login/callback"))?;
     provider.logs("ready").await?;
     let sign_in = |name: &str, query: &str| {
-        service.ok(&format!(
+        api_host.ok(&format!(
             "rm -f jar; go() {{ curl -sL -b jar -c jar -o page -w '%{{url_effective}}' \"$@\"; }}
              go -d prompt=consent $(go -d 'prompt=login&login={name}&password=x' $(go {url}/login{query})) >last; cat page"
         ))
@@ -220,22 +218,22 @@ async fn people_sign_in_at_a_provider_and_get_the_roles_of_their_groups() -> any
     sign_in(&"x".repeat(189), "").says(0, &["no verified email"]);
     sign_in("unverified", "").says(0, &["no verified email"]);
     sign_in("changed", "").says(0, &["no verified email"]);
-    service.run("curl -s $(cat last)").says(0, &["did not begin in this browser"]);
-    service.run("curl -s -b jar $(cat last)").says(0, &["did not confirm"]);
+    api_host.run("curl -s $(cat last)").says(0, &["did not begin in this browser"]);
+    api_host.run("curl -s -b jar $(cat last)").says(0, &["did not confirm"]);
     sign_in("ada", "").says(0, &["<summary>ada@example.com"]);
     for elsewhere in ["Sec-Fetch-Site: same-site", "Origin: http://sibling.localhost"] {
-        service.run(&format!("curl -s -b jar -H '{elsewhere}' -X POST {url}/logout")).says(0, &["another site"]);
+        api_host.run(&format!("curl -s -b jar -H '{elsewhere}' -X POST {url}/logout")).says(0, &["another site"]);
     }
-    service
+    api_host
         .run(&format!("curl -s -b jar {url}/v1/me {url}/v1/tokens"))
         .says(0, &["\"role\":\"operator\"", "Forbidden"]);
-    service
+    api_host
         .run(&format!("curl -s -b jar -X POST {url}/logout; curl -s -b jar {url}/v1/me"))
         .says(0, &["Signed out", "revoked"]);
     sign_in("ada", "?for=terminal");
-    service
+    api_host
         .run(&format!(r"sed 's/.*<pre>\(.*\)<.pre>.*/\1/' page | waybill login {url}"))
         .says(0, &["as ada@example.com", "operator of all tenants"]);
-    service.run("waybill audit").says(0, &["sign_in none: Forbidden\n    by bob@", "sign_in none: Done\n    by ada@"]);
+    api_host.run("waybill audit").says(0, &["sign_in none: Forbidden\n    by bob@", "sign_in none: Done\n    by ada@"]);
     Ok(())
 }

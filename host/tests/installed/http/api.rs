@@ -1,30 +1,29 @@
 //! The API's conventions.
 
 use serde_json::json;
+use waybill_tests::api_host::{ApiClient, documents, listen, new_key, receiver};
+use waybill_tests::sftp_partner::KEEPS;
 use waybill_tests::sftp_server::{Action, When};
-
-use crate::acme::{Acme, KEEPS};
-use crate::service::{Client, Service, documents, is_current, listen, new_key, receiver};
-use crate::site::{Running, repository};
+use waybill_tests::{ApiHost, Process, SftpPartner, is_current, repository};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn api_01_the_document_is_current_and_a_fuzzer_finds_no_answer_outside_it() -> anyhow::Result<()> {
-    let service = Service::start().await?;
-    let Client { url, token } = &service.admin;
-    is_current("docs/openapi.json", &service.admin.get("/v1/openapi.json").text);
-    service.admin.get("/v1/docs").is(200, &["/v1/jobs/{job}/cancellations", "delivery_key", "Signed in as"]);
+    let api_host = ApiHost::start().await?;
+    let ApiClient { url, token } = &api_host.admin;
+    is_current("docs/openapi.json", &api_host.admin.get("/v1/openapi.json").text);
+    api_host.admin.get("/v1/docs").is(200, &["/v1/jobs/{job}/cancellations", "delivery_key", "Signed in as"]);
     // Without real ids and fresh keys it would not get past the first checks.
-    let jobs = [service.delivered("a").await?, service.unsent("b").await?, service.admin.queued()].join(",");
-    let own = service.admin.get("/v1/tokens").at("/0/id");
+    let jobs = [api_host.delivered("a").await?, api_host.unsent("b").await?, api_host.admin.queued()].join(",");
+    let own = api_host.admin.get("/v1/tokens").at("/0/id");
     let root = repository().display().to_string();
-    service.ok(&format!(
+    api_host.ok(&format!(
         "OWN_TOKEN={own} JOBS={jobs} PYTHONDONTWRITEBYTECODE=1 SCHEMATHESIS_HOOKS={root}/tests/tools/fuzz_hooks.py {root}/target/tools/python/bin/schemathesis \
          run {url}/v1/openapi.json -H 'Authorization: Bearer {token}' --phases coverage,fuzzing --max-examples 15 --seed 1 \
          --suppress-health-check all \
          --checks not_a_server_error,status_code_conformance,content_type_conformance,response_schema_conformance"
     ));
-    service.admin.get("/v1/me").is(200, &[]);
-    service
+    api_host.admin.get("/v1/me").is(200, &[]);
+    api_host
         .admin
         .get("/metrics")
         .is(200, &[r#"route="/v1/jobs",status="201""#, r#"route="/v1/jobs/{job}/explanation",status="200""#]);
@@ -33,8 +32,8 @@ async fn api_01_the_document_is_current_and_a_fuzzer_finds_no_answer_outside_it(
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn api_03_a_write_needs_a_key_and_is_done_once_for_it() -> anyhow::Result<()> {
-    let service = Service::start().await?;
-    let (api, failed) = (&service.admin, service.unsent("a").await?);
+    let api_host = ApiHost::start().await?;
+    let (api, failed) = (&api_host.admin, api_host.unsent("a").await?);
     let missing = api
         .send("POST", "/v1/jobs", r#"{"destination":"acme"}"#, &[])
         .is(400, &["urn:waybill:problem:IdempotencyKeyMissing", "\"next\""]);
@@ -46,31 +45,31 @@ async fn api_03_a_write_needs_a_key_and_is_done_once_for_it() -> anyhow::Result<
         let key = new_key();
         api.send("POST", &path, r#"{"reson":""}"#, &[&key]).is(400, &["unknown field `reson`"]);
         let first = api.send("POST", &path, body, &[&key]).is(201, &[]);
-        service.becomes(&api.get(first.header("location")).at("/job"), "Completed").await?;
+        api_host.becomes(&api.get(first.header("location")).at("/job"), "Completed").await?;
         assert_eq!(api.send("POST", &path, body, &[&key]).is(201, &[]).json, first.json);
         api.send("POST", &path, other, &[&key]).is(422, &["OtherContent"]);
     }
-    assert_eq!((service.publishes("a"), service.publishes("b")), (1, 1));
+    assert_eq!((api_host.publishes("a"), api_host.publishes("b")), (1, 1));
     api.post("/v1/jobs", &json!({ "destination": "acme", "delivery_key": "b" }))
         .is(409, &["KeyTaken", "\"next\":\"GET /v1/jobs/"]);
 
     // A client that hangs up leaves its request in flight, and gets the answer later.
-    let (held, Client { url, token }) = (service.server.hold(When::Before, Action::Write), api);
+    let (held, ApiClient { url, token }) = (api_host.server.hold(When::Before, Action::Write), api);
     let check =
         format!("exec curl -s -X POST --oauth2-bearer {token} -H Idempotency-Key:c {url}/v1/destinations/acme/checks");
-    let first = service.start(&check)?;
+    let first = api_host.start(&check)?;
     held.reached().await?;
     drop(first);
-    service.run(&check).says(0, &["InFlight", "\"status\":409", "\"retry\":true"]);
+    api_host.run(&check).says(0, &["InFlight", "\"status\":409", "\"retry\":true"]);
     held.open();
-    service.until(&check, "\"outcome\":\"Agrees\"").await?;
+    api_host.until(&check, "\"outcome\":\"Agrees\"").await?;
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn api_03_edits_and_corrections_need_the_current_tag_and_pages_hold_under_writes() -> anyhow::Result<()> {
-    let service = Service::start().await?;
-    let api = &service.admin;
+    let api_host = ApiHost::start().await?;
+    let api = &api_host.admin;
     let mut jobs: Vec<_> = (0..5).map(|_| api.queued()).collect();
     let (path, mut page) = (format!("/v1/jobs/{}", jobs[0]), api.get("/v1/jobs?limit=2"));
     loop {
@@ -88,7 +87,7 @@ async fn api_03_edits_and_corrections_need_the_current_tag_and_pages_hold_under_
     api.get(&path.replace("jobs/", "audit?target=")).is(200, &["IfMatchMissing"]);
     edit(r#"{"scope":{"a":"b"}}"#, &first).is(200, &["\"not_before\":\"2999-01-01T00:00:00Z\""]);
     edit(r#"{"start_now":true}"#, &first).is(412, &["Someone else edited version 1"]);
-    service.becomes(&edit(r#"{"start_now":true}"#, &tag()).at("/job"), "Completed").await?;
+    api_host.becomes(&edit(r#"{"start_now":true}"#, &tag()).at("/job"), "Completed").await?;
 
     let correct = |to, tag: &str| {
         api.send(
@@ -112,45 +111,45 @@ async fn api_03_edits_and_corrections_need_the_current_tag_and_pages_hold_under_
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn can_08_the_status_of_a_cancellation_says_what_came_of_it() -> anyhow::Result<()> {
-    let service = Service::start().await?;
-    let cancel = |job: &str| service.admin.post(&format!("/v1/jobs/{job}/cancellations"), &json!({}));
-    cancel(&service.admin.queued()).is(200, &["CanceledWhileQueued"]);
+    let api_host = ApiHost::start().await?;
+    let cancel = |job: &str| api_host.admin.post(&format!("/v1/jobs/{job}/cancellations"), &json!({}));
+    cancel(&api_host.admin.queued()).is(200, &["CanceledWhileQueued"]);
     for (key, action, status, code, end, publishes) in
         [("a", Action::Stat, 202, "StopRequested", "Stopped", 0), ("b", Action::Write, 409, "TooLate", "Completed", 1)]
     {
-        let (held, job) = (service.server.hold(When::Before, action), service.create(key));
+        let (held, job) = (api_host.server.hold(When::Before, action), api_host.create(key));
         held.reached().await?;
         assert!(!cancel(&job).is(status, &[code]).text.to_lowercase().contains("canceled"));
         held.open();
-        service.becomes(&job, end).await?;
-        assert_eq!(service.publishes(key), publishes);
+        api_host.becomes(&job, end).await?;
+        assert_eq!(api_host.publishes(key), publishes);
     }
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn events_resume_without_a_gap_although_an_earlier_one_commits_later() -> anyhow::Result<()> {
-    let service = Service::start().await?;
-    let reader = service.client("feed --role reader");
+    let api_host = ApiHost::start().await?;
+    let reader = api_host.client("feed --role reader");
     let follow = |header: &str| {
-        service.start(&format!(
+        api_host.start(&format!(
             "exec curl -sN --oauth2-bearer {} -H Accept:text/event-stream -H '{header}' {}/v1/events",
             reader.token, reader.url
         ))
     };
-    let slow = service.admin.queued();
+    let slow = api_host.admin.queued();
     // The cancellation's commit waits, as for a slow disk, with its event written.
-    service.ok("psql $DB -c 'CREATE FUNCTION slow() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN PERFORM pg_sleep(0.05) \
+    api_host.ok("psql $DB -c 'CREATE FUNCTION slow() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN PERFORM pg_sleep(0.05) \
         FROM generate_series(1, 1200) WHERE NOT pg_try_advisory_xact_lock(7); RETURN NULL; END $$; \
         CREATE CONSTRAINT TRIGGER slow AFTER INSERT ON cancellation_requests INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION slow()'");
-    let mut disk = service.database.admin().await?.acquire().await?.detach();
+    let mut disk = api_host.database.admin().await?.acquire().await?.detach();
     sqlx::query("SELECT pg_advisory_lock(7)").execute(&mut disk).await?;
-    let (stream, cancel) = (follow("X: y")?, service.start(&format!("exec waybill job cancel {slow}"))?);
-    service
+    let (stream, cancel) = (follow("X: y")?, api_host.start(&format!("exec waybill job cancel {slow}"))?);
+    api_host
         .until("psql $DB -c 'SELECT wait_event FROM pg_stat_activity WHERE datname = current_database()'", "PgSleep")
         .await?;
     stream.logs("id: ").await?;
-    stream.logs(&service.admin.queued()).await?;
+    stream.logs(&api_host.admin.queued()).await?;
     let seen = stream.log();
     assert!(!seen.contains(&slow));
     drop((stream, disk));
@@ -158,22 +157,22 @@ async fn events_resume_without_a_gap_although_an_earlier_one_commits_later() -> 
 
     let last = seen.lines().rev().find_map(|line| line.strip_prefix("id: ")).unwrap();
     let stream = follow(&format!("Last-Event-ID: {last}"))?;
-    service.create("a");
+    api_host.create("a");
     stream.logs("Completed").await?;
     let types: Vec<_> =
         stream.log().lines().filter_map(|line| line.strip_prefix("event: job.").map(str::to_owned)).collect();
     assert_eq!(types, ["ended", "queued", "running", "delivering", "ended"]);
-    service.ok(&format!("waybill token revoke {}", service.admin.get("/v1/tokens").at("/1/id")));
+    api_host.ok(&format!("waybill token revoke {}", api_host.admin.get("/v1/tokens").at("/1/id")));
     stream.wait();
-    service.admin.post("/v1/database/restores", &json!({ "reason": "snapshot" })).is(200, &[]);
-    service.admin.get(&format!("/v1/events?cursor={last}")).is(409, &["CursorLost"]);
+    api_host.admin.post("/v1/database/restores", &json!({ "reason": "snapshot" })).is(200, &[]);
+    api_host.admin.get(&format!("/v1/events?cursor={last}")).is(409, &["CursorLost"]);
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn hosts_with_one_role_each_need_only_its_logins_and_share_a_trace() -> anyhow::Result<()> {
     const TRACE: &str = "0af7651916cd43dd8448eb211c80319c";
-    let acme = Acme::new(&[KEEPS]).await?;
+    let acme = SftpPartner::new(&[KEEPS]).await?;
     let ((collector, address), api) = (receiver(&acme).await?, listen(&acme, "api.toml", "")?);
     let serve = |more| acme.start(&format!("OTEL_EXPORTER_OTLP_ENDPOINT={address} {more}"));
     let logins = || {
@@ -204,7 +203,7 @@ async fn hosts_with_one_role_each_need_only_its_logins_and_share_a_trace() -> an
     front.logs("request_id=order-7").await?;
     assert!(!acme.ok("pg_dump $DB").stdout.contains("\"Ann\""), "a sample is not kept");
 
-    [front, upkeep, worker].into_iter().for_each(Running::stop);
+    [front, upkeep, worker].into_iter().for_each(Process::stop);
     let spans = documents(&collector);
     let span = |name| spans.iter().find(|span| span["span"] == name && span["trace"] == TRACE).expect(name);
     assert_eq!(

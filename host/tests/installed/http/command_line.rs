@@ -1,23 +1,22 @@
 //! The command line over the API, and what people type.
 
 use uuid::Uuid;
-
-use crate::acme::{Acme, DECIDED, KEEPS};
-use crate::service::{Client, Service, is_current};
-use crate::site::{Site, repository};
+use waybill_tests::api_host::ApiClient;
+use waybill_tests::sftp_partner::{DECIDED, KEEPS};
+use waybill_tests::{ApiHost, Installation, SftpPartner, is_current, repository};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn cli_01_commands_print_the_same_over_the_api() -> anyhow::Result<()> {
-    let acme = Acme::new(&[KEEPS]).await?;
+    let acme = SftpPartner::new(&[KEEPS]).await?;
     acme.no_looks();
-    let service = Service::of(acme, "corrections = true").await?;
-    let Client { url, token } = &service.admin;
-    service.run(&format!("echo wrong | waybill login {url}")).says(1, &["no token that this installation knows"]);
-    service.ok(&format!("echo {token} | waybill login {url} --profile there"));
-    service.run(&format!("WAYBILL_TOKEN={token} waybill token list")).says(1, &["WAYBILL_SERVER is not"]);
-    service.run("waybill destination pause acme --reason r; waybill destination list").says(0, &["disabled"]);
-    service.ok("waybill destination enable acme --reason r");
-    let (done, failed, queued) = (service.delivered("a").await?, service.unsent("b").await?, service.admin.queued());
+    let api_host = ApiHost::of(acme, "corrections = true").await?;
+    let ApiClient { url, token } = &api_host.admin;
+    api_host.run(&format!("echo wrong | waybill login {url}")).says(1, &["no token that this installation knows"]);
+    api_host.ok(&format!("echo {token} | waybill login {url} --profile there"));
+    api_host.run(&format!("WAYBILL_TOKEN={token} waybill token list")).says(1, &["WAYBILL_SERVER is not"]);
+    api_host.run("waybill destination pause acme --reason r; waybill destination list").says(0, &["disabled"]);
+    api_host.ok("waybill destination enable acme --reason r");
+    let (done, failed, queued) = (api_host.delivered("a").await?, api_host.unsent("b").await?, api_host.admin.queued());
     let same = format!(
         "job list --wide|job list --status failed --limit 1|job show {done}|job explain {failed}|job history {done}|job watch {done}|job show {0}
          |job create --destination acme --key a|job create --destination none|job create --destination acme --idempotency-key ü --not-before 2999-01-01Z
@@ -32,24 +31,24 @@ async fn cli_01_commands_print_the_same_over_the_api() -> anyhow::Result<()> {
         same.split('|').flat_map(|command| ["", "--json"].map(|json| format!("waybill {} {json}", command.trim())))
     {
         let (direct, remote) =
-            (service.run(&command), service.run(&format!("WAYBILL_DATABASE_URL= {command} --profile there")));
+            (api_host.run(&command), api_host.run(&format!("WAYBILL_DATABASE_URL= {command} --profile there")));
         assert_eq!((direct.code, &direct.said), (remote.code, &remote.said), "{command}");
         assert!(direct.code != Some(1) && !direct.said.contains("Usage"), "{command}: {}", direct.said);
     }
-    let remote = |command: &str| service.run(&format!("{} waybill {command}", service.admin.environment()));
+    let remote = |command: &str| api_host.run(&format!("{} waybill {command}", api_host.admin.environment()));
     remote("job create --destination acme --key c --wait --as mallory").says(0, &["rosa created the job", "Completed"]);
     remote(&format!("job edit {queued} --version 1 --scope a=b")).says(0, &["version 2"]);
     remote(&format!("job replace {failed} --reason again")).says(0, &["Created"]);
     remote(&format!("job correct {done} --from completed --to failed {DECIDED}")).says(0, &["Corrected"]);
     remote("destination standing-order acme --times 2 --reason flaky").says(0, &["of rosa"]);
-    assert!(!service.run("waybill profiles --json").says(0, &[url]).said.contains(token));
-    service.run("waybill logout --profile there; waybill job list --profile there").says(2, &["no profile"]);
+    assert!(!api_host.run("waybill profiles --json").says(0, &[url]).said.contains(token));
+    api_host.run("waybill logout --profile there; waybill job list --profile there").says(2, &["no profile"]);
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn cli_01_times_states_and_ids_are_taken_as_people_type_them() -> anyhow::Result<()> {
-    let acme = Acme::new(&[KEEPS]).await?;
+    let acme = SftpPartner::new(&[KEEPS]).await?;
     acme.host().await?.stop();
     let create = |time: &str| acme.run(&format!("waybill job create --destination acme --not-before '{time}' --json"));
     for time in [
@@ -85,22 +84,24 @@ async fn cli_01_times_states_and_ids_are_taken_as_people_type_them() -> anyhow::
 
 #[test]
 fn cli_01_every_command_has_a_man_page_with_an_example_and_completes() -> anyhow::Result<()> {
-    let site = Site::new()?;
-    site.ok("waybill man pages");
-    site.run("cat pages/waybill-job-create.1").says(0, &["idempotency"]);
-    for page in std::fs::read_dir(site.path("pages"))? {
+    let installation = Installation::new()?;
+    installation.ok("waybill man pages");
+    installation.run("cat pages/waybill-job-create.1").says(0, &["idempotency"]);
+    for page in std::fs::read_dir(installation.path("pages"))? {
         let text = std::fs::read_to_string(page?.path())?;
         assert!(text.contains("Example") || text.contains("SUBCOMMANDS"), "{text}");
     }
     let complete = "set +eu; source <(waybill completions bash); COMP_WORDS=(waybill job expl) COMP_CWORD=2; _waybill waybill expl job; echo $COMPREPLY";
-    assert_eq!(site.ok(complete).stdout, "explain\n");
-    site.run("waybill completions zsh; waybill completions fish").says(0, &["#compdef waybill", "complete -c waybill"]);
+    assert_eq!(installation.ok(complete).stdout, "explain\n");
+    installation
+        .run("waybill completions zsh; waybill completions fish")
+        .says(0, &["#compdef waybill", "complete -c waybill"]);
     Ok(())
 }
 
 #[test]
 fn the_guide_has_the_reference_of_the_configuration() -> anyhow::Result<()> {
-    let table = Site::new()?.ok("waybill config-reference").stdout;
+    let table = Installation::new()?.ok("waybill config-reference").stdout;
     assert!(!table.contains("|  |"), "a key has no comment: {table}");
     let guide = std::fs::read_to_string(repository().join("docs/reference/configuration.md"))?;
     let old = guide.split("\n\n").find(|block| block.starts_with("| key |")).unwrap();

@@ -1,88 +1,95 @@
 //! The console in Chromium. The flows are in `tests/tools/flows.js`.
 
 use waybill_tests::services::free_port;
-
-use crate::acme::{Acme, KEEPS};
-use crate::service::Service;
-use crate::site::{Site, repository};
+use waybill_tests::sftp_partner::KEEPS;
+use waybill_tests::{ApiHost, Installation, SftpPartner, repository};
 
 #[track_caller]
-fn browse(site: &Site, address: &str, token: &str, flows: &str) {
+fn browse(installation: &Installation, address: &str, token: &str, flows: &str) {
     let tools = repository().join("target/tools/node").display().to_string();
-    site.ok(&format!("{tools}/node {tools}/browser.js '{address}' {token} {flows}"));
+    installation.ok(&format!("{tools}/node {tools}/browser.js '{address}' {token} {flows}"));
 }
 
 #[track_caller]
-fn as_admin(service: &Service, flows: &str) {
-    browse(service, &service.admin.url, &service.admin.token, flows);
+fn as_admin(api_host: &ApiHost, flows: &str) {
+    browse(api_host, &api_host.admin.url, &api_host.admin.token, flows);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn con_01_a_phone_call_is_answered_at_the_address_that_an_embedded_host_prints() -> anyhow::Result<()> {
-    let mut site = Site::new()?;
-    site.environment.extend([("WAYBILL_EMBEDDED", "1".to_owned()), ("WAYBILL_AS", "shop".to_owned())]);
-    site.ok("mkdir inbox; waybill partner add harbor --to inbox --from embedded --all-rows --no-input --no-check \
+    let mut installation = Installation::new()?;
+    installation.environment.extend([("WAYBILL_EMBEDDED", "1".to_owned()), ("WAYBILL_AS", "shop".to_owned())]);
+    installation
+        .ok("mkdir inbox; waybill partner add harbor --to inbox --from embedded --all-rows --no-input --no-check \
              --sql 'SELECT 1 AS one FROM pg_sleep(:seconds::integer)'");
-    std::fs::copy(repository().join("host/demo/src/harbor.toml"), site.path("partners/harbor/partner.toml"))?;
+    std::fs::copy(repository().join("host/demo/src/harbor.toml"), installation.path("partners/harbor/partner.toml"))?;
     let file = "partners/harbor/destinations.toml";
     std::fs::write(
-        site.path(file),
-        site.read(file)?.replace("[[destination]]", "[[destination]]\ntime_zone = 'America/New_York'"),
+        installation.path(file),
+        installation.read(file)?.replace("[[destination]]", "[[destination]]\ntime_zone = 'America/New_York'"),
     )?;
-    let host = site.serve(&["harbor"]).await?;
+    let host = installation.serve(&["harbor"]).await?;
     host.logs("/login/link").await?;
-    site.ok("waybill job create --destination harbor --key PO-4712 --scope seconds=600");
-    site.ok("waybill job create --destination harbor --key PO-4711 --scope seconds=0");
-    browse(&site, host.log().split_whitespace().find(|word| word.contains("/login/link")).unwrap(), "-", "phoneCall");
-    assert_eq!(site.ok("echo inbox/*").stdout.trim(), "inbox/orders-PO-4711.csv");
+    installation.ok("waybill job create --destination harbor --key PO-4712 --scope seconds=600");
+    installation.ok("waybill job create --destination harbor --key PO-4711 --scope seconds=0");
+    browse(
+        &installation,
+        host.log().split_whitespace().find(|word| word.contains("/login/link")).unwrap(),
+        "-",
+        "phoneCall",
+    );
+    assert_eq!(installation.ok("echo inbox/*").stdout.trim(), "inbox/orders-PO-4711.csv");
     host.stop();
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn con_01_cancellations_of_one_and_of_many_say_what_they_met() -> anyhow::Result<()> {
-    let service = Service::start().await?;
-    let (gate, job) = (service.hold_close(".part"), service.create("leaving"));
-    as_admin(&service, "cancellations");
+    let api_host = ApiHost::start().await?;
+    let (gate, job) = (api_host.hold_close(".part"), api_host.create("leaving"));
+    as_admin(&api_host, "cancellations");
     gate.open();
-    service.becomes(&job, "Completed").await?;
-    assert_eq!(service.server.names_in("/"), ["leaving.csv"]);
+    api_host.becomes(&job, "Completed").await?;
+    assert_eq!(api_host.server.names_in("/"), ["leaving.csv"]);
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn con_01_a_job_is_replaced_and_another_corrected() -> anyhow::Result<()> {
-    let service = Service::start().await?;
-    service.delivered("sent").await?;
-    service.unsent("unsent").await?;
-    as_admin(&service, "decisions");
-    assert_eq!(["sent", "unsent"].map(|key| service.publishes(key)), [1, 1]);
+    let api_host = ApiHost::start().await?;
+    api_host.delivered("sent").await?;
+    api_host.unsent("unsent").await?;
+    as_admin(&api_host, "decisions");
+    assert_eq!(["sent", "unsent"].map(|key| api_host.publishes(key)), [1, 1]);
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn con_01_jobs_are_searched_by_keyboard_paged_downloaded_and_live() -> anyhow::Result<()> {
-    let service = Service::start().await?;
-    as_admin(&service, "searches");
-    service.run("waybill job list --search 'partner:acme LIVE'").says(0, &["arrives-live"]);
-    service.admin.get("/v1/jobs?search=state:queued&status=Failed").is(200, &["\"items\":[]"]);
+    let api_host = ApiHost::start().await?;
+    as_admin(&api_host, "searches");
+    api_host.run("waybill job list --search 'partner:acme LIVE'").says(0, &["arrives-live"]);
+    api_host.admin.get("/v1/jobs?search=state:queued&status=Failed").is(200, &["\"items\":[]"]);
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn con_01_partners_new_jobs_dead_letters_and_tokens() -> anyhow::Result<()> {
-    let acme = Acme::new(&[KEEPS]).await?;
+    let acme = SftpPartner::new(&[KEEPS]).await?;
     acme.ok("echo whsec_YSBzZWNyZXQgb2YgdGhlIHRlc3RzLCBsb25nIGVub3VnaA== >secret");
     let hook = format!(
         "[[webhook]]\nname = 'shop'\nurl = 'http://127.0.0.1:{}'\nsecret_file = 'secret'\nmax_failures = 1",
         free_port()?
     );
-    let service = Service::of(acme, &hook).await?;
-    as_admin(&service, "partners deadLetters tokens");
-    assert_eq!((service.publishes("built"), service.server.read("/uploaded.csv")), (1, Some("from a browser".into())));
+    let api_host = ApiHost::of(acme, &hook).await?;
+    as_admin(&api_host, "partners deadLetters tokens");
+    assert_eq!(
+        (api_host.publishes("built"), api_host.server.read("/uploaded.csv")),
+        (1, Some("from a browser".into()))
+    );
 
     // Signing out has not revoked the token. Another site's form neither signs in nor acts.
-    let api = &service.admin;
+    let api = &api_host.admin;
     api.get("/v1/me").is(200, &[]);
     api.send("POST", "/login/token", &format!("token={}", api.token), &["Origin: https://other.example"]).is(403, &[]);
     api.send("POST", "/actions/destination.pause", "known={}", &[]).is(400, &["IdempotencyKeyMissing"]);

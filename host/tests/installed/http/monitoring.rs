@@ -2,13 +2,12 @@
 
 use serde_json::{Value, json};
 use uuid::Uuid;
+use waybill_tests::api_host::{documents, receiver};
+use waybill_tests::sftp_partner::KEEPS;
+use waybill_tests::{ApiHost, Process, SftpPartner, repository};
 
-use crate::acme::{Acme, KEEPS};
-use crate::service::{Service, documents, receiver};
-use crate::site::{Running, repository};
-
-async fn with_webhooks() -> anyhow::Result<(Service, Running)> {
-    let acme = Acme::new(&[KEEPS]).await?;
+async fn with_webhooks() -> anyhow::Result<(ApiHost, Process)> {
+    let acme = SftpPartner::new(&[KEEPS]).await?;
     acme.no_looks();
     acme.ok("echo whsec_YSBzZWNyZXQgb2YgdGhlIHRlc3RzLCBsb25nIGVub3VnaA== >secret");
     let (receiver, url) = receiver(&acme).await?;
@@ -18,27 +17,27 @@ async fn with_webhooks() -> anyhow::Result<(Service, Running)> {
          [[webhook]]\nname = 'shop'\nurl = '{url}'\nsecret_file = 'secret'\nmax_failures = 2\nfirst_retry_seconds = 1",
         Uuid::new_v4()
     );
-    Ok((Service::of(acme, &tables).await?, receiver))
+    Ok((ApiHost::of(acme, &tables).await?, receiver))
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn ops_03_what_needs_a_person_reaches_webhooks_metrics_and_doctor_beside_a_receiver_that_hangs()
 -> anyhow::Result<()> {
-    let (service, receiver) = with_webhooks().await?;
-    let job = service.delivered("a").await?;
-    service.server.put("/a.csv", "")?;
-    service.ok(&format!("waybill job look {job}"));
-    service.collects(".part");
-    service.create("b");
+    let (api_host, receiver) = with_webhooks().await?;
+    let job = api_host.delivered("a").await?;
+    api_host.server.put("/a.csv", "")?;
+    api_host.ok(&format!("waybill job look {job}"));
+    api_host.collects(".part");
+    api_host.create("b");
     for event in ["job.ended", "job.contradicted", "job.outcome_unknown", "destination.needs_attention"] {
         receiver.logs(event).await?;
     }
     let told = documents(&receiver);
     assert_eq!((told.len(), &told[1]["data"]["job"]), (5, &json!(job)));
-    service.run("waybill doctor").says(4, &["PROBLEM unknown_outcomes", "PROBLEM needs_attention", "fsync is off"]);
+    api_host.run("waybill doctor").says(4, &["PROBLEM unknown_outcomes", "PROBLEM needs_attention", "fsync is off"]);
 
-    service.admin.get("/livez").is(200, &[]);
-    let metrics = service
+    api_host.admin.get("/livez").is(200, &[]);
+    let metrics = api_host
         .admin
         .get("/metrics")
         .is(
@@ -54,8 +53,8 @@ async fn ops_03_what_needs_a_person_reaches_webhooks_metrics_and_doctor_beside_a
         )
         .text;
     assert!(!metrics.contains(&job));
-    std::fs::write(service.path("metrics"), &metrics)?;
-    service.ok("/usr/bin/promtool check metrics <metrics");
+    std::fs::write(api_host.path("metrics"), &metrics)?;
+    api_host.ok("/usr/bin/promtool check metrics <metrics");
 
     let read = |file| std::fs::read_to_string(repository().join(file));
     let (alerts, guide, dashboard) = (
@@ -81,60 +80,60 @@ async fn ops_03_what_needs_a_person_reaches_webhooks_metrics_and_doctor_beside_a
         .map(|panel| json!({ "record": format!("panel{}", panel["id"]), "expr": panel["targets"][0]["expr"] }))
         .collect();
     std::fs::write(
-        service.path("panels.yml"),
+        api_host.path("panels.yml"),
         json!({ "groups": [{ "name": "panels", "rules": rules }] }).to_string(),
     )?;
-    service.ok("/usr/bin/promtool check rules panels.yml");
+    api_host.ok("/usr/bin/promtool check rules panels.yml");
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn out_11_a_failed_webhook_becomes_a_dead_letter_which_a_person_replays() -> anyhow::Result<()> {
-    let (service, receiver) = with_webhooks().await?;
-    service.ok(&format!("echo >down; {}", service.admin.creating("acme", 2)));
-    service.until("waybill doctor", "webhook:shop: 2 dead").await?;
-    let dead = service
+    let (api_host, receiver) = with_webhooks().await?;
+    api_host.ok(&format!("echo >down; {}", api_host.admin.creating("acme", 2)));
+    api_host.until("waybill doctor", "webhook:shop: 2 dead").await?;
+    let dead = api_host
         .admin
         .get("/v1/dead-letters?limit=1")
         .is(200, &["max_failures_exceeded", "receiver_failed"])
         .at("/next");
-    service.run("rm down; waybill outbox replay").says(2, &["--reason"]);
-    service.run("waybill outbox replay --channel mistyped --reason x").says(3, &["no dead letter has the channel"]);
-    service
+    api_host.run("rm down; waybill outbox replay").says(2, &["--reason"]);
+    api_host.run("waybill outbox replay --channel mistyped --reason x").says(3, &["no dead letter has the channel"]);
+    api_host
         .run("waybill outbox replay --limit 1 --reason 'it is back'")
         .says(0, &["1 dead letter will", "There are more"]);
-    service
+    api_host
         .until(&format!("waybill outbox show {dead}"), "published")
         .await?
         .says(0, &["by rosa: it is back", "max_failures_exceeded"]);
-    service.run(&format!("waybill outbox replay {dead} --reason again")).says(4, &["NotDead"]);
+    api_host.run(&format!("waybill outbox replay {dead} --reason again")).says(4, &["NotDead"]);
     let answers: Vec<_> =
         documents(&receiver).iter().filter(|one| one["id"] == dead).map(|one| one["answered"].clone()).collect();
     assert_eq!(answers, [500, 500, 200]);
-    assert_eq!(service.ok("waybill outbox list").stdout.matches("webhook:shop").count(), 1);
+    assert_eq!(api_host.ok("waybill outbox list").stdout.matches("webhook:shop").count(), 1);
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_host_lives_without_its_database_and_is_ready_with_it() -> anyhow::Result<()> {
-    let (acme, postgres) = Acme::with_postgres(&[KEEPS]).await?;
-    let service = Service::of(acme, "").await?;
-    service.admin.get("/readyz").is(200, &[]);
+    let (acme, postgres) = SftpPartner::with_postgres(&[KEEPS]).await?;
+    let api_host = ApiHost::of(acme, "").await?;
+    api_host.admin.get("/readyz").is(200, &[]);
     let away = async |_: &std::path::Path| {
-        service.admin.get("/livez").is(200, &[]);
-        service.admin.get("/readyz").is(503, &[]);
-        service.admin.get("/v1/jobs").is(503, &["\"retry\":true"]);
-        service.admin.get("/metrics").is(200, &["waybill_database_up 0"]);
+        api_host.admin.get("/livez").is(200, &[]);
+        api_host.admin.get("/readyz").is(503, &[]);
+        api_host.admin.get("/v1/jobs").is(503, &["\"retry\":true"]);
+        api_host.admin.get("/metrics").is(200, &["waybill_database_up 0"]);
         Ok(())
     };
     let _postgres = postgres.restart(away).await?;
-    service.until(&format!("curl -s {}/readyz", service.admin.url), "ok\n").await?;
+    api_host.until(&format!("curl -s {}/readyz", api_host.admin.url), "ok\n").await?;
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn out_02_out_08_leases_that_are_off_and_owners_that_collide_are_said() -> anyhow::Result<()> {
-    let acme = Acme::new(&[KEEPS]).await?;
+    let acme = SftpPartner::new(&[KEEPS]).await?;
     acme.run("waybill doctor").says(4, &["no running host has the role worker"]);
     let hosts = tokio::try_join!(acme.host(), acme.host())?;
     assert!(!acme.run("waybill doctor").said.contains("duplicate_workers"));
@@ -153,7 +152,7 @@ async fn out_02_out_08_leases_that_are_off_and_owners_that_collide_are_said() ->
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn the_doctor_names_a_partners_key_that_ends_soon() -> anyhow::Result<()> {
-    let acme = Acme::new(&[KEEPS]).await?;
+    let acme = SftpPartner::new(&[KEEPS]).await?;
     let key = acme.ok("PATH=/usr/bin; gpg --batch --passphrase '' --quick-gen-key them future-default default 3d; gpgconf --kill all; gpg -a --export").stdout;
     acme.edit("partners/acme/partner.toml", "[options]", &format!("[options]\nrecipients = '''{key}'''"));
     acme.edit("partners/acme/partner.toml", "builtin = \"csv\"", "builtin = \"openpgp\"");

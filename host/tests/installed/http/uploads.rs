@@ -1,27 +1,25 @@
 //! Finished files.
 
 use waybill_tests::object_store::{BUCKET, ObjectStore};
-use waybill_tests::wait;
-
-use crate::acme::{Acme, DECIDED, KEEPS};
-use crate::service::Service;
+use waybill_tests::sftp_partner::{DECIDED, KEEPS};
+use waybill_tests::{ApiHost, SftpPartner, wait};
 
 const NINE_MB: &str = "/usr/bin/head -c 9000000 /dev/urandom >file";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_file_posted_by_curl_arrives_unchanged_and_a_cut_or_large_one_makes_no_job() -> anyhow::Result<()> {
-    let acme = Acme::new(&[KEEPS]).await?;
+    let acme = SftpPartner::new(&[KEEPS]).await?;
     waybill_tests::cap_resources()?;
     acme.edit("partners/acme/partner.toml", "[options]", "[limits]\noutput_mib = 10\n[options]");
-    let service = Service::of(acme, "[uploads]\nkeep = '0s'").await?;
+    let api_host = ApiHost::of(acme, "[uploads]\nkeep = '0s'").await?;
     let post = |key: &str, options: &str| {
         let url = format!("$WAYBILL_SERVER/v1/files?destination=acme&delivery_key={key}");
-        service.run(&format!(
+        api_host.run(&format!(
             "{} curl -sS -X POST --oauth2-bearer $WAYBILL_TOKEN -H 'Idempotency-Key: {key}' {options} \"{url}\"",
-            service.admin.environment()
+            api_host.admin.environment()
         ))
     };
-    service.ok(&format!("{NINE_MB}; /usr/bin/head -c 10485761 /dev/zero >large; echo other >other"));
+    api_host.ok(&format!("{NINE_MB}; /usr/bin/head -c 10485761 /dev/zero >large; echo other >other"));
     let job = post("a", "-T file").json()["job"].as_str().unwrap().to_owned();
     post("a", "-T file").says(0, &[&job]);
     post("a", "-T other").says(0, &["OtherContent"]);
@@ -30,23 +28,24 @@ async fn a_file_posted_by_curl_arrives_unchanged_and_a_cut_or_large_one_makes_no
     post("d", "-F file=@other").says(0, &["the file itself"]);
     post("f", "-d @other").says(0, &["drops line breaks"]);
     post("e&sha256=00", "-T other").says(0, &["Incomplete"]);
-    let create = format!("{} waybill job create --destination acme --key f --wait --file", service.admin.environment());
-    service.run(&format!("{create} large")).says(2, &["10 MiB"]);
-    service.ok(&format!("{create} file"));
-    service.completes(2).await?;
+    let create =
+        format!("{} waybill job create --destination acme --key f --wait --file", api_host.admin.environment());
+    api_host.run(&format!("{create} large")).says(2, &["10 MiB"]);
+    api_host.ok(&format!("{create} file"));
+    api_host.completes(2).await?;
     for name in ["/a.csv", "/f.csv"] {
-        assert!(service.server.read(name).unwrap() == std::fs::read(service.path("file"))?);
+        assert!(api_host.server.read(name).unwrap() == std::fs::read(api_host.path("file"))?);
     }
-    wait::until("the removal", async || Ok((service.count("upload_chunks") == 0).then_some(()))).await?;
-    assert_eq!(service.count("export_jobs"), 2);
-    service.ok(&format!("waybill job correct {job} --from completed --to failed {DECIDED}"));
-    service.run(&format!("waybill job replace {job} --reason lost --file-removed")).says(4, &["no longer kept"]);
+    wait::until("the removal", async || Ok((api_host.count("upload_chunks") == 0).then_some(()))).await?;
+    assert_eq!(api_host.count("export_jobs"), 2);
+    api_host.ok(&format!("waybill job correct {job} --from completed --to failed {DECIDED}"));
+    api_host.run(&format!("waybill job replace {job} --reason lost --file-removed")).says(4, &["no longer kept"]);
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_file_is_kept_in_a_bucket_for_as_long_as_a_replacement_may_need_it() -> anyhow::Result<()> {
-    let (acme, store) = (Acme::new(&[KEEPS]).await?, ObjectStore::start().await?);
+    let (acme, store) = (SftpPartner::new(&[KEEPS]).await?, ObjectStore::start().await?);
     let (access, secret) = (store.key_files().access(), store.key_files().secret());
     let keys = format!("access_key_file = '{}', secret_key_file = '{}'", access.display(), secret.display());
     acme.edit(
@@ -66,7 +65,7 @@ async fn a_file_is_kept_in_a_bucket_for_as_long_as_a_replacement_may_need_it() -
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_file_can_be_the_builders_input_without_its_empty_rows() -> anyhow::Result<()> {
-    let acme = Acme::new(&[KEEPS]).await?;
+    let acme = SftpPartner::new(&[KEEPS]).await?;
     acme.edit("partners/acme/partner.toml", "\"csv\"", "'json-lines'");
     acme.edit("partners/acme/partner.toml", "[options]", "[options]\nupload = 'input'");
     acme.ok(

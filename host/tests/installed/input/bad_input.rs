@@ -2,14 +2,14 @@
 
 use std::net::TcpListener;
 use std::path::Path;
-use std::process::{Command, Output};
+use std::process::Output;
 
 const JOB: &str = "0190a6c4-0000-7000-8000-000000000001";
 
 /// Runs the program in this directory, without any setting of the environment that runs the tests.
 fn waybill(directory: &Path, arguments: &[&str], settings: &[(&str, &str)]) -> anyhow::Result<Output> {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_waybill"));
-    command.current_dir(directory).env_clear().env("RUST_BACKTRACE", "1").args(arguments);
+    let mut command = waybill_tests::program::command();
+    command.current_dir(directory).env("RUST_BACKTRACE", "1").args(arguments);
     Ok(command.envs(settings.iter().copied()).output()?)
 }
 

@@ -5,84 +5,104 @@ use std::net::TcpStream;
 use std::time::Duration;
 
 use serde_json::json;
-use waybill_tests::cap_resources;
-
-use crate::acme::{ANSWERS, Acme, KEEPS};
-use crate::lab::{Lab, at};
-use crate::service::{Client, Service, new_key};
-use crate::site::{ROWS, Site};
+use waybill_tests::api_host::{ApiClient, new_key};
+use waybill_tests::installation::ROWS;
+use waybill_tests::real_servers::at;
+use waybill_tests::sftp_partner::{ANSWERS, KEEPS};
+use waybill_tests::{ApiHost, Installation, RealServers, SftpPartner, cap_resources};
 
 /// `x 3 a` prints `aaa`; `fill FILE SIZE` pads a file with a comment.
 const HELPERS: &str = r#"PATH=$PATH:/usr/bin; x() { head -c $1 /dev/zero | tr '\0' "${2:-x}"; }; fill() { x $(($2 - $(wc -c <$1))) '#' >>$1; };"#;
 
-/// Each script fails, and says these words.
+/// The keys of `[limits]`, each with its least and its greatest value.
+const PLUGIN_LIMITS: [(&str, u32, u32); 3] =
+    [("memory_mib", 1, 4096), ("output_mib", 1, 1_048_576), ("read_back_mib", 0, 1_048_576)];
+
+/// Checks that the script ends with this exit code, and says these words.
 #[track_caller]
-fn refused(site: &Site, cases: &[(&str, &str)]) {
-    let ran = cases.iter().map(|(script, words)| (script, words, site.run(&format!("{HELPERS} {script}"))));
-    let wrong = ran.filter(|(_, words, ran)| !(matches!(ran.code, Some(1..=4)) && ran.said.contains(**words)));
-    let wrong: Vec<_> = wrong.map(|(script, _, ran)| format!("{script}: {:?} {:.900}", ran.code, ran.said)).collect();
-    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+fn refused(installation: &Installation, script: &str, code: i32, words: &str) {
+    installation.run(&format!("{HELPERS} {script}")).says(code, &[words]);
 }
 
 #[test]
-fn files_that_people_write() -> anyhow::Result<()> {
+fn files_of_a_bundle() -> anyhow::Result<()> {
     cap_resources()?;
-    let site = Site::new()?;
-    site.ok(&format!("mkdir out; waybill partner add a --to out {ROWS} --no-check"));
+    let installation = Installation::new()?;
+    installation.ok(&format!("mkdir out; waybill partner add a --to out {ROWS} --no-check"));
     let changed =
         |change: &str| format!("rm -rf b; cp -r partners/a b; cd b; {change}; cd ..; waybill plugin inspect b");
-    site.ok(&format!("{HELPERS} {}", changed("fill partner.toml 1048576")));
-    let add = |options: &str| format!("waybill partner add {options} --to out --no-check");
-    let schedule = "[[destination.schedule]]\nname = '$(x 41)'\ncron = '0 6 * * *'";
-    let webhook = "webhook = [{ name = '$(x 101)', url = 'http://127.0.0.1' }]";
-    refused(
-        &site,
-        &[
-            (&changed("fill partner.toml 1048577"), "limit is 1048576"),
-            (&changed("fill destinations.toml 1048577"), "limit is 1048576"),
-            (&changed("x 1048577 >t.j2; printf '[files]\ntemplate = \"t.j2\"' >>partner.toml"), "limit is 1048576"),
-            (
-                &changed("sed -i '/^builtin.*csv/d' partner.toml; truncate -s 67108865 builder.wasm"),
-                "limit is 67108864",
-            ),
-            (&changed("echo \"a = $(x 81 [)$(x 81 ])\" >>partner.toml"), "recurs"),
-            (&changed("sed -i \"s/^tenant_name = .*/tenant_name = '$(x 65)'/\" destinations.toml"), "64"),
-            (&changed("sed -i \"s/^final = .*/final = '$(x 1020){key}'/\" partner.toml"), "1024 bytes"),
-            (&changed("sed -i \"s/^temporary = ./&$(printf {final}%.0s {1..9})/\" partner.toml"), "eight placeholders"),
-            (
-                &changed("seq -f '[[contract.auxiliary]]@name = \"{final}.%g\"' 65 | tr @ '\n' >>partner.toml"),
-                "at most 64",
-            ),
-            (&changed("x 1048576 >t.j2; (echo [files]; seq -f 'f%g = \"t.j2\"' 4) >>partner.toml"), "4 MiB"),
-            (&changed("sed -i \"s/^partner = .*/partner = '$(x 65)'/\" partner.toml"), "1 to 64"),
-            (&changed(r#"sed -i '/^final = /a key = "\\\\w{256}"' partner.toml"#), "too large"),
-            (&changed(&format!("echo \"{schedule}\" >>destinations.toml")), "1 to 40"),
-            (&changed("sed -i \"s/^path = .*/bucket = '$(x 64)'/\" destinations.toml"), "the bucket's name"),
-            ("waybill plugin new $(x 41) --language rust", "up to 40"),
-            (&format!("waybill serve --config <(echo \"{webhook}\")"), "100 bytes"),
-            (&add(&format!("$(x 65) {ROWS}")), "64"),
-            (&add(&format!("c {ROWS} --file-name \"$(x 256){{key}}\"")), "255"),
-            (&add("c --from-env DB --sql-file <(x 524289)"), "512 KiB"),
-            ("waybill serve --config <(x 1048577 '#')", "1 MiB"),
-            ("waybill serve --config /dev/zero", "1 MiB"),
-        ],
-    );
-    for (key, most) in [("memory_mib", 4096), ("output_mib", 1_048_576), ("read_back_mib", 1_048_576)] {
-        let (beyond, words) = (most + 1, format!(" to {most}"));
-        let in_manifest = changed(&format!("echo '[limits]\n{key} = {beyond}' >>partner.toml"));
-        let in_configuration = format!("waybill serve --config <(echo 'plugins.limits.{key} = {beyond}')");
-        refused(&site, &[(&in_manifest, &words), (&in_configuration, &words)]);
+    installation.ok(&format!("{HELPERS} {}", changed("fill partner.toml 1048576")));
+    for (change, words) in [
+        ("fill partner.toml 1048577", "partner.toml has 1048577 bytes, and the limit is 1048576"),
+        ("fill destinations.toml 1048577", "destinations.toml has 1048577 bytes, and the limit is 1048576"),
+        (
+            "x 1048577 >t.j2; printf '[files]\ntemplate = \"t.j2\"' >>partner.toml",
+            "t.j2 cannot be read: has 1048577 bytes, and the limit is 1048576",
+        ),
+        (
+            "sed -i '/^builtin.*csv/d' partner.toml; truncate -s 67108865 builder.wasm",
+            "builder.wasm has 67108865 bytes, and the limit is 67108864",
+        ),
+        ("echo \"a = $(x 81 [)$(x 81 ])\" >>partner.toml", "max recursion depth"),
+        (
+            "sed -i \"s/^tenant_name = .*/tenant_name = '$(x 65)'/\" destinations.toml",
+            "`tenant_name` must have 1 to 64 characters",
+        ),
+        ("sed -i \"s/^final = .*/final = '$(x 1020){key}'/\" partner.toml", "a pattern can have at most 1024 bytes"),
+        ("sed -i \"s/^temporary = ./&$(printf {final}%.0s {1..9})/\" partner.toml", "eight placeholders"),
+        (
+            "seq -f '[[contract.auxiliary]]@name = \"{final}.%g\"' 65 | tr @ '\n' >>partner.toml",
+            "at most 64 auxiliary files",
+        ),
+        ("x 1048576 >t.j2; (echo [files]; seq -f 'f%g = \"t.j2\"' 4) >>partner.toml", "[files] can have at most 4 MiB"),
+        ("sed -i \"s/^partner = .*/partner = '$(x 65)'/\" partner.toml", "the partner's name must have 1 to 64"),
+        (r#"sed -i '/^final = /a key = "\\\\w{256}"' partner.toml"#, "this expression is too large"),
+        (
+            "echo \"[[destination.schedule]]\nname = '$(x 41)'\ncron = '0 6 * * *'\" >>destinations.toml",
+            "a schedule's name has 1 to 40",
+        ),
+        ("sed -i \"s/^path = .*/bucket = '$(x 64)'/\" destinations.toml", "`bucket` must be just the bucket's name"),
+    ] {
+        refused(&installation, &changed(change), 4, words);
+    }
+    for (key, least, most) in PLUGIN_LIMITS {
+        let script = changed(&format!("echo '[limits]\n{key} = {}' >>partner.toml", most + 1));
+        refused(&installation, &script, 4, &format!("{key} is {}; it must be from {least} to {most}", most + 1));
+    }
+    Ok(())
+}
+
+#[test]
+fn arguments_and_configuration() -> anyhow::Result<()> {
+    cap_resources()?;
+    let installation = Installation::new()?;
+    installation.ok("mkdir out");
+    refused(&installation, "waybill plugin new $(x 41) --language rust", 4, "use up to 40 lower-case letters");
+    for (options, words) in [
+        (format!("$(x 65) {ROWS}"), "use 1 to 64 characters"),
+        (format!("c {ROWS} --file-name \"$(x 256){{key}}\""), "longer than 255 bytes"),
+        ("c --from-env DB --sql-file <(x 524289)".to_owned(), "it has more than 512 KiB"),
+    ] {
+        refused(&installation, &format!("waybill partner add {options} --to out --no-check"), 2, words);
+    }
+    let serve = |file: &str, words: &str| refused(&installation, &format!("waybill serve --config {file}"), 1, words);
+    serve("<(echo \"webhook = [{ name = '$(x 101)', url = 'http://127.0.0.1' }]\")", "of at most 100 bytes");
+    serve("<(x 1048577 '#')", "it has more than 1 MiB");
+    serve("/dev/zero", "it has more than 1 MiB");
+    for (key, least, most) in PLUGIN_LIMITS {
+        let words = format!("{key} must be from {least} to {most}");
+        serve(&format!("<(echo 'plugins.limits.{key} = {}')", most + 1), &words);
     }
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn requests() -> anyhow::Result<()> {
-    let acme = Acme::new(&[KEEPS]).await?;
+    let acme = SftpPartner::new(&[KEEPS]).await?;
     cap_resources()?;
     acme.set_query("SELECT repeat('x', 201) AS id");
-    let service = Service::of(acme, "").await?;
-    let (api @ Client { url, token }, x) = (&service.admin, |bytes| "x".repeat(bytes));
+    let api_host = ApiHost::of(acme, "").await?;
+    let (api @ ApiClient { url, token }, x) = (&api_host.admin, |bytes| "x".repeat(bytes));
     api.post("/v1/jobs", &json!({ "destination": "acme", "delivery_key": x(201) })).is(400, &["200"]);
     api.send("POST", "/v1/jobs", "{}", &[&format!("Idempotency-Key: {}", x(256))]).is(400, &["255"]);
     api.send("POST", "/v1/jobs", &("{\"a\":".repeat(128) + "1" + &"}".repeat(128)), &[&new_key()])
@@ -98,14 +118,9 @@ async fn requests() -> anyhow::Result<()> {
     }
     assert_eq!(api.post("/v1/destinations/acme/samples", &json!({})).at("/rows/0/0"), x(200) + "…");
     api.post("/v1/destinations/acme/samples", &json!({ "rows": 101 })).is(400, &["100"]);
-    refused(
-        &service,
-        &[
-            ("waybill token create $(x 201) --role reader", "200"),
-            ("waybill destination standing-order acme --times 11 --reason more", "10"),
-            ("waybill outbox replay --channel broker --limit 501 --reason more", "500"),
-        ],
-    );
+    refused(&api_host, "waybill token create $(x 201) --role reader", 2, "one line of at most 200 bytes");
+    refused(&api_host, "waybill destination standing-order acme --times 11 --reason more", 2, "11 is not in 0..=10");
+    refused(&api_host, "waybill outbox replay --channel broker --limit 501 --reason more", 2, "from 1 to 500");
 
     let open = |request: &str, headers: &str| {
         let mut line = TcpStream::connect(url.trim_start_matches("http://")).unwrap();
@@ -138,38 +153,34 @@ async fn requests() -> anyhow::Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn rows_answers_and_secrets() -> anyhow::Result<()> {
-    let acme = Acme::new(&[KEEPS, &ANSWERS.replace("{final}", "*")]).await?;
+    let acme = SftpPartner::new(&[KEEPS, &ANSWERS.replace("{final}", "*")]).await?;
     cap_resources()?;
     acme.edit("partners/acme/partner.toml", "[options]", "[options]\nupload = 'input'");
     let host = acme.host().await?;
     (0..1001).try_for_each(|number| acme.server.put(&format!("/{number}.ack"), ""))?;
     acme.create("a");
     host.logs("more than 1000 files match").await?;
-    refused(
-        &acme,
-        &[
-            ("seq -s, 1665 >f; waybill job create --destination acme --file f --wait", "1664 columns"),
-            ("(echo a; x 16850000) >f; waybill job create --destination acme --file f --wait", "16 MiB"),
-            ("x 65537 >password; waybill partner check acme", "64 KiB"),
-        ],
-    );
+    let create = "waybill job create --destination acme --file f --wait";
+    refused(&acme, &format!("seq -s, 1665 >f; {create}"), 4, "1664 columns");
+    refused(&acme, &format!("(echo a; x 16850000) >f; {create}"), 4, "16 MiB");
+    refused(&acme, "x 65537 >password; waybill partner check acme", 4, "64 KiB");
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn long_lists() -> anyhow::Result<()> {
-    let acme = Acme::new(&[KEEPS]).await?;
+    let acme = SftpPartner::new(&[KEEPS]).await?;
     cap_resources()?;
-    let service = Service::of(acme, "requests_per_second = 10000").await?;
-    let api = &service.admin;
-    service.ok("waybill partner disable acme --reason many");
-    service.ok(&api.creating("acme", 501));
+    let api_host = ApiHost::of(acme, "requests_per_second = 10000").await?;
+    let api = &api_host.admin;
+    api_host.ok("waybill partner disable acme --reason many");
+    api_host.ok(&api.creating("acme", 501));
     let cancel = || api.post("/v1/cancellations", &json!({ "search": "", "reason": "many" }));
     cancel().is(200, &["Canceled: 500 jobs", "More match"]);
     cancel().is(200, &["Canceled: 1 job."]);
 
     let record = |rows: u32| {
-        service.ok(&format!(
+        api_host.ok(&format!(
             "psql $DB -c \"INSERT INTO audit (actor, action, target, origin) \
              SELECT 'rosa', 'job.create', 'many', 'test' FROM generate_series(1, {rows})\""
         ));
@@ -182,7 +193,7 @@ async fn long_lists() -> anyhow::Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn templates() -> anyhow::Result<()> {
-    let acme = Acme::new(&[KEEPS]).await?;
+    let acme = SftpPartner::new(&[KEEPS]).await?;
     cap_resources()?;
     let manifest = "partners/acme/partner.toml";
     acme.edit(manifest, "builtin = \"csv\"", "builtin = 'template'");
@@ -191,7 +202,7 @@ async fn templates() -> anyhow::Result<()> {
     // The value counts twice, and so does each pair of parentheses.
     let nested = |pairs| ["{{", &"(".repeat(pairs), "1", &")".repeat(pairs), "}}"].concat();
     write(&nested(75))?;
-    refused(&acme, &[("waybill plugin inspect partners/acme", "recursion limits")]);
+    refused(&acme, "waybill plugin inspect partners/acme", 4, "recursion limits");
 
     let cases = [
         ("{{ ('9' * 39) | decimal }}", "38 digits"),
@@ -208,14 +219,14 @@ async fn templates() -> anyhow::Result<()> {
     let _host = acme.serve(&["acme"]).await?;
     acme.delivered("within").await?;
     for (key, (_, words)) in cases.into_iter().enumerate() {
-        refused(&acme, &[(&format!("waybill job create --destination acme --key {key} --wait"), words)]);
+        refused(&acme, &format!("waybill job create --destination acme --key {key} --wait"), 4, words);
     }
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn folders_and_reading_back() -> anyhow::Result<()> {
-    let acme = Acme::new(&[KEEPS]).await?;
+    let acme = SftpPartner::new(&[KEEPS]).await?;
     cap_resources()?;
     let mut deep = acme.path("").canonicalize()?;
     while deep.as_os_str().len() < 800 {
@@ -232,38 +243,38 @@ async fn folders_and_reading_back() -> anyhow::Result<()> {
         acme.run(&format!("{HELPERS} x {bytes} >f; waybill job create --destination small --file f --wait"))
             .says(0, &[words]);
     }
-    refused(&acme, &[("waybill job create --destination deep --wait", "1025 bytes, and the limit is 1024")]);
+    refused(&acme, "waybill job create --destination deep --wait", 4, "1025 bytes, and the limit is 1024");
     assert_eq!(std::fs::read_dir(deep)?.count(), 0);
     Ok(())
 }
 
 #[tokio::test]
 async fn rounds_and_files_of_a_login() -> anyhow::Result<()> {
-    let mut lab = Lab::start(&[]).await?;
-    let port = lab.listen("exec PYTHON odd_partner.py PORT host").await?;
+    let mut servers = RealServers::start(&[]).await?;
+    let port = servers.listen("exec PYTHON odd_partner.py PORT host").await?;
     cap_resources()?;
     let account = |user: &str, login: &str| at(&format!("{user}@127.0.0.1:{port}"), login);
-    lab.add("four", &account("rounds4", "--password-file password")).says(0, &[]);
-    lab.add("no", &account("rounds5", "--password-file password")).says(4, &["questions do not end"]);
+    servers.add("four", &account("rounds4", "--password-file password")).says(0, &[]);
+    servers.add("no", &account("rounds5", "--password-file password")).says(4, &["questions do not end"]);
 
-    lab.ok(&format!("{HELPERS} x 1048577 '#' >large"));
-    lab.add("no", &account("any", "--key-file key --certificate-file large"))
+    servers.ok(&format!("{HELPERS} x 1048577 '#' >large"));
+    servers
+        .add("no", &account("any", "--key-file key --certificate-file large"))
         .says(4, &["its certificate", "more than 1 MiB"]);
-    lab.add("no", &format!("--to sftp://any@127.0.0.1:{port} --key-file key --known-hosts-file large"))
+    servers
+        .add("no", &format!("--to sftp://any@127.0.0.1:{port} --key-file key --known-hosts-file large"))
         .says(4, &["known_hosts_file", "more than 1 MiB"]);
     Ok(())
 }
 
 #[tokio::test]
 async fn a_servers_address() -> anyhow::Result<()> {
-    let mut lab = Lab::start(&[]).await?;
-    let server = format!("@127.0.0.1:{}", lab.listen("exec PYTHON odd_partner.py PORT host").await?);
+    let mut servers = RealServers::start(&[]).await?;
+    let server = format!("@127.0.0.1:{}", servers.listen("exec PYTHON odd_partner.py PORT host").await?);
     cap_resources()?;
     let account = "x".repeat(301 - server.len()) + &server;
-    assert!(lab.deliver("long", &at(&account, "--password-file password")).await.is_err());
-    refused(
-        &lab,
-        &[("waybill job create --destination long --key b --file content --wait", "301 bytes, and the limit is 300")],
-    );
+    assert!(servers.deliver("long", &at(&account, "--password-file password")).await.is_err());
+    let create = "waybill job create --destination long --key b --file content --wait";
+    refused(&servers, create, 4, "301 bytes, and the limit is 300");
     Ok(())
 }

@@ -1,10 +1,11 @@
 //! Files as people save them work, or are refused with their line and the cause.
 
-use crate::acme::{Acme, KEEPS};
+use waybill_tests::SftpPartner;
+use waybill_tests::sftp_partner::KEEPS;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_bundle_and_a_configuration_in_utf_16_are_tested_and_served() -> anyhow::Result<()> {
-    let acme = Acme::new(&[KEEPS]).await?;
+    let acme = SftpPartner::new(&[KEEPS]).await?;
     for file in
         ["../../waybill.toml", "partner.toml", "destinations.toml", "tests/first.toml", "tests/rows/first.jsonl"]
     {
@@ -21,7 +22,7 @@ async fn a_bundle_and_a_configuration_in_utf_16_are_tested_and_served() -> anyho
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn what_an_editor_or_a_paste_brought_in_is_named() -> anyhow::Result<()> {
-    let acme = Acme::new(&[KEEPS]).await?;
+    let acme = SftpPartner::new(&[KEEPS]).await?;
     for (file, command) in [
         ("waybill.toml", "tenant list"),
         ("partners/acme/partner.toml", "partner show acme"),
@@ -61,7 +62,7 @@ async fn what_an_editor_or_a_paste_brought_in_is_named() -> anyhow::Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn test_rows_can_be_csv() -> anyhow::Result<()> {
-    let acme = Acme::new(&[KEEPS]).await?;
+    let acme = SftpPartner::new(&[KEEPS]).await?;
     acme.edit("partners/acme/tests/first.toml", "first.jsonl", "first.CSV");
     std::fs::write(acme.path("partners/acme/tests/golden/first.csv"), "id,zip,ok\r\n1,007,true\r\n2,\"a;\nb\",\r\n")?;
     let test = |rows: &str| {

@@ -6,80 +6,50 @@ use waybill_rules::job::evidence::{Acknowledged, Answer, AuxiliaryPut, Evidence,
 use waybill_rules::job::status::{FailureReason, Role};
 use waybill_rules::policy::{DestinationFacts, DestinationRules, Load, PolicyInput, State};
 use waybill_store::{self as store, DeliveryOutcome, Finish, Release};
+use waybill_tests::{Attempt, CommandOutput, SeededDatabase};
 
-use super::stage::{Attempt, Ended, Stage};
-
-impl Stage {
-    fn advised(&self, job: Uuid) -> anyhow::Result<Ended> {
-        let told = self.waybill(&["explain", &job.to_string()])?;
-        told.says(0, &[]);
-        Ok(told)
-    }
-
-    /// A job of an attempt that was handed back with these words, after which its destination is paused.
-    async fn handed_back(&self, why: &str) -> anyhow::Result<Uuid> {
-        let of = self.claim(self.queued().await?).await?;
-        store::pause_destination(&self.worker, self.destination, of.job).await?;
-        let release = Release {
-            job: of.job,
-            attempt: of.attempt,
-            worker: "worker-1".to_owned(),
-            why: why.to_owned(),
-            backoff: std::time::Duration::from_secs(30),
-            max_attempts: 5,
-        };
-        anyhow::ensure!(store::release(&self.worker, release, true).await?.is_written(), "the release was refused");
-        Ok(of.job)
-    }
-
-    /// A published file whose trigger was refused, and what a later look read of the partner.
-    async fn without_trigger(&self, says: Option<&str>) -> anyhow::Result<Attempt> {
-        let of = self.delivering().await?;
-        self.intend(of).await?;
-        let refused = Answer::Refused { code: Some(4), text: "the name is taken".to_owned() };
-        let put = AuxiliaryPut { name: format!("contacts-{}.csv.done", of.job), trigger: true, answer: refused };
-        let code = Some("trigger_not_confirmed".to_owned());
-        let receipt =
-            Evidence::Receipt(Receipt { auxiliary: vec![put], conclusion: code.clone(), ..Receipt::default() });
-        assert!(store::append_evidence(&self.worker, of.job, of.attempt, "worker-1", &receipt).await?.is_written());
-        let finish = Finish {
-            job: of.job,
-            attempt: of.attempt,
-            outcome: DeliveryOutcome::OutcomeUnknown,
-            proof: json!({ "code": code, "because": "A trigger file that was agreed with the partner is not confirmed." }),
-            look_after: std::time::Duration::from_secs(10),
-            acknowledgment_within: None,
-        };
-        assert!(store::finish_delivery(&self.worker, finish, None).await?.is_written());
-        if let Some(says) = says {
-            let says = Acknowledged {
-                name: "answers/4711.ack".to_owned(),
-                says: says.to_owned(),
-                key: None,
-                attempt: None,
-                sha256: None,
-                reason: None,
-            };
-            let seen = Receipt { acknowledgments: vec![says], conclusion: code, ..Receipt::default() };
-            assert!(
-                store::append_evidence(&self.worker, of.job, of.attempt, "run-9", &Evidence::Observation(seen))
-                    .await?
-                    .is_written()
-            );
-        }
-        Ok(of)
-    }
+/// A job of an attempt that was handed back with these words, after which its destination is paused.
+async fn handed_back(db: &SeededDatabase, why: &str) -> anyhow::Result<Uuid> {
+    let of = db.running().await?;
+    store::pause_destination(&db.worker, db.destination, of.job).await?;
+    let backoff = std::time::Duration::from_secs(30);
+    let release = Release { why: why.to_owned(), backoff, max_attempts: 5, ..SeededDatabase::release(of) };
+    anyhow::ensure!(store::release(&db.worker, release, true).await?.is_written(), "the release was refused");
+    Ok(of.job)
 }
 
-/// Checks that none of these were said.
-fn silent(told: &Ended, parts: &[&str]) {
-    for part in parts {
-        assert!(!told.said.contains(part), "{part:?} is in: {}", told.said);
+/// A published file whose trigger was refused, and what a later look read of the partner.
+async fn without_trigger(db: &SeededDatabase, says: Option<&str>) -> anyhow::Result<Attempt> {
+    let of = db.intended().await?;
+    let refused = Answer::Refused { code: Some(4), text: "the name is taken".to_owned() };
+    let put = AuxiliaryPut { name: format!("contacts-{}.csv.done", of.job), trigger: true, answer: refused };
+    let code = Some("trigger_not_confirmed".to_owned());
+    let receipt = Evidence::Receipt(Receipt { auxiliary: vec![put], conclusion: code.clone(), ..Receipt::default() });
+    assert!(store::append_evidence(&db.worker, of.job, of.attempt, "worker-1", &receipt).await?.is_written());
+    let proof = json!({ "code": code, "because": "A trigger file that was agreed with the partner is not confirmed." });
+    let finish = Finish { proof, ..SeededDatabase::ending(of, DeliveryOutcome::OutcomeUnknown) };
+    assert!(store::finish_delivery(&db.worker, finish, None).await?.is_written());
+    if let Some(says) = says {
+        let says = Acknowledged {
+            name: "answers/4711.ack".to_owned(),
+            says: says.to_owned(),
+            key: None,
+            attempt: None,
+            sha256: None,
+            reason: None,
+        };
+        let seen = Receipt { acknowledgments: vec![says], conclusion: code, ..Receipt::default() };
+        assert!(
+            store::append_evidence(&db.worker, of.job, of.attempt, "run-9", &Evidence::Observation(seen))
+                .await?
+                .is_written()
+        );
     }
+    Ok(of)
 }
 
 /// Checks that these were said in this order.
-fn in_order(told: &Ended, parts: &[&str]) {
+fn in_order(told: &CommandOutput, parts: &[&str]) {
     let mut rest = told.said.as_str();
     for part in parts {
         let (_, after) = rest.split_once(part).unwrap_or_default();
@@ -88,7 +58,7 @@ fn in_order(told: &Ended, parts: &[&str]) {
     }
 }
 
-/// What policy itself says of the scope of [`Stage::queued`] where only `country` is allowed.
+/// What policy itself says of the scope of [`SeededDatabase::queued`] where only `country` is allowed.
 fn rejection(tenant: Uuid) -> anyhow::Result<Value> {
     let rules = DestinationRules { scope: Some(["country".to_owned()].into()), ..DestinationRules::default() };
     let facts = PolicyInput {
@@ -117,12 +87,12 @@ fn rejection(tenant: Uuid) -> anyhow::Result<Value> {
 
 #[tokio::test]
 async fn cli_01_a_rejected_job_is_advised_only_what_works() -> anyhow::Result<()> {
-    let stage = Stage::new().await?;
-    let job = stage.queued().await?;
-    let rejected = store::reject(&stage.worker, job, 1, rejection(stage.tenant)?).await?;
+    let db = SeededDatabase::new().await?;
+    let job = db.queued().await?;
+    let rejected = store::reject(&db.worker, job, 1, rejection(db.tenant)?).await?;
     anyhow::ensure!(rejected.is_written(), "the rejection was refused");
-    let told = stage.advised(job)?;
-    let create = format!("waybill job create --tenant {} --destination {}", stage.tenant, stage.destination);
+    let told = db.explain(job)?;
+    let create = format!("waybill job create --tenant {} --destination {}", db.tenant, db.destination);
     told.says(
         0,
         &[
@@ -133,14 +103,14 @@ async fn cli_01_a_rejected_job_is_advised_only_what_works() -> anyhow::Result<()
             &format!("{create} --scope NAME=VALUE --key ANOTHER_KEY --as YOU"),
         ],
     );
-    silent(&told, &["edit the job", "waybill job edit", "waybill job replace"]);
-    stage.waybill(&["show", &job.to_string()])?.says(0, &["rejected      The destination acme does not allow"]);
+    told.omits(&["edit the job", "waybill job edit", "waybill job replace"]);
+    db.waybill(&["show", &job.to_string()])?.says(0, &["rejected      The destination acme does not allow"]);
 
     // What the advice is about.
-    let (id, destination) = (job.to_string(), stage.destination.to_string());
-    stage.waybill(&["edit", &id, "--version", "1", "--scope", "country=DE"])?.says(4, &["NotChanged"]);
-    stage.waybill(&["replace", &id, "--reason", "the rule is fixed"])?.says(4, &["NotReplaceable"]);
-    let create = |key: &str| stage.waybill(&["create", "--destination", &destination, "--key", key]);
+    let (id, destination) = (job.to_string(), db.destination.to_string());
+    db.waybill(&["edit", &id, "--version", "1", "--scope", "country=DE"])?.says(4, &["NotChanged"]);
+    db.waybill(&["replace", &id, "--reason", "the rule is fixed"])?.says(4, &["NotReplaceable"]);
+    let create = |key: &str| db.waybill(&["create", "--destination", &destination, "--key", key]);
     create(&format!("key-{job}"))?.says(4, &["KeyTaken"]);
     create("ANOTHER_KEY")?.says(0, &[]);
     Ok(())
@@ -148,31 +118,31 @@ async fn cli_01_a_rejected_job_is_advised_only_what_works() -> anyhow::Result<()
 
 #[tokio::test]
 async fn cli_01_a_taken_key_is_named_with_the_job_that_has_it() -> anyhow::Result<()> {
-    let stage = Stage::new().await?;
-    let job = stage.delivering().await?.job;
-    stage.queued().await?;
-    let (key, destination) = (format!("key-{job}"), stage.destination.to_string());
+    let db = SeededDatabase::new().await?;
+    let job = db.delivering().await?.job;
+    db.queued().await?;
+    let (key, destination) = (format!("key-{job}"), db.destination.to_string());
     let create =
-        |more: &[&str]| stage.waybill(&[&["create", "--destination", &destination, "--key", &key], more].concat());
-    let look = format!("waybill job show {job} --tenant {}", stage.tenant);
+        |more: &[&str]| db.waybill(&[&["create", "--destination", &destination, "--key", &key], more].concat());
+    let look = format!("waybill job show {job} --tenant {}", db.tenant);
     for more in [&[][..], &["--idempotency-key", "order-4711"]] {
         create(more)?.says(4, &["KeyTaken", &key, "Delivering", &look]);
-        let json = create(&[more, &["--json"]].concat())?.json()?;
+        let json = create(&[more, &["--json"]].concat())?.only_json()?;
         assert_eq!((&json["job"], &json["status"]), (&json!(job), &json!("Delivering")), "{json}");
     }
-    let listed = stage.waybill(&["list", "--key", &key, "--json"])?.json()?;
+    let listed = db.waybill(&["list", "--key", &key, "--json"])?.only_json()?;
     assert_eq!(listed.as_array().map(Vec::len), Some(1), "{listed}");
     assert_eq!(listed[0]["job"], json!(job));
-    stage.waybill(&["list", "--key", "nobodys"])?.says(0, &["no jobs found"]);
-    stage.waybill(&["list", "--help"])?.says(0, &["waybill job list --tenant 6f1… --key "]);
+    db.waybill(&["list", "--key", "nobodys"])?.says(0, &["no jobs found"]);
+    db.waybill(&["list", "--help"])?.says(0, &["waybill job list --tenant 6f1… --key "]);
     Ok(())
 }
 
 #[tokio::test]
 async fn vrd_04_the_trigger_that_is_not_confirmed_is_named_with_what_a_person_can_do() -> anyhow::Result<()> {
-    let stage = Stage::new().await?;
-    let of = stage.without_trigger(Some("accepted")).await?;
-    let told = stage.advised(of.job)?;
+    let db = SeededDatabase::new().await?;
+    let of = without_trigger(&db, Some("accepted")).await?;
+    let told = db.explain(of.job)?;
     let trigger = format!("contacts-{}.csv.done", of.job);
     let parts: [&str; 8] = [
         "Status: ",
@@ -187,13 +157,13 @@ async fn vrd_04_the_trigger_that_is_not_confirmed_is_named_with_what_a_person_ca
         "--outcome completed",
     ];
     in_order(&told, &parts);
-    silent(&told, &["Ask the partner whether they have the file"]);
-    let next = stage.waybill(&["explain", &of.job.to_string(), "--json"])?.json()?;
+    told.omits(&["Ask the partner whether they have the file"]);
+    let next = db.waybill(&["explain", &of.job.to_string(), "--json"])?.only_json()?;
     let first = next["next"][0]["command"].as_str().unwrap_or_default();
     assert!(first.contains("--outcome completed"), "{next}");
 
-    let of = stage.without_trigger(None).await?;
-    let told = stage.advised(of.job)?;
+    let of = without_trigger(&db, None).await?;
+    let told = db.explain(of.job)?;
     let trigger = format!("contacts-{}.csv.done", of.job);
     let parts: [&str; 6] = [
         &format!("The upload of the trigger file {trigger} was refused by the server"),
@@ -209,10 +179,10 @@ async fn vrd_04_the_trigger_that_is_not_confirmed_is_named_with_what_a_person_ca
 
 #[tokio::test]
 async fn cli_01_a_pause_names_no_cause_that_is_not_known() -> anyhow::Result<()> {
-    let stage = Stage::new().await?;
-    let waiting = stage.queued().await?;
-    let job = stage.handed_back("the database of the query \"rows\" could not be reached at db.test:5432").await?;
-    let told = stage.advised(job)?;
+    let db = SeededDatabase::new().await?;
+    let waiting = db.queued().await?;
+    let job = handed_back(&db, "the database of the query \"rows\" could not be reached at db.test:5432").await?;
+    let told = db.explain(job)?;
     let stands = "uploads fail, or the partner or a database could not be reached; trying again in ";
     in_order(
         &told,
@@ -223,23 +193,23 @@ async fn cli_01_a_pause_names_no_cause_that_is_not_known() -> anyhow::Result<()>
             "the database of the query \"rows\" could not be reached",
         ],
     );
-    silent(&told, &["times in a row", "the destination could not be reached"]);
-    let told = stage.advised(waiting)?;
+    told.omits(&["times in a row", "the destination could not be reached"]);
+    let told = db.explain(waiting)?;
     told.says(0, &[stands]);
-    silent(&told, &["last attempt returned it"]);
-    stage.program("destination", &["list"])?.says(0, &[stands]);
+    told.omits(&["last attempt returned it"]);
+    db.program("destination", &["list"])?.says(0, &[stands]);
     Ok(())
 }
 
 #[tokio::test]
 async fn rpl_01_a_file_that_could_not_be_built_is_not_built_by_the_same_scope() -> anyhow::Result<()> {
-    let stage = Stage::new().await?;
-    let of = stage.claim(stage.queued().await?).await?;
+    let db = SeededDatabase::new().await?;
+    let of = db.running().await?;
     let cause = "the query \"rows\" has a parameter :country that nothing binds";
     assert!(
-        store::finish_failed(&stage.worker, of.job, of.attempt, FailureReason::BuildFailed, cause).await?.is_written()
+        store::finish_failed(&db.worker, of.job, of.attempt, FailureReason::BuildFailed, cause).await?.is_written()
     );
-    let told = stage.advised(of.job)?;
+    let told = db.explain(of.job)?;
     let parts = [
         "also has the same scope",
         "waybill job replace",
@@ -254,71 +224,71 @@ async fn rpl_01_a_file_that_could_not_be_built_is_not_built_by_the_same_scope() 
 
 #[tokio::test]
 async fn cre_04_a_job_for_later_is_said_to_wait_for_its_time_first() -> anyhow::Result<()> {
-    let stage = Stage::new().await?;
-    let destination = stage.destination.to_string();
-    let made = stage
+    let db = SeededDatabase::new().await?;
+    let destination = db.destination.to_string();
+    let made = db
         .waybill(&["create", "--destination", &destination, "--not-before", "2130-01-02T03:04:05Z", "--json"])?
-        .json()?;
+        .only_json()?;
     let job: Uuid = made["job"].as_str().unwrap_or_default().parse()?;
-    let told = stage.advised(job)?;
+    let told = db.explain(job)?;
     in_order(&told, &["Status: It does not start before 2130-01-02 03:04:05Z", "--no-not-before"]);
-    stage.waybill(&["show", &job.to_string()])?.says(0, &["not before    2130-01-02 03:04:05Z"]);
-    stage.program("partner", &["disable", &destination, "--reason", "they move"])?.says(0, &[]);
+    db.waybill(&["show", &job.to_string()])?.says(0, &["not before    2130-01-02 03:04:05Z"]);
+    db.program("partner", &["disable", &destination, "--reason", "they move"])?.says(0, &[]);
     in_order(
-        &stage.advised(job)?,
+        &db.explain(job)?,
         &["It does not start before 2130-01-02 03:04:05Z", "was disabled by rosa at ", "they move"],
     );
 
     // A time that has passed holds nothing up.
-    let past = stage
+    let past = db
         .waybill(&["create", "--destination", &destination, "--not-before", "2020-01-02T03:04:05Z", "--json"])?
-        .json()?;
-    silent(&stage.advised(past["job"].as_str().unwrap_or_default().parse()?)?, &["not start before"]);
+        .only_json()?;
+    db.explain(past["job"].as_str().unwrap_or_default().parse()?)?.omits(&["not start before"]);
     Ok(())
 }
 
 #[tokio::test]
 async fn cli_01_a_long_reason_breaks_no_table_and_stays_readable() -> anyhow::Result<()> {
-    let stage = Stage::new().await?;
+    let db = SeededDatabase::new().await?;
     let why = format!("the server refused {}the end of it", "this and that, ".repeat(30));
     sqlx::query("UPDATE destinations SET attention_since = clock_timestamp(), attention_why = $2 WHERE id = $1")
-        .bind(stage.destination)
+        .bind(db.destination)
         .bind(&why)
-        .execute(&stage.database.pool(Role::Worker.login()).await?)
+        .execute(&db.database.pool(Role::Worker.login()).await?)
         .await?;
-    let listed = stage.program("destination", &["list"])?;
+    let listed = db.program("destination", &["list"])?;
     listed.says(0, &["needs attention", "the server refused this and that", "…", "the end of it"]);
     for line in listed.said.lines().filter(|line| line.contains("needs attention") && line.starts_with(' ')) {
         assert!(line.chars().count() < 220, "{line}");
     }
     let row = listed.said.lines().find(|line| line.contains("partner") && line.contains("needs attention"));
     assert!(row.is_some_and(|row| row.chars().count() < 220), "{}", listed.said);
-    let json: Value = stage.program("destination", &["list", "--json"])?.json()?;
+    let json: Value = db.program("destination", &["list", "--json"])?.only_json()?;
     assert!(json[0]["why"].as_str().is_some_and(|said| said.ends_with(&why)), "{json}");
     Ok(())
 }
 
 #[tokio::test]
 async fn cli_01_others_words_bring_no_second_mark() -> anyhow::Result<()> {
-    let stage = Stage::new().await?;
-    let of = stage.ended(DeliveryOutcome::OutcomeUnknown).await?;
+    let db = SeededDatabase::new().await?;
+    let of = db.ended(DeliveryOutcome::OutcomeUnknown).await?;
     let alert = "the answers could not be read: is the share still alive?".to_owned();
     let seen =
         Receipt { differences: vec![alert], conclusion: Some("It is Completed.".to_owned()), ..Receipt::default() };
     assert!(
-        store::append_evidence(&stage.worker, of.job, of.attempt, "run-9", &Evidence::Observation(seen))
+        store::append_evidence(&db.worker, of.job, of.attempt, "run-9", &Evidence::Observation(seen))
             .await?
             .is_written()
     );
     let id = of.job.to_string();
     let words = ["--cannot-upload", "it is off", "--reason", "was it lost?", "--overwrite-agreement", "mail of 3 May."];
-    stage.waybill(&[&["replace", &id], &words[..]].concat())?.says(0, &["as agreed in mail of 3 May."]);
+    db.waybill(&[&["replace", &id], &words[..]].concat())?.says(0, &["as agreed in mail of 3 May."]);
     let settle =
         ["--outcome", "not-delivered", "--reason", "they looked, nothing there.", "--evidence", "ticket 4711."];
-    let settled = stage.waybill(&[&["reconcile", &id], &settle[..]].concat())?;
-    let mut said = settled.said + &stage.advised(of.job)?.said;
-    for job in stage.waybill(&["list", "--json"])?.json()?.as_array().into_iter().flatten() {
-        said += &stage.advised(job["job"].as_str().unwrap_or_default().parse()?)?.said;
+    let settled = db.waybill(&[&["reconcile", &id], &settle[..]].concat())?;
+    let mut said = settled.said + &db.explain(of.job)?.said;
+    for job in db.waybill(&["list", "--json"])?.only_json()?.as_array().into_iter().flatten() {
+        said += &db.explain(job["job"].as_str().unwrap_or_default().parse()?)?.said;
     }
     for slip in ["..", "?;", "?.", ".;", ";;"] {
         assert!(!said.contains(slip), "{slip:?} is in: {said}");

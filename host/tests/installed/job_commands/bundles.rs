@@ -6,8 +6,8 @@ use std::process::{Command, Stdio};
 
 use anyhow::Context as _;
 use uuid::Uuid;
-use waybill_tests::house::{DESTINATION, TENANT, plugins};
-use waybill_tests::{House, Plan, Reach, Sshd, wait};
+use waybill_tests::in_process_host::{DESTINATION, TENANT, plugins};
+use waybill_tests::{InProcessHost, Plan, Sshd, wait};
 
 use super::partners::waybill;
 
@@ -18,8 +18,8 @@ fn edit(file: &Path, from: &str, to: &str) -> anyhow::Result<()> {
 }
 
 /// How the destinations of a bundle stand, and why.
-async fn stands(house: &House, bundle: &str) -> anyhow::Result<(String, String)> {
-    let listed = waybill(house, &["partner", "list", "--json"]).await?.json()?;
+async fn stands(host: &InProcessHost, bundle: &str) -> anyhow::Result<(String, String)> {
+    let listed = waybill(host, &["partner", "list", "--json"]).await?.only_json()?;
     let bundles = listed.as_array().context("no list")?;
     let one = bundles.iter().find(|one| one["bundle"] == bundle).context("it is not listed")?;
     let text = |key: &str| {
@@ -32,13 +32,13 @@ async fn stands(house: &House, bundle: &str) -> anyhow::Result<(String, String)>
 #[tokio::test]
 async fn plg_02_the_list_says_what_is_not_served_as_it_lies_there() -> anyhow::Result<()> {
     let server = Sshd::start().await?;
-    let house = House::before(&Reach::openssh(&server)?, Plan::default()).await?;
-    let acme = house.partners().join("acme");
+    let host = InProcessHost::openssh(&server, Plan::default()).await?;
+    let acme = host.partners().join("acme");
     let (manifest, destinations) = (acme.join("partner.toml"), acme.join("destinations.toml"));
     let good = [std::fs::read(&manifest)?, std::fs::read(&destinations)?];
     let mend = || anyhow::Ok((std::fs::write(&manifest, &good[0])?, std::fs::write(&destinations, &good[1])?));
     let said = async |how: &str, part: &str| -> anyhow::Result<()> {
-        let (stands, why) = stands(&house, "acme").await?;
+        let (stands, why) = stands(&host, "acme").await?;
         assert!(stands == how && why.contains(part), "{how}, {part:?}: it says {stands:?} because {why:?}");
         mend()?;
         Ok(())
@@ -49,7 +49,7 @@ async fn plg_02_the_list_says_what_is_not_served_as_it_lies_there() -> anyhow::R
     edit(&manifest, "publishes_whole = true\n", "")?;
     said("refused", "already in use with a different partner.toml").await?;
     edit(&manifest, "revision = 1", "revision = 0")?;
-    let listed = waybill(&house, &["partner", "list"]).await?;
+    let listed = waybill(&host, &["partner", "list"]).await?;
     listed.says(0, &["refused", "partner.toml line 2"]);
     mend()?;
     edit(&destinations, "directory = '.'", "directory = 'in'")?;
@@ -63,34 +63,34 @@ async fn plg_02_the_list_says_what_is_not_served_as_it_lies_there() -> anyhow::R
     said("refused", "already has a destination named \"acme\"").await?;
     edit(&manifest, "partner = 'acme'", "partner = 'beta'")?;
     said("refused", "belongs to another tenant or partner").await?;
-    sqlx::query("UPDATE destinations SET revision = 7").execute(&house.admin).await?;
+    sqlx::query("UPDATE destinations SET revision = 7").execute(&host.admin).await?;
     said("older than the database's", "the database has revision 7").await?;
-    sqlx::query("UPDATE destinations SET revision = 1").execute(&house.admin).await?;
+    sqlx::query("UPDATE destinations SET revision = 1").execute(&host.admin).await?;
 
     // Gone, as when it was taken away.
-    let aside = house.partners().join(".acme");
+    let aside = host.partners().join(".acme");
     std::fs::rename(&acme, &aside)?;
-    let none = waybill(&house, &["partner", "list"]).await?;
+    let none = waybill(&host, &["partner", "list"]).await?;
     none.says(0, &["none", &DESTINATION.to_string(), "no bundle here", "its jobs wait until the bundle is back"]);
-    let job = house.create().await?.to_string();
-    let explained = waybill(&house, &["job", "explain", &job]).await?;
+    let job = host.create().await?.to_string();
+    let explained = waybill(&host, &["job", "explain", &job]).await?;
     explained.says(0, &["a free host that serves acme", "waybill partner list"]);
     std::fs::rename(&aside, &acme)?;
 
     // A neighbour has its names.
-    let twin = house.partners().join("twin");
+    let twin = host.partners().join("twin");
     std::fs::create_dir(&twin)?;
     for entry in std::fs::read_dir(&acme)? {
         let entry = entry?;
         std::fs::copy(entry.path(), twin.join(entry.file_name()))?;
     }
     said("ready", "").await?;
-    let (how, why) = stands(&house, "twin").await?;
+    let (how, why) = stands(&host, "twin").await?;
     assert!(how == "refused" && why.contains("already used by bundle acme"), "{how}: {why}");
-    let problems = waybill(&house, &["partner", "show", "twin", "--json"]).await?;
-    assert_eq!(problems.code, 4, "{}", problems.said);
+    let problems = waybill(&host, &["partner", "show", "twin", "--json"]).await?;
+    assert_eq!(problems.code, Some(4), "{}", problems.said);
     edit(&twin.join("partner.toml"), "partner = 'acme'", "partner = 'twin'")?;
-    let (how, why) = stands(&house, "twin").await?;
+    let (how, why) = stands(&host, "twin").await?;
     assert!(how == "refused" && why.contains("already served by bundle acme"), "{how}: {why}");
     Ok(())
 }
@@ -98,8 +98,8 @@ async fn plg_02_the_list_says_what_is_not_served_as_it_lies_there() -> anyhow::R
 #[tokio::test]
 async fn plg_02_what_hosts_refuse_is_neither_shown_nor_checked_as_if_it_were_in_force() -> anyhow::Result<()> {
     let server = Sshd::start().await?;
-    let house = House::before(&Reach::openssh(&server)?, Plan::default()).await?;
-    let acme = house.partners().join("acme");
+    let host = InProcessHost::openssh(&server, Plan::default()).await?;
+    let acme = host.partners().join("acme");
     let goes_on = "running hosts continue with the previous version (revision 1 in the database)";
     let contract = "publishes_whole = true";
     for (file, from, to, problem) in [
@@ -109,40 +109,40 @@ async fn plg_02_what_hosts_refuse_is_neither_shown_nor_checked_as_if_it_were_in_
     ] {
         let good = std::fs::read(acme.join(file))?;
         edit(&acme.join(file), from, to)?;
-        let (how, why) = stands(&house, "acme").await?;
+        let (how, why) = stands(&host, "acme").await?;
         assert!(how == "refused" && why.contains(problem) && why.contains(goes_on), "{how}: {why}");
-        let listed = waybill(&house, &["partner", "list"]).await?;
+        let listed = waybill(&host, &["partner", "list"]).await?;
         assert!(!listed.said.contains("no bundle here"), "{}", listed.said);
-        waybill(&house, &["partner", "show", "acme"]).await?.says(4, &["REFUSED", problem, goes_on]);
+        waybill(&host, &["partner", "show", "acme"]).await?.says(4, &["REFUSED", problem, goes_on]);
         for asked in [DESTINATION.to_string(), "acme".to_owned()] {
-            let checked = waybill(&house, &["partner", "check", &asked]).await?;
+            let checked = waybill(&host, &["partner", "check", &asked]).await?;
             let again = format!("then run: waybill partner check {DESTINATION} --as YOU");
             checked
                 .says(4, &["Refused: hosts refuse the bundle acme", problem, goes_on, "nothing was recorded", &again]);
             assert!(!checked.said.contains("Agrees") && !checked.said.contains("NotFound"), "{}", checked.said);
         }
-        let json = waybill(&house, &["partner", "check", "acme", "--json"]).await?.json()?;
+        let json = waybill(&host, &["partner", "check", "acme", "--json"]).await?.only_json()?;
         assert_eq!((&json["outcome"], &json["recorded"]), (&"Refused".into(), &false.into()), "{json}");
-        waybill(&house, &["partner", "check", "nobody"]).await?.says(3, &["NotFound"]);
+        waybill(&host, &["partner", "check", "nobody"]).await?.says(3, &["NotFound"]);
         std::fs::write(acme.join(file), good)?;
     }
-    let recorded: i64 = sqlx::query_scalar("SELECT count(*) FROM destination_checks").fetch_one(&house.admin).await?;
+    let recorded: i64 = sqlx::query_scalar("SELECT count(*) FROM destination_checks").fetch_one(&host.admin).await?;
     assert_eq!(recorded, 0);
-    waybill(&house, &["partner", "check", "acme"]).await?.says(0, &["Agrees"]);
+    waybill(&host, &["partner", "check", "acme"]).await?.says(0, &["Agrees"]);
     Ok(())
 }
 
 #[tokio::test]
 async fn plg_01_an_older_revision_put_back_is_told_with_what_the_database_has() -> anyhow::Result<()> {
     let server = Sshd::start().await?;
-    let house = House::before(&Reach::openssh(&server)?, Plan::default()).await?;
-    sqlx::query("UPDATE destinations SET revision = 3").execute(&house.admin).await?;
-    let (how, why) = stands(&house, "acme").await?;
+    let host = InProcessHost::openssh(&server, Plan::default()).await?;
+    sqlx::query("UPDATE destinations SET revision = 3").execute(&host.admin).await?;
+    let (how, why) = stands(&host, "acme").await?;
     assert_eq!(how, "older than the database's");
     assert!(why.contains("hosts with this directory deliver under its contract, revision 1"), "{why}");
-    let shown = waybill(&house, &["partner", "show", "acme"]).await?;
+    let shown = waybill(&host, &["partner", "show", "acme"]).await?;
     shown.says(0, &["acme, revision 1", "in database  revision 3", "raise `revision` above it"]);
-    let checked = waybill(&house, &["partner", "check", "acme"]).await?;
+    let checked = waybill(&host, &["partner", "check", "acme"]).await?;
     checked.says(
         0,
         &["This check used revision 1 of the bundle, which is in this directory; the database has revision 3"],
@@ -153,30 +153,30 @@ async fn plg_01_an_older_revision_put_back_is_told_with_what_the_database_has() 
 #[tokio::test]
 async fn plg_01_a_long_reason_is_shortened_in_the_list_and_whole_in_the_bundles_own_view() -> anyhow::Result<()> {
     let server = Sshd::start().await?;
-    let house = House::before(&Reach::openssh(&server)?, Plan::default()).await?;
+    let host = InProcessHost::openssh(&server, Plan::default()).await?;
     let command = format!("waybill destination resume {DESTINATION} --tenant {TENANT} --as YOU");
     let why =
         format!("{}its end. Fix it, then run: {command}", "the partner's server refused with status 2. ".repeat(12));
     sqlx::query("UPDATE destinations SET attention_since = clock_timestamp(), attention_why = $1")
         .bind(&why)
-        .execute(&house.admin)
+        .execute(&host.admin)
         .await?;
-    let listed = waybill(&house, &["partner", "list"]).await?;
+    let listed = waybill(&host, &["partner", "list"]).await?;
     listed.says(0, &["needs attention", " …", "`waybill partner show BUNDLE`", &command]);
     let longest = listed.said.lines().map(|line| line.chars().count()).max();
     assert!(longest.is_some_and(|longest| longest < 260), "{longest:?}: {}", listed.said);
-    let shown = waybill(&house, &["partner", "show", "acme"]).await?;
+    let shown = waybill(&host, &["partner", "show", "acme"]).await?;
     shown.says(0, &["its end. Fix it, then run: ", &command]);
     let times = |said: &str| said.matches("waybill destination resume").count();
     assert_eq!((times(&listed.said), times(&shown.said)), (1, 1), "{}\n{}", listed.said, shown.said);
-    assert!(stands(&house, "acme").await?.1.contains(&command));
+    assert!(stands(&host, "acme").await?.1.contains(&command));
     Ok(())
 }
 
 #[tokio::test]
 async fn plg_01_a_host_that_is_told_to_end_while_it_compiles_ends_in_good_order() -> anyhow::Result<()> {
     let server = Sshd::start().await?;
-    let house = House::before(&Reach::openssh(&server)?, Plan::default()).await?;
+    let host = InProcessHost::openssh(&server, Plan::default()).await?;
     let directory = tempfile::tempdir()?;
     let data = directory.path().canonicalize()?.join("data");
     let compiled = data.join("compiled");
@@ -184,10 +184,9 @@ async fn plg_01_a_host_that_is_told_to_end_while_it_compiles_ends_in_good_order(
     // Its compiler waits for its turn, which never comes.
     let turn = std::fs::File::create(compiled.join("lock"))?;
     turn.lock()?;
-    let mut serving = Command::new(env!("CARGO_BIN_EXE_waybill"))
-        .env_clear()
-        .env("WAYBILL_DATABASE_URL", house.database.url())
-        .env("WAYBILL_PARTNERS", house.partners())
+    let mut serving = waybill_tests::program::command()
+        .env("WAYBILL_DATABASE_URL", host.database.url())
+        .env("WAYBILL_PARTNERS", host.partners())
         .env("WAYBILL_DATA", &data)
         .arg("serve")
         .stdout(Stdio::piped())

@@ -2,16 +2,15 @@
 //! with them, every row of the database, and what the commands print.
 
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
 
 use anyhow::Context as _;
 use uuid::Uuid;
 use waybill_rules::job::status::Status;
 use waybill_store::{self as store, Creation, NewJob};
-use waybill_tests::house::{DESTINATION, TENANT, plugins};
+use waybill_tests::in_process_host::{DESTINATION, TENANT, plugins};
 use waybill_tests::object_store::{ACCESS_KEY, SECRET_KEY};
 use waybill_tests::sftp_server::Behaviour;
-use waybill_tests::{House, ObjectStore, Plan, Reach, SftpServer, Sshd, ssh, wait};
+use waybill_tests::{InProcessHost, ObjectStore, Plan, Process, Reach, SftpServer, Sshd, ssh, wait};
 
 use super::partners::waybill;
 
@@ -25,46 +24,21 @@ const URL_PASSWORD: &str = "canary-url-4711";
 const PERSON: &str = "Canary Quillfeather";
 const ADDRESS: &str = "canary.quillfeather@example.com";
 
-/// Ends a host that a failed test leaves behind.
-struct Serving(Child);
-
-impl Drop for Serving {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
-
-impl Serving {
-    fn start(house: &House, directory: &Path) -> anyhow::Result<Self> {
-        let log = std::fs::File::create(directory.join("log"))?;
-        let child = Command::new(env!("CARGO_BIN_EXE_waybill"))
-            .env_clear()
-            .env("WAYBILL_DATABASE_URL", house.database.url())
-            .env("WAYBILL_PARTNERS", house.partners())
-            .env("WAYBILL_DATA", directory.join("data"))
-            .env("WAYBILL_LOG", "trace")
-            .env("CRM_URL", house.database.url().replacen('@', &format!(":{URL_PASSWORD}@"), 1))
-            .arg("serve")
-            .stdout(log.try_clone()?)
-            .stderr(Stdio::from(log))
-            .spawn()?;
-        Ok(Self(child))
-    }
-
-    /// Everything that it said, once it has stopped in good order.
-    async fn stop(mut self, directory: &Path) -> anyhow::Result<String> {
-        let id = self.0.id().to_string();
-        anyhow::ensure!(Command::new("kill").args(["-TERM", &id]).status()?.success(), "it could not be told to stop");
-        let ended = tokio::task::spawn_blocking(move || self.0.wait()).await??;
-        anyhow::ensure!(ended.success(), "it ended with {ended}");
-        Ok(std::fs::read_to_string(directory.join("log"))?)
-    }
+/// Starts the program's host on the same database, logging all that it can.
+fn serve(host: &InProcessHost, directory: &Path) -> anyhow::Result<Process> {
+    let mut command = waybill_tests::program::command();
+    command
+        .env("WAYBILL_DATABASE_URL", host.database.url())
+        .env("WAYBILL_PARTNERS", host.partners())
+        .env("WAYBILL_DATA", directory.join("data"))
+        .env("WAYBILL_LOG", "trace")
+        .env("CRM_URL", host.database.url().replacen('@', &format!(":{URL_PASSWORD}@"), 1));
+    Process::start(command.arg("serve"), directory.join("log"))
 }
 
 /// The second bundle: its builder tells what it reads, and its server wants a key.
-fn telling(house: &House, server: &Sshd) -> anyhow::Result<()> {
-    let (acme, other) = (house.partners().join("acme"), house.partners().join("telling"));
+fn telling(host: &InProcessHost, server: &Sshd) -> anyhow::Result<()> {
+    let (acme, other) = (host.partners().join("acme"), host.partners().join("telling"));
     std::fs::create_dir(&other)?;
     std::fs::copy(acme.join("destination.wasm"), other.join("destination.wasm"))?;
     std::fs::copy(plugins()?.join("misbehaving-builder.wasm"), other.join("builder.wasm"))?;
@@ -85,13 +59,13 @@ fn telling(house: &House, server: &Sshd) -> anyhow::Result<()> {
 
 /// A bundle whose destination misbehaves so, and whose place is a bucket.
 fn misbehaving(
-    house: &House,
+    host: &InProcessHost,
     store: &ObjectStore,
     name: &str,
     destination: Uuid,
     settings: &str,
 ) -> anyhow::Result<()> {
-    let (acme, other) = (house.partners().join("acme"), house.partners().join(name));
+    let (acme, other) = (host.partners().join("acme"), host.partners().join(name));
     std::fs::create_dir(&other)?;
     std::fs::copy(acme.join("builder.wasm"), other.join("builder.wasm"))?;
     std::fs::copy(plugins()?.join("misbehaving-destination.wasm"), other.join("destination.wasm"))?;
@@ -109,7 +83,7 @@ fn misbehaving(
     Ok(())
 }
 
-async fn create(house: &House, destination: Uuid) -> anyhow::Result<Uuid> {
+async fn create(host: &InProcessHost, destination: Uuid) -> anyhow::Result<Uuid> {
     let id = Uuid::now_v7();
     let job = NewJob {
         id,
@@ -121,21 +95,21 @@ async fn create(house: &House, destination: Uuid) -> anyhow::Result<Uuid> {
         delivery_key: id.simple().to_string(),
         created_by: "rosa".to_owned(),
     };
-    anyhow::ensure!(store::create(&house.api, job, store::CreationDetails::default()).await? == Creation::Created);
+    anyhow::ensure!(store::create(&host.api, job, store::CreationDetails::default()).await? == Creation::Created);
     Ok(id)
 }
 
 /// Every row of every table of the host's own schema.
-async fn rows(house: &House) -> anyhow::Result<String> {
+async fn rows(host: &InProcessHost) -> anyhow::Result<String> {
     let tables: Vec<String> =
         sqlx::query_scalar("SELECT format('%I', tablename) FROM pg_tables WHERE schemaname = 'public'")
-            .fetch_all(&house.admin)
+            .fetch_all(&host.admin)
             .await?;
     let mut all = String::new();
     for table in tables {
         let rows: Vec<String> =
             sqlx::query_scalar(sqlx::AssertSqlSafe(format!("SELECT one::text FROM public.{table} AS one")))
-                .fetch_all(&house.admin)
+                .fetch_all(&host.admin)
                 .await?;
         all.extend(rows.iter().map(|row| format!("{table}: {row}\n")));
     }
@@ -146,38 +120,39 @@ async fn rows(house: &House) -> anyhow::Result<String> {
 async fn plg_08_planted_secrets_and_personal_data_are_in_nothing_that_comes_out() -> anyhow::Result<()> {
     let (directory, keyed) = (tempfile::tempdir()?, Sshd::start().await?);
     let server = SftpServer::start(Behaviour::default()).await?;
-    let house =
-        House::before(&Reach::in_process(&server, directory.path())?, Plan { rows: 1, ..Plan::default() }).await?;
+    let host =
+        InProcessHost::before(&Reach::in_process(&server, directory.path())?, Plan { rows: 1, ..Plan::default() })
+            .await?;
     sqlx::query("UPDATE crm.contacts SET name = $1, email = $2 WHERE tenant_id = $3")
         .bind(PERSON)
         .bind(ADDRESS)
         .bind(TENANT)
-        .execute(&house.admin)
+        .execute(&host.admin)
         .await?;
-    let destinations = house.partners().join("acme/destinations.toml");
+    let destinations = host.partners().join("acme/destinations.toml");
     let text = std::fs::read_to_string(&destinations)?;
     let inline = text.lines().find(|line| line.starts_with("url = ")).context("no url")?.to_owned();
     std::fs::write(&destinations, text.replace(&inline, "url_env = 'CRM_URL'"))?;
-    telling(&house, &keyed)?;
+    telling(&host, &keyed)?;
     let bucket = ObjectStore::start().await?;
     // The third bundle reports all that it was told, and the fourth a row's values wherever it can.
-    misbehaving(&house, &bucket, "dumping", DUMPING, "behaviour = 'dump'")?;
+    misbehaving(&host, &bucket, "dumping", DUMPING, "behaviour = 'dump'")?;
     let quoted = format!("behaviour = 'quote', message = 'they have {PERSON} of {ADDRESS}'");
-    misbehaving(&house, &bucket, "quoting", QUOTING, &quoted)?;
+    misbehaving(&host, &bucket, "quoting", QUOTING, &quoted)?;
 
-    let serving = Serving::start(&house, directory.path())?;
+    let serving = serve(&host, directory.path())?;
     // Once it is joined, jobs can name it.
     for other in [TELLING, DUMPING, QUOTING] {
-        wait::until("the other bundles to be served", async || Ok(store::destination_state(&house.api, other).await?))
+        wait::until("the other bundles to be served", async || Ok(store::destination_state(&host.api, other).await?))
             .await?;
     }
-    let (delivered, told) = (create(&house, DESTINATION).await?, create(&house, TELLING).await?);
-    let (dumped, quoted) = (create(&house, DUMPING).await?, create(&house, QUOTING).await?);
-    house.until(quoted, Status::Completed).await?;
-    house.until(dumped, Status::Completed).await?;
-    house.until(delivered, Status::Completed).await?;
-    house.until(told, Status::Failed).await?;
-    let file = server.read(&House::final_name(delivered)).context("nothing was delivered")?;
+    let (delivered, told) = (create(&host, DESTINATION).await?, create(&host, TELLING).await?);
+    let (dumped, quoted) = (create(&host, DUMPING).await?, create(&host, QUOTING).await?);
+    host.until(quoted, Status::Completed).await?;
+    host.until(dumped, Status::Completed).await?;
+    host.until(delivered, Status::Completed).await?;
+    host.until(told, Status::Failed).await?;
+    let file = server.read(&InProcessHost::final_name(delivered)).context("nothing was delivered")?;
     assert!(String::from_utf8_lossy(&file).contains(PERSON), "the canary was not in the data");
 
     let mut printed = String::new();
@@ -187,7 +162,7 @@ async fn plg_08_planted_secrets_and_personal_data_are_in_nothing_that_comes_out(
         &["partner", "show", "telling"],
         &["partner", "check", &DESTINATION.to_string()],
         &["partner", "check", &TELLING.to_string()],
-        &["plugin", "inspect", &house.partners().join("telling").display().to_string()],
+        &["plugin", "inspect", &host.partners().join("telling").display().to_string()],
         &["destination", "list"],
         &["job", "show", &delivered.to_string()],
         &["job", "explain", &delivered.to_string()],
@@ -199,13 +174,14 @@ async fn plg_08_planted_secrets_and_personal_data_are_in_nothing_that_comes_out(
         &["job", "list"],
     ] {
         for format in [&[][..], &["--json"]] {
-            let ended = waybill(&house, &[arguments, format].concat()).await?;
+            let ended = waybill(&host, &[arguments, format].concat()).await?;
             ended.says(0, &[]);
             printed += &ended.said;
         }
     }
-    let log = serving.stop(directory.path()).await?;
-    let database = rows(&house).await?;
+    tokio::task::spawn_blocking(move || serving.stop()).await?;
+    let log = std::fs::read_to_string(directory.path().join("log"))?;
+    let database = rows(&host).await?;
     // What is searched is what was said: the guest's words are there, without the values.
     for said in [&log, &database, &printed] {
         assert!(said.contains("the first row holds (a value) and (a value)"), "{said}");

@@ -1,9 +1,9 @@
 //! `waybill partner check`: what a server hides, replaces or lies about against what a contract counts on, and each query before
 //! its database.
 
-use waybill_tests::house::{DESTINATION, TENANT};
+use waybill_tests::in_process_host::{DESTINATION, TENANT};
 use waybill_tests::sftp_server::{Action, Behaviour, Fault, HardLink, Listing, RenameOver, When};
-use waybill_tests::{House, Plan, Reach, SftpServer, Sshd};
+use waybill_tests::{InProcessHost, Plan, SftpServer, Sshd};
 
 use super::partners::{against, before, check, enable, waybill};
 
@@ -17,8 +17,8 @@ async fn del_05_a_server_that_replaces_or_lies_about_links_is_found_out_and_not_
         ..Behaviour::default()
     };
     let server = SftpServer::start(replaces.clone()).await?;
-    let house = before(&server, directory.path(), "publishes_whole = true").await?;
-    check(&house).await?.says(
+    let host = before(&server, directory.path(), "publishes_whole = true").await?;
+    check(&host).await?.says(
         4,
         &[
             "Contradicts",
@@ -27,17 +27,17 @@ async fn del_05_a_server_that_replaces_or_lies_about_links_is_found_out_and_not_
             "exclusive_create",
         ],
     );
-    enable(&house).await?.says(4, &["Refused", "the contract promises more than the server does", "RENAME replaces"]);
+    enable(&host).await?.says(4, &["Refused", "the contract promises more than the server does", "RENAME replaces"]);
 
     server.set_behaviour(Behaviour { hard_link: HardLink::Lies, ..replaces });
-    let lies = waybill(&house, &["partner", "check", &DESTINATION.to_string(), "--json"]).await?;
-    assert_eq!((lies.code, against(&lies.json()?)), (4, vec!["publish".to_owned()]), "{}", lies.said);
+    let lies = waybill(&host, &["partner", "check", &DESTINATION.to_string(), "--json"]).await?;
+    assert_eq!((lies.code, against(&lies.only_json()?)), (Some(4), vec!["publish".to_owned()]), "{}", lies.said);
     lies.says(4, &["a hard link is confirmed but not created", "so they are never used here"]);
-    enable(&house).await?.says(4, &["confirmed but not created"]);
+    enable(&host).await?.says(4, &["confirmed but not created"]);
 
     server.set_behaviour(Behaviour { hard_link: HardLink::Lies, ..Behaviour::default() });
-    check(&house).await?.says(0, &["Agrees", "by RENAME, which refused an existing name", "does not create them"]);
-    enable(&house).await?.says(0, &["Enabled"]);
+    check(&host).await?.says(0, &["Agrees", "by RENAME, which refused an existing name", "does not create them"]);
+    enable(&host).await?.says(0, &["Enabled"]);
     assert_eq!(server.names_in("/"), [""; 0], "scratch files are left");
     Ok(())
 }
@@ -46,22 +46,22 @@ async fn del_05_a_server_that_replaces_or_lies_about_links_is_found_out_and_not_
 async fn plg_01_an_attempts_check_looks_at_all_that_a_persons_does() -> anyhow::Result<()> {
     let directory = tempfile::tempdir()?;
     let server = SftpServer::start(Behaviour::default()).await?;
-    let house = before(&server, directory.path(), "").await?;
-    check(&house).await?.says(0, &["Agrees"]);
+    let host = before(&server, directory.path(), "").await?;
+    check(&host).await?.says(0, &["Agrees"]);
     // Another server of the same address, which publishes as before and lets nothing be read.
     let mut closed = Behaviour::default();
     closed.extensions.insert("new@example.com".to_owned(), "1".to_owned());
     server.set_behaviour(closed);
     server.always(When::Before, Action::Read, Fault::refuse(3, "reading is forbidden here"));
-    let (worker, dispatcher) = (house.worker_named("the-worker").await?, house.dispatcher().await?);
-    house.create().await?;
-    let why = house.until_attention().await?;
+    let (worker, dispatcher) = (host.worker_named("the-worker").await?, host.dispatcher().await?);
+    host.create().await?;
+    let why = host.until_attention().await?;
     assert!(why.contains("reading back: our files cannot be read back"), "{why}");
     assert!(worker.stop().await? && dispatcher.stop().await?, "something was under way");
-    waybill(&house, &["partner", "list"])
+    waybill(&host, &["partner", "list"])
         .await?
         .says(0, &["needs attention", "contradicts the contract (1) (", ", by the-worker)"]);
-    enable(&house).await?.says(4, &["Refused", "CONTRADICTS  reading back"]);
+    enable(&host).await?.says(4, &["Refused", "CONTRADICTS  reading back"]);
     Ok(())
 }
 
@@ -69,12 +69,12 @@ async fn plg_01_an_attempts_check_looks_at_all_that_a_persons_does() -> anyhow::
 async fn del_05_what_a_server_hides_or_does_not_offer_contradicts_a_contract_that_counts_on_it() -> anyhow::Result<()> {
     let directory = tempfile::tempdir()?;
     let server = SftpServer::start(Behaviour { posix_rename: false, ..Behaviour::default() }).await?;
-    let house = before(&server, directory.path(), "names_reused = true\noverwrites_last = 'mail of 3 May'").await?;
-    check(&house).await?.says(4, &["CONTRADICTS  overwrites_last", "mail of 3 May", "posix-rename@openssh.com"]);
+    let host = before(&server, directory.path(), "names_reused = true\noverwrites_last = 'mail of 3 May'").await?;
+    check(&host).await?.says(4, &["CONTRADICTS  overwrites_last", "mail of 3 May", "posix-rename@openssh.com"]);
     server.set_behaviour(Behaviour { listing: Listing::Forbidden, ..Behaviour::default() });
-    let hidden = waybill(&house, &["partner", "check", "acme", "--json"]).await?;
-    let words = against(&hidden.json()?);
-    assert!(hidden.code == 4 && words.contains(&"looking".to_owned()), "{}", hidden.said);
+    let hidden = waybill(&host, &["partner", "check", "acme", "--json"]).await?;
+    let words = against(&hidden.only_json()?);
+    assert!(hidden.code == Some(4) && words.contains(&"looking".to_owned()), "{}", hidden.said);
     Ok(())
 }
 
@@ -84,22 +84,22 @@ async fn del_05_what_a_contract_counts_on_and_a_server_does_not_tell_enables_not
     let server = SftpServer::start(Behaviour { times: false, ..Behaviour::default() }).await?;
     let answered = "[contract.acknowledgment]\nname = 'answers/{key}.txt'\naccept = 'ok'\nperiod_seconds = 60";
     let words = "name_and_size_identify = true\nnames_reused = true\ntime_proves_overwrite = true";
-    let house = before(&server, directory.path(), &format!("{words}\n{answered}")).await?;
+    let host = before(&server, directory.path(), &format!("{words}\n{answered}")).await?;
     let found = async || -> anyhow::Result<Vec<String>> {
-        let checked = waybill(&house, &["partner", "check", "acme", "--json"]).await?;
-        let found = against(&checked.json()?);
-        assert_eq!(checked.code, if found.is_empty() { 0 } else { 4 }, "{}", checked.said);
+        let checked = waybill(&host, &["partner", "check", "acme", "--json"]).await?;
+        let found = against(&checked.only_json()?);
+        assert_eq!(checked.code, Some(if found.is_empty() { 0 } else { 4 }), "{}", checked.said);
         Ok(found)
     };
     assert_eq!(found().await?, ["acknowledgment", "time_proves_overwrite"]);
-    enable(&house).await?.says(
+    enable(&host).await?.says(
         4,
         &["Refused", "the folder of answers/{key}.txt cannot be listed", "does not report modification times"],
     );
     // An attempt holds back too, and asks for a person.
-    let (worker, dispatcher) = (house.worker().await?, house.dispatcher().await?);
-    house.create().await?;
-    let why = house.until_attention().await?;
+    let (worker, dispatcher) = (host.worker().await?, host.dispatcher().await?);
+    host.create().await?;
+    let why = host.until_attention().await?;
     assert!(why.contains("acknowledgment: ") && why.contains("time_proves_overwrite: "), "{why}");
     assert!(worker.stop().await? && dispatcher.stop().await?, "something was under way");
 
@@ -108,10 +108,10 @@ async fn del_05_what_a_contract_counts_on_and_a_server_does_not_tell_enables_not
     server.set_behaviour(Behaviour { sizes: false, ..Behaviour::default() });
     let sizes = found().await?;
     assert!(sizes.contains(&"name_and_size_identify".to_owned()), "{sizes:?}");
-    enable(&house).await?.says(4, &["Refused", "does not report the size of a file that we wrote"]);
+    enable(&host).await?.says(4, &["Refused", "does not report the size of a file that we wrote"]);
     server.set_behaviour(Behaviour::default());
     assert_eq!(found().await?, [""; 0]);
-    enable(&house).await?.says(0, &["Enabled"]);
+    enable(&host).await?.says(0, &["Enabled"]);
     assert_eq!(server.names_in("/"), ["answers"], "scratch files are left");
     Ok(())
 }
@@ -119,17 +119,17 @@ async fn del_05_what_a_contract_counts_on_and_a_server_does_not_tell_enables_not
 #[tokio::test]
 async fn plg_01_each_query_is_prepared_by_its_database_and_none_is_run() -> anyhow::Result<()> {
     let server = Sshd::start().await?;
-    let house = House::before(&Reach::openssh(&server)?, Plan::default()).await?;
-    let entry = house.partners().join("acme/destinations.toml");
+    let host = InProcessHost::openssh(&server, Plan::default()).await?;
+    let entry = host.partners().join("acme/destinations.toml");
     let first = std::fs::read_to_string(&entry)?;
-    let url = house.database.url();
+    let url = host.database.url();
     let query = |name: &str, database: &str, sql: &str| {
         format!("[destination.queries.{name}]\n{database}\nsql = '''{sql}'''\n")
     };
     let here = format!("url = '{url}'");
     let not_run = query("not_run", &here, "select 1 / 0 as never from crm.contacts where tenant_id = :tenant::uuid");
     std::fs::write(&entry, format!("{first}{not_run}"))?;
-    check(&house).await?.says(
+    check(&host).await?.says(
         0,
         &[
             "Agrees: the server does not contradict",
@@ -144,7 +144,7 @@ async fn plg_01_each_query_is_prepared_by_its_database_and_none_is_run() -> anyh
         query("money", &here, "select 1::money as price where :tenant::uuid is not null"),
     ];
     std::fs::write(&entry, format!("{first}{}", broken.concat()))?;
-    let checked = check(&house).await?;
+    let checked = check(&host).await?;
     checked.says(
         4,
         &[
@@ -166,46 +166,45 @@ async fn plg_01_each_query_is_prepared_by_its_database_and_none_is_run() -> anyh
     );
     let away = query("away", "url = 'postgres://nobody@127.0.0.1:1/none'", "select :tenant::uuid");
     std::fs::write(&entry, format!("{first}{away}"))?;
-    let checked = check(&house).await?;
+    let checked = check(&host).await?;
     let again = format!("then check again: waybill partner check {DESTINATION} --as YOU");
     checked.says(5, &["the database of query away of acme could not be reached", "return to the queue", &again]);
     assert!(!checked.said.contains("Agrees:") && !checked.said.contains("fails before"), "{}", checked.said);
     std::fs::write(&entry, first.replace(":tenant::uuid", "id::text::uuid"))?;
-    check(&house).await?.says(4, &["Refused", "acme", "a query without :tenant would read every tenant's rows"]);
+    check(&host).await?.says(4, &["Refused", "acme", "a query without :tenant would read every tenant's rows"]);
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn del_05_a_missing_folder_is_named_and_answers_in_a_folder_of_the_final_name_are_noted() -> anyhow::Result<()> {
-    let directory = tempfile::tempdir()?;
     let server = SftpServer::start(Behaviour::default()).await?;
     let manifest = "[names]\nfinal = 'in/{key}.csv'\ntemporary = 'in/.{attempt}.part'\n\
                     [contract.acknowledgment]\naccept_name = 'answers/{final}.ok'\nperiod_seconds = 60\n";
     let plan = Plan { manifest: manifest.to_owned(), ..Plan::default() };
-    let house = House::before(&Reach::in_process(&server, directory.path())?, plan).await?;
+    let host = InProcessHost::simulated(&server, plan).await?;
     server.make_directory("answers")?;
-    let missing = check(&house).await?;
+    let missing = check(&host).await?;
     missing.says(4, &["NotPossible", "the folder \"in\" does not exist in \"/\": have the partner create it"]);
     server.make_directory("in")?;
     let note = "`accept_name`) are in answers/in, because final names are in in; for files in answers write \"answers/{final.name}.ok\"";
     // Where the answers will lie is what must be there.
-    check(&house).await?.says(4, &["CONTRADICTS  acknowledgment: ", "(answers/in: ", note]);
+    check(&host).await?.says(4, &["CONTRADICTS  acknowledgment: ", "(answers/in: ", note]);
     server.make_directory("answers/in")?;
-    check(&house).await?.says(0, &["Agrees", "note         acknowledgment: ", note]);
-    waybill(&house, &["partner", "show", "acme"]).await?.says(0, &["notes", note]);
+    check(&host).await?.says(0, &["Agrees", "note         acknowledgment: ", note]);
+    waybill(&host, &["partner", "show", "acme"]).await?.says(0, &["notes", note]);
 
     // What a check found mended does not release what deliveries found.
     sqlx::query(
         "UPDATE destinations SET pause_failures = 3, paused_at = clock_timestamp(), paused_until = clock_timestamp() + interval '1 hour'",
     )
-    .execute(&house.admin)
+    .execute(&host.admin)
     .await?;
     let command = format!("waybill destination resume {DESTINATION} --tenant {TENANT} --as YOU");
-    check(&house).await?.says(
+    check(&host).await?.says(
         0,
         &["Agrees", "The destination still counts as unreachable, and is tried again automatically in 3", &command],
     );
-    let json = waybill(&house, &["partner", "check", "acme", "--json"]).await?.json()?;
+    let json = waybill(&host, &["partner", "check", "acme", "--json"]).await?.only_json()?;
     assert_eq!(json["next"], command.as_str());
     Ok(())
 }

@@ -1,13 +1,13 @@
 //! `waybill job create` under an idempotency key, and `waybill database`.
 
-use super::stage::Stage;
+use waybill_tests::SeededDatabase;
 
 #[tokio::test]
 async fn cre_03_the_same_command_sent_twice_prints_the_same_job_and_another_one_is_refused() -> anyhow::Result<()> {
-    let stage = Stage::new().await?;
-    let destination = stage.destination.to_string();
+    let db = SeededDatabase::new().await?;
+    let destination = db.destination.to_string();
     let create = |scope: &str| {
-        stage.waybill(&[
+        db.waybill(&[
             "create",
             "--destination",
             &destination,
@@ -21,25 +21,25 @@ async fn cre_03_the_same_command_sent_twice_prints_the_same_job_and_another_one_
     let first = create("region=emea")?;
     first.says(0, &["delivery_key"]);
     let again = create("region=emea")?;
-    assert_eq!((again.code, again.json()?), (0, first.json()?));
+    assert_eq!((again.code, again.only_json()?), (Some(0), first.only_json()?));
     create("region=apac")?.says(4, &["OtherContent", "rosa", "order-4711"]);
-    stage.waybill(&["list"])?.says(0, &[first.json()?["job"].as_str().unwrap_or("no id")]);
+    db.waybill(&["list"])?.says(0, &[first.only_json()?["job"].as_str().unwrap_or("no id")]);
     let jobs: i64 =
-        sqlx::query_scalar("SELECT count(*) FROM export_jobs").fetch_one(&stage.database.admin().await?).await?;
+        sqlx::query_scalar("SELECT count(*) FROM export_jobs").fetch_one(&db.database.admin().await?).await?;
     assert_eq!(jobs, 1);
     Ok(())
 }
 
 #[tokio::test]
 async fn a_delivery_key_that_no_file_can_bear_is_refused_before_anything_is_created() -> anyhow::Result<()> {
-    let stage = Stage::new().await?;
-    let destination = stage.destination.to_string();
-    let create = |key: &str| stage.waybill(&["create", "--destination", &destination, "--key", key]);
+    let db = SeededDatabase::new().await?;
+    let destination = db.destination.to_string();
+    let create = |key: &str| db.waybill(&["create", "--destination", &destination, "--key", key]);
     create("LF 8/../x")?.says(2, &["--key", "it is part of the file's name", "has a slash"]);
     create("..")?.says(2, &["the name of a folder"]);
     create(&"k".repeat(201))?.says(2, &["has 201 bytes"]);
     let jobs = "SELECT count(*) FROM export_jobs";
-    let jobs: i64 = sqlx::query_scalar(jobs).fetch_one(&stage.database.admin().await?).await?;
+    let jobs: i64 = sqlx::query_scalar(jobs).fetch_one(&db.database.admin().await?).await?;
     assert_eq!(jobs, 0);
     create("LF 8")?.says(0, &["LF 8"]);
     Ok(())
@@ -48,25 +48,25 @@ async fn a_delivery_key_that_no_file_can_bear_is_refused_before_anything_is_crea
 #[tokio::test]
 async fn cre_03_a_key_that_the_partner_does_not_accept_creates_nothing_and_a_job_from_before_keeps_its_answer()
 -> anyhow::Result<()> {
-    let stage = Stage::new().await?;
-    let destination = stage.destination.to_string();
-    let create = |more: &[&str]| stage.waybill(&[&["create", "--destination", &destination], more].concat());
+    let db = SeededDatabase::new().await?;
+    let destination = db.destination.to_string();
+    let create = |more: &[&str]| db.waybill(&[&["create", "--destination", &destination], more].concat());
     let before = ["--idempotency-key", "order-4711", "--json"];
     let first = create(&before)?;
     first.says(0, &["delivery_key"]);
-    stage.accept_keys(stage.destination, "[0-9]{6}").await?;
+    db.accept_keys(db.destination, "[0-9]{6}").await?;
 
     let told = ["KeyForbidden", &destination, "`[0-9]{6}`", "nothing was created", "--key"];
     create(&["--key", "0047110"])?.says(4, &[&told[..], &["\"0047110\" does not"]].concat());
     for more in [&[][..], &["--idempotency-key", "order-4712"]] {
         create(more)?.says(4, &[&told[..], &["a generated one does not"]].concat());
     }
-    assert_eq!(create(&["--json"])?.json()?["outcome"], "KeyForbidden");
+    assert_eq!(create(&["--json"])?.only_json()?["outcome"], "KeyForbidden");
     let again = create(&before)?;
-    assert_eq!((again.code, again.json()?), (0, first.json()?));
+    assert_eq!((again.code, again.only_json()?), (Some(0), first.only_json()?));
     create(&["--idempotency-key", "order-4711", "--priority", "1"])?.says(4, &["OtherContent"]);
     let written = "SELECT (SELECT count(*) FROM export_jobs) + (SELECT count(*) FROM idempotency_keys)";
-    let written: i64 = sqlx::query_scalar(written).fetch_one(&stage.database.admin().await?).await?;
+    let written: i64 = sqlx::query_scalar(written).fetch_one(&db.database.admin().await?).await?;
     assert_eq!(written, 2, "the first job and its request");
     create(&["--key", "004711", "--idempotency-key", "order-4712"])?.says(0, &["004711"]);
     Ok(())
@@ -74,23 +74,23 @@ async fn cre_03_a_key_that_the_partner_does_not_accept_creates_nothing_and_a_job
 
 #[tokio::test]
 async fn ops_04_what_waits_is_shown_and_a_persons_words_set_it_free() -> anyhow::Result<()> {
-    let stage = Stage::new().await?;
-    let job = stage.queued().await?.to_string();
-    stage.program("database", &["show"])?.says(0, &["held back  no jobs"]);
+    let db = SeededDatabase::new().await?;
+    let job = db.queued().await?.to_string();
+    db.program("database", &["show"])?.says(0, &["held back  no jobs"]);
     let lost = ["--lost", "nothing: the partner was asked", "--fences-intact"];
-    let accept = |of: &[&str]| stage.program("database", &[&["accept"], of, &lost[..]].concat());
+    let accept = |of: &[&str]| db.program("database", &[&["accept"], of, &lost[..]].concat());
     accept(&["--job", &job])?.says(4, &["NothingLost", "waybill database show"]);
-    let mut admin = stage.database.admin().await?.acquire().await?.detach();
+    let mut admin = db.database.admin().await?.acquire().await?.detach();
     sqlx::query("SET session_replication_role = replica").execute(&mut admin).await?;
     sqlx::query("UPDATE export_jobs SET known_timeline = known_timeline + 1").execute(&mut admin).await?;
-    stage.program("database", &["show"])?.says(0, &["1 job since", "1 queued", "waybill database accept"]);
-    let shown = stage.program("database", &["show", "--json"])?;
-    assert_eq!(shown.json()?["waiting"]["queued"], 1);
+    db.program("database", &["show"])?.says(0, &["1 job since", "1 queued", "waybill database accept"]);
+    let shown = db.program("database", &["show", "--json"])?;
+    assert_eq!(shown.only_json()?["waiting"]["queued"], 1);
     accept(&["--job", "0190a6c4-0000-7000-8000-000000000001"])?.says(3, &["NotFound"]);
     accept(&[])?.says(2, &["--all"]);
     accept(&["--job", &job, "--all"])?.says(2, &["--all"]);
     accept(&["--job", &job, "--standing"])?.says(2, &["--standing"]);
     accept(&["--job", &job])?.says(0, &["Recorded", &job, "count as not delivered"]);
-    stage.program("database", &["show"])?.says(0, &["held back  no jobs"]);
+    db.program("database", &["show"])?.says(0, &["held back  no jobs"]);
     Ok(())
 }

@@ -2,26 +2,24 @@
 
 use waybill_rules::job::status::{FailureReason, Role};
 use waybill_store::DeliveryOutcome;
-
-use super::stage::Stage;
+use waybill_tests::SeededDatabase;
 
 #[tokio::test]
 async fn can_08_a_delivery_under_way_is_neither_canceled_nor_delivered() -> anyhow::Result<()> {
-    let stage = Stage::new().await?;
-    let of = stage.delivering().await?;
-    stage.intend(of).await?;
+    let db = SeededDatabase::new().await?;
+    let of = db.intended().await?;
     let id = of.job.to_string();
-    let late = stage.waybill(&["cancel", &id, "--reason", "wrong region"])?;
+    let late = db.waybill(&["cancel", &id, "--reason", "wrong region"])?;
     late.says(4, &["TooLate", "It is too late"]);
     assert!(!late.said.contains("canceled"), "{}", late.said);
-    let told = stage.waybill(&["explain", &id])?;
+    let told = db.waybill(&["explain", &id])?;
     told.says(
         0,
         &[
             "olga created the job",
             "Worker worker-1 claimed the job (version 1)",
             "Delivery was authorized",
-            "is about to publish the file (a hard link to the final name)",
+            "is about to publish the file (a rename that refuses an existing name)",
             "rosa requested a cancellation (wrong region). It is too late",
             "is being sent right now",
             "waybill job watch",
@@ -35,24 +33,21 @@ async fn can_08_a_delivery_under_way_is_neither_canceled_nor_delivered() -> anyh
 
 #[tokio::test]
 async fn can_08_an_unknown_outcome_is_neither_delivered_nor_not() -> anyhow::Result<()> {
-    let stage = Stage::new().await?;
-    let of = stage.unknown(true).await?;
+    let db = SeededDatabase::new().await?;
+    let of = db.unknown(true).await?;
     let id = of.job.to_string();
-    let told = stage.waybill(&["explain", &id])?;
+    let told = db.waybill(&["explain", &id])?;
     told.says(
         0,
         &[
             "lease expired during the delivery. Recovery recorded OutcomeUnknown. Nothing was seen.",
             "may have reached you. Please check whether you have it, and do not delete it",
-            &format!(
-                "waybill job reconcile {id} --tenant {} --attempt {} --outcome completed",
-                stage.tenant, of.attempt
-            ),
+            &format!("waybill job reconcile {id} --tenant {} --attempt {} --outcome completed", db.tenant, of.attempt),
             "--outcome not-delivered",
             "waybill job replace",
         ],
     );
-    let json = stage.waybill(&["explain", &id, "--json"])?.json()?;
+    let json = db.waybill(&["explain", &id, "--json"])?.only_json()?;
     assert_eq!(json["state"], "OutcomeUnknown");
     assert!(json["to_the_partner"].as_str().is_some_and(|said| said.contains("may have reached you")), "{json}");
     let (told, next) = (json["told"].as_array().unwrap(), json["next"].as_array().unwrap());
@@ -60,8 +55,8 @@ async fn can_08_an_unknown_outcome_is_neither_delivered_nor_not() -> anyhow::Res
     assert!(next.iter().any(|step| step["command"].as_str().is_some_and(|command| command.contains("job replace"))));
 
     // Proven never to have published: a person cannot complete it, so that step is not offered.
-    let never = stage.unknown(false).await?;
-    let told = stage.waybill(&["explain", &never.job.to_string()])?;
+    let never = db.unknown(false).await?;
+    let told = db.waybill(&["explain", &never.job.to_string()])?;
     told.says(0, &["--outcome not-delivered"]);
     assert!(!told.said.contains("--outcome completed"), "{}", told.said);
     Ok(())
@@ -69,25 +64,25 @@ async fn can_08_an_unknown_outcome_is_neither_delivered_nor_not() -> anyhow::Res
 
 #[tokio::test]
 async fn cli_01_a_job_that_a_rule_puts_off_says_which_and_until_when() -> anyhow::Result<()> {
-    let stage = Stage::new().await?;
+    let db = SeededDatabase::new().await?;
     sqlx::query("UPDATE destinations SET rules = '{\"rate\": {\"jobs\": 2, \"seconds\": 3600}}' WHERE id = $1")
-        .bind(stage.destination)
-        .execute(&stage.database.pool(Role::Worker.login()).await?)
+        .bind(db.destination)
+        .execute(&db.database.pool(Role::Worker.login()).await?)
         .await?;
-    let waiting = stage.queued().await?.to_string();
+    let waiting = db.queued().await?.to_string();
     let rate = "accepts at most 2 jobs in 3600 seconds. It is tried again soon after ";
     for _ in 0..2 {
-        assert!(!stage.waybill(&["explain", &waiting])?.said.contains(rate));
-        stage.claim(stage.queued().await?).await?;
+        assert!(!db.waybill(&["explain", &waiting])?.said.contains(rate));
+        db.running().await?;
     }
-    stage.waybill(&["explain", &waiting])?.says(0, &[rate]);
+    db.waybill(&["explain", &waiting])?.says(0, &[rate]);
     Ok(())
 }
 
 #[tokio::test]
 async fn cli_01_evidence_that_this_version_does_not_know_is_shown_as_it_stands() -> anyhow::Result<()> {
-    let stage = Stage::new().await?;
-    let of = stage.ended(DeliveryOutcome::Failed(FailureReason::NotDelivered)).await?;
+    let db = SeededDatabase::new().await?;
+    let of = db.ended(DeliveryOutcome::Failed(FailureReason::NotDelivered)).await?;
     for detail in [r#"{"evidence":"moon","phase":"full"}"#, "[]", "7"] {
         sqlx::query(
             "INSERT INTO export_attempt_events (job_id, attempt_id, kind, observed_by, detail, recorded_at)
@@ -96,10 +91,10 @@ async fn cli_01_evidence_that_this_version_does_not_know_is_shown_as_it_stands()
         .bind(of.job)
         .bind(of.attempt)
         .bind(detail)
-        .execute(&stage.database.pool(Role::Recovery.login()).await?)
+        .execute(&db.database.pool(Role::Recovery.login()).await?)
         .await?;
     }
-    let told = stage.waybill(&["explain", &of.job.to_string()])?;
+    let told = db.waybill(&["explain", &of.job.to_string()])?;
     told.says(
         0,
         &["run-9 recorded evidence of a kind that this version does not know", "\"phase\":\"full\"", "Fix the cause"],

@@ -10,74 +10,70 @@ use waybill_rules::job::evidence::{Evidence, Receipt};
 use waybill_rules::job::facts::{Found, Listing};
 use waybill_rules::job::status::{FailureReason, Role};
 use waybill_store::{self as store, DeliveryOutcome, DueLook, NextLook};
-use waybill_tests::wait;
-
-use super::stage::{Attempt, Stage};
+use waybill_tests::{Attempt, SeededDatabase, wait};
 
 const SOON: Duration = Duration::from_secs(60);
 
-impl Stage {
-    /// What a script reads of the later looks.
-    fn looks(&self, job: Uuid) -> anyhow::Result<Value> {
-        let told = self.waybill(&["explain", &job.to_string(), "--json"])?.json()?;
-        Ok(told.get("looks").cloned().unwrap_or_default())
-    }
+/// What a script reads of the later looks.
+fn looks(db: &SeededDatabase, job: Uuid) -> anyhow::Result<Value> {
+    let told = db.waybill(&["explain", &job.to_string(), "--json"])?.only_json()?;
+    Ok(told.get("looks").cloned().unwrap_or_default())
+}
 
-    /// A host takes the look that is due; none if there is none.
-    async fn taken(&self) -> anyhow::Result<Option<DueLook>> {
-        let pool = self.database.store(Role::Reconciler).await?;
-        Ok(store::claim_look(&pool, "reconciler-1", &[self.destination], SOON).await?)
-    }
+/// A host takes the look that is due; none if there is none.
+async fn taken(db: &SeededDatabase) -> anyhow::Result<Option<DueLook>> {
+    let pool = db.database.store(Role::Reconciler).await?;
+    Ok(store::claim_look(&pool, "reconciler-1", &[db.destination], SOON).await?)
+}
 
-    /// The look ends, and the next one comes later.
-    async fn looked(&self, look: &DueLook, next: NextLook) -> anyhow::Result<()> {
-        let pool = self.database.store(Role::Reconciler).await?;
-        anyhow::ensure!(store::finish_look(&pool, look, None, next).await?, "the look was another's");
-        Ok(())
-    }
+/// The look ends, and the next one comes later.
+async fn looked(db: &SeededDatabase, look: &DueLook, next: NextLook) -> anyhow::Result<()> {
+    let pool = db.database.store(Role::Reconciler).await?;
+    anyhow::ensure!(store::finish_look(&pool, look, None, next).await?, "the look was another's");
+    Ok(())
+}
 
-    async fn watched(&self, outcome: DeliveryOutcome, until: Duration) -> anyhow::Result<Attempt> {
-        let of = self.delivering().await?;
-        self.intend(of).await?;
-        self.finish_watched(of, outcome, Some(until)).await?;
-        Ok(of)
-    }
+async fn watched(db: &SeededDatabase, outcome: DeliveryOutcome, until: Duration) -> anyhow::Result<Attempt> {
+    let of = db.intended().await?;
+    let finish = store::Finish { acknowledgment_within: Some(until), ..SeededDatabase::ending(of, outcome) };
+    assert!(store::finish_delivery(&db.worker, finish, None).await?.is_written());
+    Ok(of)
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn rec_02_a_person_has_a_host_look_now_and_is_told_what_it_found() -> anyhow::Result<()> {
-    let stage = Stage::new().await?;
-    let of = stage.unknown(true).await?;
+    let db = SeededDatabase::new().await?;
+    let of = db.unknown(true).await?;
     let id = of.job.to_string();
-    let command = format!("waybill job look {id} --tenant {} --as YOU", stage.tenant);
-    stage.waybill(&["explain", &id])?.says(0, &["A host checks the partner's server again at ", &command]);
-    assert_eq!(stage.looks(of.job)?["next"], "at");
-    assert!(stage.taken().await?.is_none(), "it is not due yet");
+    let command = format!("waybill job look {id} --tenant {} --as YOU", db.tenant);
+    db.waybill(&["explain", &id])?.says(0, &["A host checks the partner's server again at ", &command]);
+    assert_eq!(looks(&db, of.job)?["next"], "at");
+    assert!(taken(&db).await?.is_none(), "it is not due yet");
 
-    stage.waybill(&["look", &id, "--wait", "0"])?.says(0, &["Due: ", "waybill job explain"]);
-    stage.waybill(&["explain", &id])?.says(0, &["A check of the partner's server is due"]);
-    stage.waybill(&["look", &id, "--wait", "1"])?.says(5, &["StillDue", "No host has finished the check within 1 s"]);
+    db.waybill(&["look", &id, "--wait", "0"])?.says(0, &["Due: ", "waybill job explain"]);
+    db.waybill(&["explain", &id])?.says(0, &["A check of the partner's server is due"]);
+    db.waybill(&["look", &id, "--wait", "1"])?.says(5, &["StillDue", "No host has finished the check within 1 s"]);
     let asked: i64 = sqlx::query_scalar(
         "SELECT count(*) FROM audit WHERE action = 'request_look' AND actor = 'rosa' AND target = $1",
     )
     .bind(&id)
-    .fetch_one(&stage.database.pool(Role::Reader.login()).await?)
+    .fetch_one(&db.database.pool(Role::Reader.login()).await?)
     .await?;
     assert_eq!(asked, 2);
 
-    let look = stage.taken().await?.context("it is due")?;
-    stage.waybill(&["look", &id])?.says(5, &["UnderWay", "right now"]);
-    assert_eq!(stage.looks(of.job)?["next"], "under_way");
-    stage.looked(&look, NextLook::After(SOON)).await?;
-    stage.waybill(&["explain", &id])?.says(0, &["server again at ", "(1 check so far)"]);
+    let look = taken(&db).await?.context("it is due")?;
+    db.waybill(&["look", &id])?.says(5, &["UnderWay", "right now"]);
+    assert_eq!(looks(&db, of.job)?["next"], "under_way");
+    looked(&db, &look, NextLook::After(SOON)).await?;
+    db.waybill(&["explain", &id])?.says(0, &["server again at ", "(1 check so far)"]);
 
     // While the command waits, a host looks and finds something.
-    let mut asking = stage.start(&["look", &id])?;
-    let look = wait::until("the look to be due", async || stage.taken().await).await?;
+    let mut asking = db.start(&["look", &id])?;
+    let look = wait::until("the look to be due", async || taken(&db).await).await?;
     let found = Listing { at: "contacts.csv".to_owned(), found: Found::Absent, sha256: None, hashed_by: None };
     let seen = Evidence::Observation(Receipt { look: Some(found), ..Receipt::default() });
-    assert!(store::append_evidence(&stage.worker, of.job, of.attempt, "run-9", &seen).await?.is_written());
-    stage.looked(&look, NextLook::After(SOON)).await?;
+    assert!(store::append_evidence(&db.worker, of.job, of.attempt, "run-9", &seen).await?.is_written());
+    looked(&db, &look, NextLook::After(SOON)).await?;
     let mut said = String::new();
     asking.stdout.take().context("no output")?.read_to_string(&mut said)?;
     assert_eq!(asking.wait()?.code(), Some(0), "{said}");
@@ -89,50 +85,48 @@ async fn rec_02_a_person_has_a_host_look_now_and_is_told_what_it_found() -> anyh
 
 #[tokio::test]
 async fn rec_04_the_end_of_watching_for_an_answer_is_told() -> anyhow::Result<()> {
-    let stage = Stage::new().await?;
-    let of = stage.watched(DeliveryOutcome::Completed, Duration::from_secs(3600)).await?;
+    let db = SeededDatabase::new().await?;
+    let of = watched(&db, DeliveryOutcome::Completed, Duration::from_secs(3600)).await?;
     let id = of.job.to_string();
-    stage.waybill(&["explain", &id])?.says(0, &["server again at ", ", and watches for an answer until "]);
-    assert!(stage.looks(of.job)?["until"].is_string());
-    stage.waybill(&["look", &id, "--wait", "0"])?.says(0, &["Due: "]);
-    let look = stage.taken().await?.context("it is due")?;
-    stage.looked(&look, NextLook::Never).await?;
-    stage
-        .waybill(&["explain", &id])?
-        .says(0, &["No further check of the partner's server is planned (1 check so far)."]);
+    db.waybill(&["explain", &id])?.says(0, &["server again at ", ", and watches for an answer until "]);
+    assert!(looks(&db, of.job)?["until"].is_string());
+    db.waybill(&["look", &id, "--wait", "0"])?.says(0, &["Due: "]);
+    let look = taken(&db).await?.context("it is due")?;
+    looked(&db, &look, NextLook::Never).await?;
+    db.waybill(&["explain", &id])?.says(0, &["No further check of the partner's server is planned (1 check so far)."]);
 
     // The partner calls weeks later: what is under its name is looked at once more.
-    stage.waybill(&["look", &id, "--wait", "0"])?.says(0, &["Due: "]);
-    let again = stage.taken().await?.context("it is due")?;
+    db.waybill(&["look", &id, "--wait", "0"])?.says(0, &["Due: "]);
+    let again = taken(&db).await?.context("it is due")?;
     assert!(again.last, "one look was asked for");
-    stage.looked(&again, NextLook::Never).await?;
-    assert_eq!(stage.looks(of.job)?["so_far"], 2);
+    looked(&db, &again, NextLook::Never).await?;
+    assert_eq!(looks(&db, of.job)?["so_far"], 2);
 
-    let last = stage.watched(DeliveryOutcome::Completed, Duration::ZERO).await?;
-    stage.waybill(&["explain", &last.job.to_string()])?.says(0, &["server for the last time at "]);
+    let last = watched(&db, DeliveryOutcome::Completed, Duration::ZERO).await?;
+    db.waybill(&["explain", &last.job.to_string()])?.says(0, &["server for the last time at "]);
     Ok(())
 }
 
 #[tokio::test]
 async fn rec_02_where_nothing_is_to_be_found_no_look_is_asked_for() -> anyhow::Result<()> {
-    let stage = Stage::new().await?;
-    let look = |job: Uuid| stage.waybill(&["look", &job.to_string()]);
-    let queued = stage.queued().await?;
+    let db = SeededDatabase::new().await?;
+    let look = |job: Uuid| db.waybill(&["look", &job.to_string()]);
+    let queued = db.queued().await?;
     look(queued)?.says(4, &["NothingSent", "The job is Queued"]);
-    let of = stage.claim(queued).await?;
+    let of = db.attempt(queued).await?;
     look(of.job)?.says(4, &["NothingSent", "The job is Running"]);
-    stage.authorize(of).await?;
+    assert_eq!(db.authorize(of).await?, waybill_store::Authorization::Authorized);
     look(of.job)?.says(4, &["NotEnded", "The job is Delivering"]);
-    stage.finish(of, DeliveryOutcome::Failed(FailureReason::NotDelivered)).await?;
-    let unbuilt = stage.claim(stage.queued().await?).await?;
+    assert!(db.finish(of, DeliveryOutcome::Failed(FailureReason::NotDelivered)).await?.is_written());
+    let unbuilt = db.running().await?;
     let reason = FailureReason::BuildFailed;
-    let ended = store::finish_failed(&stage.worker, unbuilt.job, unbuilt.attempt, reason, "no rows").await?;
+    let ended = store::finish_failed(&db.worker, unbuilt.job, unbuilt.attempt, reason, "no rows").await?;
     assert!(ended.is_written());
     look(unbuilt.job)?.says(4, &["NothingSent", "ended as Failed/BuildFailed"]);
-    let canceled = stage.queued().await?;
-    stage.waybill(&["cancel", &canceled.to_string()])?.says(0, &[]);
+    let canceled = db.queued().await?;
+    db.waybill(&["cancel", &canceled.to_string()])?.says(0, &[]);
     look(canceled)?.says(4, &["NothingSent", "ended as Canceled"]);
-    assert!(stage.looks(canceled)?.is_null());
+    assert!(looks(&db, canceled)?.is_null());
     look(Uuid::new_v4())?.says(3, &["NotFound"]);
     Ok(())
 }

@@ -15,6 +15,5 @@ mod operators;
 mod partners;
 mod reconciliations;
 mod replacements;
-mod stage;
 mod tenants;
 mod watching;

@@ -1,20 +1,20 @@
 //! What an operator is shown: the answers of a bulk cancellation, and text that others wrote.
 
 use serde_json::{Value, json};
+use waybill_tests::api_host::new_key;
+use waybill_tests::sftp_partner::{ANSWERS, KEEPS};
 use waybill_tests::sftp_server::{Action, Fault, When};
-
-use crate::acme::{ANSWERS, Acme, KEEPS};
-use crate::service::{Service, new_key};
+use waybill_tests::{ApiHost, SftpPartner};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_bulk_cancellation_takes_the_jobs_that_were_shown_and_answers_for_each() -> anyhow::Result<()> {
-    let acme = Acme::new(&[KEEPS]).await?;
+    let acme = SftpPartner::new(&[KEEPS]).await?;
     acme.edit("waybill.toml", "sweeper = { every_seconds = 1 }", "sweeper = { every_seconds = 3600 }");
-    let service = Service::of(acme, "").await?;
-    let (api, queue) = (&service.admin, |key: &str| service.create(&format!("{key} --not-before 2999-01-01T00:00Z")));
-    service.ok("waybill destination standing-order acme --times 1 --reason flaky");
-    let failed = service.unsent("failed").await?;
-    let (upload, leaving) = (service.hold_close(".part"), service.create("leaving"));
+    let api_host = ApiHost::of(acme, "").await?;
+    let (api, queue) = (&api_host.admin, |key: &str| api_host.create(&format!("{key} --not-before 2999-01-01T00:00Z")));
+    api_host.ok("waybill destination standing-order acme --times 1 --reason flaky");
+    let failed = api_host.unsent("failed").await?;
+    let (upload, leaving) = (api_host.hold_close(".part"), api_host.create("leaving"));
     upload.reached().await?;
     let shown = queue("shown");
 
@@ -31,25 +31,25 @@ async fn a_bulk_cancellation_takes_the_jobs_that_were_shown_and_answers_for_each
     api.get("/jobs/cancel").is(200, &["Only the jobs below", "unseen"]);
     let form = format!("reason=wrong&known={}", json!({ "job": failed }));
     api.send("POST", "/actions/job.cancel", &form, &[&new_key()]).is(200, &["Done. ", "no standing order will"]);
-    service.run(&format!("waybill job show {unseen}")).says(0, &["Queued"]);
-    service.run("waybill audit --target shown").says(0, &[&format!("job.cancel {shown}: CanceledWhileQueued")]);
-    service.run("waybill audit --target leaving").says(0, &[&format!("job.cancel {leaving}: TooLate"), "wrong"]);
+    api_host.run(&format!("waybill job show {unseen}")).says(0, &["Queued"]);
+    api_host.run("waybill audit --target shown").says(0, &[&format!("job.cancel {shown}: CanceledWhileQueued")]);
+    api_host.run("waybill audit --target leaving").says(0, &[&format!("job.cancel {leaving}: TooLate"), "wrong"]);
     api.post("/v1/cancellations", &json!({ "reason": "wrong" })).is(400, &["previewed"]);
 
     let (many, missing) = ("waybill job cancel-many --reason wrong", uuid::Uuid::new_v4());
-    service.run(&format!("{many} --search state:queued")).says(2, &["--yes"]);
-    service.run(&format!("{many} --search state:queued --dry-run")).says(0, &["unseen", "would be canceled: 1 job"]);
+    api_host.run(&format!("{many} --search state:queued")).says(2, &["--yes"]);
+    api_host.run(&format!("{many} --search state:queued --dry-run")).says(0, &["unseen", "would be canceled: 1 job"]);
     let at_a_terminal = |answer| {
-        service.run(&format!("echo {answer} | SHELL=/bin/bash script -qec '{many} --search state:queued' /dev/null"))
+        api_host.run(&format!("echo {answer} | SHELL=/bin/bash script -qec '{many} --search state:queued' /dev/null"))
     };
     at_a_terminal("n").says(4, &["unseen", "Nothing was canceled"]);
     at_a_terminal("y").says(0, &[&format!("{unseen}  unseen  CanceledWhileQueued")]);
-    service
+    api_host
         .run(&format!("{} {many} {leaving} {missing}", api.environment()))
         .says(4, &[&format!("{leaving}  leaving  TooLate"), &format!("{missing}    NotFound")]);
     upload.open();
-    service.becomes(&leaving, "Completed").await?;
-    assert_eq!(["shown", "unseen", "failed", "leaving"].map(|key| service.publishes(key)), [0, 0, 0, 1]);
+    api_host.becomes(&leaving, "Completed").await?;
+    assert_eq!(["shown", "unseen", "failed", "leaving"].map(|key| api_host.publishes(key)), [0, 0, 0, 1]);
     Ok(())
 }
 
@@ -57,18 +57,18 @@ async fn a_bulk_cancellation_takes_the_jobs_that_were_shown_and_answers_for_each
 async fn text_from_outside_neither_reverses_nor_swamps_our_own() -> anyhow::Result<()> {
     const REVERSES: char = '\u{202e}';
     let answers = ANSWERS.replace(r"^NO (?P<key>\S+)", r"^NO (?P<key>\S+) (?P<reason>.*)");
-    let service = Service::of(Acme::new(&[KEEPS, &answers]).await?, "").await?;
-    let (api, key) = (&service.admin, format!("inv{REVERSES}vsc.exe"));
-    let refused = service.delivered(&key).await?;
-    service.server.put(&format!("/{key}.csv.ack"), format!("NO {key} bad{REVERSES}rows"))?;
-    service.tells(&refused, "refused it").await?;
-    service.server.once(When::Before, Action::Write, Fault::refuse(4, &format!("disk{REVERSES}full")));
-    let failed = service.create("failed");
-    service.becomes(&failed, "Failed/NotDelivered").await?;
+    let api_host = ApiHost::of(SftpPartner::new(&[KEEPS, &answers]).await?, "").await?;
+    let (api, key) = (&api_host.admin, format!("inv{REVERSES}vsc.exe"));
+    let refused = api_host.delivered(&key).await?;
+    api_host.server.put(&format!("/{key}.csv.ack"), format!("NO {key} bad{REVERSES}rows"))?;
+    api_host.tells(&refused, "refused it").await?;
+    api_host.server.once(When::Before, Action::Write, Fault::refuse(4, &format!("disk{REVERSES}full")));
+    let failed = api_host.create("failed");
+    api_host.becomes(&failed, "Failed/NotDelivered").await?;
     let by = format!("--as ann{REVERSES}{}", "n".repeat(100_000));
-    service.ok(&format!("waybill destination pause acme --reason 'wrong{REVERSES}month' {by}"));
+    api_host.ok(&format!("waybill destination pause acme --reason 'wrong{REVERSES}month' {by}"));
 
-    let printed = |command: &str| service.run(&format!("waybill {command}")).said;
+    let printed = |command: &str| api_host.run(&format!("waybill {command}")).said;
     for (place, text, shows) in [
         ("explain", printed(&format!("job explain {refused}")), "bad[U+202E]rows"),
         ("explain", printed(&format!("job explain {failed}")), r"disk\u{202e}full"),
@@ -76,12 +76,12 @@ async fn text_from_outside_neither_reverses_nor_swamps_our_own() -> anyhow::Resu
         ("audit", printed("audit"), "wrong[U+202E]month"),
         ("job page", api.get(&format!("/jobs/{refused}")).text, "inv[U+202E]vsc.exe"),
         ("audit page", api.get("/audit").text, "characters are left out"),
-        ("log", service.host.log(), "202"),
+        ("log", api_host.host.log(), "202"),
     ] {
         assert!(text.contains(shows) && !text.contains(REVERSES) && text.len() < 50_000, "{place}: {text:.9000}");
     }
     // Programs get the exact text.
-    let shown = service.ok(&format!("waybill job show {refused} --json"));
+    let shown = api_host.ok(&format!("waybill job show {refused} --json"));
     assert!(shown.json()["delivery_key"] == key && !shown.said.contains(REVERSES));
 
     let cancel = |length| {
@@ -89,7 +89,7 @@ async fn text_from_outside_neither_reverses_nor_swamps_our_own() -> anyhow::Resu
     };
     cancel(2000).is(200, &[]);
     cancel(2001).is(400, &["the limit is 2000"]);
-    service.run(&format!("waybill job replace {failed} --reason {}", "x".repeat(120_000))).says(2, &["limit is 2000"]);
-    assert_eq!(service.count("audit WHERE length(detail ->> 'reason') > 2000"), 0);
+    api_host.run(&format!("waybill job replace {failed} --reason {}", "x".repeat(120_000))).says(2, &["limit is 2000"]);
+    assert_eq!(api_host.count("audit WHERE length(detail ->> 'reason') > 2000"), 0);
     Ok(())
 }

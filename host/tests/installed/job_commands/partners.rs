@@ -1,47 +1,35 @@
 //! `waybill partner` and `waybill plugin inspect`, before real servers.
 
 use std::path::Path;
-use std::process::{Command, Output};
 
 use anyhow::Context as _;
 use serde_json::Value;
 use waybill_rules::job::status::Status;
-use waybill_tests::house::{DESTINATION, TENANT};
+use waybill_tests::in_process_host::{DESTINATION, TENANT};
 use waybill_tests::object_store::{ACCESS_KEY, Manners, SECRET_KEY};
 use waybill_tests::sftp_server::{Behaviour, HardLink, RenameOver};
-use waybill_tests::{House, ObjectStore, Plan, Reach, SftpServer, Sshd, wait};
+use waybill_tests::{CommandOutput, InProcessHost, ObjectStore, Plan, Reach, SftpServer, Sshd, wait};
 
-use super::stage::Ended;
-
-/// Runs the program as rosa, on the house's database and partners directory.
-pub async fn waybill(house: &House, arguments: &[&str]) -> anyhow::Result<Ended> {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_waybill"));
-    command
-        .env_clear()
-        .env("WAYBILL_DATABASE_URL", house.database.url())
-        .env("WAYBILL_PARTNERS", house.partners())
-        .env("WAYBILL_TENANT", TENANT.to_string())
-        .env("WAYBILL_AS", "rosa")
-        .env("CRM_URL", house.database.url())
-        .args(arguments);
+/// Runs the program as rosa, on the host's database and partners directory.
+pub async fn waybill(host: &InProcessHost, arguments: &[&str]) -> anyhow::Result<CommandOutput> {
+    let mut command = waybill_tests::program::operator(&host.database, TENANT);
+    command.env("WAYBILL_PARTNERS", host.partners()).env("CRM_URL", host.database.url()).args(arguments);
     // The partner's server may live in this process.
-    let output: Output = tokio::task::spawn_blocking(move || command.output()).await??;
-    let said = String::from_utf8(output.stdout)? + &String::from_utf8(output.stderr)?;
-    Ok(Ended { code: output.status.code().context("ended by a signal")?, said })
+    Ok(tokio::task::spawn_blocking(move || command.output()).await??.into())
 }
 
-pub async fn check(house: &House) -> anyhow::Result<Ended> {
-    waybill(house, &["partner", "check", &DESTINATION.to_string()]).await
+pub async fn check(host: &InProcessHost) -> anyhow::Result<CommandOutput> {
+    waybill(host, &["partner", "check", &DESTINATION.to_string()]).await
 }
 
-pub async fn enable(house: &House) -> anyhow::Result<Ended> {
-    waybill(house, &["partner", "enable", &DESTINATION.to_string(), "--reason", "the partner confirmed"]).await
+pub async fn enable(host: &InProcessHost) -> anyhow::Result<CommandOutput> {
+    waybill(host, &["partner", "enable", &DESTINATION.to_string(), "--reason", "the partner confirmed"]).await
 }
 
 /// Before the in-process server, whose password lies in this directory.
-pub async fn before(server: &SftpServer, directory: &Path, contract: &str) -> anyhow::Result<House> {
+pub async fn before(server: &SftpServer, directory: &Path, contract: &str) -> anyhow::Result<InProcessHost> {
     let manifest = format!("[names]\nfinal = 'contacts-{{key}}.csv'\n[contract]\n{contract}\n");
-    House::before(&Reach::in_process(server, directory)?, Plan { manifest, ..Plan::default() }).await
+    InProcessHost::before(&Reach::in_process(server, directory)?, Plan { manifest, ..Plan::default() }).await
 }
 
 /// The points that contradict, by their words.
@@ -55,13 +43,13 @@ pub fn against(report: &Value) -> Vec<String> {
 #[tokio::test]
 async fn plg_01_a_partner_is_checked_shown_and_enabled() -> anyhow::Result<()> {
     let server = Sshd::start().await?;
-    let house = House::before(&Reach::openssh(&server)?, Plan::default()).await?;
-    enable(&house).await?.says(4, &["Refused", "has not been checked yet", "waybill partner check"]);
-    waybill(&house, &["partner", "list"])
+    let host = InProcessHost::openssh(&server, Plan::default()).await?;
+    enable(&host).await?.says(4, &["Refused", "has not been checked yet", "waybill partner check"]);
+    waybill(&host, &["partner", "list"])
         .await?
         .says(0, &["acme", &DESTINATION.to_string(), "ready", "not since its last change"]);
 
-    let checked = check(&house).await?;
+    let checked = check(&host).await?;
     checked.says(
         0,
         &[
@@ -91,7 +79,7 @@ async fn plg_01_a_partner_is_checked_shown_and_enabled() -> anyhow::Result<()> {
     let row: (String, Value, Value, Value, Option<String>) = sqlx::query_as(
         "SELECT requested_by, server, proof, seen, problem FROM destination_checks WHERE finished_at IS NOT NULL",
     )
-    .fetch_one(&house.admin)
+    .fetch_one(&host.admin)
     .await?;
     assert_eq!((row.0.as_str(), row.4), ("rosa", None));
     assert!(row.1["banner"].as_str().is_some_and(|banner| banner.starts_with("SSH-2.0-OpenSSH")), "{}", row.1);
@@ -100,8 +88,8 @@ async fn plg_01_a_partner_is_checked_shown_and_enabled() -> anyhow::Result<()> {
         (&Value::Bool(true), &Value::Bool(true))
     );
 
-    waybill(&house, &["partner", "list"]).await?.says(0, &["agrees ("]);
-    let shown = waybill(&house, &["partner", "show", "acme"]).await?;
+    waybill(&host, &["partner", "list"]).await?.says(0, &["agrees ("]);
+    let shown = waybill(&host, &["partner", "show", "acme"]).await?;
     shown.says(
         0,
         &[
@@ -113,13 +101,13 @@ async fn plg_01_a_partner_is_checked_shown_and_enabled() -> anyhow::Result<()> {
             "rows",
         ],
     );
-    let json = waybill(&house, &["partner", "show", "acme", "--json"]).await?.json()?;
+    let json = waybill(&host, &["partner", "show", "acme", "--json"]).await?.only_json()?;
     assert_eq!(
         json["destinations"][0]["stands"]["checked"].as_str().map(|text| text.starts_with("agrees")),
         Some(true)
     );
-    waybill(&house, &["partner", "show", "nobody"]).await?.says(3, &["NotFound", "waybill partner list"]);
-    waybill(&house, &["partner", "check", "nobody"]).await?.says(3, &["NotFound", "waybill partner list"]);
+    waybill(&host, &["partner", "show", "nobody"]).await?.says(3, &["NotFound", "waybill partner list"]);
+    waybill(&host, &["partner", "check", "nobody"]).await?.says(3, &["NotFound", "waybill partner list"]);
     Ok(())
 }
 
@@ -127,13 +115,14 @@ async fn plg_01_a_partner_is_checked_shown_and_enabled() -> anyhow::Result<()> {
 async fn plg_01_a_directory_is_checked_shown_and_enabled_as_a_server_is() -> anyhow::Result<()> {
     let around = tempfile::tempdir()?;
     let outbox = around.path().join("outbox");
-    let house = House::at(&format!("path = '{}'\nmarker = '.mounted'", outbox.display()), Plan::default()).await?;
-    check(&house).await?.says(4, &["NotPossible", "outbox cannot serve", "does not exist; create it"]);
+    let host =
+        InProcessHost::at(&format!("path = '{}'\nmarker = '.mounted'", outbox.display()), Plan::default()).await?;
+    check(&host).await?.says(4, &["NotPossible", "outbox cannot serve", "does not exist; create it"]);
     std::fs::create_dir(&outbox)?;
-    check(&house).await?.says(5, &["NotPossible", "outbox cannot be reached", ".mounted", "is not mounted"]);
-    enable(&house).await?.says(4, &["Refused", "is not mounted"]);
+    check(&host).await?.says(5, &["NotPossible", "outbox cannot be reached", ".mounted", "is not mounted"]);
+    enable(&host).await?.says(4, &["Refused", "is not mounted"]);
     std::fs::write(outbox.join(".mounted"), b"")?;
-    let checked = check(&house).await?;
+    let checked = check(&host).await?;
     checked.says(
         0,
         &[
@@ -148,11 +137,11 @@ async fn plg_01_a_directory_is_checked_shown_and_enabled_as_a_server_is() -> any
     );
     assert!(!checked.said.contains("extensions"), "{}", checked.said);
     assert_eq!(std::fs::read_dir(&outbox)?.count(), 1, "scratch files are left");
-    enable(&house).await?.says(0, &["Enabled"]);
-    let shown = waybill(&house, &["partner", "show", "acme"]).await?;
+    enable(&host).await?.says(0, &["Enabled"]);
+    let shown = waybill(&host, &["partner", "show", "acme"]).await?;
     shown.says(0, &["acme, revision 1", &format!("{}", outbox.display()), "agrees (", "rows"]);
     assert!(!shown.said.contains("login  "), "{}", shown.said);
-    let json = waybill(&house, &["partner", "show", "acme", "--json"]).await?.json()?;
+    let json = waybill(&host, &["partner", "show", "acme", "--json"]).await?.only_json()?;
     assert_eq!(json["destinations"][0]["secret"], Value::Null);
     Ok(())
 }
@@ -161,17 +150,17 @@ async fn plg_01_a_directory_is_checked_shown_and_enabled_as_a_server_is() -> any
 async fn del_05_a_store_that_replaces_all_the_same_is_found_out_and_one_that_refuses_is_enabled() -> anyhow::Result<()>
 {
     let store = ObjectStore::start().await?;
-    let house = House::at(&store.place(), Plan::default()).await?;
+    let host = InProcessHost::at(&store.place(), Plan::default()).await?;
     store.set_manners(Manners { keeps_condition: false, ..Manners::default() });
-    let replaces = check(&house).await?;
+    let replaces = check(&host).await?;
     replaces.says(4, &["CONTRADICTS  publish:", "existing objects are not protected", "If-None-Match"]);
     assert!(!replaces.said.contains("exclusive_create"), "{}", replaces.said);
-    enable(&house).await?.says(4, &["Refused", "existing objects are not protected"]);
+    enable(&host).await?.says(4, &["Refused", "existing objects are not protected"]);
     store.set_manners(Manners { has_bucket: false, ..Manners::default() });
-    check(&house).await?.says(4, &["NotPossible", "it has no bucket", "correct `bucket`"]);
+    check(&host).await?.says(4, &["NotPossible", "it has no bucket", "correct `bucket`"]);
 
     store.set_manners(Manners::default());
-    let checked = check(&house).await?;
+    let checked = check(&host).await?;
     checked.says(
         0,
         &[
@@ -184,8 +173,8 @@ async fn del_05_a_store_that_replaces_all_the_same_is_found_out_and_one_that_ref
         ],
     );
     assert_eq!(store.keys(), [""; 0], "scratch objects are left");
-    enable(&house).await?.says(0, &["Enabled"]);
-    let shown = waybill(&house, &["partner", "show", "acme", "--json"]).await?;
+    enable(&host).await?.says(0, &["Enabled"]);
+    let shown = waybill(&host, &["partner", "show", "acme", "--json"]).await?;
     assert!(shown.said.contains("/deliveries/in"), "{}", shown.said);
     for said in [replaces.said, checked.said, shown.said] {
         assert!(!said.contains(ACCESS_KEY) && !said.contains(SECRET_KEY), "{said}");
@@ -196,21 +185,21 @@ async fn del_05_a_store_that_replaces_all_the_same_is_found_out_and_one_that_ref
 #[tokio::test]
 async fn plg_01_the_switch_is_recorded_with_who_and_why_and_holds_jobs() -> anyhow::Result<()> {
     let server = Sshd::start().await?;
-    let house = House::before(&Reach::openssh(&server)?, Plan::default()).await?;
+    let host = InProcessHost::openssh(&server, Plan::default()).await?;
     let id = DESTINATION.to_string();
-    let disabled = waybill(&house, &["partner", "disable", &id, "--reason", "they move their server"]).await?;
+    let disabled = waybill(&host, &["partner", "disable", &id, "--reason", "they move their server"]).await?;
     disabled.says(0, &["Disabled: its jobs wait in the queue"]);
     for list in ["partner", "destination"] {
-        waybill(&house, &[list, "list"]).await?.says(0, &["disabled", "by rosa at ", "they move their server"]);
+        waybill(&host, &[list, "list"]).await?.says(0, &["disabled", "by rosa at ", "they move their server"]);
     }
-    waybill(&house, &["destination", "resume", &id]).await?.says(4, &["Still blocked"]);
+    waybill(&host, &["destination", "resume", &id]).await?.says(4, &["Still blocked"]);
     let whole = format!("waybill partner enable {id} --tenant {TENANT} --reason WHY --as YOU");
-    check(&house).await?.says(0, &["Agrees", &whole]);
-    enable(&house).await?.says(0, &["Enabled: its jobs can start again"]);
-    waybill(&house, &["partner", "list"]).await?.says(0, &["ready"]);
+    check(&host).await?.says(0, &["Agrees", &whole]);
+    enable(&host).await?.says(0, &["Enabled: its jobs can start again"]);
+    waybill(&host, &["partner", "list"]).await?.says(0, &["ready"]);
     let rows: Vec<(String, String, String, Value)> =
         sqlx::query_as("SELECT actor, action, target, detail FROM audit WHERE origin IS NULL ORDER BY id")
-            .fetch_all(&house.admin)
+            .fetch_all(&host.admin)
             .await?;
     let [off, .., on] = rows.as_slice() else { panic!("{rows:?}") };
     assert_eq!((off.0.as_str(), off.1.as_str(), off.2.as_str()), ("rosa", "disable_destination", id.as_str()));
@@ -218,11 +207,11 @@ async fn plg_01_the_switch_is_recorded_with_who_and_why_and_holds_jobs() -> anyh
     assert_eq!((on.1.as_str(), &on.3["was_enabled"]), ("enable_destination", &Value::Bool(false)));
     for command in ["enable", "disable"] {
         let other = uuid::Uuid::nil().to_string();
-        waybill(&house, &["partner", command, &other, "--reason", "why"]).await?.says(3, &["NotFound"]);
-        waybill(&house, &["partner", command, &id, "--reason", " "])
+        waybill(&host, &["partner", command, &other, "--reason", "why"]).await?.says(3, &["NotFound"]);
+        waybill(&host, &["partner", command, &id, "--reason", " "])
             .await?
             .says(2, &["must not be empty; it is recorded"]);
-        waybill(&house, &["partner", command, &id]).await?.says(2, &["--reason"]);
+        waybill(&host, &["partner", command, &id]).await?.says(2, &["--reason"]);
     }
     Ok(())
 }
@@ -230,44 +219,44 @@ async fn plg_01_the_switch_is_recorded_with_who_and_why_and_holds_jobs() -> anyh
 #[tokio::test]
 async fn cli_01_what_needs_attention_is_told_with_the_command_that_ends_it() -> anyhow::Result<()> {
     let server = Sshd::start().await?;
-    let house = House::before(&Reach::openssh(&server)?, Plan::default()).await?;
-    let silent = check(&house).await?;
+    let host = InProcessHost::openssh(&server, Plan::default()).await?;
+    let silent = check(&host).await?;
     assert!(!silent.said.contains("destination resume"), "{}", silent.said);
     sqlx::query("UPDATE destinations SET attention_since = clock_timestamp(), attention_why = 'our key was refused'")
-        .execute(&house.admin)
+        .execute(&host.admin)
         .await?;
     let command = format!("waybill destination resume {DESTINATION} --tenant {TENANT} --as YOU");
-    check(&house).await?.says(0, &["Agrees", "still needs attention", &command]);
-    waybill(&house, &["partner", "list"]).await?.says(0, &["our key was refused", &command]);
-    waybill(&house, &["partner", "show", "acme"]).await?.says(0, &[&command]);
+    check(&host).await?.says(0, &["Agrees", "still needs attention", &command]);
+    waybill(&host, &["partner", "list"]).await?.says(0, &["our key was refused", &command]);
+    waybill(&host, &["partner", "show", "acme"]).await?.says(0, &[&command]);
     Ok(())
 }
 
 #[tokio::test]
 async fn plg_01_a_destination_is_named_by_its_id_or_by_its_name() -> anyhow::Result<()> {
     let server = Sshd::start().await?;
-    let house = House::before(&Reach::openssh(&server)?, Plan::default()).await?;
+    let host = InProcessHost::openssh(&server, Plan::default()).await?;
     let name = "acme";
-    waybill(&house, &["partner", "check", name]).await?.says(0, &["Agrees"]);
+    waybill(&host, &["partner", "check", name]).await?.says(0, &["Agrees"]);
     for command in ["disable", "enable"] {
-        waybill(&house, &["partner", command, name, "--reason", "why"]).await?.says(0, &["ed: "]);
-        let nobodys = waybill(&house, &["partner", command, "nobody's", "--reason", "why", "--json"]).await?;
+        waybill(&host, &["partner", command, name, "--reason", "why"]).await?.says(0, &["ed: "]);
+        let nobodys = waybill(&host, &["partner", command, "nobody's", "--reason", "why", "--json"]).await?;
         nobodys.says(3, &["NotFound", "nobody's", "waybill destination list"]);
     }
-    waybill(&house, &["destination", "resume", name]).await?.says(0, &["It was already ready"]);
-    waybill(&house, &["destination", "resume", "nobody's"]).await?.says(3, &["NotFound", "nobody's"]);
-    let created = waybill(&house, &["job", "create", "--destination", name, "--json"]).await?;
+    waybill(&host, &["destination", "resume", name]).await?.says(0, &["It was already ready"]);
+    waybill(&host, &["destination", "resume", "nobody's"]).await?.says(3, &["NotFound", "nobody's"]);
+    let created = waybill(&host, &["job", "create", "--destination", name, "--json"]).await?;
     created.says(0, &["delivery_key"]);
-    let job = created.json()?["job"].as_str().context("it has no id")?.to_owned();
-    waybill(&house, &["job", "create", "--destination", "nobody's"])
+    let job = created.only_json()?["job"].as_str().context("it has no id")?.to_owned();
+    waybill(&host, &["job", "create", "--destination", "nobody's"])
         .await?
         .says(3, &["NoSuchDestination", "nobody's", "waybill destination list", "start a host that has it first"]);
-    waybill(&house, &["job", "list", "--destination", name]).await?.says(0, &[&job]);
-    waybill(&house, &["job", "list", "--destination", "nobody's"]).await?.says(3, &["NoSuchDestination", "nobody's"]);
-    waybill(&house, &["destination", "resume", name, "--as", " "])
+    waybill(&host, &["job", "list", "--destination", name]).await?.says(0, &[&job]);
+    waybill(&host, &["job", "list", "--destination", "nobody's"]).await?.says(3, &["NoSuchDestination", "nobody's"]);
+    waybill(&host, &["destination", "resume", name, "--as", " "])
         .await?
         .says(2, &["must not be empty; it is recorded"]);
-    let edit = async |to: &str| waybill(&house, &["job", "edit", &job, "--version", "1", "--destination", to]).await;
+    let edit = async |to: &str| waybill(&host, &["job", "edit", &job, "--version", "1", "--destination", to]).await;
     edit("nobody's").await?.says(4, &["NoSuchDestination", "nobody's", "Nothing was changed"]);
     edit(name).await?.says(0, &["Changed", &DESTINATION.to_string()]);
     Ok(())
@@ -280,14 +269,14 @@ async fn plg_01_a_check_of_another_server_enables_nothing() -> anyhow::Result<()
     let replaces =
         Behaviour { rename_over: RenameOver::Replaces, hard_link: HardLink::NotOffered, ..Behaviour::default() };
     let there = SftpServer::start(replaces).await?;
-    let house = before(&here, directory.path(), "publishes_whole = true").await?;
-    let registrar = house.registrar().await?;
+    let host = before(&here, directory.path(), "publishes_whole = true").await?;
+    let registrar = host.registrar().await?;
     registrar.run_once().await?;
     let id = DESTINATION.to_string();
-    waybill(&house, &["partner", "disable", &id, "--reason", "they move their server"]).await?.says(0, &["Disabled"]);
-    check(&house).await?.says(0, &["Agrees"]);
+    waybill(&host, &["partner", "disable", &id, "--reason", "they move their server"]).await?.says(0, &["Disabled"]);
+    check(&host).await?.says(0, &["Agrees"]);
 
-    let entry = house.partners().join("acme/destinations.toml");
+    let entry = host.partners().join("acme/destinations.toml");
     let first = std::fs::read_to_string(&entry)?;
     let port = |server: &SftpServer| format!("port = {}", server.port());
     let moved = first.replace(&port(&here), &port(&there)).replace(here.host_key(), there.host_key());
@@ -299,14 +288,14 @@ async fn plg_01_a_check_of_another_server_enables_nothing() -> anyhow::Result<()
         Ok(())
     };
     join(&moved).await?;
-    waybill(&house, &["partner", "list"]).await?.says(0, &["disabled", "not since its last change"]);
-    enable(&house).await?.says(4, &["Refused", "the server in destinations.toml has not been checked yet"]);
-    check(&house).await?.says(4, &["CONTRADICTS  publish:", "RENAME replaces"]);
-    enable(&house).await?.says(4, &["Refused", "RENAME replaces"]);
+    waybill(&host, &["partner", "list"]).await?.says(0, &["disabled", "not since its last change"]);
+    enable(&host).await?.says(4, &["Refused", "the server in destinations.toml has not been checked yet"]);
+    check(&host).await?.says(4, &["CONTRADICTS  publish:", "RENAME replaces"]);
+    enable(&host).await?.says(4, &["Refused", "RENAME replaces"]);
 
     join(&first).await?;
-    waybill(&house, &["partner", "list"]).await?.says(0, &["agrees (", ", by rosa)"]);
-    enable(&house).await?.says(0, &["Enabled"]);
+    waybill(&host, &["partner", "list"]).await?.says(0, &["agrees (", ", by rosa)"]);
+    enable(&host).await?.says(0, &["Enabled"]);
     Ok(())
 }
 
@@ -316,20 +305,20 @@ async fn plg_08_a_check_that_is_not_possible_says_why_and_no_secret() -> anyhow:
     let directory = tempfile::tempdir()?;
     let server = SftpServer::start(Behaviour::default()).await?;
     let reach = Reach::in_process(&server, directory.path())?;
-    let house = House::before(&reach, Plan::default()).await?;
+    let host = InProcessHost::before(&reach, Plan::default()).await?;
     let password = directory.path().join("password");
     std::fs::write(&password, "canary-password-4711")?;
     std::fs::set_permissions(&password, std::fs::Permissions::from_mode(0o600))?;
-    let refused = check(&house).await?;
+    let refused = check(&host).await?;
     refused.says(4, &["NotPossible", "rejects the login of user", &password.display().to_string()]);
     drop(server);
-    let unreachable = check(&house).await?;
+    let unreachable = check(&host).await?;
     unreachable.says(5, &["NotPossible", "cannot be reached"]);
     let problems: Vec<String> = sqlx::query_scalar("SELECT problem FROM destination_checks ORDER BY finished_at")
-        .fetch_all(&house.admin)
+        .fetch_all(&host.admin)
         .await?;
     assert_eq!(problems.len(), 2, "{problems:?}");
-    enable(&house).await?.says(4, &["Refused", "the last check (", ") failed: ", "cannot be reached"]);
+    enable(&host).await?.says(4, &["Refused", "the last check (", ") failed: ", "cannot be reached"]);
     for said in [&refused.said, &unreachable.said].into_iter().chain(&problems) {
         assert!(!said.contains("canary"), "a secret was told: {said}");
     }
@@ -340,17 +329,12 @@ async fn plg_08_a_check_that_is_not_possible_says_why_and_no_secret() -> anyhow:
 async fn plg_02_inspect_tells_what_a_bundle_is_and_everything_that_is_wrong_with_it() -> anyhow::Result<()> {
     let server = Sshd::start().await?;
     let manifest = Plan::default().manifest.replace("[contract]", "key = '[0-9]{6}'\n[contract]");
-    let house = House::before(&Reach::openssh(&server)?, Plan { manifest, ..Plan::default() }).await?;
-    let bundle = house.partners().join("acme");
+    let host = InProcessHost::openssh(&server, Plan { manifest, ..Plan::default() }).await?;
+    let bundle = host.partners().join("acme");
     let path = bundle.display().to_string();
     let inspect = |more: &'static [&'static str]| {
-        let output = Command::new(env!("CARGO_BIN_EXE_waybill"))
-            .env_clear()
-            .args(["plugin", "inspect", &path])
-            .args(more)
-            .output()?;
-        let said = String::from_utf8(output.stdout)? + &String::from_utf8(output.stderr)?;
-        anyhow::Ok(Ended { code: output.status.code().context("ended by a signal")?, said })
+        let output = waybill_tests::program::command().args(["plugin", "inspect", &path]).args(more).output()?;
+        anyhow::Ok(CommandOutput::from(output))
     };
     inspect(&[])?.says(
         0,
@@ -372,11 +356,11 @@ async fn plg_02_inspect_tells_what_a_bundle_is_and_everything_that_is_wrong_with
     std::fs::write(bundle.join("builder.wasm"), "#!/bin/sh\n")?;
     std::fs::write(bundle.join("destination.wasm"), b"\0asm\x0d\0\x01\0")?;
     let broken = inspect(&["--json"])?;
-    let problems = broken.json()?["bundle"]["problems"].clone();
-    assert_eq!((broken.code, problems.as_array().map(Vec::len)), (4, Some(2)), "{}", broken.said);
+    let problems = broken.only_json()?["bundle"]["problems"].clone();
+    assert_eq!((broken.code, problems.as_array().map(Vec::len)), (Some(4), Some(2)), "{}", broken.said);
     broken.says(4, &["builder.wasm is not WebAssembly", "does not export `final-name`", "Refused"]);
-    waybill(&house, &["partner", "list"]).await?.says(0, &["acme", "refused", "destinations.toml cannot be read"]);
-    waybill(&house, &["partner", "show", "acme"]).await?.says(4, &["problems"]);
+    waybill(&host, &["partner", "list"]).await?.says(0, &["acme", "refused", "destinations.toml cannot be read"]);
+    waybill(&host, &["partner", "show", "acme"]).await?.says(4, &["problems"]);
     std::fs::write(bundle.join("partner.toml"), "partner = 'acme'\nrevision = 0\n")?;
     inspect(&[])?.says(4, &["partner.toml line 1", "`names` is missing"]);
     Ok(())
@@ -386,24 +370,24 @@ async fn plg_02_inspect_tells_what_a_bundle_is_and_everything_that_is_wrong_with
 #[tokio::test]
 async fn clm_06_a_job_that_waits_at_a_disabled_destination_runs_once_that_is_enabled() -> anyhow::Result<()> {
     let server = Sshd::start().await?;
-    let house = House::before(&Reach::openssh(&server)?, Plan::default()).await?;
+    let host = InProcessHost::openssh(&server, Plan::default()).await?;
     let id = DESTINATION.to_string();
-    assert_eq!(check(&house).await?.code, 0);
-    waybill(&house, &["partner", "disable", &id, "--reason", "they move"]).await?.says(0, &["Disabled"]);
-    let (_worker, _dispatcher) = (house.worker().await?, house.dispatcher().await?);
-    let job = house.create().await?;
+    assert_eq!(check(&host).await?.code, Some(0));
+    waybill(&host, &["partner", "disable", &id, "--reason", "they move"]).await?.says(0, &["Disabled"]);
+    let (_worker, _dispatcher) = (host.worker().await?, host.dispatcher().await?);
+    let job = host.create().await?;
     wait::until("the wake-up to be deferred by policy", async || {
         let row: Option<(bool,)> =
             sqlx::query_as("SELECT ready_at > clock_timestamp() + interval '1 minute' FROM wakeups WHERE job_id = $1")
                 .bind(job)
-                .fetch_optional(&house.admin)
+                .fetch_optional(&host.admin)
                 .await?;
         Ok(row.filter(|(deferred,)| *deferred))
     })
     .await?;
-    let resumed = waybill(&house, &["destination", "resume", &id]).await?;
+    let resumed = waybill(&host, &["destination", "resume", &id]).await?;
     resumed.says(4, &["Still blocked", "`waybill destination list`"]);
-    enable(&house).await?.says(0, &["Enabled: its jobs can start again. 1 waiting job is tried now."]);
-    assert_eq!(house.until_ended(job).await?.status, Status::Completed);
+    enable(&host).await?.says(0, &["Enabled: its jobs can start again. 1 waiting job is tried now."]);
+    assert_eq!(host.until_ended(job).await?.status, Status::Completed);
     Ok(())
 }

@@ -7,14 +7,13 @@ use anyhow::Context as _;
 use serde_json::Value;
 use uuid::Uuid;
 use waybill_store::DeliveryOutcome;
-
-use super::stage::Stage;
+use waybill_tests::SeededDatabase;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn cli_01_watch_follows_a_job_until_it_is_settled() -> anyhow::Result<()> {
-    let stage = Stage::new().await?;
-    let job = stage.queued().await?;
-    let mut watching = stage.start(&["watch", &job.to_string(), "--json"])?;
+    let db = SeededDatabase::new().await?;
+    let job = db.queued().await?;
+    let mut watching = db.start(&["watch", &job.to_string(), "--json"])?;
     let mut lines = BufReader::new(watching.stdout.take().context("no output")?).lines();
     let mut next = || -> anyhow::Result<Value> { Ok(serde_json::from_str(&lines.next().context("it ended")??)?) };
     assert_eq!(next()?["kind"], "Created");
@@ -23,14 +22,14 @@ async fn cli_01_watch_follows_a_job_until_it_is_settled() -> anyhow::Result<()> 
         (&stands["kind"], &stands["state"], &stands["settled"]),
         (&"Stands".into(), &"Queued".into(), &false.into())
     );
-    let of = stage.claim(job).await?;
+    let of = db.attempt(job).await?;
     let claimed = next()?;
     assert_eq!((&claimed["kind"], &claimed["attempt"]), (&"Claimed".into(), &of.attempt.to_string().into()));
-    stage.authorize(of).await?;
+    assert_eq!(db.authorize(of).await?, waybill_store::Authorization::Authorized);
     assert_eq!(next()?["kind"], "DeliveryAuthorized");
-    stage.intend(of).await?;
+    assert!(db.intend(of).await?.is_written());
     assert_eq!(next()?["kind"], "PublishIntended");
-    stage.finish(of, DeliveryOutcome::Completed).await?;
+    assert!(db.finish(of, DeliveryOutcome::Completed).await?.is_written());
     assert_eq!(next()?["kind"], "Finished");
     let last = next()?;
     assert_eq!((&last["state"], &last["settled"]), (&"Completed".into(), &true.into()));
@@ -41,9 +40,9 @@ async fn cli_01_watch_follows_a_job_until_it_is_settled() -> anyhow::Result<()> 
 
 #[tokio::test(flavor = "multi_thread")]
 async fn cli_01_an_interrupt_ends_the_watch_of_what_is_not_settled() -> anyhow::Result<()> {
-    let stage = Stage::new().await?;
-    let unknown = stage.unknown(true).await?;
-    let mut watching = stage.start(&["watch", &unknown.job.to_string()])?;
+    let db = SeededDatabase::new().await?;
+    let unknown = db.unknown(true).await?;
+    let mut watching = db.start(&["watch", &unknown.job.to_string()])?;
     let mut lines = BufReader::new(watching.stdout.take().context("no output")?).lines();
     // An outcome that is not known is not settled: it says so, and goes on.
     while !lines
@@ -53,6 +52,6 @@ async fn cli_01_an_interrupt_ends_the_watch_of_what_is_not_settled() -> anyhow::
     {}
     assert!(Command::new("kill").args(["-INT", &watching.id().to_string()]).status()?.success());
     assert_eq!(watching.wait()?.code(), Some(5));
-    stage.waybill(&["watch", &Uuid::new_v4().to_string()])?.says(3, &["NotFound"]);
+    db.waybill(&["watch", &Uuid::new_v4().to_string()])?.says(3, &["NotFound"]);
     Ok(())
 }

@@ -1,13 +1,13 @@
 //! A file that we do not know under a reused name is replaced only once a person has adopted that very file.
 
-use crate::acme::{Acme, DECIDED, KEEPS, REUSED};
-use crate::service::Service;
+use waybill_tests::sftp_partner::{DECIDED, KEEPS, REUSED};
+use waybill_tests::{ApiHost, SftpPartner};
 
 const OCCUPIED: &str = "Failed/FinalNameOccupied";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_file_that_a_restore_has_forgotten_is_adopted_and_the_failed_delivery_is_made() -> anyhow::Result<()> {
-    let acme = Acme::new(&[KEEPS, REUSED]).await?;
+    let acme = SftpPartner::new(&[KEEPS, REUSED]).await?;
     acme.set_query("SELECT :n::integer AS n");
     acme.rule("acme", "scope = ['n']");
     let host = acme.host().await?;
@@ -44,39 +44,39 @@ async fn a_file_that_a_restore_has_forgotten_is_adopted_and_the_failed_delivery_
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn another_tools_file_is_adopted_in_the_console_and_only_that_very_file_is_overwritten() -> anyhow::Result<()> {
-    let service = Service::of(Acme::new(&[KEEPS, REUSED]).await?, "[uploads]\nkeep = '0s'").await?;
-    let api = &service.admin;
-    service.server.put("/feed.csv", "monday")?;
-    let job = service.create("a");
-    service.becomes(&job, OCCUPIED).await?;
+    let api_host = ApiHost::of(SftpPartner::new(&[KEEPS, REUSED]).await?, "[uploads]\nkeep = '0s'").await?;
+    let api = &api_host.admin;
+    api_host.server.put("/feed.csv", "monday")?;
+    let job = api_host.create("a");
+    api_host.becomes(&job, OCCUPIED).await?;
     api.get(&format!("/jobs/{job}")).is(200, &["Adopt the file"]);
     let form = format!("known=%7B%22job%22:%22{job}%22%7D&reason=moved");
     api.send("POST", "/actions/job.adopt", &form, &["Idempotency-Key: adopt"]).is(200, &["is adopted"]);
 
     // The other tool has run once more.
-    service.server.put("/feed.csv", "friday")?;
-    let replacement = service.replace(&job, "");
-    service.becomes(&replacement, OCCUPIED).await?;
-    assert_eq!(service.server.read("/feed.csv"), Some("friday".into()));
-    service.ok("echo older >older; echo newer >newer");
-    let uploaded = service.create("b --file older");
-    service.becomes(&uploaded, OCCUPIED).await?;
-    service.ok(&format!("waybill job adopt {replacement} --reason moved"));
-    service.delivered("c --file newer").await?;
-    service.explain(&uploaded).says(0, &["adopted by rosa", "would put older data in its place"]);
+    api_host.server.put("/feed.csv", "friday")?;
+    let replacement = api_host.replace(&job, "");
+    api_host.becomes(&replacement, OCCUPIED).await?;
+    assert_eq!(api_host.server.read("/feed.csv"), Some("friday".into()));
+    api_host.ok("echo older >older; echo newer >newer");
+    let uploaded = api_host.create("b --file older");
+    api_host.becomes(&uploaded, OCCUPIED).await?;
+    api_host.ok(&format!("waybill job adopt {replacement} --reason moved"));
+    api_host.delivered("c --file newer").await?;
+    api_host.explain(&uploaded).says(0, &["adopted by rosa", "would put older data in its place"]);
     // The delivered upload is removed, and the one that failed on the adopted file is kept.
-    service.until("psql $DB -Atc \"SELECT 'removed' FROM uploads WHERE removed_at IS NOT NULL\"", "removed").await?;
-    service.becomes(&service.replace(&uploaded, ""), "Completed").await?;
-    assert_eq!(service.server.read("/feed.csv"), Some("older\n".into()));
+    api_host.until("psql $DB -Atc \"SELECT 'removed' FROM uploads WHERE removed_at IS NOT NULL\"", "removed").await?;
+    api_host.becomes(&api_host.replace(&uploaded, ""), "Completed").await?;
+    assert_eq!(api_host.server.read("/feed.csv"), Some("older\n".into()));
 
     // The adoption has ended with the first delivery.
-    service.server.put("/feed.csv", "friday")?;
-    service.becomes(&service.create("d"), OCCUPIED).await
+    api_host.server.put("/feed.csv", "friday")?;
+    api_host.becomes(&api_host.create("d"), OCCUPIED).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn no_file_is_adopted_without_the_partners_agreement_to_overwrite() -> anyhow::Result<()> {
-    let acme = Acme::new(&[KEEPS, REUSED]).await?;
+    let acme = SftpPartner::new(&[KEEPS, REUSED]).await?;
     acme.edit("partners/acme/partner.toml", "overwrites_last = 'their mail'", "");
     let _host = acme.host().await?;
     acme.server.put("/feed.csv", "not collected yet")?;

@@ -1,14 +1,13 @@
 //! What was seen is kept, and what was not read is not absent.
 
+use waybill_tests::installation::CSV;
+use waybill_tests::sftp_partner::{ANSWERS, DECIDED, KEEPS, REUSED, TRIGGER};
 use waybill_tests::sftp_server::{Action, Behaviour, Fault, When};
-use waybill_tests::{ObjectStore, PartnerServer, Product, object_store};
-
-use crate::acme::{ANSWERS, Acme, DECIDED, KEEPS, REUSED, TRIGGER};
-use crate::site::CSV;
+use waybill_tests::{ObjectStore, PartnerServer, Product, SftpPartner, object_store};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_confirmed_link_never_ends_as_not_delivered() -> anyhow::Result<()> {
-    let acme = Acme::new(&[KEEPS]).await?;
+    let acme = SftpPartner::new(&[KEEPS]).await?;
     acme.no_looks();
     let _host = acme.host().await?;
     acme.collects(".csv");
@@ -24,7 +23,7 @@ async fn a_confirmed_link_never_ends_as_not_delivered() -> anyhow::Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_temporary_file_that_the_partner_took_leaves_the_outcome_unknown() -> anyhow::Result<()> {
-    let acme = Acme::new(&[KEEPS]).await?;
+    let acme = SftpPartner::new(&[KEEPS]).await?;
     acme.no_looks();
     let _host = acme.host().await?;
     acme.collects(".part");
@@ -40,7 +39,7 @@ async fn a_temporary_file_that_the_partner_took_leaves_the_outcome_unknown() -> 
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_partner_that_takes_file_and_trigger_at_once_has_a_completed_job() -> anyhow::Result<()> {
-    let acme = Acme::new(&["collects = true", TRIGGER]).await?;
+    let acme = SftpPartner::new(&["collects = true", TRIGGER]).await?;
     acme.server.set_behaviour(Behaviour { rename_offered: false, ..Behaviour::default() });
     let _host = acme.host().await?;
     let trigger = acme.hold_close(".done");
@@ -55,7 +54,7 @@ async fn a_partner_that_takes_file_and_trigger_at_once_has_a_completed_job() -> 
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_collecting_partner_gets_a_rename_which_needs_no_sighting() -> anyhow::Result<()> {
-    let acme = Acme::new(&["collects = true"]).await?;
+    let acme = SftpPartner::new(&["collects = true"]).await?;
     let _host = acme.host().await?;
     acme.collects(".csv");
     acme.delivered("a").await?;
@@ -65,7 +64,7 @@ async fn a_collecting_partner_gets_a_rename_which_needs_no_sighting() -> anyhow:
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_later_look_sees_the_trigger_of_a_worker_that_died() -> anyhow::Result<()> {
-    let acme = Acme::new(&[KEEPS, TRIGGER]).await?;
+    let acme = SftpPartner::new(&[KEEPS, TRIGGER]).await?;
     acme.short_leases();
     let host = acme.host().await?;
     let trigger = acme.hold_close(".done");
@@ -80,7 +79,7 @@ async fn a_later_look_sees_the_trigger_of_a_worker_that_died() -> anyhow::Result
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn an_answer_that_is_rewritten_counts() -> anyhow::Result<()> {
-    let acme = Acme::new(&[KEEPS, REUSED, ANSWERS]).await?;
+    let acme = SftpPartner::new(&[KEEPS, REUSED, ANSWERS]).await?;
     let _host = acme.host().await?;
     acme.delivered("week1").await?;
     acme.server.put("/feed.csv.ack", "OK week1")?;
@@ -93,7 +92,7 @@ async fn an_answer_that_is_rewritten_counts() -> anyhow::Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn only_a_look_that_read_the_answers_ends_the_wait_for_them() -> anyhow::Result<()> {
-    let acme = Acme::new(&[KEEPS, &ANSWERS.replace("600", "1")]).await?;
+    let acme = SftpPartner::new(&[KEEPS, &ANSWERS.replace("600", "1")]).await?;
     let _host = acme.host().await?;
     let upload = acme.hold_close(".part");
     let job = acme.create("a");
@@ -110,7 +109,7 @@ async fn only_a_look_that_read_the_answers_ends_the_wait_for_them() -> anyhow::R
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn an_answer_that_is_too_large_or_not_understood_is_reported_as_that() -> anyhow::Result<()> {
-    let acme = Acme::new(&[KEEPS, ANSWERS]).await?;
+    let acme = SftpPartner::new(&[KEEPS, ANSWERS]).await?;
     waybill_tests::cap_resources()?;
     let _host = acme.host().await?;
     // With its first line, an answer has 64 KiB and one byte.
@@ -131,7 +130,7 @@ async fn an_answer_that_is_too_large_or_not_understood_is_reported_as_that() -> 
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_delivered_file_that_changed_or_went_early_leads_the_advice() -> anyhow::Result<()> {
-    let acme = Acme::new(&[KEEPS]).await?;
+    let acme = SftpPartner::new(&[KEEPS]).await?;
     let _host = acme.host().await?;
     let (emptied, gone) = (acme.delivered("a").await?, acme.delivered("b").await?);
     acme.server.put("/a.csv", "")?;
@@ -149,7 +148,7 @@ async fn a_delivered_file_that_changed_or_went_early_leads_the_advice() -> anyho
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_buckets_yes_and_no_are_taken_at_their_word() -> anyhow::Result<()> {
-    let (acme, store) = (Acme::new(&[]).await?, ObjectStore::start().await?);
+    let (acme, store) = (SftpPartner::new(&[]).await?, ObjectStore::start().await?);
     let keys = store.key_files();
     let to = format!(
         "--to s3://deliveries/in --store {} --access-key-file {} --secret-key-file {}",
@@ -178,8 +177,8 @@ async fn a_buckets_yes_and_no_are_taken_at_their_word() -> anyhow::Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_server_that_sends_nul_bytes_can_be_checked_and_enabled() -> anyhow::Result<()> {
-    let (acme, server) = (Acme::new(&[]).await?, PartnerServer::start(Product::AsyncSsh).await?);
-    acme.add("python", &crate::acme::login(&server.reach()), &[]);
+    let (acme, server) = (SftpPartner::new(&[]).await?, PartnerServer::start(Product::AsyncSsh).await?);
+    acme.add("python", &waybill_tests::sftp_partner::login(&server.reach()), &[]);
     let _host = acme.serve(&["python"]).await?;
     acme.ok("waybill partner disable python --reason new; waybill partner check python; waybill partner enable python --reason checked");
     acme.becomes(&acme.create_at("python", "a"), "Completed").await?;
@@ -189,7 +188,7 @@ async fn a_server_that_sends_nul_bytes_can_be_checked_and_enabled() -> anyhow::R
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn no_value_of_a_row_and_no_password_reaches_log_or_history() -> anyhow::Result<()> {
-    let acme = Acme::new(&[]).await?;
+    let acme = SftpPartner::new(&[]).await?;
     // This message has the value without any quotation marks.
     acme.set_query("SELECT chr(name) FROM (SELECT 98765431 + generate_series(1, 2)) t (name)");
     let host = acme.start("URL=$DB$([[ $DB = *\\?* ]] && echo '&' || echo '?')password=canary; DB=$URL WAYBILL_DATABASE_URL=$URL exec waybill serve")?;

@@ -1,13 +1,12 @@
 //! Whose a final name is, and which names can be used.
 
-use waybill_tests::Reach;
+use waybill_tests::sftp_partner::{DECIDED, KEEPS, REUSED, login};
 use waybill_tests::sftp_server::{Action, Fault, When};
-
-use crate::acme::{Acme, DECIDED, KEEPS, REUSED, login};
+use waybill_tests::{Reach, SftpPartner};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_name_that_windows_reads_otherwise_needs_the_contracts_word() -> anyhow::Result<()> {
-    let acme = Acme::new(&[KEEPS]).await?;
+    let acme = SftpPartner::new(&[KEEPS]).await?;
     let host = acme.host().await?;
     acme.run("waybill job create --destination acme --key 10:00").says(4, &["`:`", "any_names"]);
     let manifest = "partners/acme/partner.toml";
@@ -23,7 +22,7 @@ async fn a_name_that_windows_reads_otherwise_needs_the_contracts_word() -> anyho
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn two_accounts_are_two_name_spaces_unless_declared_shared() -> anyhow::Result<()> {
-    let acme = Acme::new(&[]).await?;
+    let acme = SftpPartner::new(&[]).await?;
     for name in ["second", "third"] {
         let reach = Reach { user: format!("partner-{name}"), ..Reach::in_process(&acme.server, &acme.path(""))? };
         acme.add(name, &format!("--tenant {name} {}", login(&reach)), &[]);
@@ -47,7 +46,7 @@ async fn two_accounts_are_two_name_spaces_unless_declared_shared() -> anyhow::Re
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn jobs_wait_their_turn_for_a_reused_name() -> anyhow::Result<()> {
-    let acme = Acme::new(&[KEEPS, REUSED]).await?;
+    let acme = SftpPartner::new(&[KEEPS, REUSED]).await?;
     acme.edit("waybill.toml", "worker = {", "worker = { max_attempts = 1,");
     acme.set_query("SELECT gen_random_uuid()::text");
     let _host = acme.host().await?;
@@ -77,7 +76,7 @@ async fn jobs_wait_their_turn_for_a_reused_name() -> anyhow::Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn two_spellings_of_an_address_are_one_server() -> anyhow::Result<()> {
-    let acme = Acme::new(&[KEEPS]).await?;
+    let acme = SftpPartner::new(&[KEEPS]).await?;
     acme.edit("partners/acme/partner.toml", "final = \"{key}", "final = \"day*");
     acme.edit("partners/acme/partner.toml", "name = \"{key}", "name = \"day1");
     let host = acme.host().await?;

@@ -1,13 +1,13 @@
 //! What becomes of order and serial numbers when a job does not deliver; and exports that are too small.
 
 use waybill_simulated::{Action, Fault, When};
-
-use crate::acme::{Acme, KEEPS, REUSED};
+use waybill_tests::SftpPartner;
+use waybill_tests::sftp_partner::{KEEPS, REUSED};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_number_stays_with_its_key_until_it_is_released_and_is_reused_only_if_it_cannot_have_arrived()
 -> anyhow::Result<()> {
-    let acme = Acme::new(&[KEEPS]).await?;
+    let acme = SftpPartner::new(&[KEEPS]).await?;
     acme.no_looks();
     acme.rule("acme", "serial = { first = 1 }");
     acme.edit("partners/acme/partner.toml", "final = \"{key}", "final = \"N*");
@@ -42,8 +42,8 @@ async fn a_number_stays_with_its_key_until_it_is_released_and_is_reused_only_if_
     Ok(())
 }
 
-async fn counting(contract: &[&str], rules: &str) -> anyhow::Result<Acme> {
-    let acme = Acme::new(contract).await?;
+async fn counting(contract: &[&str], rules: &str) -> anyhow::Result<SftpPartner> {
+    let acme = SftpPartner::new(contract).await?;
     acme.set_query("SELECT generate_series(1, :n::integer) AS n");
     acme.rule("acme", rules);
     Ok(acme)

@@ -1,13 +1,12 @@
 //! A replacement is weighed against every attempt of its key that may have arrived, and no other.
 
+use waybill_tests::sftp_partner::{ANSWERS, DECIDED, KEEPS};
 use waybill_tests::sftp_server::{Action, Fault, Gate, When};
-use waybill_tests::{Proxy, proxy, wait};
-
-use crate::acme::{ANSWERS, Acme, DECIDED, KEEPS};
+use waybill_tests::{Proxy, SftpPartner, proxy, wait};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_replacement_fences_an_open_attempt_whatever_a_person_said() -> anyhow::Result<()> {
-    let acme = Acme::new(&[KEEPS]).await?;
+    let acme = SftpPartner::new(&[KEEPS]).await?;
     acme.no_looks();
     let _host = acme.host().await?;
     let late = Gate::default();
@@ -24,7 +23,7 @@ async fn a_replacement_fences_an_open_attempt_whatever_a_person_said() -> anyhow
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn the_acceptance_of_an_earlier_replacement_stops_the_next() -> anyhow::Result<()> {
-    let acme = Acme::new(&[KEEPS, ANSWERS]).await?;
+    let acme = SftpPartner::new(&[KEEPS, ANSWERS]).await?;
     let _host = acme.host().await?;
     let original = acme.unsent("a").await?;
     acme.collects(".csv");
@@ -40,7 +39,7 @@ async fn the_acceptance_of_an_earlier_replacement_stops_the_next() -> anyhow::Re
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn the_file_of_an_earlier_replacement_is_not_taken_for_the_originals() -> anyhow::Result<()> {
-    let acme = Acme::new(&[KEEPS]).await?;
+    let acme = SftpPartner::new(&[KEEPS]).await?;
     let _host = acme.host().await?;
     let original = acme.unsent("a").await?;
     let first = acme.replace(&original, "");
@@ -56,7 +55,7 @@ async fn the_file_of_an_earlier_replacement_is_not_taken_for_the_originals() -> 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn an_acceptance_during_the_replacements_upload_completes_the_original_and_closes_the_fence() -> anyhow::Result<()>
 {
-    let acme = Acme::new(&[KEEPS, ANSWERS]).await?;
+    let acme = SftpPartner::new(&[KEEPS, ANSWERS]).await?;
     let _host = acme.host().await?;
     acme.collects(".csv");
     let original = acme.create("a");
@@ -74,7 +73,7 @@ async fn an_acceptance_during_the_replacements_upload_completes_the_original_and
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn an_original_that_never_passed_the_fence_is_no_rival() -> anyhow::Result<()> {
-    let acme = Acme::new(&[KEEPS]).await?;
+    let acme = SftpPartner::new(&[KEEPS]).await?;
     let _host = acme.host().await?;
     let original = acme.unsent("a").await?;
     acme.server.always(When::Before, Action::Read, Fault::refuse(3, "write only"));
@@ -85,7 +84,7 @@ async fn an_original_that_never_passed_the_fence_is_no_rival() -> anyhow::Result
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_decision_whose_answer_is_lost_is_not_known_and_can_be_repeated() -> anyhow::Result<()> {
-    let acme = Acme::new(&[KEEPS]).await?;
+    let acme = SftpPartner::new(&[KEEPS]).await?;
     let _host = acme.host().await?;
     let job = acme.delivered("a").await?;
     assert!(acme.server.collect("/a.csv"));
@@ -107,7 +106,7 @@ async fn a_decision_whose_answer_is_lost_is_not_known_and_can_be_repeated() -> a
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn only_what_cannot_have_arrived_is_replaced_in_bulk() -> anyhow::Result<()> {
-    let acme = Acme::new(&[KEEPS]).await?;
+    let acme = SftpPartner::new(&[KEEPS]).await?;
     let _host = acme.host().await?;
     let unsent = [acme.unsent("a").await?, acme.unsent("b").await?];
     let sent = acme.delivered("c").await?;
@@ -127,7 +126,7 @@ async fn only_what_cannot_have_arrived_is_replaced_in_bulk() -> anyhow::Result<(
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_standing_order_replaces_later_unsent_jobs_so_many_times_in_its_givers_name() -> anyhow::Result<()> {
-    let acme = Acme::new(&[KEEPS]).await?;
+    let acme = SftpPartner::new(&[KEEPS]).await?;
     let _host = acme.host().await?;
     acme.unsent("earlier").await?;
     let order = "waybill destination standing-order acme";
@@ -155,7 +154,7 @@ async fn a_standing_order_replaces_later_unsent_jobs_so_many_times_in_its_givers
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn an_acceptance_that_fits_two_attempts_stops_a_third_before_or_during_its_upload() -> anyhow::Result<()> {
-    let acme = Acme::new(&[KEEPS, ANSWERS]).await?;
+    let acme = SftpPartner::new(&[KEEPS, ANSWERS]).await?;
     let _host = acme.host().await?;
     acme.collects(".csv");
     for key in ["before", "during"] {

@@ -1,14 +1,12 @@
 //! A delivery is a key with all its jobs: what a standing order does about it, and what people are told meanwhile.
 
 use serde_json::Value;
+use waybill_tests::sftp_partner::{KEEPS, REUSED};
 use waybill_tests::sftp_server::{Action, Fault, Gate, When};
-use waybill_tests::{Proxy, proxy};
-
-use crate::acme::{Acme, KEEPS, REUSED};
-use crate::site::Running;
+use waybill_tests::{Process, Proxy, SftpPartner, proxy};
 
 /// An installation with a standing order, whose host does not carry it out. `sweeper` starts one that does.
-async fn with_an_order(acme: &Acme) -> anyhow::Result<Running> {
+async fn with_an_order(acme: &SftpPartner) -> anyhow::Result<Process> {
     acme.ok("cp waybill.toml sweeper.toml");
     acme.edit("waybill.toml", "sweeper = { every_seconds = 1 }", "sweeper = { every_seconds = 3600 }");
     let host = acme.host().await?;
@@ -16,33 +14,33 @@ async fn with_an_order(acme: &Acme) -> anyhow::Result<Running> {
     Ok(host)
 }
 
-fn sweeper(acme: &Acme) -> anyhow::Result<Running> {
+fn sweeper(acme: &SftpPartner) -> anyhow::Result<Process> {
     acme.start("exec waybill serve --roles upkeep --config sweeper.toml")
 }
 
 /// The jobs of a key, newest first.
-fn jobs(acme: &Acme, key: &str) -> Vec<Value> {
+fn jobs(acme: &SftpPartner, key: &str) -> Vec<Value> {
     acme.ok(&format!("waybill job list --key {key} --json")).json().as_array().unwrap().clone()
 }
 
-fn latest(acme: &Acme, key: &str) -> String {
+fn latest(acme: &SftpPartner, key: &str) -> String {
     jobs(acme, key)[0]["job"].as_str().unwrap().to_owned()
 }
 
-async fn replacement(acme: &Acme, key: &str) -> anyhow::Result<String> {
+async fn replacement(acme: &SftpPartner, key: &str) -> anyhow::Result<String> {
     acme.until(&format!("waybill job list --key {key} --json"), "\"replaces\": \"").await?;
     Ok(latest(acme, key))
 }
 
 #[track_caller]
-fn advises_no_new_job(acme: &Acme, job: &str, says: &[&str]) {
+fn advises_no_new_job(acme: &SftpPartner, job: &str, says: &[&str]) {
     let said = acme.explain(job).says(0, says).said;
     assert!(!said.contains("job create") && !said.contains("no delivery is planned"), "{said}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn explain_and_wait_follow_the_key_before_and_after_its_replacement_and_after_a_purge() -> anyhow::Result<()> {
-    let acme = Acme::new(&[KEEPS]).await?;
+    let acme = SftpPartner::new(&[KEEPS]).await?;
     acme.rule("acme", "in_order = true");
     let _host = with_an_order(&acme).await?;
     acme.server.once(When::Before, Action::Write, Fault::Cut);
@@ -75,7 +73,7 @@ async fn explain_and_wait_follow_the_key_before_and_after_its_replacement_and_af
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn every_recorded_cancellation_takes_its_key_out_of_standing_orders() -> anyhow::Result<()> {
     const OUT: &str = "no standing order will replace this delivery";
-    let acme = Acme::new(&[KEEPS]).await?;
+    let acme = SftpPartner::new(&[KEEPS]).await?;
     let _host = with_an_order(&acme).await?;
     let cancel = |job: &str| acme.run(&format!("waybill job cancel {job} --reason 'wrong amounts'"));
 
@@ -124,7 +122,7 @@ async fn every_recorded_cancellation_takes_its_key_out_of_standing_orders() -> a
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn no_order_puts_an_older_file_over_a_newer_one() -> anyhow::Result<()> {
-    let acme = Acme::new(&[KEEPS, REUSED]).await?;
+    let acme = SftpPartner::new(&[KEEPS, REUSED]).await?;
     acme.set_query("SELECT 'from the query' AS text FROM pg_advisory_xact_lock_shared(7)");
     let _host = with_an_order(&acme).await?;
     acme.ok("for n in {1..9}; do echo version $n >v$n; done");
@@ -175,7 +173,7 @@ async fn no_order_puts_an_older_file_over_a_newer_one() -> anyhow::Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_changed_order_keeps_what_it_had_promised_and_a_withdrawn_one_does_not() -> anyhow::Result<()> {
-    let acme = Acme::new(&[KEEPS]).await?;
+    let acme = SftpPartner::new(&[KEEPS]).await?;
     let _host = with_an_order(&acme).await?;
     let order =
         |times: u8| acme.ok(&format!("waybill destination standing-order acme --times {times} --reason changed"));

@@ -2,14 +2,12 @@
 
 use waybill_tests::object_store::{Fault, ObjectStore};
 use waybill_tests::services::free_port;
-
-use crate::lab::Lab;
-use crate::site::repository;
+use waybill_tests::{RealServers, repository};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn headers_session_tokens_and_roles_reach_the_store() -> anyhow::Result<()> {
     let (store, plain, secure) = (ObjectStore::start().await?, free_port()?, free_port()?);
-    let mut lab = Lab::start(&[
+    let mut servers = RealServers::start(&[
         ("AWS_EC2_METADATA_SERVICE_ENDPOINT", format!("http://127.0.0.1:{plain}")),
         ("AWS_CONTAINER_CREDENTIALS_FULL_URI", format!("http://127.0.0.1:{plain}/role")),
         ("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE", "token".to_owned()),
@@ -19,7 +17,7 @@ async fn headers_session_tokens_and_roles_reach_the_store() -> anyhow::Result<()
         ("SSL_CERT_FILE", "sts.pem".to_owned()),
     ])
     .await?;
-    lab.ok(&format!(
+    servers.ok(&format!(
         "PATH=/usr/bin; umask 077; cp {} access; cp {} secret; printf ours >token
         openssl req -x509 -newkey ed25519 -nodes -keyout sts.key -out sts.pem -subj /CN=sts \
         -addext subjectAltName=IP:127.0.0.1 -addext basicConstraints=CA:FALSE",
@@ -27,22 +25,22 @@ async fn headers_session_tokens_and_roles_reach_the_store() -> anyhow::Result<()
         store.key_files().secret().display()
     ));
     let to = format!("--to s3://deliveries/in --store {}", store.url());
-    lab.add("no", &format!("{to} --role container")).says(5, &["credentials did not come"]);
-    lab.listen_at(plain, "exec PYTHON role_provider.py PORT access secret").await?;
-    lab.listen_at(secure, "exec PYTHON role_provider.py PORT access secret sts.pem sts.key").await?;
+    servers.add("no", &format!("{to} --role container")).says(5, &["credentials did not come"]);
+    servers.listen_at(plain, "exec PYTHON role_provider.py PORT access secret").await?;
+    servers.listen_at(secure, "exec PYTHON role_provider.py PORT access secret sts.pem sts.key").await?;
     let sent = |name: &str, header: &str| {
         store.asked("PUT", &format!("{name}.dat"))[0].headers[&format!("x-amz-{header}")].clone()
     };
     for (name, role) in [("a", "instance"), ("b", "container"), ("c", "web_identity")] {
-        lab.deliver(name, &format!("{to} --role {role}")).await?;
+        servers.deliver(name, &format!("{to} --role {role}")).await?;
         assert_eq!(sent(name, "security-token"), "of-the-role");
     }
 
     let keys = format!("{to} --access-key-file access --secret-key-file secret --session-token-file token");
     store.once("GET", "", Fault::Answer(429));
-    lab.add("no", &keys).says(5, &["429"]);
-    lab.deliver("d", &format!("{keys} --checksum --acl bucket-owner-full-control --kms-key theirs")).await?;
-    let digest = lab.ok("PATH=/usr/bin; openssl sha256 -binary content | base64").stdout;
+    servers.add("no", &keys).says(5, &["429"]);
+    servers.deliver("d", &format!("{keys} --checksum --acl bucket-owner-full-control --kms-key theirs")).await?;
+    let digest = servers.ok("PATH=/usr/bin; openssl sha256 -binary content | base64").stdout;
     assert_eq!(
         ["security-token", "acl", "server-side-encryption", "server-side-encryption-aws-kms-key-id", "checksum-sha256"]
             .map(|header| sent("d", header)),
@@ -54,8 +52,9 @@ async fn headers_session_tokens_and_roles_reach_the_store() -> anyhow::Result<()
 #[tokio::test]
 #[ignore = "tests/run.sh runs it where micromamba can install the server"]
 async fn seaweedfs_gets_its_file() -> anyhow::Result<()> {
-    let mut lab =
-        Lab::start(&[("AWS_ACCESS_KEY_ID", "ours".to_owned()), ("AWS_SECRET_ACCESS_KEY", "secret".to_owned())]).await?;
+    let mut servers =
+        RealServers::start(&[("AWS_ACCESS_KEY_ID", "ours".to_owned()), ("AWS_SECRET_ACCESS_KEY", "secret".to_owned())])
+            .await?;
     let (weed, filer) = (repository().join("target/servers/seaweedfs/weed"), free_port()?);
     let mut command = format!(
         "exec {} server -dir files -ip 127.0.0.1 -master.peers none -master.telemetry=false -volume.max 100 \
@@ -67,9 +66,9 @@ async fn seaweedfs_gets_its_file() -> anyhow::Result<()> {
     {
         command += &format!(" -{part} {}", free_port()?);
     }
-    let (port, bucket) = (lab.listen(&command).await?, format!("http://127.0.0.1:{filer}/buckets/deliveries"));
-    lab.ok(&format!("curl -fsS -F file=@password {bucket}/in/first"));
-    lab.deliver("weed", &format!("--to s3://deliveries/in --store http://127.0.0.1:{port} --checksum")).await?;
-    lab.ok(&format!("curl -fsS {bucket}/in/weed.dat | /usr/bin/cmp content"));
+    let (port, bucket) = (servers.listen(&command).await?, format!("http://127.0.0.1:{filer}/buckets/deliveries"));
+    servers.ok(&format!("curl -fsS -F file=@password {bucket}/in/first"));
+    servers.deliver("weed", &format!("--to s3://deliveries/in --store http://127.0.0.1:{port} --checksum")).await?;
+    servers.ok(&format!("curl -fsS {bucket}/in/weed.dat | /usr/bin/cmp content"));
     Ok(())
 }

@@ -5,23 +5,22 @@ use std::time::Duration;
 
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::{TcpListener, TcpStream};
+use waybill_tests::api_host::backlog;
+use waybill_tests::installation::{CSV, ROWS};
+use waybill_tests::real_servers::at;
 use waybill_tests::services::free_port;
+use waybill_tests::sftp_partner::{DECIDED, KEEPS};
 use waybill_tests::sftp_server::{Action, Fault, Gate, When};
-use waybill_tests::{ObjectStore, wait};
-
-use crate::acme::{Acme, DECIDED, KEEPS};
-use crate::lab::{Lab, at};
-use crate::service::backlog;
-use crate::site::{CSV, ROWS, Running, repository};
+use waybill_tests::{ObjectStore, Process, RealServers, SftpPartner, repository, wait};
 
 /// `tests/servers/touchy_partner.py`, serving the folder `theirs`.
 struct TouchyServer {
-    process: Running,
+    process: Process,
     port: u16,
 }
 
 impl TouchyServer {
-    async fn start(acme: &Acme) -> anyhow::Result<Self> {
+    async fn start(acme: &SftpPartner) -> anyhow::Result<Self> {
         let (port, root) = (free_port()?, repository().display().to_string());
         acme.ok("umask 077; mkdir -p theirs/inbox theirs/staging downloaded; ssh-keygen -q -t ed25519 -N '' -f host
                  echo 'open sesame' >right; echo 'open barley' >wrong");
@@ -41,7 +40,7 @@ impl TouchyServer {
     }
 }
 
-async fn stop_reading_back(acme: &Acme, partner: &str) -> anyhow::Result<()> {
+async fn stop_reading_back(acme: &SftpPartner, partner: &str) -> anyhow::Result<()> {
     let manifest = format!("partners/{partner}/partner.toml");
     let text = acme.read(&manifest)?.replace("revision = 1", "revision = 2") + "[limits]\nread_back_mib = 0\n";
     std::fs::write(acme.path(&manifest), text)?;
@@ -52,7 +51,7 @@ async fn stop_reading_back(acme: &Acme, partner: &str) -> anyhow::Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn the_check_finds_a_server_that_removes_what_is_read_and_names_the_setting_for_it() -> anyhow::Result<()> {
-    let acme = Acme::new(&[]).await?;
+    let acme = SftpPartner::new(&[]).await?;
     let server = TouchyServer::start(&acme).await?;
     let account = server.account("once-all", "right");
     let add = format!("waybill partner add added {account} {ROWS} --publishes-whole yes --no-input");
@@ -77,7 +76,7 @@ async fn the_check_finds_a_server_that_removes_what_is_read_and_names_the_settin
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_file_that_vanishes_when_it_is_read_back_is_not_delivered_and_stops_the_next() -> anyhow::Result<()> {
-    let acme = Acme::new(&[]).await?;
+    let acme = SftpPartner::new(&[]).await?;
     let server = TouchyServer::start(&acme).await?;
     let account = server.account("once-inbox", "right") + " --temporary-name 'staging/{attempt}.part'";
     for (partner, contract) in [("keeps", KEEPS), ("collects", "collects = true")] {
@@ -111,7 +110,7 @@ async fn a_file_that_vanishes_when_it_is_read_back_is_not_delivered_and_stops_th
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_later_look_whose_read_takes_the_file_completes_nothing() -> anyhow::Result<()> {
-    let acme = Acme::new(&[KEEPS]).await?;
+    let acme = SftpPartner::new(&[KEEPS]).await?;
     acme.no_looks();
     let _host = acme.host().await?;
     // The worker loses the answer to its link, and cannot open the file either.
@@ -136,7 +135,7 @@ async fn a_later_look_whose_read_takes_the_file_completes_nothing() -> anyhow::R
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_wrong_password_is_tried_once_for_all_jobs_hosts_and_destinations() -> anyhow::Result<()> {
-    let acme = Acme::new(&[]).await?;
+    let acme = SftpPartner::new(&[]).await?;
     let server = TouchyServer::start(&acme).await?;
     for partner in ["one", "two"] {
         acme.add(partner, &server.account("us", "wrong"), &[KEEPS]);
@@ -162,7 +161,7 @@ async fn a_wrong_password_is_tried_once_for_all_jobs_hosts_and_destinations() ->
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn the_password_goes_by_one_method_which_can_be_chosen() -> anyhow::Result<()> {
-    let acme = Acme::new(&[]).await?;
+    let acme = SftpPartner::new(&[]).await?;
     let server = TouchyServer::start(&acme).await?;
     let add = |user: &str, password: &str, more: &str| {
         acme.run(&format!(
@@ -187,29 +186,29 @@ async fn the_password_goes_by_one_method_which_can_be_chosen() -> anyhow::Result
 
 #[tokio::test]
 async fn a_kept_session_ends_when_its_folder_moves_or_its_host_key_is_revoked() -> anyhow::Result<()> {
-    let mut lab = Lab::start(&[]).await?;
-    let account = lab.sshd("", "").await?;
-    lab.ok(&format!(
+    let mut servers = RealServers::start(&[]).await?;
+    let account = servers.sshd("", "").await?;
+    servers.ok(&format!(
         "PATH=/usr/bin; mkdir files/old files/new; ln -s old files/in; ssh-keyscan -t ed25519 -p {} 127.0.0.1 >known",
         account.rsplit(':').next().unwrap()
     ));
     // The key is in `host_keys` too, which its revocation must outweigh.
-    lab.deliver("first", &at(&format!("{account}/~/in"), "--key-file key --known-hosts-file known")).await?;
-    lab.ok("/usr/bin/ln -sfn new files/in");
-    assert!(lab.send("first", "second").await?.1);
-    assert_eq!(lab.ok("echo files/{old,new}/*").stdout.trim(), "files/old/first.dat files/new/second.dat");
+    servers.deliver("first", &at(&format!("{account}/~/in"), "--key-file key --known-hosts-file known")).await?;
+    servers.ok("/usr/bin/ln -sfn new files/in");
+    assert!(servers.send("first", "second").await?.1);
+    assert_eq!(servers.ok("echo files/{old,new}/*").stdout.trim(), "files/old/first.dat files/new/second.dat");
 
-    lab.ok("echo \"@revoked * $(cat host.pub)\" >>known; waybill job create --destination first --key third --file content");
+    servers.ok("echo \"@revoked * $(cat host.pub)\" >>known; waybill job create --destination first --key third --file content");
     wait::until("the refusal", async || {
-        Ok(lab.ok("waybill destination list").said.contains("marks as revoked").then_some(()))
+        Ok(servers.ok("waybill destination list").said.contains("marks as revoked").then_some(()))
     })
     .await?;
-    assert!(!lab.path("files/new/third.dat").exists());
+    assert!(!servers.path("files/new/third.dat").exists());
     Ok(())
 }
 
 /// Receives the connection of each such request from now on.
-fn connections_that(acme: &Acme, action: Action) -> std::sync::mpsc::Receiver<u64> {
+fn connections_that(acme: &SftpPartner, action: Action) -> std::sync::mpsc::Receiver<u64> {
     let (sender, receiver) = std::sync::mpsc::channel();
     acme.server.hook(move |event| {
         if (event.when, event.action) == (When::Before, action) {
@@ -220,20 +219,20 @@ fn connections_that(acme: &Acme, action: Action) -> std::sync::mpsc::Receiver<u6
     receiver
 }
 
-async fn until_past(acme: &Acme, time: &str) -> anyhow::Result<()> {
+async fn until_past(acme: &SftpPartner, time: &str) -> anyhow::Result<()> {
     let is_late = format!("psql $DB -Atc \"SELECT 'late: ' || (now() > '{time}'::timestamptz + '0.2 s')\"");
     acme.until(&is_late, "late: true").await.map(drop)
 }
 
 /// A time some seconds from now, by the database's clock.
-fn in_seconds(acme: &Acme, seconds: u32) -> String {
+fn in_seconds(acme: &SftpPartner, seconds: u32) -> String {
     let time = format!("to_json(clock_timestamp() + interval '{seconds} s') #>> '{{}}'");
     acme.ok(&format!("psql $DB -Atc \"SELECT {time}\"")).stdout.trim().to_owned()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_file_that_appears_at_its_close_is_not_closed_after_not_after() -> anyhow::Result<()> {
-    let acme = Acme::new(&["whole_at_close = 'their mail'"]).await?;
+    let acme = SftpPartner::new(&["whole_at_close = 'their mail'"]).await?;
     acme.no_looks();
     let _host = acme.host().await?;
     acme.delivered(&format!("punctual --not-after {}", in_seconds(&acme, 600))).await?;
@@ -274,7 +273,7 @@ async fn slow_line(store: &ObjectStore, gate: Gate) -> anyhow::Result<String> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn an_upload_to_a_bucket_is_broken_off_at_not_after() -> anyhow::Result<()> {
-    let (acme, store, line) = (Acme::new(&[]).await?, ObjectStore::start().await?, Gate::default());
+    let (acme, store, line) = (SftpPartner::new(&[]).await?, ObjectStore::start().await?, Gate::default());
     let (address, keys) = (slow_line(&store, line.clone()).await?, store.key_files());
     let (access, secret) = (keys.access(), keys.secret());
     let keys = format!("--access-key-file {} --secret-key-file {}", access.display(), secret.display());
@@ -295,7 +294,7 @@ async fn an_upload_to_a_bucket_is_broken_off_at_not_after() -> anyhow::Result<()
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_busy_session_is_replaced_at_its_greatest_age() -> anyhow::Result<()> {
-    let acme = Acme::new(&[KEEPS]).await?;
+    let acme = SftpPartner::new(&[KEEPS]).await?;
     acme.edit("waybill.toml", "worker = {", "worker = { session_idle_seconds = 1,");
     let _host = acme.host().await?;
     let uploads = connections_that(&acme, Action::Write);

@@ -1,93 +1,94 @@
 //! Keys, logins and the way to a server: what works, and the cause and exit code of what does not.
 
+use waybill_tests::RealServers;
 use waybill_tests::partner_server::{PartnerServer, Product};
+use waybill_tests::real_servers::at;
 use waybill_tests::services::free_port;
-
-use crate::lab::{Lab, at};
 
 #[tokio::test]
 async fn keys_with_passphrases_certificates_and_host_keys_as_people_have_them() -> anyhow::Result<()> {
-    let mut lab = Lab::start(&[]).await?;
-    lab.ok("PATH=/usr/bin; ssh-keygen -q -t ecdsa -a 1 -N 'open sesame' -f locked; cat locked.pub >>authorized
+    let mut servers = RealServers::start(&[]).await?;
+    servers.ok("PATH=/usr/bin; ssh-keygen -q -t ecdsa -a 1 -N 'open sesame' -f locked; cat locked.pub >>authorized
             ssh-keygen -q -t rsa -b 2048 -N '' -f rsa; ssh-keygen -q -t dsa -N '' -f dsa; ssh-keygen -q -s key -I us -n $(id -un) rsa.pub
             chmod 600 key.pub");
-    let account = lab.sshd("-h $PWD/rsa -oTrustedUserCAKeys=$PWD/key.pub", "").await?;
+    let account = servers.sshd("-h $PWD/rsa -oTrustedUserCAKeys=$PWD/key.pub", "").await?;
     for (login, cause) in [
         ("locked", "it has a passphrase"),
         ("locked --passphrase-file key", "does not open it"),
         ("key.pub", "a public key"),
         ("rsa", "rejects the login"),
     ] {
-        lab.add("no", &at(&account, &format!("--key-file {login}"))).says(4, &[cause]);
+        servers.add("no", &at(&account, &format!("--key-file {login}"))).says(4, &[cause]);
     }
-    lab.arrives("locked", &at(&account, "--key-file locked --passphrase-file password")).await?;
+    servers.arrives("locked", &at(&account, "--key-file locked --passphrase-file password")).await?;
     let jump = format!(
         "--key-file key --jump {account} --jump-key-file locked --jump-passphrase-file password --jump-host-key \"$(cat host.pub)\""
     );
-    lab.arrives("jump", &at(&account, &jump)).await?;
-    lab.arrives("signed", &at(&account, "--key-file rsa --certificate-file rsa-cert.pub")).await?;
+    servers.arrives("jump", &at(&account, &jump)).await?;
+    servers.arrives("signed", &at(&account, "--key-file rsa --certificate-file rsa-cert.pub")).await?;
 
     let pinned = |account: &str, key: &str| {
         format!("--to sftp://{account} --key-file key --host-key \"$(/usr/bin/ssh-keygen -lf {key}.pub)\"")
     };
-    lab.arrives("second-key", &pinned(&account, "rsa")).await?;
-    lab.add("no", &pinned(&account, "key")).says(4, &["unknown host key"]);
-    lab.ok(&format!("/usr/bin/ssh-keyscan -H -t ed25519 -p {} 127.0.0.1 >known", account.rsplit(':').next().unwrap()));
+    servers.arrives("second-key", &pinned(&account, "rsa")).await?;
+    servers.add("no", &pinned(&account, "key")).says(4, &["unknown host key"]);
+    servers
+        .ok(&format!("/usr/bin/ssh-keyscan -H -t ed25519 -p {} 127.0.0.1 >known", account.rsplit(':').next().unwrap()));
     let known = format!("--to sftp://{account} --key-file key --known-hosts-file known");
-    lab.arrives("known", &known).await?;
-    lab.ok("echo \"@revoked * $(cat host.pub)\" >>known");
-    lab.add("no", &known).says(4, &["no valid key"]);
+    servers.arrives("known", &known).await?;
+    servers.ok("echo \"@revoked * $(cat host.pub)\" >>known");
+    servers.add("no", &known).says(4, &["no valid key"]);
 
-    lab.ok("/usr/bin/awk '$5 == 2047' /etc/ssh/moduli >moduli");
+    servers.ok("/usr/bin/awk '$5 == 2047' /etc/ssh/moduli >moduli");
     let old = "-h $PWD/dsa -oHostKeyAlgorithms=ssh-dss -oModuliFile=$PWD/moduli -oKexAlgorithms=diffie-hellman-group-exchange-sha256";
-    let account = lab.sshd(old, "").await?;
-    lab.add("no", &pinned(&account, "dsa")).says(4, &["add \"ssh-dss\""]);
-    lab.arrives("dsa", &(pinned(&account, "dsa") + " --old-algorithms ssh-dss")).await.map(drop)
+    let account = servers.sshd(old, "").await?;
+    servers.add("no", &pinned(&account, "dsa")).says(4, &["add \"ssh-dss\""]);
+    servers.arrives("dsa", &(pinned(&account, "dsa") + " --old-algorithms ssh-dss")).await.map(drop)
 }
 
 #[tokio::test]
 async fn a_login_that_fails_has_its_true_cause_and_class() -> anyhow::Result<()> {
-    let mut lab = Lab::start(&[]).await?;
-    let port = lab.listen("exec PYTHON odd_partner.py PORT host").await?;
+    let mut servers = RealServers::start(&[]).await?;
+    let port = servers.listen("exec PYTHON odd_partner.py PORT host").await?;
     let account = |user| at(&format!("{user}@127.0.0.1:{port}"), "--password-file password");
-    lab.arrives("asked", &account("interactive")).await?;
-    lab.add("no", &account("code")).says(4, &["One-time code"]);
-    lab.add("no", &account("dropped")).says(5, &["ended during the login"]);
-    lab.add("no", &account("expired")).says(4, &["the password has expired", "Call the help desk"]);
+    servers.arrives("asked", &account("interactive")).await?;
+    servers.add("no", &account("code")).says(4, &["One-time code"]);
+    servers.add("no", &account("dropped")).says(5, &["ended during the login"]);
+    servers.add("no", &account("expired")).says(4, &["the password has expired", "Call the help desk"]);
     for (command, cause) in [
         ("echo Welcome; exec /usr/lib/openssh/sftp-server", "prints text before SFTP begins: \"Welcome\""),
         ("exit 1", "ended with status 1"),
     ] {
-        let account = lab.sshd(&format!("-o 'ForceCommand {command}'"), "").await?;
-        lab.add("no", &at(&account, "--key-file key")).says(4, &[cause]);
+        let account = servers.sshd(&format!("-o 'ForceCommand {command}'"), "").await?;
+        servers.add("no", &at(&account, "--key-file key")).says(4, &[cause]);
     }
     Ok(())
 }
 
 #[tokio::test]
 async fn a_key_and_a_password_together_in_either_order() -> anyhow::Result<()> {
-    let (mut lab, model) = (Lab::start(&[]).await?, PartnerServer::start(Product::ProFtpd).await?);
+    let (mut servers, model) = (RealServers::start(&[]).await?, PartnerServer::start(Product::ProFtpd).await?);
     let own = model.files().parent().unwrap().display();
-    lab.ok(&format!(
+    servers.ok(&format!(
         "PATH=/usr/bin; cp {own}/host_key.pub host.pub; cp {own}/password .; ssh-keygen -ef key.pub >authorized"
     ));
     for (name, methods) in [("a", "publickey+password"), ("b", "password+publickey")] {
-        let port = lab.listen(&format!(
+        let port = servers.listen(&format!(
             "/usr/bin/sed 's/^Port .*/Port PORT/; s/Methods password/Methods {methods}/' {own}/proftpd.conf >{name}.conf
              echo SFTPAuthorizedUserKeys file:$PWD/authorized >>{name}.conf; exec /usr/sbin/proftpd -nq -c $PWD/{name}.conf")).await?;
         let account = format!("{}@127.0.0.1:{port}", model.reach().user);
-        lab.add(name, &at(&account, "--key-file key")).says(4, &["password"]);
-        lab.deliver(name, &at(&account, "--key-file key --password-file password")).await?;
-        lab.ok(&format!("/usr/bin/cmp content {own}/files/{name}.dat"));
+        servers.add(name, &at(&account, "--key-file key")).says(4, &["password"]);
+        servers.deliver(name, &at(&account, "--key-file key --password-file password")).await?;
+        servers.ok(&format!("/usr/bin/cmp content {own}/files/{name}.dat"));
     }
     Ok(())
 }
 
 #[tokio::test]
 async fn proxies_and_jump_hosts_are_used_and_named_when_they_refuse() -> anyhow::Result<()> {
-    let mut lab = Lab::start(&[]).await?;
-    let (account, nobody) = (lab.sshd("", "").await?, format!("x@127.0.0.1:{}", free_port()?));
-    lab.ok("echo secret >password");
+    let mut servers = RealServers::start(&[]).await?;
+    let (account, nobody) = (servers.sshd("", "").await?, format!("x@127.0.0.1:{}", free_port()?));
+    servers.ok("echo secret >password");
     for (scheme, command) in [
         ("socks5", "exec /usr/bin/microsocks -i 127.0.0.1 -p PORT -u us -P secret"),
         (
@@ -97,18 +98,20 @@ async fn proxies_and_jump_hosts_are_used_and_named_when_they_refuse() -> anyhow:
     ] {
         let proxy = format!(
             "--key-file key --proxy {scheme}://us@127.0.0.1:{} --proxy-password-file password",
-            lab.listen(command).await?
+            servers.listen(command).await?
         );
-        lab.add("no", &at(&account, &proxy.replace("us@", "them@"))).says(4, &["the proxy 127.0.0.1"]);
-        lab.add("no", &at(&nobody, &proxy)).says(5, &["the proxy 127.0.0.1"]);
-        lab.arrives(scheme, &at(&account, &proxy)).await?;
+        servers.add("no", &at(&account, &proxy.replace("us@", "them@"))).says(4, &["the proxy 127.0.0.1"]);
+        servers.add("no", &at(&nobody, &proxy)).says(5, &["the proxy 127.0.0.1"]);
+        servers.arrives(scheme, &at(&account, &proxy)).await?;
     }
-    let closed = lab.sshd("-oAllowTcpForwarding=no", "").await?;
+    let closed = servers.sshd("-oAllowTcpForwarding=no", "").await?;
     let through = |jump: &str, key| {
         format!("--key-file key --jump {jump} --jump-key-file key --jump-host-key \"$(cat {key}.pub)\"")
     };
-    lab.add("no", &at(&account, &through(&closed, "key"))).says(4, &["the jump host 127.0.0.1", "unknown host key"]);
-    lab.add("no", &at(&account, &through(&closed, "host"))).says(4, &["forbids forwarding"]);
-    lab.add("no", &at(&nobody, &through(&account, "host"))).says(5, &["the jump host did not reach it"]);
+    servers
+        .add("no", &at(&account, &through(&closed, "key")))
+        .says(4, &["the jump host 127.0.0.1", "unknown host key"]);
+    servers.add("no", &at(&account, &through(&closed, "host"))).says(4, &["forbids forwarding"]);
+    servers.add("no", &at(&nobody, &through(&account, "host"))).says(5, &["the jump host did not reach it"]);
     Ok(())
 }

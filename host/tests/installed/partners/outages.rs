@@ -1,14 +1,13 @@
 //! A fault that is not the job's own does not fail it, and the reconciler obeys the brakes.
 
 use rustix::process::Signal;
+use waybill_tests::sftp_partner::{ANSWERS, DECIDED, KEEPS};
 use waybill_tests::sftp_server::{Action, Behaviour, Fault, Gate, When};
-use waybill_tests::{Reach, SftpServer};
-
-use crate::acme::{ANSWERS, Acme, DECIDED, KEEPS};
+use waybill_tests::{Reach, SftpPartner, SftpServer};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_restart_of_the_database_at_the_fence_costs_no_delivery() -> anyhow::Result<()> {
-    let (acme, postgres) = Acme::with_postgres(&[KEEPS]).await?;
+    let (acme, postgres) = SftpPartner::with_postgres(&[KEEPS]).await?;
     let _host = acme.host().await?;
     let upload = acme.hold_close(".part");
     let job = acme.create("a");
@@ -26,7 +25,7 @@ async fn a_restart_of_the_database_at_the_fence_costs_no_delivery() -> anyhow::R
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_full_disk_fails_what_was_in_flight_and_pauses_the_rest() -> anyhow::Result<()> {
-    let acme = Acme::new(&[KEEPS]).await?;
+    let acme = SftpPartner::new(&[KEEPS]).await?;
     acme.edit("waybill.toml", "worker = {", "worker = { concurrency = 1,");
     let host = acme.host().await?;
     acme.server.always(When::Before, Action::Write, Fault::refuse(4, "no space left"));
@@ -45,7 +44,7 @@ async fn a_full_disk_fails_what_was_in_flight_and_pauses_the_rest() -> anyhow::R
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_graceful_stop_and_a_missing_spool_spend_no_attempt() -> anyhow::Result<()> {
-    let acme = Acme::new(&[KEEPS]).await?;
+    let acme = SftpPartner::new(&[KEEPS]).await?;
     acme.edit("waybill.toml", "worker = {", "worker = { max_attempts = 1,");
     acme.set_query("SELECT pg_sleep(600)::text");
     let host = acme.host().await?;
@@ -67,7 +66,7 @@ async fn a_graceful_stop_and_a_missing_spool_spend_no_attempt() -> anyhow::Resul
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_host_with_little_address_space_takes_turns_and_one_with_too_little_says_so() -> anyhow::Result<()> {
-    let acme = Acme::new(&[KEEPS]).await?;
+    let acme = SftpPartner::new(&[KEEPS]).await?;
     acme.set_query("SELECT pg_sleep(0.2)::text");
     acme.host().await?.stop();
     let jobs = ["a", "b", "c", "d"].map(|key| (key, acme.create(key)));
@@ -87,7 +86,7 @@ async fn a_host_with_little_address_space_takes_turns_and_one_with_too_little_sa
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_query_without_rights_fails_the_check_and_holds_the_destination() -> anyhow::Result<()> {
-    let acme = Acme::new(&[KEEPS]).await?;
+    let acme = SftpPartner::new(&[KEEPS]).await?;
     acme.ok("psql $DB -c 'CREATE MATERIALIZED VIEW orders AS SELECT 1 AS id WITH NO DATA'");
     acme.set_query("SELECT id FROM orders");
     let url = acme.database.address().url("waybill_reader", acme.database.name());
@@ -107,7 +106,7 @@ async fn a_query_without_rights_fails_the_check_and_holds_the_destination() -> a
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_silent_source_is_tried_again() -> anyhow::Result<()> {
-    let acme = Acme::new(&[KEEPS]).await?;
+    let acme = SftpPartner::new(&[KEEPS]).await?;
     acme.ok("psql $DB -c 'CREATE TABLE delay AS SELECT 600 AS seconds'");
     acme.set_query("SELECT pg_sleep(seconds)::text FROM delay");
     acme.edit("partners/acme/partner.toml", "[contract]", "[limits]\nbuild_seconds = 2\n[contract]");
@@ -122,12 +121,16 @@ async fn a_silent_source_is_tried_again() -> anyhow::Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn looks_stop_at_a_refused_login_and_at_a_disabled_destination() -> anyhow::Result<()> {
-    let acme = Acme::new(&[KEEPS, ANSWERS]).await?;
+    let acme = SftpPartner::new(&[KEEPS, ANSWERS]).await?;
     let other = SftpServer::start(Behaviour::default()).await?;
     // While a worker may have a session open, a refusal is taken for a limit of sessions.
     acme.edit("waybill.toml", "worker = {", "worker = { session_idle_seconds = 1,");
     acme.ok("mkdir other");
-    acme.add("other", &crate::acme::login(&Reach::in_process(&other, &acme.path("other"))?), &[ANSWERS]);
+    acme.add(
+        "other",
+        &waybill_tests::sftp_partner::login(&Reach::in_process(&other, &acme.path("other"))?),
+        &[ANSWERS],
+    );
     let _host = acme.serve(&["acme", "other"]).await?;
     let job = acme.delivered("a").await?;
     acme.ok("cp password right; echo changed >password");
@@ -143,7 +146,7 @@ async fn looks_stop_at_a_refused_login_and_at_a_disabled_destination() -> anyhow
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn no_look_begins_after_a_stop() -> anyhow::Result<()> {
-    let acme = Acme::new(&[KEEPS, ANSWERS]).await?;
+    let acme = SftpPartner::new(&[KEEPS, ANSWERS]).await?;
     acme.no_looks();
     let host = acme.host().await?;
     let jobs: Vec<_> = (0..8).map(|key| acme.create(&key.to_string())).collect();
@@ -167,7 +170,7 @@ async fn no_look_begins_after_a_stop() -> anyhow::Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn the_temporary_file_of_a_killed_worker_is_cleared_after_completion() -> anyhow::Result<()> {
-    let acme = Acme::new(&[KEEPS]).await?;
+    let acme = SftpPartner::new(&[KEEPS]).await?;
     acme.short_leases();
     let host = acme.host().await?;
     let linked = acme.server.hold(When::After, Action::Link);
@@ -183,7 +186,7 @@ async fn the_temporary_file_of_a_killed_worker_is_cleared_after_completion() -> 
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_frozen_worker_does_not_blame_the_partner_for_a_temporary_file_that_we_removed() -> anyhow::Result<()> {
-    let acme = Acme::new(&[KEEPS]).await?;
+    let acme = SftpPartner::new(&[KEEPS]).await?;
     acme.short_leases();
     let frozen = acme.host().await?;
     let upload = acme.hold_close(".part");
@@ -202,7 +205,7 @@ async fn a_frozen_worker_does_not_blame_the_partner_for_a_temporary_file_that_we
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_later_look_clears_what_a_worker_or_a_persons_decision_left() -> anyhow::Result<()> {
-    let acme = Acme::new(&[KEEPS]).await?;
+    let acme = SftpPartner::new(&[KEEPS]).await?;
     let _host = acme.host().await?;
     let cleared = ".part was acknowledged by the server";
     acme.server.once(When::Before, Action::Remove, Fault::refuse(4, "busy"));

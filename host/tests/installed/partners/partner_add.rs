@@ -5,52 +5,56 @@ use std::os::unix::fs::PermissionsExt as _;
 use serde_json::json;
 use waybill_bundle::Manifest;
 use waybill_rules::job::contract::Contract;
+use waybill_tests::installation::{CSV, ROWS, login};
 use waybill_tests::object_store::{BUCKET, PREFIX};
-use waybill_tests::{Database, Moto, Sshd};
-
-use crate::site::{CSV, ROWS, Site, login};
+use waybill_tests::{Database, Installation, Moto, Sshd};
 
 #[tokio::test]
 async fn plg_01_an_added_partner_gets_a_querys_rows_at_openssh_once_its_host_key_is_confirmed() -> anyhow::Result<()> {
     let (database, server) = (Database::fresh().await?, Sshd::start().await?);
-    let site = Site::on(&database)?;
+    let installation = Installation::on(&database)?;
     let sql = "SELECT 7 AS id, :city AS city, :tenant AS tenant";
     let add = format!(
         "waybill partner add acme {} --from-env DB --sql '{sql}' --file-name '{{key}}.csv' --json",
         login(&server)
     );
-    let fingerprint = site.run(&add).says(4, &["HostKeyNotConfirmed"]).json()["fingerprint"].clone();
-    site.run(&format!("echo '{}' | ssh-keygen -lf -", server.host_key()?)).says(0, &[fingerprint.as_str().unwrap()]);
-    site.run(&format!("{add} --host-key SHA256:{}", "A".repeat(43))).says(4, &["unknown host key"]);
-    assert_eq!((server.operations()?.len(), std::fs::read_dir(site.path("partners"))?.count()), (0, 0));
+    let fingerprint = installation.run(&add).says(4, &["HostKeyNotConfirmed"]).json()["fingerprint"].clone();
+    installation
+        .run(&format!("echo '{}' | ssh-keygen -lf -", server.host_key()?))
+        .says(0, &[fingerprint.as_str().unwrap()]);
+    installation.run(&format!("{add} --host-key SHA256:{}", "A".repeat(43))).says(4, &["unknown host key"]);
+    assert_eq!((server.operations()?.len(), std::fs::read_dir(installation.path("partners"))?.count()), (0, 0));
 
-    let added = site.ok(&format!("{add} --host-key {fingerprint}")).json();
+    let added = installation.ok(&format!("{add} --host-key {fingerprint}")).json();
     assert_eq!(added["contract"], json!(Contract::default()), "nobody promised anything");
     assert_eq!(std::fs::read_dir(server.files())?.count(), 0, "the check left something");
-    assert!(site.read("partners/acme/tests/golden/first.csv")?.starts_with("id,city,tenant\r\n"));
-    site.ok("waybill plugin test partners/acme");
-    site.run(&add).says(4, &["Exists"]);
+    assert!(installation.read("partners/acme/tests/golden/first.csv")?.starts_with("id,city,tenant\r\n"));
+    installation.ok("waybill plugin test partners/acme");
+    installation.run(&add).says(4, &["Exists"]);
 
-    let _host = site.serve(&["acme"]).await?;
-    site.run("waybill job create --destination acme --scope city=Köln --key one --wait").says(0, &["Completed"]);
+    let _host = installation.serve(&["acme"]).await?;
+    installation
+        .run("waybill job create --destination acme --scope city=Köln --key one --wait")
+        .says(0, &["Completed"]);
     let expected = format!("id,city,tenant\r\n7,Köln,{}\r\n", added["tenant"].as_str().unwrap());
     assert_eq!((server.fetch("one.csv").await?, server.times_created("one.csv")?), (expected.into_bytes(), 1));
-    site.run("waybill job create --destination acme --scope town=Köln --wait").says(4, &["Rejected"]);
+    installation.run("waybill job create --destination acme --scope town=Köln --wait").says(4, &["Rejected"]);
     Ok(())
 }
 
 #[tokio::test]
 async fn at_a_terminal_only_what_is_answered_with_yes_is_promised() -> anyhow::Result<()> {
     let (database, server) = (Database::fresh().await?, Sshd::start().await?);
-    let site = Site::on(&database)?;
+    let installation = Installation::on(&database)?;
     let typed = |answers: &str| {
-        std::fs::write(site.path("answers"), answers).unwrap();
-        site.run(&format!("script -qec 'waybill partner add acme {} --from-env DB' /dev/null <answers", login(&server)))
+        std::fs::write(installation.path("answers"), answers).unwrap();
+        installation
+            .run(&format!("script -qec 'waybill partner add acme {} --from-env DB' /dev/null <answers", login(&server)))
     };
     typed("\n").says(4, &["presents the host key SHA256:", "HostKeyNotConfirmed"]);
     typed("yes\nSELECT 1 AS one\nyes\nperhaps\nY\n\nno\n\n2 days\n{final}.done\nmail \"7\"\n")
         .says(0, &["answer yes or no"]);
-    let contract = Manifest::parse(&site.read("partners/acme/partner.toml")?)?.contract;
+    let contract = Manifest::parse(&installation.read("partners/acme/partner.toml")?)?.contract;
     let expected = "agreement = 'mail \"7\"'\npublishes_whole = true\nkeeps_seconds = 172800\n\
                     auxiliary = [{ name = '{final}.done', trigger = true }]";
     assert_eq!(contract, toml::from_str(expected)?);
@@ -60,8 +64,8 @@ async fn at_a_terminal_only_what_is_answered_with_yes_is_promised() -> anyhow::R
 #[tokio::test]
 async fn an_added_bucket_gets_its_file() -> anyhow::Result<()> {
     let (database, store) = (Database::fresh().await?, Moto::start().await?);
-    let site = Site::on(&database)?;
-    site.ok(&format!(
+    let installation = Installation::on(&database)?;
+    installation.ok(&format!(
         "waybill partner add acme --to s3://{BUCKET}/{PREFIX} --store {} --ca-file {} --access-key-file {} \
          --secret-key-file {} --file-name '{{key}}.csv' {ROWS}",
         store.url(),
@@ -69,8 +73,8 @@ async fn an_added_bucket_gets_its_file() -> anyhow::Result<()> {
         store.key_files().access().display(),
         store.key_files().secret().display()
     ));
-    let _host = site.serve(&["acme"]).await?;
-    site.ok("waybill job create --destination acme --key one --wait");
+    let _host = installation.serve(&["acme"]).await?;
+    installation.ok("waybill job create --destination acme --key one --wait");
     assert_eq!(store.read("one.csv")?, CSV.as_bytes());
     Ok(())
 }
@@ -78,8 +82,8 @@ async fn an_added_bucket_gets_its_file() -> anyhow::Result<()> {
 #[tokio::test]
 async fn a_wrong_answer_is_named_and_leaves_no_bundle() -> anyhow::Result<()> {
     let database = Database::fresh().await?;
-    let site = Site::on(&database)?;
-    site.ok(r"mkdir out; printf 'SELECT \xe4' >latin.sql");
+    let installation = Installation::on(&database)?;
+    installation.ok(r"mkdir out; printf 'SELECT \xe4' >latin.sql");
     for (options, code, says) in [
         ("--to out", 2, "--from"),
         ("--to out --from-env DB --sql 'SELECT 1'", 2, "--all-rows"),
@@ -92,8 +96,8 @@ async fn a_wrong_answer_is_named_and_leaves_no_bundle() -> anyhow::Result<()> {
         ("--to out --option line_ending=windows ROWS", 2, "line_ending"),
         ("--to out --collects yes --keeps 1d ROWS", 2, "--keeps"),
     ] {
-        site.run(&format!("waybill partner add acme {}", options.replace("ROWS", ROWS))).says(code, &[says]);
-        assert_eq!(std::fs::read_dir(site.path("partners"))?.count(), 0, "{options}");
+        installation.run(&format!("waybill partner add acme {}", options.replace("ROWS", ROWS))).says(code, &[says]);
+        assert_eq!(std::fs::read_dir(installation.path("partners"))?.count(), 0, "{options}");
     }
     Ok(())
 }
@@ -101,26 +105,29 @@ async fn a_wrong_answer_is_named_and_leaves_no_bundle() -> anyhow::Result<()> {
 #[tokio::test]
 async fn each_format_gets_a_golden_file_and_a_password_stays_in_a_private_file() -> anyhow::Result<()> {
     let database = Database::fresh().await?;
-    let site = Site::on(&database)?;
+    let installation = Installation::on(&database)?;
     let utf16: Vec<u8> = "\u{feff}SELECT 1 AS größe\r\n".encode_utf16().flat_map(u16::to_le_bytes).collect();
-    std::fs::write(site.path("query.sql"), utf16)?;
+    std::fs::write(installation.path("query.sql"), utf16)?;
     let url = database.url().replace('@', ":canary@");
     for (format, more, ending, golden) in [
         ("json-lines", "--option compress=gzip", "jsonl", "{\"größe\":1}\n"),
         ("xml", "", "xml", "<größe>1</größe>"),
         ("fixed-width", "--option 'columns=größe=3 right zero'", "txt", "001\r\n"),
     ] {
-        let said = site.ok(&format!("waybill partner add {format} --to . --from {url} --all-rows --sql-file query.sql --format {format} {more}")).said;
-        assert!(site.read(&format!("partners/{format}/tests/golden/first.{ending}"))?.contains(golden), "{format}");
-        assert!(!(said + &site.read(&format!("partners/{format}/destinations.toml"))?).contains("canary"));
+        let said = installation.ok(&format!("waybill partner add {format} --to . --from {url} --all-rows --sql-file query.sql --format {format} {more}")).said;
+        assert!(
+            installation.read(&format!("partners/{format}/tests/golden/first.{ending}"))?.contains(golden),
+            "{format}"
+        );
+        assert!(!(said + &installation.read(&format!("partners/{format}/destinations.toml"))?).contains("canary"));
     }
-    assert_eq!(site.path("partners/xml/database-url").metadata()?.permissions().mode() & 0o777, 0o600);
+    assert_eq!(installation.path("partners/xml/database-url").metadata()?.permissions().mode() & 0o777, 0o600);
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_partner_who_takes_scratch_files_needs_a_staging_folder_and_no_term() -> anyhow::Result<()> {
-    let acme = crate::acme::Acme::new(&[]).await?;
+    let acme = waybill_tests::SftpPartner::new(&[]).await?;
     acme.collects(".part");
     let said = acme.run("waybill partner check acme").says(4, &["files vanish as they appear"]).said;
     assert!(!said.contains("sole_writer"), "{said}");

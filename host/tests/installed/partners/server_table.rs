@@ -1,38 +1,40 @@
 //! The table of `docs/reference/servers.md`: `sftp` puts a file, and then Waybill delivers one there.
 
 use waybill_tests::partner_server::{PartnerServer, Product};
+use waybill_tests::real_servers::at;
 use waybill_tests::sftp_server::{Action, Fault, When};
-
-use crate::acme::Acme;
-use crate::lab::{Lab, at};
-use crate::service::is_current;
-use crate::site::{Site, repository};
+use waybill_tests::{Installation, RealServers, SftpPartner, is_current, repository};
 
 /// `terms` are options of `partner add`. Without them it must refuse, and say what the server needs.
-async fn row(lab: &Lab, server: &str, (account, login, sftp): (&str, &str, &str), terms: &str) -> anyhow::Result<()> {
+async fn row(
+    servers: &RealServers,
+    server: &str,
+    (account, login, sftp): (&str, &str, &str),
+    terms: &str,
+) -> anyhow::Result<()> {
     let name: String = server.to_lowercase().chars().filter(char::is_ascii_lowercase).collect();
     std::fs::write(
-        lab.path("ssh_config"),
+        servers.path("ssh_config"),
         "BatchMode no\nStrictHostKeyChecking no\nUserKnownHostsFile /dev/null\nIdentityFile key\n",
     )?;
-    lab.ok(&format!(
+    servers.ok(&format!(
         "PATH=/usr/bin; echo $'put content {name}.control\\nput ask {name}-taken.dat' | SSH_ASKPASS=$PWD/ask SSH_ASKPASS_REQUIRE=force \
                      sftp -F ssh_config {sftp} sftp://{account}; cmp content files/{name}.control"
     ));
     let needs: Vec<_> = terms.split(' ').filter(|word| word.starts_with("--")).collect();
     if let Some(first) = needs.first() {
-        let said = lab.add(&name, &at(account, login)).says(4, &[]).said;
+        let said = servers.add(&name, &at(account, login)).says(4, &[]).said;
         assert!(said.replace('_', "-").contains(first.trim_start_matches('-')), "{said}");
     }
-    let story = lab.arrives(&name, &at(account, &format!("{login} {terms}"))).await?.said;
+    let story = servers.arrives(&name, &at(account, &format!("{login} {terms}"))).await?.said;
     assert_eq!(story.contains("weaker:"), terms.contains("mail"), "{story}");
-    assert!(!lab.send(&name, &format!("{name}-taken")).await?.1);
-    lab.ok(&format!("/usr/bin/cmp ask files/{name}-taken.dat"));
+    assert!(!servers.send(&name, &format!("{name}-taken")).await?.1);
+    servers.ok(&format!("/usr/bin/cmp ask files/{name}-taken.dat"));
     let recorded = |key: &str| {
         let sql = format!(
             "SELECT max(detail ->> '{key}') FROM export_attempt_events JOIN export_jobs job ON job.id = job_id WHERE delivery_key = '{name}'"
         );
-        lab.ok(&format!("psql $DB -Atc \"{sql}\"")).stdout.trim().to_owned()
+        servers.ok(&format!("psql $DB -Atc \"{sql}\"")).stdout.trim().to_owned()
     };
     let needs: Vec<_> = needs.iter().map(|option| format!("`{option}`")).collect();
     let row = format!(
@@ -56,7 +58,7 @@ async fn row(lab: &Lab, server: &str, (account, login, sftp): (&str, &str, &str)
 #[tokio::test]
 async fn openssh_as_partners_configure_it() -> anyhow::Result<()> {
     const KEY: &str = "--key-file key";
-    let mut lab = Lab::start(&[]).await?;
+    let mut servers = RealServers::start(&[]).await?;
     let old = "-oKexAlgorithms=diffie-hellman-group14-sha1 -oCiphers=aes128-cbc -oMACs=hmac-sha1";
     for (server, options, sftp, terms) in [
         ("OpenSSH", "", "", ""),
@@ -66,17 +68,17 @@ async fn openssh_as_partners_configure_it() -> anyhow::Result<()> {
         ("OpenSSH, write-only", "", "-p realpath,open,write,close,rename", "--drop-box mail"),
         ("OpenSSH, upload only", "", "-p realpath,open,write,close", "--whole-at-close mail --drop-box mail"),
     ] {
-        let account = lab.sshd(options, sftp).await?;
-        row(&lab, server, (&account, KEY, options), terms).await?;
+        let account = servers.sshd(options, sftp).await?;
+        row(&servers, server, (&account, KEY, options), terms).await?;
     }
-    let (jump, account) = (lab.sshd("", "").await?, lab.sshd("", "").await?);
+    let (jump, account) = (servers.sshd("", "").await?, servers.sshd("", "").await?);
     let login = format!("{KEY} --jump {jump} --jump-key-file key --jump-host-key \"$(cat host.pub)\"");
-    row(&lab, "OpenSSH, behind a jump host", (&account, &login, &format!("-J {jump}")), "").await
+    row(&servers, "OpenSSH, behind a jump host", (&account, &login, &format!("-J {jump}")), "").await
 }
 
 #[tokio::test]
 async fn servers_of_other_makers() -> anyhow::Result<()> {
-    let lab = Lab::start(&[]).await?;
+    let servers = RealServers::start(&[]).await?;
     for (name, product, terms) in [
         ("ProFTPD", Product::ProFtpd, ""),
         ("AsyncSSH", Product::AsyncSsh, ""),
@@ -85,45 +87,51 @@ async fn servers_of_other_makers() -> anyhow::Result<()> {
     ] {
         let server = PartnerServer::start(product).await?;
         let (reach, files) = (server.reach(), server.files().display());
-        lab.ok(&format!(
+        servers.ok(&format!(
             "PATH=/usr/bin; rm -r files; ln -s {files} files; cp {files}/../password .; echo '{}' >host.pub",
             reach.host_key
         ));
-        row(&lab, name, (&format!("{}@127.0.0.1:{}", reach.user, reach.port), "--password-file password", ""), terms)
-            .await?;
+        row(
+            &servers,
+            name,
+            (&format!("{}@127.0.0.1:{}", reach.user, reach.port), "--password-file password", ""),
+            terms,
+        )
+        .await?;
     }
     Ok(())
 }
 
 #[tokio::test]
 async fn simulated_habits_of_other_servers() -> anyhow::Result<()> {
-    let mut lab = Lab::start(&[]).await?;
-    let port = lab.listen("exec PYTHON odd_partner.py PORT host").await?;
+    let mut servers = RealServers::start(&[]).await?;
+    let port = servers.listen("exec PYTHON odd_partner.py PORT host").await?;
     for (name, user, terms) in [
         ("simulated: in front of a bucket", "gateway", "--whole-at-close mail --sole-writer mail"),
         ("simulated: a scanner holds files", "scanner", "--wait-before-publish 2s"),
         ("simulated: status 4 for everything", "vague", "--no-fsync --publishes-whole yes"),
     ] {
-        row(&lab, name, (&format!("{user}@127.0.0.1:{port}"), "--password-file password", ""), terms).await?;
+        row(&servers, name, (&format!("{user}@127.0.0.1:{port}"), "--password-file password", ""), terms).await?;
     }
     Ok(())
 }
 
 #[tokio::test]
 async fn plg_06_each_opening_term_is_rehearsed_under_every_fault() -> anyhow::Result<()> {
-    let lab = Lab::start(&[]).await?;
+    let servers = RealServers::start(&[]).await?;
     for (name, terms, proof) in [
         ("sole", "--sole-writer mail --wait-before-publish 1m", "checksum"),
         ("close", "--whole-at-close mail", "checksum"),
         ("drop", "--drop-box mail", "drop_box"),
         ("all", "--drop-box mail --sole-writer mail --whole-at-close mail", "drop_box"),
     ] {
-        lab.add(
-            name,
-            &format!("--to files --no-check --may-remove-temporaries yes --one-name-space yes --keeps 1h {terms}"),
-        )
-        .says(0, &[]);
-        let report = lab.run(&format!("waybill plugin test partners/{name} --json")).json();
+        servers
+            .add(
+                name,
+                &format!("--to files --no-check --may-remove-temporaries yes --one-name-space yes --keeps 1h {terms}"),
+            )
+            .says(0, &[]);
+        let report = servers.run(&format!("waybill plugin test partners/{name} --json")).json();
         let faults = report["cases"][0]["faults"].as_array().unwrap();
         let wrong: Vec<_> = faults
             .iter()
@@ -138,24 +146,24 @@ async fn plg_06_each_opening_term_is_rehearsed_under_every_fault() -> anyhow::Re
 
 #[tokio::test]
 async fn a_watcher_hears_of_the_file_and_the_final_folder_is_checked() -> anyhow::Result<()> {
-    let mut lab = Lab::start(&[]).await?;
-    let watcher = Site::start(&lab, "exec /usr/bin/inotifywait -m -e moved_to files")?;
+    let mut servers = RealServers::start(&[]).await?;
+    let watcher = Installation::start(&servers, "exec /usr/bin/inotifywait -m -e moved_to files")?;
     watcher.logs("established").await?;
-    lab.arrives("local", "--to files").await?;
+    servers.arrives("local", "--to files").await?;
     watcher.logs("MOVED_TO local.dat").await?;
 
-    let account = lab.sshd("", "").await?;
+    let account = servers.sshd("", "").await?;
     let options = "--key-file key --publish-by rename --temporary-name 'a/b/{attempt}' --option make_directories=yes";
-    assert!(!lab.arrives("far", &at(&account, options)).await?.said.contains("hard link"));
-    lab.ok("/usr/bin/sed -i 's,{key}.dat,inbox/&,; /make_directories/d; s/^revision = 1/revision = 2/' partners/far/partner.toml");
-    lab.run("waybill partner check far").says(4, &["\"inbox\" of the final names does not exist"]);
-    lab.run("/usr/bin/ln -s /dev files/inbox; waybill partner check far").says(4, &["on another file system"]);
+    assert!(!servers.arrives("far", &at(&account, options)).await?.said.contains("hard link"));
+    servers.ok("/usr/bin/sed -i 's,{key}.dat,inbox/&,; /make_directories/d; s/^revision = 1/revision = 2/' partners/far/partner.toml");
+    servers.run("waybill partner check far").says(4, &["\"inbox\" of the final names does not exist"]);
+    servers.run("/usr/bin/ln -s /dev files/inbox; waybill partner check far").says(4, &["on another file system"]);
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn half_a_file_is_never_closed_where_the_close_publishes() -> anyhow::Result<()> {
-    let acme = Acme::new(&["whole_at_close = 'mail'"]).await?;
+    let acme = SftpPartner::new(&["whole_at_close = 'mail'"]).await?;
     let _host = acme.host().await?;
     acme.server.once(When::Before, Action::Write, Fault::refuse(4, "full"));
     acme.becomes(&acme.create("a"), "OutcomeUnknown").await?;
@@ -165,7 +173,7 @@ async fn half_a_file_is_never_closed_where_the_close_publishes() -> anyhow::Resu
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn the_checksum_is_kept_when_the_close_of_the_read_back_is_not_answered() -> anyhow::Result<()> {
-    let acme = Acme::new(&[]).await?;
+    let acme = SftpPartner::new(&[]).await?;
     let _host = acme.host().await?;
     acme.server.hook(|event| {
         (event.when == When::After && event.action == Action::Close && event.path == "/a.csv").then_some(Fault::Hang)

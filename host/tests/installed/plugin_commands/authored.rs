@@ -4,9 +4,10 @@
 use std::process::Output;
 
 use serde_json::Value;
+use waybill_tests::BundleDirectory;
+use waybill_tests::bundle_directory::{Tool, fault, wrong};
 
 use super::onboarded::delivers;
-use super::stage::{Bench, Tool, fault, wrong};
 
 fn answer(output: &Output) -> anyhow::Result<Value> {
     let said = String::from_utf8_lossy(&output.stderr).into_owned();
@@ -15,40 +16,40 @@ fn answer(output: &Output) -> anyhow::Result<Value> {
 
 /// new → build → test → dropped into the partners directory of a host that runs. Only JavaScript gets a probe in between.
 async fn begin(language: &str) -> anyhow::Result<()> {
-    let bench = Bench::empty()?;
-    let made = bench.author("new", &["--language", language, "--json"])?;
+    let bundle = BundleDirectory::empty()?;
+    let made = bundle.author("new", &["--language", language, "--json"])?;
     let document = answer(&made)?;
     assert_eq!((made.status.code(), document.get("outcome")), (Some(0), Some(&"Created".into())), "{document}");
 
     if language == "javascript" {
         let (source, start) =
-            (String::from_utf8(bench.read("builder/builder.js")?)?, "export function build(job, output) {");
-        bench.write("builder/builder.js", &source.replace(start, &format!("{start}{PROBE}")))?;
+            (String::from_utf8(bundle.read("builder/builder.js")?)?, "export function build(job, output) {");
+        bundle.write("builder/builder.js", &source.replace(start, &format!("{start}{PROBE}")))?;
     }
-    let manifest = String::from_utf8(bench.read("partner.toml")?)?;
+    let manifest = String::from_utf8(bundle.read("partner.toml")?)?;
     let pinned = |pin: &str| format!("{manifest}\n[builder]\nfile = 'builder.wasm'\nsha256 = '{pin}' # ours\n");
-    bench.write("partner.toml", &pinned(&"0".repeat(64)))?;
-    let built = bench.author("build", &["--json"])?;
+    bundle.write("partner.toml", &pinned(&"0".repeat(64)))?;
+    let built = bundle.author("build", &["--json"])?;
     let document = answer(&built)?;
     assert_eq!((built.status.code(), document.get("outcome")), (Some(0), Some(&"Built".into())), "{document}");
     let digest = document.pointer("/parts/0/sha256").and_then(Value::as_str).unwrap_or_default();
-    assert_eq!(String::from_utf8(bench.read("partner.toml")?)?, pinned(digest), "the pin is not of what was built");
+    assert_eq!(String::from_utf8(bundle.read("partner.toml")?)?, pinned(digest), "the pin is not of what was built");
     let parts = document.get("parts").and_then(Value::as_array).into_iter().flatten();
     let parts: Vec<_> = parts.filter_map(|part| part.get("file")).collect();
     assert_eq!(parts, ["builder.wasm", "destination.wasm"]);
-    assert!(bench.unfinished()?.is_empty(), "nothing is left beside the components");
-    let components = [bench.read("builder.wasm")?, bench.read("destination.wasm")?];
-    let again = answer(&bench.author("build", &["--json"])?)?;
+    assert!(bundle.unfinished()?.is_empty(), "nothing is left beside the components");
+    let components = [bundle.read("builder.wasm")?, bundle.read("destination.wasm")?];
+    let again = answer(&bundle.author("build", &["--json"])?)?;
     let unchanged = |part| again.pointer(&format!("/parts/{part}/unchanged")) == Some(&(language != "rust").into());
     assert!(unchanged(0) && unchanged(1), "{again}");
-    assert!(components == [bench.read("builder.wasm")?, bench.read("destination.wasm")?], "a host compiles it anew");
+    assert!(components == [bundle.read("builder.wasm")?, bundle.read("destination.wasm")?], "a host compiles it anew");
 
-    let tested = bench.author("test", &["--json"])?;
+    let tested = bundle.author("test", &["--json"])?;
     let report = answer(&tested)?;
     assert_eq!((wrong(&report), tested.status.code()), (Vec::new(), Some(0)), "{language}");
     assert_eq!(report.get("passed"), Some(&true.into()));
-    Box::pin(delivers(&bench)).await?;
-    if language == "javascript" { has_randomness_and_the_jobs_clock(&bench) } else { Ok(()) }
+    Box::pin(delivers(&bundle)).await?;
+    if language == "javascript" { has_randomness_and_the_jobs_clock(&bundle) } else { Ok(()) }
 }
 
 /// What the JavaScript builder writes for one key. It is part of the new bundle, because a second component would take a
@@ -60,19 +61,19 @@ const PROBE: &str = "
     return { rows: 0n };
   }";
 
-fn has_randomness_and_the_jobs_clock(bench: &Bench) -> anyhow::Result<()> {
+fn has_randomness_and_the_jobs_clock(bundle: &BundleDirectory) -> anyhow::Result<()> {
     let case = "key = 'probe'\ncreated_at = 2026-03-02T08:15:00Z\nrepeatable = false\ngolden = 'golden/probe'";
-    bench.write("tests/contacts.toml", case)?;
+    bundle.write("tests/contacts.toml", case)?;
     let build = || {
-        let tested = bench.author("test", &["--fault", "plain", "--bless"])?;
+        let tested = bundle.author("test", &["--fault", "plain", "--bless"])?;
         assert!(tested.status.success(), "{}", String::from_utf8_lossy(&tested.stdout));
-        anyhow::Ok(String::from_utf8(bench.read("tests/golden/probe")?)?)
+        anyhow::Ok(String::from_utf8(bundle.read("tests/golden/probe")?)?)
     };
     let (first, second) = (build()?, build()?);
     assert_eq!(first.lines().next(), Some("2026-03-02T08:15:00.000Z"));
     let differing = first.lines().zip(second.lines()).filter(|(one, other)| one != other);
     assert_eq!(differing.count(), 3, "{first}\n{second}");
-    let inspected = bench.author("inspect", &[])?;
+    let inspected = bundle.author("inspect", &[])?;
     assert!(!String::from_utf8_lossy(&inspected.stderr).contains("without randomness"));
     Ok(())
 }
@@ -94,16 +95,16 @@ async fn plg_07_plg_01_a_new_bundle_in_python_builds_passes_and_delivers() -> an
 
 #[test]
 fn nothing_is_made_over_what_is_there() -> anyhow::Result<()> {
-    let bench = Bench::empty()?;
-    std::fs::create_dir(bench.bundle())?;
-    bench.write("mine.txt", "mine")?;
-    let refused = bench.author("new", &["--language", "rust", "--json"])?;
+    let bundle = BundleDirectory::empty()?;
+    std::fs::create_dir(bundle.path())?;
+    bundle.write("mine.txt", "mine")?;
+    let refused = bundle.author("new", &["--language", "rust", "--json"])?;
     let document = answer(&refused)?;
     assert_eq!((refused.status.code(), &document["outcome"]), (Some(4), &"Refused".into()));
     assert!(document["why"].as_str().is_some_and(|why| why.contains("not empty")), "{document}");
-    assert_eq!(std::fs::read_dir(bench.bundle())?.count(), 1);
+    assert_eq!(std::fs::read_dir(bundle.path())?.count(), 1);
 
-    let refused = bench.author("new", &["--language", "rust", "--partner", "Ac me"])?;
+    let refused = bundle.author("new", &["--language", "rust", "--partner", "Ac me"])?;
     assert_eq!(refused.status.code(), Some(4));
     assert!(String::from_utf8_lossy(&refused.stdout).contains("lower-case letters"));
     Ok(())
@@ -111,15 +112,15 @@ fn nothing_is_made_over_what_is_there() -> anyhow::Result<()> {
 
 #[test]
 fn a_bundle_in_the_working_directory_has_its_name() -> anyhow::Result<()> {
-    let bench = Bench::empty()?;
-    std::fs::create_dir(bench.bundle())?;
-    let made = bench.bare().current_dir(bench.bundle()).args(["new", ".", "--language", "rust"]).output()?;
+    let bundle = BundleDirectory::empty()?;
+    std::fs::create_dir(bundle.path())?;
+    let made = bundle.bare().current_dir(bundle.path()).args(["new", ".", "--language", "rust"]).output()?;
     let said = String::from_utf8_lossy(&made.stdout).into_owned();
     assert_eq!(made.status.code(), Some(0), "{said}");
-    assert!(String::from_utf8(bench.read("partner.toml")?)?.contains("partner = \"acme\""), "{said}");
+    assert!(String::from_utf8(bundle.read("partner.toml")?)?.contains("partner = \"acme\""), "{said}");
 
-    let absolute = bench.bundle().with_file_name("other");
-    let made = bench.bare().arg("new").arg(&absolute).args(["--language", "rust"]).output()?;
+    let absolute = bundle.path().with_file_name("other");
+    let made = bundle.bare().arg("new").arg(&absolute).args(["--language", "rust"]).output()?;
     assert_eq!(made.status.code(), Some(0), "{}", String::from_utf8_lossy(&made.stdout));
     assert!(std::fs::read_to_string(absolute.join("partner.toml"))?.contains("partner = \"other\""));
     Ok(())
@@ -127,13 +128,13 @@ fn a_bundle_in_the_working_directory_has_its_name() -> anyhow::Result<()> {
 
 #[test]
 fn half_a_bundle_says_what_is_missing() -> anyhow::Result<()> {
-    let bench = Bench::empty()?;
-    let made = bench.author("new", &["--language", "python", "--part", "destination", "--partner", "acme-2"])?;
+    let bundle = BundleDirectory::empty()?;
+    let made = bundle.author("new", &["--language", "python", "--part", "destination", "--partner", "acme-2"])?;
     let text = String::from_utf8_lossy(&made.stdout).into_owned();
     assert_eq!(made.status.code(), Some(0), "{text}");
     assert!(text.contains("add builder.wasm and remove `part` from partner.toml"), "{text}");
-    assert!(!bench.bundle().join("builder").exists() && bench.bundle().join("destination/destination.py").exists());
-    assert!(String::from_utf8(bench.read("partner.toml")?)?.contains("partner = \"acme-2\""));
+    assert!(!bundle.path().join("builder").exists() && bundle.path().join("destination/destination.py").exists());
+    assert!(String::from_utf8(bundle.read("partner.toml")?)?.contains("partner = \"acme-2\""));
     Ok(())
 }
 
@@ -141,15 +142,15 @@ fn half_a_bundle_says_what_is_missing() -> anyhow::Result<()> {
 #[test]
 fn plg_07_a_new_bundle_of_one_part_passes() -> anyhow::Result<()> {
     for part in ["builder", "destination"] {
-        let bench = Bench::empty()?;
-        bench.author("new", &["--language", "rust", "--part", part])?;
-        let built = answer(&bench.author("build", &["--json"])?)?;
+        let bundle = BundleDirectory::empty()?;
+        bundle.author("new", &["--language", "rust", "--part", part])?;
+        let built = answer(&bundle.author("build", &["--json"])?)?;
         assert_eq!(built["outcome"], "Built", "{part}: {built}");
-        let (code, report) = bench.report(&["--fault", "plain"])?;
+        let (code, report) = bundle.report(&["--fault", "plain"])?;
         assert_eq!((code, wrong(&report)), (Some(0), Vec::new()), "{part}: {report}");
         let delivered = fault(&report, "plain").get("concluded").and_then(Value::as_str);
         assert_eq!(delivered.is_some(), part == "destination", "{part}: {report}");
-        let inspected = bench.author("inspect", &[])?;
+        let inspected = bundle.author("inspect", &[])?;
         let text = String::from_utf8_lossy(&inspected.stdout).into_owned();
         assert_eq!(inspected.status.code(), Some(4), "{text}");
         assert!(text.contains(&format!("it has only a {part}")) && text.contains("remove that line"), "{text}");
@@ -159,11 +160,11 @@ fn plg_07_a_new_bundle_of_one_part_passes() -> anyhow::Result<()> {
 
 #[test]
 fn a_part_that_does_not_build_is_shown_and_leaves_the_old_components() -> anyhow::Result<()> {
-    let bench = Bench::empty()?;
-    bench.author("new", &["--language", "javascript"])?;
-    bench.write("builder.wasm", "of yesterday")?;
-    bench.write("builder/builder.js", "export function build(job, output) { return {{ }")?;
-    let failed = bench.author("build", &["--json"])?;
+    let bundle = BundleDirectory::empty()?;
+    bundle.author("new", &["--language", "javascript"])?;
+    bundle.write("builder.wasm", "of yesterday")?;
+    bundle.write("builder/builder.js", "export function build(job, output) { return {{ }")?;
+    let failed = bundle.author("build", &["--json"])?;
     let document = answer(&failed)?;
     assert_eq!((failed.status.code(), &document["part"]), (Some(4), &"builder".into()), "{document}");
     assert_eq!(document["why"], "builder/builder.js does not build");
@@ -173,28 +174,28 @@ fn a_part_that_does_not_build_is_shown_and_leaves_the_old_components() -> anyhow
         reason.contains("builder.js:1") && reason.contains("SyntaxError") && !reason.contains("    at "),
         "{reason}"
     );
-    assert_eq!(bench.read("builder.wasm")?, b"of yesterday");
+    assert_eq!(bundle.read("builder.wasm")?, b"of yesterday");
     assert_eq!(document["of_an_earlier_build"], serde_json::json!(["builder.wasm"]));
-    let tested = bench.author("test", &[])?;
+    let tested = bundle.author("test", &[])?;
     let warned = String::from_utf8_lossy(&tested.stderr).into_owned();
     assert!(warned.contains("no destination.wasm: run `waybill plugin build acme`"), "{warned}");
-    assert!(bench.unfinished()?.is_empty());
+    assert!(bundle.unfinished()?.is_empty());
     Ok(())
 }
 
 #[test]
 fn of_python_the_reason_is_shown_and_the_rest_on_request() -> anyhow::Result<()> {
-    let bench = Bench::empty()?;
-    bench.author("new", &["--language", "python", "--part", "builder"])?;
-    bench.write("builder/builder.py", "import json\nimport no_such_package\n")?;
-    let failed = bench.author("build", &[])?;
+    let bundle = BundleDirectory::empty()?;
+    bundle.author("new", &["--language", "python", "--part", "builder"])?;
+    bundle.write("builder/builder.py", "import json\nimport no_such_package\n")?;
+    let failed = bundle.author("build", &[])?;
     let said = String::from_utf8_lossy(&failed.stdout).into_owned();
     assert_eq!(failed.status.code(), Some(4), "{said}");
     for told in ["\"builder.py\", line 2", "No module named 'no_such_package'", "standard library", "--whole"] {
         assert!(said.contains(told), "{told}: {said}");
     }
     assert!(!said.contains("anyhow") && said.lines().count() < 10, "{said}");
-    let whole = bench.author("build", &["--whole"])?;
+    let whole = bundle.author("build", &["--whole"])?;
     assert!(String::from_utf8_lossy(&whole.stdout).contains("Stack backtrace"));
     Ok(())
 }
@@ -202,29 +203,29 @@ fn of_python_the_reason_is_shown_and_the_rest_on_request() -> anyhow::Result<()>
 /// Beside sources a missing component is one to build, and one that is older than them is not what they say.
 #[test]
 fn a_component_that_its_sources_would_not_make_is_warned_of() -> anyhow::Result<()> {
-    let bench = Bench::empty()?;
-    bench.author("new", &["--language", "python"])?;
-    let missing = bench.author("test", &[])?;
+    let bundle = BundleDirectory::empty()?;
+    bundle.author("new", &["--language", "python"])?;
+    let missing = bundle.author("test", &[])?;
     let said = String::from_utf8_lossy(&missing.stdout).into_owned();
     assert!(missing.status.code() == Some(4) && said.contains("run `waybill plugin build DIR`"), "{said}");
-    bench.component("builder", "csv-builder")?;
-    bench.component("destination", "sftp-destination")?;
+    bundle.component("builder", "csv-builder")?;
+    bundle.component("destination", "sftp-destination")?;
     for (old, warns) in [(false, false), (true, true)] {
         if old {
-            let component = std::fs::File::options().write(true).open(bench.bundle().join("builder.wasm"))?;
+            let component = std::fs::File::options().write(true).open(bundle.path().join("builder.wasm"))?;
             component.set_modified(std::time::SystemTime::UNIX_EPOCH)?;
         }
         for command in [&["test", "--fault", "plain"][..], &["inspect"][..]] {
             let (command, arguments) = command.split_first().unwrap_or((&"", &[]));
-            let told = bench.author(command, arguments)?;
+            let told = bundle.author(command, arguments)?;
             let said = String::from_utf8_lossy(&told.stderr).into_owned();
             let newer = said.contains("builder/ is newer than builder.wasm");
             assert_eq!((told.status.code(), newer), (Some(0), warns), "{command}: {said}");
         }
     }
-    let manifest = String::from_utf8(bench.read("partner.toml")?)?;
-    bench.write("partner.toml", &manifest.replace("[options]\n", "[options]\ndelimeter = \";\"\n"))?;
-    let misspelt = bench.author("inspect", &[])?;
+    let manifest = String::from_utf8(bundle.read("partner.toml")?)?;
+    bundle.write("partner.toml", &manifest.replace("[options]\n", "[options]\ndelimeter = \";\"\n"))?;
+    let misspelt = bundle.author("inspect", &[])?;
     assert_eq!(misspelt.status.code(), Some(4));
     assert!(String::from_utf8(misspelt.stdout)?.contains("did you mean `delimiter`?"));
     Ok(())
@@ -233,18 +234,18 @@ fn a_component_that_its_sources_would_not_make_is_warned_of() -> anyhow::Result<
 #[test]
 fn what_is_missing_is_told_with_what_to_install() -> anyhow::Result<()> {
     for (language, told) in [("javascript", "npm install --prefix ~/node node@22"), ("python", "python3-venv")] {
-        let bench = Bench::empty()?;
-        bench.author("new", &["--language", language])?;
-        let failed = bench.authors("build", &[]).env("PATH", bench.bundle()).output()?;
+        let bundle = BundleDirectory::empty()?;
+        bundle.author("new", &["--language", language])?;
+        let failed = bundle.authors("build", &[]).env("PATH", bundle.path()).output()?;
         let said = String::from_utf8_lossy(&failed.stderr).into_owned();
         assert_eq!(failed.status.code(), Some(1), "{said}");
         assert!(said.contains(told), "{language}: {said}");
     }
-    let bench = Bench::empty()?;
-    let missing = bench.author("build", &["--json"])?;
+    let bundle = BundleDirectory::empty()?;
+    let missing = bundle.author("build", &["--json"])?;
     assert_eq!((missing.status.code(), &answer(&missing)?["outcome"]), (Some(3), &"NotFound".into()));
-    std::fs::create_dir(bench.bundle())?;
-    let empty = bench.author("build", &[])?;
+    std::fs::create_dir(bundle.path())?;
+    let empty = bundle.author("build", &[])?;
     assert_eq!(empty.status.code(), Some(3));
     assert!(String::from_utf8_lossy(&empty.stdout).contains("waybill plugin new"));
     Ok(())
@@ -274,18 +275,18 @@ fn tools_that_are_too_old_are_told_before_anything_is_installed() -> anyhow::Res
         ),
     ];
     for (language, tools, told) in cases {
-        let bench = Bench::empty()?;
-        bench.author("new", &["--language", language])?;
-        let path = bench.tools(tools)?;
+        let bundle = BundleDirectory::empty()?;
+        bundle.author("new", &["--language", language])?;
+        let path = bundle.tools(tools)?;
         let kept = tempfile::tempdir()?;
-        let failed = bench.authors("build", &["--tools"]).arg(kept.path()).env("PATH", path).output()?;
+        let failed = bundle.authors("build", &["--tools"]).arg(kept.path()).env("PATH", path).output()?;
         let said = String::from_utf8_lossy(&failed.stderr).into_owned();
         assert_eq!(failed.status.code(), Some(1), "{language}: {said}");
         for words in told {
             assert!(said.contains(words), "{language}: {words:?} is not in: {said}");
         }
         assert_eq!(std::fs::read_dir(kept.path())?.count(), 0, "{language}: nothing was begun");
-        assert!(bench.unfinished()?.is_empty(), "{language}");
+        assert!(bundle.unfinished()?.is_empty(), "{language}");
     }
     Ok(())
 }
@@ -293,7 +294,7 @@ fn tools_that_are_too_old_are_told_before_anything_is_installed() -> anyhow::Res
 #[test]
 fn the_commands_help_shows_an_example() -> anyhow::Result<()> {
     for command in ["new", "build"] {
-        let help = Bench::empty()?.author(command, &["--help"])?;
+        let help = BundleDirectory::empty()?.author(command, &["--help"])?;
         let text = String::from_utf8_lossy(&help.stdout).into_owned();
         assert!(text.contains(&format!("waybill plugin {command} ")) && text.contains("Exit code"), "{text}");
     }

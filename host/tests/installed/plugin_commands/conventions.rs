@@ -2,9 +2,10 @@
 //! says.
 
 use serde_json::Value;
+use waybill_tests::BundleDirectory;
+use waybill_tests::bundle_directory::{list, part, wrong};
 
 use super::matrix::{passes, under, whole};
-use super::stage::{Bench, list, part, wrong};
 
 /// What was concluded at once and by a later look, by case and fault.
 struct Rehearsed(Value);
@@ -160,13 +161,13 @@ fn plg_06_almanac_replaces_its_one_file_every_week_and_nobody_elses() -> anyhow:
 
 #[test]
 fn plg_06_a_case_that_expects_another_conclusion_fails_with_the_reason() -> anyhow::Result<()> {
-    let bench = Bench::shipped("kestrel")?;
-    let case = String::from_utf8(bench.read("tests/refused.toml")?)?;
-    bench.write(
+    let bundle = BundleDirectory::shipped("kestrel")?;
+    let case = String::from_utf8(bundle.read("tests/refused.toml")?)?;
+    bundle.write(
         "tests/refused.toml",
         &case.replace("at_once = \"Unknown(partner_refused)\"", "at_once = \"Completed\""),
     )?;
-    let (code, report) = bench.report(&["--only", "refused", "--fault", "plain"])?;
+    let (code, report) = bundle.report(&["--only", "refused", "--fault", "plain"])?;
     assert_eq!(code, Some(4));
     let said = wrong(&report).join("\n");
     let told =

@@ -3,8 +3,8 @@
 
 use waybill_bundle::Limits;
 use waybill_plugin::examine_all;
-
-use super::stage::{Bench, copy, repository};
+use waybill_tests::files::copy;
+use waybill_tests::{BundleDirectory, repository};
 
 /// The example with host keys in the place of what has to be asked for, as `ssh-keygen -lf -` prints them.
 fn filled_in(example: &str) -> String {
@@ -22,10 +22,10 @@ fn plg_01_every_shipped_example_is_read_with_its_bundle_and_beside_the_others() 
     let mut shipped = 0;
     for entry in std::fs::read_dir(repository().join("plugins/bundles"))? {
         let name = entry?.file_name().to_string_lossy().into_owned();
-        let bench = Bench::shipped(&name)?;
-        let example = String::from_utf8(bench.read("destinations.example.toml")?)?;
-        bench.write("destinations.toml", &filled_in(&example))?;
-        copy(&bench.bundle(), &partners.path().join(&name))?;
+        let bundle = BundleDirectory::shipped(&name)?;
+        let example = String::from_utf8(bundle.read("destinations.example.toml")?)?;
+        bundle.write("destinations.toml", &filled_in(&example))?;
+        copy(&bundle.path(), &partners.path().join(&name))?;
         shipped += 1;
     }
     let all = examine_all(partners.path(), &Limits::most())?;

@@ -7,11 +7,10 @@
 
 use std::path::Path;
 
-use anyhow::Context as _;
 use serde_json::Value;
 use waybill::rehearsal::Fault;
-
-use super::stage::{Bench, fault, list, part, wrong};
+use waybill_tests::BundleDirectory;
+use waybill_tests::bundle_directory::{fault, list, part, wrong};
 
 /// One case of a bundle under every fault.
 pub fn whole(name: &str, case: &str) -> anyhow::Result<Value> {
@@ -19,20 +18,20 @@ pub fn whole(name: &str, case: &str) -> anyhow::Result<Value> {
     let faults = list(&report, "cases").first().map_or(&[][..], |case| list(case, "faults"));
     let names: Vec<&str> = faults.iter().filter_map(|fault| part(fault, "fault").as_str()).collect();
     assert_eq!(names, Fault::all().iter().map(|fault| fault.id()).collect::<Vec<_>>());
-    as_recorded(name, &told(&report))?;
+    as_recorded(name, &told(&report));
     Ok(report)
 }
 
 /// Every case of a bundle under these faults.
 pub fn under(name: &str, faults: &str) -> anyhow::Result<Value> {
     let report = passes(name, &["--fault", faults])?;
-    as_recorded(name, &told(&report))?;
+    as_recorded(name, &told(&report));
     Ok(report)
 }
 
 /// The report of a bundle that passes.
 pub fn passes(name: &str, arguments: &[&str]) -> anyhow::Result<Value> {
-    let (code, report) = Bench::shipped(name)?.report(arguments)?;
+    let (code, report) = BundleDirectory::shipped(name)?.report(arguments)?;
     assert_eq!(wrong(&report), Vec::<String>::new(), "{name}");
     assert_eq!((code, part(&report, "passed")), (Some(0), &Value::Bool(true)), "{name}");
     let faults = list(&report, "cases").iter().flat_map(|case| list(case, "faults"));
@@ -75,18 +74,8 @@ fn end(fault: &Value) -> String {
     format!("  {}: {end}\n", part(fault, "fault").as_str().unwrap_or_default())
 }
 
-#[expect(clippy::disallowed_methods, reason = "a test's own switch: WAYBILL_BLESS=1 writes the golden files anew")]
-fn as_recorded(name: &str, told: &str) -> anyhow::Result<()> {
-    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/installed/plugin_commands/matrix/{name}.txt"));
-    if std::env::var_os("WAYBILL_BLESS").is_some_and(|value| !value.is_empty()) {
-        return std::fs::write(&file, told).with_context(|| format!("{} cannot be written", file.display()));
-    }
-    let expected = std::fs::read_to_string(&file).unwrap_or_default();
-    for (is, was) in told.lines().zip(expected.lines().chain(std::iter::repeat(""))) {
-        assert_eq!(is, was, "{name}; if that is meant, run again with WAYBILL_BLESS=1 and review matrix/{name}.txt");
-    }
-    assert_eq!(told.lines().count(), expected.lines().count(), "matrix/{name}.txt; WAYBILL_BLESS=1 writes it anew");
-    Ok(())
+fn as_recorded(name: &str, told: &str) {
+    waybill_tests::is_current(&format!("host/tests/installed/plugin_commands/matrix/{name}.txt"), told);
 }
 
 #[test]

@@ -10,5 +10,4 @@ mod onboarded;
 mod recorded;
 mod rehearsed;
 mod reported;
-mod stage;
 mod weighed;

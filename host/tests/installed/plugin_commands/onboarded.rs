@@ -5,48 +5,27 @@
 //! account and a tenant. What builds and passes in `authored` goes this way.
 
 use std::path::Path;
-use std::process::{Child, Command, Output, Stdio};
+use std::process::Command;
 use std::time::Duration;
 
 use anyhow::Context as _;
 use serde_json::Value;
 use sqlx::Row as _;
 use uuid::Uuid;
-use waybill_tests::house::compiled;
-use waybill_tests::{Database, Sshd, wait};
-
-use super::stage::{Bench, copy};
+use waybill_tests::files::copy;
+use waybill_tests::in_process_host::compiled;
+use waybill_tests::{BundleDirectory, CommandOutput, Database, Process, Sshd, wait};
 
 const TENANT: Uuid = Uuid::from_u128(0x7e4a_0009);
 /// Where nobody compiled it before, a component of an interpreted language takes some seconds to two minutes, by the machine.
 const TO_COMPILE: Duration = Duration::from_secs(240);
 
-/// A host that ends with the test.
-struct Serving(Child);
-
-impl Drop for Serving {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
-
 /// The program with the settings of an operator's shell.
 fn program(database: &Database, directory: &Path) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_waybill"));
+    let mut command = waybill_tests::program::operator(database, TENANT);
+    command.env("WAYBILL_PARTNERS", directory.join("partners")).env("WAYBILL_DATA", directory.join("data"));
+    command.env("CRM_URL", database.url());
     command
-        .env_clear()
-        .env("WAYBILL_DATABASE_URL", database.url())
-        .env("WAYBILL_PARTNERS", directory.join("partners"))
-        .env("WAYBILL_DATA", directory.join("data"))
-        .env("WAYBILL_TENANT", TENANT.to_string())
-        .env("WAYBILL_AS", "rosa")
-        .env("CRM_URL", database.url());
-    command
-}
-
-fn said(output: &Output) -> String {
-    [&output.stdout[..], &output.stderr[..]].iter().map(|part| String::from_utf8_lossy(part)).collect()
 }
 
 /// The example that lies in every new bundle, filled in as its comments ask.
@@ -98,7 +77,7 @@ async fn fill(database: &Database) -> anyhow::Result<()> {
 }
 
 /// Serves a bundle that `waybill plugin new` made, and has it deliver its own case's rows to OpenSSH's server.
-pub async fn delivers(bench: &Bench) -> anyhow::Result<()> {
+pub async fn delivers(bundle: &BundleDirectory) -> anyhow::Result<()> {
     let (server, database, around) = (Sshd::start().await?, Database::fresh().await?, tempfile::tempdir()?);
     let directory = around.path().canonicalize()?;
     fill(&database).await?;
@@ -110,17 +89,13 @@ pub async fn delivers(bench: &Bench) -> anyhow::Result<()> {
     std::fs::create_dir_all(compiled())?;
     std::os::unix::fs::symlink(compiled(), directory.join("data/compiled"))?;
 
-    let log = directory.join("log");
-    let file = std::fs::File::create(&log)?;
-    let mut serve = program(&database, &directory);
-    serve.arg("serve").stdout(file.try_clone()?).stderr(Stdio::from(file));
-    let _serving = Serving(serve.spawn()?);
-    let told = || std::fs::read_to_string(&log).unwrap_or_default();
+    let host = Process::start(program(&database, &directory).arg("serve"), directory.join("log"))?;
+    let told = || host.log();
 
     // Copied where no host looks, as by any tool that takes its time, and put there by its last step.
-    let example = String::from_utf8(bench.read("destinations.example.toml")?)?;
-    bench.write("destinations.toml", &filled_in(&example, &server)?)?;
-    copy(&bench.bundle(), &partners.join(".acme"))?;
+    let example = String::from_utf8(bundle.read("destinations.example.toml")?)?;
+    bundle.write("destinations.toml", &filled_in(&example, &server)?)?;
+    copy(&bundle.path(), &partners.join(".acme"))?;
     std::fs::rename(partners.join(".acme"), partners.join("acme"))?;
     let admin = database.admin().await?;
     wait::until_within(TO_COMPILE, "the destination to be joined", async || {
@@ -130,8 +105,7 @@ pub async fn delivers(bench: &Bench) -> anyhow::Result<()> {
     .with_context(told)?;
 
     let create = ["job", "create", "--destination", "acme", "--scope", "country=DE", "--key", "K-1001", "--json"];
-    let created = program(&database, &directory).args(create).output()?;
-    let answer: Value = serde_json::from_slice(&created.stdout).with_context(|| said(&created))?;
+    let answer = CommandOutput::from(program(&database, &directory).args(create).output()?).json();
     let job: Uuid = answer.get("job").and_then(Value::as_str).context("it has no id")?.parse()?;
     let row = wait::until_within(TO_COMPILE, "the job to end", async || {
         let row = sqlx::query(
@@ -156,7 +130,7 @@ pub async fn delivers(bench: &Bench) -> anyhow::Result<()> {
         there.push((entry.file_name().to_string_lossy().into_owned(), std::fs::read(entry.path())?));
     }
     there.sort();
-    let expected = [(name.clone(), bench.read("tests/golden/contacts.csv")?), (format!("{name}.done"), Vec::new())];
+    let expected = [(name.clone(), bundle.read("tests/golden/contacts.csv")?), (format!("{name}.done"), Vec::new())];
     assert_eq!(there, expected);
     assert_eq!(server.times_created(&format!("inbox/{name}"))?, 1);
     Ok(())

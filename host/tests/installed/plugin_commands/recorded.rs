@@ -1,9 +1,8 @@
 //! `waybill plugin test --record`: a session with a real server, written down and held again without it.
 
 use serde_json::Value;
-use waybill_tests::{Reach, Sshd};
-
-use super::stage::{Bench, list, wrong};
+use waybill_tests::bundle_directory::{list, wrong};
+use waybill_tests::{BundleDirectory, Reach, Sshd};
 
 const MANIFEST: &str = "[names]\nfinal = 'contacts-{key}.csv'\n[contract]\npublishes_whole = true\none_name_space = true\nmay_remove_temporaries = true\n";
 const CASE: &str =
@@ -22,15 +21,15 @@ fn destinations(server: &Sshd) -> anyhow::Result<String> {
 }
 
 /// A bundle with a session that was recorded against OpenSSH, which is gone.
-async fn recorded(settings: &str, destination: &str) -> anyhow::Result<Bench> {
+async fn recorded(settings: &str, destination: &str) -> anyhow::Result<BundleDirectory> {
     let case = CASE.replace("[settings]\n", &format!("[settings]\n{settings}\n"));
-    let bench = Bench::made(MANIFEST, &case, destination)?;
+    let bundle = BundleDirectory::made(MANIFEST, &case, destination)?;
     let server = Sshd::start().await?;
-    bench.write("destinations.toml", &destinations(&server)?)?;
-    let (code, report) = bench.report(&RECORD)?;
+    bundle.write("destinations.toml", &destinations(&server)?)?;
+    let (code, report) = bundle.report(&RECORD)?;
     assert_eq!((code, wrong(&report)), (Some(0), vec![]), "{report}");
-    std::fs::remove_file(bench.bundle().join("destinations.toml"))?;
-    Ok(bench)
+    std::fs::remove_file(bundle.path().join("destinations.toml"))?;
+    Ok(bundle)
 }
 
 /// The one session of a report.
@@ -40,8 +39,8 @@ fn session(report: &Value) -> &Value {
 }
 
 /// What a replay says is wrong.
-fn replayed(bench: &Bench) -> anyhow::Result<(Option<i32>, String)> {
-    let (code, report) = bench.report(&["--fault", "sessions"])?;
+fn replayed(bundle: &BundleDirectory) -> anyhow::Result<(Option<i32>, String)> {
+    let (code, report) = bundle.report(&["--fault", "sessions"])?;
     Ok((code, wrong(&report).join("\n")))
 }
 
@@ -51,14 +50,14 @@ fn said(output: std::process::Output) -> anyhow::Result<(Option<i32>, String)> {
 
 #[tokio::test]
 async fn plg_06_a_session_with_openssh_is_recorded_and_held_again_without_it() -> anyhow::Result<()> {
-    let bench = Bench::made(MANIFEST, CASE, "sftp-destination")?;
+    let bundle = BundleDirectory::made(MANIFEST, CASE, "sftp-destination")?;
     let server = Sshd::start().await?;
-    bench.write("theirs.toml", &destinations(&server)?)?;
+    bundle.write("theirs.toml", &destinations(&server)?)?;
     let record = [&RECORD[..], &["--destinations", "made/theirs.toml"]].concat();
 
     // Unconfirmed, it says what would be written, and writes nothing.
     let (code, text) =
-        said(bench.test(record.iter().filter(|word| **word != "--yes").copied().collect::<Vec<_>>().as_slice())?)?;
+        said(bundle.test(record.iter().filter(|word| **word != "--yes").copied().collect::<Vec<_>>().as_slice())?)?;
     assert_eq!(code, Some(4), "{text}");
     for told in [
         "NotConfirmed: nothing was written; repeat the command with --yes",
@@ -68,9 +67,9 @@ async fn plg_06_a_session_with_openssh_is_recorded_and_held_again_without_it() -
         assert!(text.contains(told), "{told:?} is not in {text}");
     }
     assert_eq!(std::fs::read_dir(server.files())?.count(), 0);
-    assert!(!bench.bundle().join(FILE).exists());
+    assert!(!bundle.path().join(FILE).exists());
 
-    let (code, text) = said(bench.test(&record)?)?;
+    let (code, text) = said(bundle.test(&record)?)?;
     assert_eq!(code, Some(0), "{text}");
     for told in [
         "which does not exist yet and will stay there",
@@ -83,7 +82,7 @@ async fn plg_06_a_session_with_openssh_is_recorded_and_held_again_without_it() -
     assert_eq!(std::fs::read_dir(server.files())?.count(), 1, "scratch and temporary files are gone");
 
     // The file can be shown to anybody.
-    let kept = String::from_utf8(bench.read(FILE)?)?;
+    let kept = String::from_utf8(bundle.read(FILE)?)?;
     let key = std::fs::read_to_string(server.client_key())?;
     let hidden = ["127.0.0.1", server.user(), "Acme", &server.port().to_string(), "1\\r\\n2"];
     for secret in hidden.into_iter().chain(key.lines().filter(|line| line.len() > 20)) {
@@ -96,7 +95,7 @@ async fn plg_06_a_session_with_openssh_is_recorded_and_held_again_without_it() -
     }
 
     // What is there is nobody's to replace.
-    let (code, text) = said(bench.test(&record)?)?;
+    let (code, text) = said(bundle.test(&record)?)?;
     assert_eq!(
         (code, text.contains("may already be taken on the server (there is a file with that name)")),
         (Some(4), true),
@@ -105,28 +104,28 @@ async fn plg_06_a_session_with_openssh_is_recorded_and_held_again_without_it() -
     assert_eq!(server.times_created("contacts-K-1.csv")?, 1);
 
     drop(server);
-    std::fs::remove_file(bench.bundle().join("theirs.toml"))?;
-    let junit = bench.bundle().with_file_name("junit.xml");
-    let (code, report) = bench.report(&["--fault", "plain,sessions", "--junit", "junit.xml"])?;
+    std::fs::remove_file(bundle.path().join("theirs.toml"))?;
+    let junit = bundle.path().with_file_name("junit.xml");
+    let (code, report) = bundle.report(&["--fault", "plain,sessions", "--junit", "junit.xml"])?;
     assert_eq!((code, wrong(&report)), (Some(0), vec![]), "{report}");
     let one = session(&report);
     assert_eq!((&one["session"], &one["concluded"]), (&"theirs".into(), &"Completed(checksum)".into()), "{one}");
     assert_eq!(one["requests"].as_u64(), Some(kept.lines().count() as u64 - 1));
     assert!(std::fs::read_to_string(junit)?.contains("name=\"session theirs\""));
-    let (_, text) = said(bench.test(&["--fault", "plain"])?)?;
+    let (_, text) = said(bundle.test(&["--fault", "plain"])?)?;
     assert!(!text.contains("session theirs"), "a quick look has only what it names: {text}");
     Ok(())
 }
 
 #[tokio::test]
 async fn plg_06_a_plugin_that_asks_for_something_else_fails_the_replay() -> anyhow::Result<()> {
-    let bench =
+    let bundle =
         recorded("behaviour = 'script'\nscript = 'send,publish,stat:{final}'", "misbehaving-destination").await?;
-    let kept = String::from_utf8(bench.read(FILE)?)?;
+    let kept = String::from_utf8(bundle.read(FILE)?)?;
     // The request after the publish and the look that confirms it.
     let number =
         kept.lines().position(|line| line.contains("\"hardlink\":{\"from\":\".") && line.contains("contacts-K-1.csv"));
-    let case = String::from_utf8(bench.read("tests/one.toml")?)?;
+    let case = String::from_utf8(bundle.read("tests/one.toml")?)?;
     for (script, told) in [
         (
             "send,publish,list:.",
@@ -135,41 +134,41 @@ async fn plg_06_a_plugin_that_asks_for_something_else_fails_the_replay() -> anyh
         ("send,stat:{final},publish", "now it is a look at \"contacts-K-1.csv\""),
         ("send,publish", "differs from the recorded one"),
     ] {
-        bench.write("tests/one.toml", &case.replace("send,publish,stat:{final}", script))?;
-        let (code, wrong) = replayed(&bench)?;
+        bundle.write("tests/one.toml", &case.replace("send,publish,stat:{final}", script))?;
+        let (code, wrong) = replayed(&bundle)?;
         assert_eq!(code, Some(4), "{script}: {wrong}");
         assert!(wrong.contains(told) && wrong.contains("record the session again"), "{script}: {wrong}");
     }
-    bench.write("tests/one.toml", &case.replace("send,publish,stat:{final}", "send,stat:{final},publish"))?;
-    let (_, wrong) = replayed(&bench)?;
+    bundle.write("tests/one.toml", &case.replace("send,publish,stat:{final}", "send,stat:{final},publish"))?;
+    let (_, wrong) = replayed(&bundle)?;
     assert!(
         number.is_some_and(|number| wrong.contains(&format!("request {number} differs from the recorded one"))),
         "{number:?}: {wrong}"
     );
 
     // Another content of the same file is no other session: golden files are for that.
-    bench.write("tests/one.toml", &case)?;
-    bench.write("tests/rows/two.jsonl", "[{\"name\":\"n\",\"of\":\"integer\"}]\n[1]\n[2]\n[3]\n")?;
-    assert_eq!(replayed(&bench)?, (Some(0), String::new()));
+    bundle.write("tests/one.toml", &case)?;
+    bundle.write("tests/rows/two.jsonl", "[{\"name\":\"n\",\"of\":\"integer\"}]\n[1]\n[2]\n[3]\n")?;
+    assert_eq!(replayed(&bundle)?, (Some(0), String::new()));
 
     // And what a shorter record no longer answers is one request more.
     let shorter: Vec<&str> = kept.lines().collect();
     let shorter = shorter.split_last().map(|(_, before)| before.join("\n")).unwrap_or_default();
-    bench.write(FILE, &shorter)?;
-    let (code, wrong) = replayed(&bench)?;
+    bundle.write(FILE, &shorter)?;
+    let (code, wrong) = replayed(&bundle)?;
     assert_eq!((code, wrong.contains("is not in the record")), (Some(4), true), "{wrong}");
-    bench.write(FILE, &format!("{kept}{{\"request\":\"free_bytes\",\"answer\":{{\"free_bytes\":1}}}}\n"))?;
-    let (code, wrong) = replayed(&bench)?;
+    bundle.write(FILE, &format!("{kept}{{\"request\":\"free_bytes\",\"answer\":{{\"free_bytes\":1}}}}\n"))?;
+    let (code, wrong) = replayed(&bundle)?;
     assert_eq!((code, wrong.contains("was not made: asking for the free space")), (Some(4), true), "{wrong}");
     Ok(())
 }
 
 #[tokio::test]
 async fn plg_06_a_session_whose_outcome_was_another_or_that_is_broken_is_told() -> anyhow::Result<()> {
-    let bench = recorded("", "sftp-destination").await?;
-    let kept = String::from_utf8(bench.read(FILE)?)?;
-    bench.write(FILE, &kept.replacen("Completed(checksum)", "Completed(listing)", 1))?;
-    let (code, wrong) = replayed(&bench)?;
+    let bundle = recorded("", "sftp-destination").await?;
+    let kept = String::from_utf8(bundle.read(FILE)?)?;
+    bundle.write(FILE, &kept.replacen("Completed(checksum)", "Completed(listing)", 1))?;
+    let (code, wrong) = replayed(&bundle)?;
     assert_eq!(
         (
             code,
@@ -188,8 +187,8 @@ async fn plg_06_a_session_whose_outcome_was_another_or_that_is_broken_is_told() 
             "line 1: it was recorded for the case \"two\", which no longer exists",
         ),
     ] {
-        bench.write(FILE, &text)?;
-        let (code, text) = said(bench.test(&[])?)?;
+        bundle.write(FILE, &text)?;
+        let (code, text) = said(bundle.test(&[])?)?;
         assert_eq!((code, text.contains(told)), (Some(1), true), "{text}");
     }
     Ok(())
@@ -197,30 +196,30 @@ async fn plg_06_a_session_whose_outcome_was_another_or_that_is_broken_is_told() 
 
 #[tokio::test]
 async fn plg_06_what_cannot_be_recorded_says_why_and_keeps_nothing() -> anyhow::Result<()> {
-    let bench = Bench::made(MANIFEST, CASE, "sftp-destination")?;
+    let bundle = BundleDirectory::made(MANIFEST, CASE, "sftp-destination")?;
     let mut server = Sshd::start().await?;
-    let (code, text) = said(bench.test(&RECORD)?)?;
+    let (code, text) = said(bundle.test(&RECORD)?)?;
     assert_eq!((code, text.contains("destinations.toml cannot be read")), (Some(4), true), "{text}");
-    bench.write("destinations.toml", &destinations(&server)?)?;
+    bundle.write("destinations.toml", &destinations(&server)?)?;
     for (arguments, told) in [
         (["--record", "a/b", "--against", "Acme test", "--yes"], "\"a/b\" is not a valid session name"),
         (["--record", "theirs", "--against", "Acme", "--yes"], "has no destination \"Acme\"; it has: Acme test"),
     ] {
-        let (code, text) = said(bench.test(&arguments)?)?;
+        let (code, text) = said(bundle.test(&arguments)?)?;
         assert_eq!((code, text.contains(told)), (Some(1), true), "{text}");
     }
     // A plugin that does not deliver leaves no record of it.
-    bench.write("tests/one.toml", &CASE.replace("[settings]\n", "[settings]\ndone_file = '../x'\n"))?;
-    let (code, report) = bench.report(&RECORD)?;
+    bundle.write("tests/one.toml", &CASE.replace("[settings]\n", "[settings]\ndone_file = '../x'\n"))?;
+    let (code, report) = bundle.report(&RECORD)?;
     assert_eq!(code, Some(4), "{report}");
     assert!(wrong(&report).join("\n").contains("is not declared in the manifest"), "{report}");
-    assert!(!bench.bundle().join(FILE).exists());
+    assert!(!bundle.path().join(FILE).exists());
 
-    bench.write("tests/two.toml", CASE)?;
-    let (code, text) = said(bench.test(&RECORD)?)?;
+    bundle.write("tests/two.toml", CASE)?;
+    let (code, text) = said(bundle.test(&RECORD)?)?;
     assert_eq!((code, text.contains("select it with --only: one, two")), (Some(1), true), "{text}");
     server.stop().await?;
-    let (code, text) = said(bench.test(&[&RECORD[..], &["--only", "two"]].concat())?)?;
+    let (code, text) = said(bundle.test(&[&RECORD[..], &["--only", "two"]].concat())?)?;
     assert_eq!((code, text.contains("cannot be reached")), (Some(1), true), "{text}");
     Ok(())
 }

@@ -2,14 +2,14 @@
 
 use std::os::unix::fs::PermissionsExt as _;
 
-use super::stage::{Bench, repository};
+use waybill_tests::{BundleDirectory, repository};
 
 const MANIFEST: &str = "[names]\nfinal = 'contacts-{key}.csv'\n[contract]\npublishes_whole = true\none_name_space = true\nmay_remove_temporaries = true\n";
 const CASE: &str = "key = 'K-1'\ngolden = 'golden/two.csv'\n[settings]\nname = 'contacts-{key}.csv'\nquery = 'two'\n[rows]\ntwo = 'rows/two.jsonl'\n";
 
 /// The exit code, what stands on standard output, and all that was said.
-fn said(bench: &Bench, arguments: &[&str]) -> anyhow::Result<(Option<i32>, String, String)> {
-    let output = bench.test(arguments)?;
+fn said(bundle: &BundleDirectory, arguments: &[&str]) -> anyhow::Result<(Option<i32>, String, String)> {
+    let output = bundle.test(arguments)?;
     let answer = String::from_utf8(output.stdout)?;
     let all = format!("{answer}{}", String::from_utf8(output.stderr)?);
     Ok((output.status.code(), answer, all))
@@ -18,11 +18,11 @@ fn said(bench: &Bench, arguments: &[&str]) -> anyhow::Result<(Option<i32>, Strin
 /// A build server takes the file for the report of this run.
 #[test]
 fn plg_06_what_cannot_be_tested_is_a_failed_test_for_build_servers() -> anyhow::Result<()> {
-    let bench = Bench::made(MANIFEST, CASE, "sftp-destination")?;
-    let junit = bench.bundle().with_file_name("junit.xml");
+    let bundle = BundleDirectory::made(MANIFEST, CASE, "sftp-destination")?;
+    let junit = bundle.path().with_file_name("junit.xml");
     let untested = |code: i32, why: &str| -> anyhow::Result<()> {
         std::fs::write(&junit, "<testsuites failures=\"0\"/>")?;
-        let (ended, _, all) = said(&bench, &["--junit", "junit.xml"])?;
+        let (ended, _, all) = said(&bundle, &["--junit", "junit.xml"])?;
         assert_eq!(ended, Some(code), "{all}");
         let xml = std::fs::read_to_string(&junit)?;
         for part in ["failures=\"1\"", "name=\"can be tested\"", why] {
@@ -30,24 +30,24 @@ fn plg_06_what_cannot_be_tested_is_a_failed_test_for_build_servers() -> anyhow::
         }
         Ok(())
     };
-    bench.write("tests/one.toml", "key = 'K'\nfinalname = 'x'\n")?;
+    bundle.write("tests/one.toml", "key = 'K'\nfinalname = 'x'\n")?;
     untested(1, "tests/one.toml line 2: unknown key `")?;
-    bench.write("tests/one.toml", CASE)?;
-    bench.write("partner.toml", "partner = 'made'\nrevisoin = 1\n")?;
+    bundle.write("tests/one.toml", CASE)?;
+    bundle.write("partner.toml", "partner = 'made'\nrevisoin = 1\n")?;
     untested(4, "partner.toml line 2")?;
-    std::fs::remove_dir_all(bench.bundle())?;
+    std::fs::remove_dir_all(bundle.path())?;
     untested(3, "is not a directory")
 }
 
 #[test]
 fn plg_06_a_file_for_build_servers_that_cannot_be_written_is_told_first_and_costs_no_report() -> anyhow::Result<()> {
-    let bench = Bench::made(MANIFEST, CASE, "sftp-destination")?;
-    let (code, answer, all) = said(&bench, &["--bless", "--fault", "plain", "--junit", "none/junit.xml"])?;
+    let bundle = BundleDirectory::made(MANIFEST, CASE, "sftp-destination")?;
+    let (code, answer, all) = said(&bundle, &["--bless", "--fault", "plain", "--junit", "none/junit.xml"])?;
     assert_eq!((code, answer.as_str()), (Some(1), ""), "{all}");
     assert!(all.contains("the JUnit report cannot be written to none/junit.xml"), "{all}");
-    assert!(!bench.bundle().join("tests/golden/two.csv").exists(), "nothing was tested");
+    assert!(!bundle.path().join("tests/golden/two.csv").exists(), "nothing was tested");
 
-    let (code, answer, all) = said(&bench, &["--bless", "--fault", "plain", "--junit", "/dev/full"])?;
+    let (code, answer, all) = said(&bundle, &["--bless", "--fault", "plain", "--junit", "/dev/full"])?;
     assert_eq!(code, Some(1), "{all}");
     assert!(answer.contains("made, revision 1: passed, 1 case"), "{all}");
     assert!(all.contains("the JUnit report cannot be written to /dev/full"), "{all}");
@@ -57,19 +57,19 @@ fn plg_06_a_file_for_build_servers_that_cannot_be_written_is_told_first_and_cost
 #[test]
 fn plg_06_the_guide_has_the_words_of_the_report() -> anyhow::Result<()> {
     let guide = std::fs::read_to_string(repository().join("docs/reference/bundle-tests.md"))?;
-    let bench = Bench::made(
+    let bundle = BundleDirectory::made(
         &format!("{MANIFEST}keeps_seconds = 60\n"),
         &format!("{CASE}[server]\ncollects = true\n"),
         "sftp-destination",
     )?;
     let faults = "stop-requested,refuses-what-it-did,cut-after-rename,auxiliary-taken,refused-put-create";
-    let (code, answer, all) = said(&bench, &["--bless", "--whole", "--fault", faults])?;
+    let (code, answer, all) = said(&bundle, &["--bless", "--whole", "--fault", faults])?;
     assert_eq!(code, Some(4), "{all}");
     for word in ["ok", "FAIL", "true", "open", "FALSE", "Still unknown", "Did not occur", "Not tested"] {
         assert!(answer.contains(word), "{word:?} is not in:\n{answer}");
         assert!(guide.contains(&format!("`{word}`")) || guide.contains(&format!("\"{word}\"")), "{word:?}");
     }
-    let help = String::from_utf8(bench.test(&["--help"])?.stdout)?;
+    let help = String::from_utf8(bundle.test(&["--help"])?.stdout)?;
     for word in ["key", "attempt", "final", "final.stem", "final.extension", "final.name", "final.name.stem", "sha256"]
     {
         for text in [&help, &guide] {
@@ -82,10 +82,10 @@ fn plg_06_the_guide_has_the_words_of_the_report() -> anyhow::Result<()> {
 /// With nothing said and nothing set, as an author has it.
 #[test]
 fn plg_06_compiled_components_are_kept_in_the_users_cache_directory() -> anyhow::Result<()> {
-    let bench = Bench::made(MANIFEST, CASE, "sftp-destination")?;
+    let bundle = BundleDirectory::made(MANIFEST, CASE, "sftp-destination")?;
     for arguments in [&["test", "made", "--bless", "--fault", "plain"][..], &["inspect", "made"]] {
         let home = tempfile::tempdir()?;
-        let output = bench.bare().args(arguments).env("HOME", home.path()).output()?;
+        let output = bundle.bare().args(arguments).env("HOME", home.path()).output()?;
         let all = String::from_utf8([output.stdout, output.stderr].concat())?;
         assert_eq!(output.status.code(), Some(0), "{arguments:?}: {all}");
         let kept = home.path().join(".cache/waybill/compiled");
@@ -95,7 +95,7 @@ fn plg_06_compiled_components_are_kept_in_the_users_cache_directory() -> anyhow:
         assert_eq!(std::fs::metadata(&kept)?.permissions().mode() & 0o777, 0o700, "{arguments:?}");
     }
     // A user who cannot write there is served all the same.
-    let without = bench.bare().args(["inspect", "made"]).env("HOME", "/dev/null").output()?;
+    let without = bundle.bare().args(["inspect", "made"]).env("HOME", "/dev/null").output()?;
     assert_eq!(without.status.code(), Some(0), "{}", String::from_utf8_lossy(&without.stderr));
     Ok(())
 }
@@ -103,9 +103,9 @@ fn plg_06_compiled_components_are_kept_in_the_users_cache_directory() -> anyhow:
 /// A build server's log shows no bar.
 #[test]
 fn plg_06_where_nothing_moves_a_line_says_what_takes_its_time() -> anyhow::Result<()> {
-    let bench = Bench::made(MANIFEST, CASE, "sftp-destination")?;
+    let bundle = BundleDirectory::made(MANIFEST, CASE, "sftp-destination")?;
     for (arguments, told) in [(&["--fault", "plain"][..], true), (&["--fault", "plain", "--json"], false)] {
-        let said = String::from_utf8(bench.test(arguments)?.stderr)?;
+        let said = String::from_utf8(bundle.test(arguments)?.stderr)?;
         let lines = ["reading and compiling the bundle; ", "one is delivered 1 time"];
         assert!(lines.iter().all(|line| said.contains(line) == told), "{arguments:?}: {said}");
     }
@@ -115,8 +115,8 @@ fn plg_06_where_nothing_moves_a_line_says_what_takes_its_time() -> anyhow::Resul
 /// What a new author sees first: one screen, which says what passed, what stays open and how that would be settled.
 #[test]
 fn plg_06_the_report_of_a_bundle_that_passes_fits_on_one_screen() -> anyhow::Result<()> {
-    let bench = Bench::made(MANIFEST, &CASE.replace("golden = 'golden/two.csv'\n", ""), "sftp-destination")?;
-    let output = bench.test(&[])?;
+    let bundle = BundleDirectory::made(MANIFEST, &CASE.replace("golden = 'golden/two.csv'\n", ""), "sftp-destination")?;
+    let output = bundle.test(&[])?;
     let (answer, told) = (String::from_utf8(output.stdout)?, String::from_utf8(output.stderr)?);
     assert_eq!(output.status.code(), Some(0), "{answer}");
     assert!(answer.lines().count() <= 24 && answer.lines().all(|line| line.chars().count() <= 80), "{answer}");
@@ -132,9 +132,9 @@ fn plg_06_one_wrong_setting_is_told_once() -> anyhow::Result<()> {
     let case =
         CASE.replace("golden = 'golden/two.csv'\n", "").replace("[settings]\n", "[settings]\ndone_file = '{finall}'\n");
     let manifest = format!("{MANIFEST}[[contract.auxiliary]]\nname = '{{final}}.done'\n");
-    let bench = Bench::made(&manifest, &case, "sftp-destination")?;
-    bench.write("tests/two.toml", &case)?;
-    let (code, answer, _) = said(&bench, &["--fault", "plain"])?;
+    let bundle = BundleDirectory::made(&manifest, &case, "sftp-destination")?;
+    bundle.write("tests/two.toml", &case)?;
+    let (code, answer, _) = said(&bundle, &["--fault", "plain"])?;
     assert_eq!(code, Some(4), "{answer}");
     assert_eq!(answer.matches("there is no placeholder {finall}").count(), 1, "{answer}");
     assert!(answer.contains("FAIL  one: plain; two: plain\n") && !answer.contains("was not delivered"), "{answer}");

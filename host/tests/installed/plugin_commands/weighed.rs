@@ -1,17 +1,17 @@
 //! `waybill plugin test`: what a rehearsal holds against a bundle beside the faults, and the report of one that fails.
 
 use quick_junit::{Report, TestCaseStatus, XmlString};
-
-use super::stage::{Bench, list, part, wrong};
+use waybill_tests::BundleDirectory;
+use waybill_tests::bundle_directory::{list, part, wrong};
 
 const MANIFEST: &str = "[names]\nfinal = 'contacts-{key}.csv'\n[contract]\npublishes_whole = true\none_name_space = true\nmay_remove_temporaries = true\n";
 const CASE: &str = "key = 'K-1'\nfinal_name = 'contacts-K-1.csv'\n[settings]\nname = 'contacts-{key}.csv'\nquery = 'two'\n[rows]\ntwo = 'rows/two.jsonl'\n";
 
 /// A file of the bundle with these words in the place of others.
-fn edit(bench: &Bench, file: &str, from: &str, to: &str) -> anyhow::Result<()> {
-    let text = String::from_utf8(bench.read(file)?)?;
+fn edit(bundle: &BundleDirectory, file: &str, from: &str, to: &str) -> anyhow::Result<()> {
+    let text = String::from_utf8(bundle.read(file)?)?;
     anyhow::ensure!(text.contains(from), "{from:?} is not in {text}");
-    bench.write(file, &text.replace(from, to))
+    bundle.write(file, &text.replace(from, to))
 }
 
 fn text(text: Option<&XmlString>) -> String {
@@ -23,19 +23,19 @@ fn text(text: Option<&XmlString>) -> String {
 fn plg_06_a_builder_whose_second_file_differs_fails_unless_the_case_says_so() -> anyhow::Result<()> {
     let case =
         format!("repeatable = false\n{}", CASE.replace("[settings]\n", "[settings]\nbehaviour = 'name-the-attempt'\n"));
-    let bench = Bench::made(MANIFEST, &case, "sftp-destination")?;
-    bench.component("builder", "misbehaving-builder")?;
+    let bundle = BundleDirectory::made(MANIFEST, &case, "sftp-destination")?;
+    bundle.component("builder", "misbehaving-builder")?;
     let repeatable = |report: &serde_json::Value| {
         let checks = list(report, "cases").iter().flat_map(|case| list(case, "checks"));
         let check = checks.into_iter().find(|check| part(check, "name") == "repeatable").cloned().unwrap_or_default();
         (part(&check, "passed").clone(), part(&check, "says").as_str().unwrap_or_default().to_owned())
     };
-    let (code, report) = bench.report(&["--fault", "plain"])?;
+    let (code, report) = bundle.report(&["--fault", "plain"])?;
     assert_eq!(code, Some(0), "{:?}", wrong(&report));
     assert_eq!(repeatable(&report), (true.into(), "not checked: repeatable = false".to_owned()));
 
-    edit(&bench, "tests/one.toml", "repeatable = false\n", "")?;
-    let (code, report) = bench.report(&["--fault", "plain"])?;
+    edit(&bundle, "tests/one.toml", "repeatable = false\n", "")?;
+    let (code, report) = bundle.report(&["--fault", "plain"])?;
     let (passed, says) = repeatable(&report);
     assert_eq!((code, passed, part(&report, "passed")), (Some(4), false.into(), &false.into()), "{says}");
     assert!(
@@ -45,7 +45,7 @@ fn plg_06_a_builder_whose_second_file_differs_fails_unless_the_case_says_so() ->
     );
     assert_eq!(wrong(&report).len(), 1, "{report}");
 
-    let same = Bench::made(MANIFEST, CASE, "sftp-destination")?;
+    let same = BundleDirectory::made(MANIFEST, CASE, "sftp-destination")?;
     let (code, report) = same.report(&["--fault", "plain"])?;
     assert_eq!((code, repeatable(&report)), (Some(0), (true.into(), "two attempts build the same file".to_owned())));
     Ok(())
@@ -53,15 +53,15 @@ fn plg_06_a_builder_whose_second_file_differs_fails_unless_the_case_says_so() ->
 
 #[test]
 fn plg_06_a_case_that_expects_another_later_conclusion_fails_with_the_reason() -> anyhow::Result<()> {
-    let bench = Bench::shipped("kestrel")?;
+    let bundle = BundleDirectory::shipped("kestrel")?;
     let right = "later = \"Completed(acknowledged_key)\"";
     for (expected, told) in [
         ("Completed", None),
         ("Completed(acknowledged_attempt)", Some("the case expects Completed(acknowledged_attempt) in a later check")),
         ("Unknown", Some("the case expects Unknown in a later check")),
     ] {
-        edit(&bench, "tests/late.toml", right, &format!("later = \"{expected}\""))?;
-        let (code, report) = bench.report(&["--only", "late", "--fault", "plain"])?;
+        edit(&bundle, "tests/late.toml", right, &format!("later = \"{expected}\""))?;
+        let (code, report) = bundle.report(&["--only", "late", "--fault", "plain"])?;
         let said = wrong(&report);
         match told {
             None => assert_eq!((code, said), (Some(0), Vec::new())),
@@ -72,7 +72,7 @@ fn plg_06_a_case_that_expects_another_later_conclusion_fails_with_the_reason() -
                 assert!(one.contains("but the host concluded Completed(acknowledged_key): "), "{one}");
             }
         }
-        edit(&bench, "tests/late.toml", &format!("later = \"{expected}\""), right)?;
+        edit(&bundle, "tests/late.toml", &format!("later = \"{expected}\""), right)?;
     }
     Ok(())
 }
@@ -81,7 +81,7 @@ fn plg_06_a_case_that_expects_another_later_conclusion_fails_with_the_reason() -
 #[test]
 fn plg_06_a_later_conclusion_that_is_expected_and_never_drawn_fails_the_case() -> anyhow::Result<()> {
     let case = format!("{CASE}[expects]\nat_once = 'Completed(checksum)'\nlater = 'Completed(acknowledged_key)'\n");
-    let (code, report) = Bench::made(MANIFEST, &case, "sftp-destination")?.report(&["--fault", "plain"])?;
+    let (code, report) = BundleDirectory::made(MANIFEST, &case, "sftp-destination")?.report(&["--fault", "plain"])?;
     let said = wrong(&report);
     assert_eq!((code, said.len()), (Some(4), 1), "{said:?}");
     assert!(said[0].contains("the case expects Completed(acknowledged_key) in a later check"), "{said:?}");
@@ -94,16 +94,16 @@ fn plg_06_the_report_of_a_bundle_that_fails_is_read_by_build_servers_too() -> an
     let words = "<b>&amp; ]]> \\\"quoted\\\" 'so' \\u0007 \\u001B[31m ü";
     let settings = format!("[settings]\nbehaviour = \"rows-then-fail\"\nmessage = \"{words}\"\n");
     let case = CASE.replace("[settings]\n", &settings);
-    let bench = Bench::made(MANIFEST, &case, "sftp-destination")?;
-    bench.component("builder", "misbehaving-builder")?;
+    let bundle = BundleDirectory::made(MANIFEST, &case, "sftp-destination")?;
+    bundle.component("builder", "misbehaving-builder")?;
     // A second case, whose builder is well, and of which two things are wrong.
     let wrongly = CASE.replace("contacts-K-1.csv'\n", "contacts-K-2.csv'\ngolden = 'golden/none.csv'\n");
-    bench.write("tests/two.toml", &wrongly)?;
+    bundle.write("tests/two.toml", &wrongly)?;
 
     let faults = "plain,cut-after-link,refuses-what-it-did";
-    let output = bench.test(&["--fault", faults, "--junit", "junit.xml"])?;
+    let output = bundle.test(&["--fault", faults, "--junit", "junit.xml"])?;
     assert_eq!(output.status.code(), Some(4), "{}", String::from_utf8_lossy(&output.stdout));
-    let xml = std::fs::read_to_string(bench.bundle().with_file_name("junit.xml"))?;
+    let xml = std::fs::read_to_string(bundle.path().with_file_name("junit.xml"))?;
     let unfit = |one: char| one.is_control() && !matches!(one, '\n' | '\t' | '\r');
     assert!(!xml.contains(unfit), "a character that no XML document has: {xml:?}");
     let read = Report::deserialize_from_str(&xml)?;
@@ -126,7 +126,7 @@ fn plg_06_the_report_of_a_bundle_that_fails_is_read_by_build_servers_too() -> an
     assert!(failed(two)[1].1.contains("named the file \"contacts-K-1.csv\""), "{xml}");
 
     // What a build server shows first are the numbers, and they are those of the program's own report.
-    let (_, report) = bench.report(&["--fault", faults])?;
+    let (_, report) = bundle.report(&["--fault", faults])?;
     assert_eq!((read.failures, read.errors, wrong(&report).len()), (3, 0, 3), "{xml}");
     for (suite, failures) in [(one, 1), (two, 2)] {
         assert_eq!((suite.failures, suite.tests), (failures, suite.test_cases.len()), "{xml}");
@@ -139,11 +139,11 @@ fn plg_06_the_report_of_a_bundle_that_fails_is_read_by_build_servers_too() -> an
 #[test]
 fn plg_06_a_delivery_that_comes_out_wrong_is_a_failed_test_with_its_sentence() -> anyhow::Result<()> {
     let manifest = format!("{MANIFEST}keeps_seconds = 604800\n");
-    let bench = Bench::made(&manifest, &format!("{CASE}[server]\ncollects = true\n"), "sftp-destination")?;
+    let bundle = BundleDirectory::made(&manifest, &format!("{CASE}[server]\ncollects = true\n"), "sftp-destination")?;
     let faults = "refuses-what-it-did,cut-after-link,stop-requested";
-    let output = bench.test(&["--fault", faults, "--junit", "junit.xml"])?;
+    let output = bundle.test(&["--fault", faults, "--junit", "junit.xml"])?;
     assert_eq!(output.status.code(), Some(4), "{}", String::from_utf8_lossy(&output.stdout));
-    let xml = std::fs::read_to_string(bench.bundle().with_file_name("junit.xml"))?;
+    let xml = std::fs::read_to_string(bundle.path().with_file_name("junit.xml"))?;
     let read = Report::deserialize_from_str(&xml)?;
     let [suite] = &read.test_suites[..] else { panic!("{xml}") };
     assert_eq!(

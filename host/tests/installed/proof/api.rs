@@ -4,14 +4,14 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use serde_json::{Value, json};
+use waybill_tests::api_host::ApiClient;
 use waybill_tests::wait;
 
 use super::history;
-use crate::service::Client;
 
 pub struct Api {
     http: reqwest::Client,
-    hosts: Vec<Client>,
+    hosts: Vec<ApiClient>,
 }
 
 pub enum Answer {
@@ -30,7 +30,7 @@ pub fn decision(field: &str, delivered: bool) -> Value {
 }
 
 impl Api {
-    pub fn new(hosts: Vec<Client>) -> anyhow::Result<Self> {
+    pub fn new(hosts: Vec<ApiClient>) -> anyhow::Result<Self> {
         waybill_web::client::choose_tls_provider();
         let http = reqwest::Client::builder().no_proxy().pool_max_idle_per_host(0).timeout(Duration::from_secs(3));
         Ok(Self { http: http.build()?, hosts })
@@ -124,7 +124,7 @@ impl Api {
         self.once(0, &format!("POST destinations/{destination}/resume"), &json!({}), None).await
     }
 
-    pub fn first_host(&self) -> &Client {
+    pub fn first_host(&self) -> &ApiClient {
         &self.hosts[0]
     }
 }

@@ -6,9 +6,9 @@ use std::ops::Range;
 use serde_json::Value;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
+use waybill_tests::Installation;
 
 use super::api::{Api, text};
-use crate::site::Site;
 
 /// The time that a scheduled file covers, in seconds of Unix time.
 pub type Period = Range<i64>;
@@ -117,16 +117,16 @@ pub const KEEPS: &str = "--publishes-whole yes --one-name-space yes --may-remove
 pub const COLLECTS: &str = "--publishes-whole yes --one-name-space yes --may-remove-temporaries yes --collects yes";
 
 /// Makes an installation ready for partners of the kind that the checker can read.
-pub fn prepare(site: &Site) {
-    site.ok(&format!("rm -r partners/acme; psql $DB -c \"{OBSERVER}\""));
+pub fn prepare(installation: &Installation) {
+    installation.ok(&format!("rm -r partners/acme; psql $DB -c \"{OBSERVER}\""));
 }
 
-pub fn add_partner(site: &Site, name: &str, options: &str) {
-    add_partner_with_query(site, name, options, "SELECT :tag AS tag");
+pub fn add_partner(installation: &Installation, name: &str, options: &str) {
+    add_partner_with_query(installation, name, options, "SELECT :tag AS tag");
 }
 
-pub fn add_partner_with_query(site: &Site, name: &str, options: &str, query: &str) {
-    site.ok(&format!(
+pub fn add_partner_with_query(installation: &Installation, name: &str, options: &str, query: &str) {
+    installation.ok(&format!(
         "waybill partner add {name} {options} --from-env DB --all-rows --sql '{query}' \
          --file-name '{{key}}.csv' --temporary-name '{{attempt}}.part' --no-check"
     ));
@@ -170,9 +170,14 @@ impl PartnerLog {
 
 impl History {
     /// Once nothing moves any more.
-    pub async fn gather(site: &Site, api: &Api, partner: PartnerLog, mut notes: Notes) -> anyhow::Result<Self> {
+    pub async fn gather(
+        installation: &Installation,
+        api: &Api,
+        partner: PartnerLog,
+        mut notes: Notes,
+    ) -> anyhow::Result<Self> {
         let ask = |query: &str| -> Vec<String> {
-            site.ok(&format!("psql $DB -Atc \"{query}\"")).stdout.lines().map(str::to_owned).collect()
+            installation.ok(&format!("psql $DB -Atc \"{query}\"")).stdout.lines().map(str::to_owned).collect()
         };
         let mut attempts = BTreeMap::<String, Vec<String>>::new();
         for line in ask("SELECT job_id, attempt_id FROM export_attempt_events WHERE kind = 'Claimed'") {
@@ -180,7 +185,7 @@ impl History {
             attempts.entry(job.to_owned()).or_default().push(attempt.to_owned());
         }
         let mut purged_scopes = BTreeMap::new();
-        for removed in purged(site)? {
+        for removed in purged(installation)? {
             let id = text(&removed["job"]["id"]).to_owned();
             let claims = removed["events"].as_array().unwrap().iter().filter(|event| event["kind"] == "Claimed");
             attempts.entry(id.clone()).or_default().extend(claims.map(|claim| text(&claim["attempt_id"]).to_owned()));
@@ -235,7 +240,7 @@ impl Job {
 }
 
 /// What the purges have removed: a value for each job.
-fn purged(site: &Site) -> anyhow::Result<Vec<Value>> {
-    let lines = site.ok(&format!("shopt -s nullglob; cat /dev/null {PURGED}/*.jsonl")).stdout;
+fn purged(installation: &Installation) -> anyhow::Result<Vec<Value>> {
+    let lines = installation.ok(&format!("shopt -s nullglob; cat /dev/null {PURGED}/*.jsonl")).stdout;
     Ok(lines.lines().map(serde_json::from_str).collect::<Result<_, _>>()?)
 }

@@ -7,15 +7,14 @@ use std::time::Duration;
 use anyhow::Context as _;
 use rustix::process::Signal;
 use serde_json::{Value, json};
+use waybill_tests::api_host::listen;
 use waybill_tests::proxy::{self, Moment, Rewrite};
+use waybill_tests::sftp_partner::login;
 use waybill_tests::sftp_server::{Action, Event, Fault, Gate, When};
-use waybill_tests::{Operation, Proxy, Reach, wait};
+use waybill_tests::{Operation, Process, Proxy, Reach, SftpPartner, wait};
 
 use super::api::{Api, decision, text};
 use super::history::{self, History, Notes, PartnerLog, Publish, stem};
-use crate::acme::{Acme, login};
-use crate::service::listen;
-use crate::site::Running;
 
 pub const PAST_THE_LEASE: Duration = Duration::from_secs(6);
 /// Statements that a worker makes whether or not it has a job, and those of a login, which a job with a kept session lacks.
@@ -68,17 +67,17 @@ pub enum Doubt {
 }
 
 pub struct Lane {
-    pub worker: Running,
-    pub upkeep: Running,
+    pub worker: Process,
+    pub upkeep: Process,
     pub api: Api,
     notes: Notes,
     proxy: Arc<Proxy>,
-    pub acme: Acme,
+    pub acme: SftpPartner,
 }
 
 impl Lane {
     pub async fn start(contract: &str, rewrite: Option<Rewrite>) -> anyhow::Result<Self> {
-        let acme = Acme::new(&[]).await?;
+        let acme = SftpPartner::new(&[]).await?;
         acme.short_leases();
         history::prepare(&acme);
         history::add_partner(
@@ -300,13 +299,13 @@ fn is_about_a_file(event: &Event<'_>) -> bool {
     event.path.contains(".csv") || event.path.contains(".part")
 }
 
-async fn worker(acme: &Acme, proxy: &Proxy) -> anyhow::Result<Running> {
+async fn worker(acme: &SftpPartner, proxy: &Proxy) -> anyhow::Result<Process> {
     let url = proxy.address().url("any", acme.database.name());
     let worker = acme.start(&format!("WAYBILL_DATABASE_URL={url} exec waybill serve --roles worker"))?;
     worker.logs("the bundle is served").await.map(|()| worker)
 }
 
-pub async fn upkeep(acme: &Acme) -> anyhow::Result<Running> {
+pub async fn upkeep(acme: &SftpPartner) -> anyhow::Result<Process> {
     let host = acme.start("exec waybill serve --roles api,upkeep --config upkeep.toml")?;
     host.logs("the bundle is served").await.map(|()| host)
 }

@@ -4,12 +4,11 @@ use std::collections::BTreeMap;
 use std::sync::Mutex;
 
 use anyhow::Context as _;
+use waybill_tests::{is_current, repository};
 
 use super::checker::check;
 use super::history::{COLLECTS, KEEPS};
 use super::lane::{Blow, Call, Doubt, Lane, Outcome, Point};
-use crate::service::is_current;
-use crate::site::repository;
 
 const PAGE: &str = "docs/reference/crash-matrix.md";
 const BLOWS: [Blow; 3] = [Blow::Kill, Blow::Freeze, Blow::Cut];

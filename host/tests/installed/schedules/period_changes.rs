@@ -1,16 +1,15 @@
 //! Periods stay whole where a changed schedule meets another schedule, a restore or an older bundle.
 
-use waybill_tests::wait;
+use waybill_tests::sftp_partner::KEEPS;
+use waybill_tests::{Process, SftpPartner, wait};
 
 use super::periods::{BY_PERIOD, DESTINATIONS, OFTEN, assert_one_chain, files, more_files};
-use crate::acme::{Acme, KEEPS};
-use crate::site::Running;
 
 const NEVER_AGAIN: &str = "[[destination.schedule]]\nname = 'rare'\ncron = '0 0 29 2 *'\n";
 const RESTORE: &str = "psql -q -v ON_ERROR_STOP=1 $DB -f dump.sql";
 
-async fn scheduled() -> anyhow::Result<(Acme, Running)> {
-    let acme = Acme::new(&[KEEPS]).await?;
+async fn scheduled() -> anyhow::Result<(SftpPartner, Process)> {
+    let acme = SftpPartner::new(&[KEEPS]).await?;
     acme.set_query(BY_PERIOD);
     acme.rule("acme", OFTEN);
     let host = acme.host().await?;
@@ -18,13 +17,13 @@ async fn scheduled() -> anyhow::Result<(Acme, Running)> {
 }
 
 /// Changes `destinations.toml`, and waits until the database has this schedule.
-async fn change(acme: &Acme, old: &str, new: &str, listed: &str) -> anyhow::Result<()> {
+async fn change(acme: &SftpPartner, old: &str, new: &str, listed: &str) -> anyhow::Result<()> {
     acme.edit(DESTINATIONS, old, new);
     acme.until("waybill schedule list", listed).await.map(drop)
 }
 
 /// The end of the latest period that the partner has, once nothing is under way.
-async fn partners_last(acme: &Acme) -> anyhow::Result<String> {
+async fn partners_last(acme: &SftpPartner) -> anyhow::Result<String> {
     acme.until("waybill job list --status queued --status running --status delivering --json", "[]").await?;
     Ok(files(acme).iter().map(|file| file.trim_end().rsplit(',').next().unwrap().to_owned()).max().unwrap())
 }
@@ -65,7 +64,7 @@ async fn after_a_restore_a_time_between_changed_runs_is_not_rounded_down() -> an
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_schedule_that_the_backup_lacks_waits_although_the_loss_was_accepted_first() -> anyhow::Result<()> {
-    let acme = Acme::new(&[KEEPS]).await?;
+    let acme = SftpPartner::new(&[KEEPS]).await?;
     acme.set_query(BY_PERIOD);
     acme.host().await?.stop();
     acme.ok("pg_dump --clean $DB >dump.sql");

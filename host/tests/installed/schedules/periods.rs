@@ -3,10 +3,8 @@
 use serde_json::{Value, json};
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
-use waybill_tests::wait;
-
-use crate::acme::{Acme, KEEPS};
-use crate::service::Service;
+use waybill_tests::sftp_partner::KEEPS;
+use waybill_tests::{ApiHost, SftpPartner, wait};
 
 pub const DESTINATIONS: &str = "partners/acme/destinations.toml";
 /// Each file then says which period it has.
@@ -14,19 +12,19 @@ pub const BY_PERIOD: &str = "SELECT :period_start::text AS since, :period_end::t
 pub const OFTEN: &str = "[[destination.schedule]]\nname = 'often'\ncron = '*/2 * * * * *'\n";
 
 /// The text of each file that the partner has.
-pub fn files(acme: &Acme) -> Vec<String> {
+pub fn files(acme: &SftpPartner) -> Vec<String> {
     let names = acme.server.names_in("/").into_iter().filter(|name| name.rsplit('.').next() == Some("csv"));
     names.map(|name| String::from_utf8(acme.server.read(&format!("/{name}")).unwrap()).unwrap()).collect()
 }
 
 /// Waits until the partner has this many more files than now.
-pub async fn more_files(acme: &Acme, more: usize) -> anyhow::Result<()> {
+pub async fn more_files(acme: &SftpPartner, more: usize) -> anyhow::Result<()> {
     let enough = files(acme).len() + more;
     wait::until("more files", async || Ok((files(acme).len() >= enough).then_some(()))).await
 }
 
 /// Waits until no job is under way, and checks that the partner's files and these periods follow each other exactly.
-pub async fn assert_one_chain(acme: &Acme, without_a_file: &[&Value]) -> anyhow::Result<()> {
+pub async fn assert_one_chain(acme: &SftpPartner, without_a_file: &[&Value]) -> anyhow::Result<()> {
     acme.until("waybill job list --status queued --status running --status delivering --json", "[]").await?;
     let time = |text: &str| OffsetDateTime::parse(text, &Rfc3339).expect(text);
     let of_file = |text: &String| {
@@ -42,13 +40,13 @@ pub async fn assert_one_chain(acme: &Acme, without_a_file: &[&Value]) -> anyhow:
     Ok(())
 }
 
-fn schedules(acme: &Acme) -> Value {
+fn schedules(acme: &SftpPartner) -> Value {
     acme.ok("waybill schedule list --json").json()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn periods_follow_each_other_through_a_rename_a_list_of_times_and_a_removal() -> anyhow::Result<()> {
-    let acme = Acme::new(&[KEEPS]).await?;
+    let acme = SftpPartner::new(&[KEEPS]).await?;
     acme.set_query(BY_PERIOD);
     acme.rule("acme", OFTEN);
     let host = acme.host().await?;
@@ -83,10 +81,10 @@ async fn periods_follow_each_other_through_a_rename_a_list_of_times_and_a_remova
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_run_whose_key_is_taken_leaves_its_period_open_until_a_person_acts() -> anyhow::Result<()> {
-    let acme = Acme::new(&[KEEPS]).await?;
+    let acme = SftpPartner::new(&[KEEPS]).await?;
     acme.set_query(BY_PERIOD);
-    let service = Service::of(acme, "").await?;
-    let acme = &service.acme;
+    let api_host = ApiHost::of(acme, "").await?;
+    let acme = &api_host.acme;
     let (timetable, by_hand) = (
         format!("{OFTEN}key = 'K-%s'\n"),
         "--not-before 2999-01-01T00:00:00Z --scope period_start=a --scope period_end=b",
@@ -95,14 +93,14 @@ async fn a_run_whose_key_is_taken_leaves_its_period_open_until_a_person_acts() -
     more_files(acme, 1).await?;
     let soon = acme.ok("/usr/bin/date +%s").stdout.trim().parse::<u64>()? / 2 * 2 + 6;
     let takers = [soon, soon + 2].map(|second| acme.create(&format!("K-{second} {by_hand}")));
-    service.host.logs(&format!("K-{}\"", soon + 4)).await?;
+    api_host.host.logs(&format!("K-{}\"", soon + 4)).await?;
 
-    service.host.logs("a run got no job").await?;
+    api_host.host.logs("a run got no job").await?;
     acme.run("waybill doctor")
         .says(4, &["open_periods", "schedule_stuck", &format!("K-{soon} was taken (and 1 more)")]);
-    service.admin.get("/v1/events?cursor=start").is(200, &["schedule.period_open"]);
-    service.admin.get("/partners/acme").is(200, &["Send this period", "Skip this period"]);
-    let open = service.admin.get("/v1/schedules").json[0]["open_periods"].clone();
+    api_host.admin.get("/v1/events?cursor=start").is(200, &["schedule.period_open"]);
+    api_host.admin.get("/partners/acme").is(200, &["Send this period", "Skip this period"]);
+    let open = api_host.admin.get("/v1/schedules").json[0]["open_periods"].clone();
     let [first, second] = [0, 1].map(|index| open[index]["start"].as_str().unwrap());
     assert_eq!((open[0]["end"].as_str(), open.as_array().unwrap().len()), (Some(second), 2));
 
@@ -120,13 +118,13 @@ async fn a_run_whose_key_is_taken_leaves_its_period_open_until_a_person_acts() -
         acme.ok(&format!("waybill job cancel {job} --reason test"));
     }
     acme.edit(DESTINATIONS, &timetable, "");
-    service.host.logs("the schedule was removed").await?;
+    api_host.host.logs("the schedule was removed").await?;
     assert_one_chain(acme, &[&open[1]]).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn the_hour_that_summer_time_repeats_stays_open_if_its_key_repeats() -> anyhow::Result<()> {
-    let acme = Acme::new(&[KEEPS]).await?;
+    let acme = SftpPartner::new(&[KEEPS]).await?;
     acme.rule(
         "acme",
         "[[destination.schedule]]\nname = 'hourly'\ncron = '0 0 * * 10 SUN 2026'\ntime_zone = 'Europe/Berlin'\nkey = 'H-%Y%m%d-%H%M'",
@@ -148,7 +146,7 @@ async fn the_hour_that_summer_time_repeats_stays_open_if_its_key_repeats() -> an
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn schedules_that_overlap_repeat_a_key_or_mix_day_and_weekday_are_named() -> anyhow::Result<()> {
-    let acme = Acme::new(&[KEEPS]).await?;
+    let acme = SftpPartner::new(&[KEEPS]).await?;
     acme.set_query(BY_PERIOD);
     let evening = "[[destination.schedule]]\nname = 'evening'\ncron = '0 18 1-7 * MON'\n";
     let hourly = "[[destination.schedule]]\nname = 'hourly'\ncron = '0 * * * *'\ntime_zone = 'Europe/Berlin'\nkey = 'H-%Y%m%d-%H%M'\n";

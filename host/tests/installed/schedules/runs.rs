@@ -1,21 +1,22 @@
 //! Jobs that come by themselves, and the times by which they must or must not leave.
 
 use time::format_description::well_known::Rfc3339;
+use waybill_tests::installation::login;
+use waybill_tests::sftp_partner::KEEPS;
 use waybill_tests::sshd::Sshd;
+use waybill_tests::{Installation, SftpPartner};
 
-use crate::acme::{Acme, KEEPS};
 use crate::files::openpgp::{gpg, seal};
-use crate::site::{Site, login};
 
 const EVERY_TWO_SECONDS: &str = "scope = []\nserial = { first = 41 }\n[[destination.schedule]]\nname = 'often'\ncron = '*/2 * * * * *'\ntime_zone = 'Asia/Kolkata'";
 
-fn in_seconds(site: &Site, seconds: i32) -> String {
-    site.ok(&format!("/usr/bin/date -u +%FT%TZ -d '{seconds} seconds'")).stdout.trim().to_owned()
+fn in_seconds(installation: &Installation, seconds: i32) -> String {
+    installation.ok(&format!("/usr/bin/date -u +%FT%TZ -d '{seconds} seconds'")).stdout.trim().to_owned()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_signed_and_numbered_file_leaves_on_a_schedule_in_order_from_two_hosts() -> anyhow::Result<()> {
-    let (acme, mut server) = (Acme::new(&[]).await?, Sshd::start().await?);
+    let (acme, mut server) = (SftpPartner::new(&[]).await?, Sshd::start().await?);
     acme.ok("rm -r partners/acme");
     acme.add("acme", &format!("{} --host-key '{}'", login(&server), server.host_key()?), &[KEEPS]);
     seal(&acme);
@@ -60,7 +61,7 @@ async fn a_signed_and_numbered_file_leaves_on_a_schedule_in_order_from_two_hosts
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn after_a_restore_numbers_and_schedules_wait_for_the_last_of_each() -> anyhow::Result<()> {
-    let acme = Acme::new(&[KEEPS]).await?;
+    let acme = SftpPartner::new(&[KEEPS]).await?;
     acme.rule("acme", EVERY_TWO_SECONDS);
     let worker = acme.start("exec waybill serve --roles worker")?;
     worker.logs("the bundle is served").await?;
@@ -88,7 +89,7 @@ async fn after_a_restore_numbers_and_schedules_wait_for_the_last_of_each() -> an
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_deadline_alerts_and_a_late_file_does_not_leave() -> anyhow::Result<()> {
-    let acme = Acme::new(&[KEEPS]).await?;
+    let acme = SftpPartner::new(&[KEEPS]).await?;
     let host = acme.host().await?;
     let late = acme.create(&format!("late --not-after {0} --deadline {0}", in_seconds(&acme, -1)));
     acme.becomes(&late, "Rejected").await?;
@@ -110,7 +111,7 @@ async fn a_deadline_alerts_and_a_late_file_does_not_leave() -> anyhow::Result<()
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn windows_and_names_are_in_the_destinations_zone() -> anyhow::Result<()> {
-    let acme = Acme::new(&[KEEPS]).await?;
+    let acme = SftpPartner::new(&[KEEPS]).await?;
     let there = |hours: i32| in_seconds(&acme, (14 + hours) * 3600)[11..13].to_owned();
     acme.edit(
         "partners/acme/destinations.toml",
@@ -128,7 +129,7 @@ async fn windows_and_names_are_in_the_destinations_zone() -> anyhow::Result<()> 
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_schedule_without_the_querys_parameter_is_refused_and_doctor_says_so() -> anyhow::Result<()> {
-    let acme = Acme::new(&[]).await?;
+    let acme = SftpPartner::new(&[]).await?;
     let _host = acme.host().await?;
     acme.set_query("SELECT :period_ende::text AS until");
     acme.rule("acme", "[[destination.schedule]]\nname = 'daily'\ncron = '0 6 * * *'");

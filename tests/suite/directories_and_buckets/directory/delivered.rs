@@ -1,8 +1,8 @@
 //! Deliveries that only a directory knows: replacements, a full disk, a share that is not there.
 
 use waybill_rules::job::evidence::{Answer, PublishForm};
-use waybill_tests::house::TENANT;
-use waybill_tests::{House, Plan, SmallDisk, wait};
+use waybill_tests::in_process_host::TENANT;
+use waybill_tests::{InProcessHost, Plan, SmallDisk, wait};
 
 use super::{Outbox, names};
 use crate::directories_and_buckets::Place as _;
@@ -17,15 +17,15 @@ async fn rpl_07_the_file_of_last_week_in_a_directory_is_replaced_in_one_step_by_
             ..Plan::default()
         };
         let outbox = Outbox::new(plan).await?;
-        let (_worker, _dispatcher) = (outbox.house.worker().await?, outbox.house.dispatcher().await?);
-        let first = outbox.house.until_ended(outbox.house.create().await?).await?;
+        let (_worker, _dispatcher) = (outbox.host.worker().await?, outbox.host.dispatcher().await?);
+        let first = outbox.host.until_ended(outbox.host.create().await?).await?;
         assert_eq!(stands(&first), DELIVERED);
         let before = std::fs::read(outbox.place.file("weekly.csv"))?;
         sqlx::query("INSERT INTO crm.contacts VALUES ($1, 1000, 'New', 'new@example.com')")
             .bind(TENANT)
-            .execute(&outbox.house.admin)
+            .execute(&outbox.host.admin)
             .await?;
-        let second = outbox.house.until_ended(outbox.house.create().await?).await?;
+        let second = outbox.host.until_ended(outbox.host.create().await?).await?;
         let now = std::fs::read(outbox.place.file("weekly.csv"))?;
         if replaced {
             assert_eq!(stands(&second), DELIVERED);
@@ -49,11 +49,11 @@ async fn a_full_disk_is_not_delivered_to_and_left_clean() -> anyhow::Result<()> 
     let path = around.path().join("outbox");
     let disk = SmallDisk::mount(&path, 64)?;
     let plan = Plan { rows: 5_000, ..Plan::default() };
-    let house = House::at(&format!("path = '{}'", path.display()), plan).await?;
-    let (_worker, _dispatcher) = (house.worker().await?, house.dispatcher().await?);
-    let id = house.create().await?;
-    assert_eq!(stands(&house.until_ended(id).await?), NOT_DELIVERED);
-    let evidence = serde_json::to_string(&crate::delivery::evidence(&house.events(id).await?)?)?;
+    let host = InProcessHost::at(&format!("path = '{}'", path.display()), plan).await?;
+    let (_worker, _dispatcher) = (host.worker().await?, host.dispatcher().await?);
+    let id = host.create().await?;
+    assert_eq!(stands(&host.until_ended(id).await?), NOT_DELIVERED);
+    let evidence = serde_json::to_string(&crate::delivery::evidence(&host.events(id).await?)?)?;
     assert!(evidence.contains("No space left on device"), "{evidence}");
     // The temporary file is removed once the end is on record.
     wait::until("nothing to stay there", async || Ok(names(&path)?.is_empty().then_some(()))).await?;

@@ -61,7 +61,7 @@ impl Fresh for Directory {
     }
 }
 
-/// A house before a directory.
+/// A host that delivers to a directory.
 type Outbox = Before<Directory>;
 
 fn names(directory: &Path) -> anyhow::Result<Vec<String>> {

@@ -4,7 +4,7 @@ use waybill_remote::SessionLimits;
 use waybill_rules::job::status::Status;
 use waybill_tests::certificates::Authority;
 use waybill_tests::object_store::{ACCESS_KEY, Manners, SECRET_KEY};
-use waybill_tests::{House, ObjectStore, Plan};
+use waybill_tests::{InProcessHost, ObjectStore, Plan};
 
 use super::Bucket;
 use crate::directories_and_buckets::place::{DELIVERED, NOT_DELIVERED, handed_back, stands};
@@ -12,9 +12,9 @@ use crate::directories_and_buckets::place::{DELIVERED, NOT_DELIVERED, handed_bac
 #[tokio::test]
 async fn a_file_of_many_blocks_arrives_as_it_was_built() -> anyhow::Result<()> {
     let bucket = Bucket::new(Plan { rows: 60_000, ..Plan::default() }).await?;
-    let (_worker, _dispatcher) = (bucket.house.worker().await?, bucket.house.dispatcher().await?);
-    let id = bucket.house.create().await?;
-    let job = bucket.house.until_ended(id).await?;
+    let (_worker, _dispatcher) = (bucket.host.worker().await?, bucket.host.dispatcher().await?);
+    let id = bucket.host.create().await?;
+    let job = bucket.host.until_ended(id).await?;
     assert_eq!(stands(&job), DELIVERED);
     let expected = job.expected.ok_or_else(|| anyhow::anyhow!("no expected file"))?;
     assert!(expected.bytes > 3 * 512 * 1024, "{expected:?}");
@@ -29,16 +29,16 @@ async fn a_file_larger_than_one_request_carries_is_refused_before_the_fence_and_
     let limits = SessionLimits { largest_object: 1000, ..SessionLimits::default() };
     let bucket = Bucket::new(Plan { limits, ..Plan::default() }).await?;
     waybill_tests::cap_resources()?;
-    let (_worker, _dispatcher) = (bucket.house.worker().await?, bucket.house.dispatcher().await?);
-    let id = bucket.house.create().await?;
-    let job = bucket.house.until_ended(id).await?;
+    let (_worker, _dispatcher) = (bucket.host.worker().await?, bucket.host.dispatcher().await?);
+    let id = bucket.host.create().await?;
+    let job = bucket.host.until_ended(id).await?;
     assert_eq!(stands(&job), NOT_DELIVERED);
     let bytes = job.expected.map_or(0, |expected| expected.bytes);
     let words = format!("the file has {bytes} bytes, but this store accepts at most 1000 in one request; split");
     let evidence = serde_json::to_string(&bucket.evidence(id).await?)?;
     assert!(bytes > 1000 && evidence.contains(&words), "{evidence}");
     assert_eq!((job.publish_intended_at, bucket.published(id).await?), (None, None));
-    assert_eq!(bucket.place.asked("PUT", &House::final_name(id)), []);
+    assert_eq!(bucket.place.asked("PUT", &InProcessHost::final_name(id)), []);
     assert_eq!(bucket.place.keys(), [""; 0]);
     Ok(())
 }
@@ -47,13 +47,13 @@ async fn a_file_larger_than_one_request_carries_is_refused_before_the_fence_and_
 async fn del_05_a_store_that_replaces_all_the_same_is_never_delivered_to() -> anyhow::Result<()> {
     let bucket = Bucket::new(Plan::default()).await?;
     bucket.place.set_manners(Manners { keeps_condition: false, ..Manners::default() });
-    let (_worker, _dispatcher) = (bucket.house.worker().await?, bucket.house.dispatcher().await?);
-    let id = bucket.house.create().await?;
-    let why = bucket.house.until_attention().await?;
+    let (_worker, _dispatcher) = (bucket.host.worker().await?, bucket.host.dispatcher().await?);
+    let id = bucket.host.create().await?;
+    let why = bucket.host.until_attention().await?;
     assert!(why.contains("existing objects are not protected") && why.contains("If-None-Match"), "{why}");
-    assert_eq!(bucket.house.until(id, Status::Queued).await?.delivery_authorized_at, None, "it was authorized");
+    assert_eq!(bucket.host.until(id, Status::Queued).await?.delivery_authorized_at, None, "it was authorized");
     assert_eq!(bucket.published(id).await?, None, "it was never sent");
-    assert_eq!(bucket.place.asked("PUT", &House::final_name(id)), []);
+    assert_eq!(bucket.place.asked("PUT", &InProcessHost::final_name(id)), []);
     assert_eq!(bucket.place.keys(), [""; 0], "scratch objects stay");
     Ok(())
 }

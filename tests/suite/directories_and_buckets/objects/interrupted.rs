@@ -4,7 +4,7 @@ use uuid::Uuid;
 use waybill_rules::job::evidence::{Answer, PublishForm};
 use waybill_rules::job::status::Status;
 use waybill_tests::object_store::Fault;
-use waybill_tests::{House, Plan};
+use waybill_tests::{InProcessHost, Plan};
 use waybill_upkeep::LookResult;
 
 use super::{Bucket, key};
@@ -13,22 +13,22 @@ use crate::directories_and_buckets::place::{UNKNOWN, stands};
 /// A job whose one PUT of its final name breaks so, taken to its end. An earlier job has shown what the store keeps.
 async fn broken(fault: Fault) -> anyhow::Result<(Bucket, Uuid)> {
     let bucket = Bucket::new(Plan::default()).await?;
-    let (_worker, dispatcher) = (bucket.house.worker().await?, bucket.house.dispatcher().await?);
-    bucket.house.until_ended(bucket.house.create().await?).await?;
+    let (_worker, dispatcher) = (bucket.host.worker().await?, bucket.host.dispatcher().await?);
+    bucket.host.until_ended(bucket.host.create().await?).await?;
     dispatcher.stop().await?;
-    let id = bucket.house.create().await?;
-    bucket.place.once("PUT", &House::final_name(id), fault);
-    let _dispatcher = bucket.house.dispatcher().await?;
-    let job = bucket.house.until_ended(id).await?;
+    let id = bucket.host.create().await?;
+    bucket.place.once("PUT", &InProcessHost::final_name(id), fault);
+    let _dispatcher = bucket.host.dispatcher().await?;
+    let job = bucket.host.until_ended(id).await?;
     assert_eq!(stands(&job), UNKNOWN, "{fault:?}");
-    let puts = bucket.place.asked("PUT", &House::final_name(id));
+    let puts = bucket.place.asked("PUT", &InProcessHost::final_name(id));
     assert_eq!(puts.len(), 1, "a create was repeated: {puts:?}");
     Ok((bucket, id))
 }
 
 async fn looked(bucket: &Bucket, job: Uuid) -> anyhow::Result<Vec<LookResult>> {
-    bucket.house.look_is_due(job).await?;
-    Ok(bucket.house.reconciler().await?.run_once().await?)
+    bucket.host.look_is_due(job).await?;
+    Ok(bucket.host.reconciler().await?.run_once().await?)
 }
 
 #[tokio::test]
@@ -39,7 +39,7 @@ async fn fen_09_a_create_that_was_done_and_not_answered_is_unknown_until_a_later
         assert!(matches!(&published, Some((PublishForm::CreateWhole, Answer::Unanswered { .. }))), "{published:?}");
         assert_eq!(looked(&bucket, id).await?, [LookResult::Reconciled(Status::Completed)]);
         assert_eq!(bucket.receipt(id).await?.conclusion.as_deref(), Some("interrupted"), "the worker's own receipt");
-        assert_eq!(bucket.place.asked("PUT", &House::final_name(id)).len(), 1, "it was sent again");
+        assert_eq!(bucket.place.asked("PUT", &InProcessHost::final_name(id)).len(), 1, "it was sent again");
     }
     Ok(())
 }
@@ -52,7 +52,7 @@ async fn fen_09_a_create_that_was_not_done_and_not_answered_stays_unknown_and_is
         assert!(matches!(&published, Some((PublishForm::CreateWhole, Answer::Unanswered { .. }))), "{published:?}");
         assert_eq!(looked(&bucket, id).await?, [LookResult::Open]);
         assert_eq!(bucket.place.content(&key(id)), None);
-        assert_eq!(bucket.place.asked("PUT", &House::final_name(id)).len(), 1, "it was sent again");
+        assert_eq!(bucket.place.asked("PUT", &InProcessHost::final_name(id)).len(), 1, "it was sent again");
     }
     Ok(())
 }

@@ -13,16 +13,16 @@ use uuid::Uuid;
 use waybill_remote::{Endpoint, ObjectsEndpoint, ScratchNames, SecretRef, StoreAddress};
 use waybill_rules::job::names::NamePattern;
 use waybill_tests::object_store::{BUCKET, KeyFiles, PREFIX, REGION};
-use waybill_tests::{House, ObjectStore};
+use waybill_tests::{InProcessHost, ObjectStore};
 
 use super::place::Before;
 
-/// A house before a bucket.
+/// A host that delivers to a bucket.
 type Bucket = Before<ObjectStore>;
 
 /// Where a job's object lies in the bucket.
 fn key(job: Uuid) -> String {
-    format!("{PREFIX}/{}", House::final_name(job))
+    format!("{PREFIX}/{}", InProcessHost::final_name(job))
 }
 
 /// The bucket, or a part of it, of the store at this address.

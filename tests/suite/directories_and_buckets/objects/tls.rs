@@ -51,21 +51,21 @@ async fn told(endpoint: &Endpoint) -> String {
 #[tokio::test]
 async fn del_08_a_certificate_that_is_not_to_be_trusted_is_told_with_what_to_do_and_nothing_is_sent()
 -> anyhow::Result<()> {
-    let (house, other) = (Authority::new("the house")?, Authority::new("somebody else")?);
-    let ca_file = CaFile::new(&house.pem())?;
+    let (authority, other) = (Authority::new("our authority")?, Authority::new("somebody else")?);
+    let ca_file = CaFile::new(&authority.pem())?;
     let ours = Some(ca_file.path());
     let (past, future) = (datetime!(2020-01-01 0:00 UTC), datetime!(2100-01-01 0:00 UTC));
-    let expired = house.signed_for(&["localhost"], &(past..datetime!(2021-01-01 0:00 UTC)))?;
-    let early = house.signed_for(&["localhost"], &(future..datetime!(2101-01-01 0:00 UTC)))?;
+    let expired = authority.signed_for(&["localhost"], &(past..datetime!(2021-01-01 0:00 UTC)))?;
+    let early = authority.signed_for(&["localhost"], &(future..datetime!(2101-01-01 0:00 UTC)))?;
     for (identity, ca_file, words) in [
-        (house.signed(&["store.example"])?, &ours, ["store.example", "not for localhost", "`store`"]),
-        (house.signed(&["127.0.0.1"])?, &ours, ["127.0.0.1", "not for localhost", "`store`"]),
+        (authority.signed(&["store.example"])?, &ours, ["store.example", "not for localhost", "`store`"]),
+        (authority.signed(&["127.0.0.1"])?, &ours, ["127.0.0.1", "not for localhost", "`store`"]),
         (other.signed(&["localhost"])?, &ours, ["not signed by an authority", "ca.pem", "add its certificate there"]),
         (Identity::self_signed(&["localhost"])?, &ours, ["not signed by an authority", "ca.pem", "(`ca_file`)"]),
         (expired, &ours, ["expired at 2021-01-01T00:00:00Z", "renewed", "clock"]),
         (early, &ours, ["not valid before 2100-01-01T00:00:00Z", "clock", "replaced"]),
         // Without a file of its own: whom this machine trusts.
-        (house.signed(&["localhost"])?, &None, ["authority", "`ca_file`", "destinations.toml"]),
+        (authority.signed(&["localhost"])?, &None, ["authority", "`ca_file`", "destinations.toml"]),
     ] {
         let store = ObjectStore::start_secure(identity.serving()?).await?;
         let sentence = told(&endpoint(&store.url(), store.key_files(), "in", ca_file.clone())).await;
@@ -77,12 +77,12 @@ async fn del_08_a_certificate_that_is_not_to_be_trusted_is_told_with_what_to_do_
 
 #[tokio::test]
 async fn a_store_that_an_authority_of_the_file_vouches_for_is_delivered_to_whatever_it_speaks() -> anyhow::Result<()> {
-    let house = Authority::new("the house")?;
+    let authority = Authority::new("our authority")?;
     let alone = Identity::self_signed(&["localhost"])?;
-    let both = format!("{}\nfor people\n{}", Authority::new("the one before")?.pem(), house.pem());
+    let both = format!("{}\nfor people\n{}", Authority::new("the one before")?.pem(), authority.pem());
     for (config, ca_file) in [
-        (house.signed(&["localhost"])?.serving_only(&[&TLS12])?, house.pem()),
-        (house.signed(&["*.example", "localhost"])?.serving_only(&[&TLS13])?, both),
+        (authority.signed(&["localhost"])?.serving_only(&[&TLS12])?, authority.pem()),
+        (authority.signed(&["*.example", "localhost"])?.serving_only(&[&TLS13])?, both),
         // A server's own certificate, where nobody else signed it.
         (alone.serving()?, alone.pem()),
     ] {
@@ -98,16 +98,16 @@ async fn a_store_that_an_authority_of_the_file_vouches_for_is_delivered_to_whate
 
 #[tokio::test]
 async fn del_08_a_file_of_authorities_that_cannot_be_used_is_named_with_what_to_do() -> anyhow::Result<()> {
-    let house = Authority::new("the house")?;
-    let store = ObjectStore::start_secure(house.signed(&["localhost"])?.serving()?).await?;
-    let broken = house.pem().replace("-----END", "!!\n-----END");
+    let authority = Authority::new("our authority")?;
+    let store = ObjectStore::start_secure(authority.signed(&["localhost"])?.serving()?).await?;
+    let broken = authority.pem().replace("-----END", "!!\n-----END");
     for (content, mode, words) in [
         (None, 0o644, "the file does not exist; put the authority's certificate there"),
         (Some(String::new()), 0o644, "it contains no certificate"),
         (Some("a certificate\n".to_owned()), 0o644, "it contains no certificate"),
         (Some(Identity::self_signed(&["localhost"])?.key_pem()), 0o600, "it contains no certificate"),
-        (Some(format!("{}{broken}", house.pem())), 0o644, "not every certificate in it can be read"),
-        (Some(house.pem()), 0o666, "chmod o-w"),
+        (Some(format!("{}{broken}", authority.pem())), 0o644, "not every certificate in it can be read"),
+        (Some(authority.pem()), 0o666, "chmod o-w"),
     ] {
         let ca_file = CaFile::new(content.as_deref().unwrap_or_default())?;
         let path = ca_file.path();
@@ -146,7 +146,7 @@ async fn answering(answer: &'static [u8]) -> anyhow::Result<(String, JoinHandle<
 #[tokio::test]
 async fn del_08_what_answers_without_tls_is_told_and_hears_no_request() -> anyhow::Result<()> {
     const HANDSHAKE_RECORD: u8 = 22;
-    let (keys, house) = (KeyFiles::write()?, CaFile::new(&Authority::new("the house")?.pem())?);
+    let (keys, authority) = (KeyFiles::write()?, CaFile::new(&Authority::new("our authority")?.pem())?);
     let no_tls = "does not use TLS; correct `store` in destinations.toml";
     for (answer, words) in [
         (&b"HTTP/1.1 400 Bad Request\r\nContent-Length: 0\r\n\r\n"[..], Some(no_tls)),
@@ -157,7 +157,7 @@ async fn del_08_what_answers_without_tls_is_told_and_hears_no_request() -> anyho
         (b"", None),
     ] {
         let (url, heard) = answering(answer).await?;
-        let place = endpoint(&url, &keys, "in", Some(house.path()));
+        let place = endpoint(&url, &keys, "in", Some(authority.path()));
         let sentence = if let Some(words) = words {
             let sentence = told(&place).await;
             assert!(sentence.contains(words), "{sentence}");

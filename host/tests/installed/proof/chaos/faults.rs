@@ -7,13 +7,11 @@ use rand::rngs::StdRng;
 use rustix::process::Signal;
 use tokio::time::sleep;
 use waybill_tests::nats::NatsServer;
-use waybill_tests::{SmallDisk, failover};
+use waybill_tests::{Process, SftpPartner, SmallDisk, failover};
 
 use super::world::{DESTINATIONS, World};
 use super::{operator, schedule};
-use crate::acme::Acme;
 use crate::proof::lane::PAST_THE_LEASE;
-use crate::site::Running;
 
 const A_WHILE: Duration = Duration::from_secs(2);
 
@@ -59,7 +57,7 @@ impl Fault {
 }
 
 pub struct Machines {
-    pub hosts: Vec<Running>,
+    pub hosts: Vec<Process>,
     pub spool: SmallDisk,
     postgres: Option<failover::Server>,
     nats: Option<NatsServer>,
@@ -67,7 +65,11 @@ pub struct Machines {
 }
 
 impl Machines {
-    pub async fn start(acme: &Acme, postgres: failover::Server, nats: Option<NatsServer>) -> anyhow::Result<Self> {
+    pub async fn start(
+        acme: &SftpPartner,
+        postgres: failover::Server,
+        nats: Option<NatsServer>,
+    ) -> anyhow::Result<Self> {
         acme.ok("sed -i 's/^revision.*/revision = 2/' partners/*/partner.toml");
         let spool = SmallDisk::mount(&acme.path("data0/spool"), 1024)?;
         let hosts = futures::future::try_join_all((0..3).map(|number| host(acme, number))).await?;
@@ -141,7 +143,7 @@ impl Machines {
             Fault::Purge => drop(acme.ok("waybill purge --admin-url $DB")),
         }
         sleep(A_WHILE).await;
-        self.hosts.iter_mut().try_for_each(Running::still_runs)
+        self.hosts.iter_mut().try_for_each(Process::still_runs)
     }
 
     /// For a while, one host has bundles from before the schedule was added and files were allowed. Its bundle for the schedule's
@@ -201,7 +203,7 @@ fn serve(number: usize) -> String {
     format!("WAYBILL_DATA=data{number} exec waybill serve --config host{number}.toml")
 }
 
-async fn host(acme: &Acme, number: usize) -> anyhow::Result<Running> {
+async fn host(acme: &SftpPartner, number: usize) -> anyhow::Result<Process> {
     let host = acme.start(&serve(number))?;
     for name in DESTINATIONS {
         host.logs(&format!("the bundle is served bundle=\"{name}\"")).await?;

@@ -15,14 +15,13 @@ use std::time::{Duration, Instant};
 use rand::SeedableRng as _;
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom as _;
-use waybill_tests::switch;
+use waybill_tests::{repository, switch};
 
 use self::faults::{Fault, Machines};
 use self::resources::Resources;
 use self::world::World;
 use super::checker::check;
 use super::history::{History, UPLOADED, now};
-use crate::site::repository;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn ops_02_nothing_is_lost_or_delivered_twice() -> anyhow::Result<()> {

@@ -5,12 +5,11 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::PathBuf;
 
 use rustix::process::{Pid, Signal, kill_process};
-use waybill_tests::SmallDisk;
 use waybill_tests::services::free_port;
+use waybill_tests::{Installation, Process, SmallDisk};
 
 use super::schedule;
 use crate::proof::history::{PartnerLog, Period, Publish, seconds, sha256, stem};
-use crate::site::{Running, Site};
 
 /// It notes each new file, and takes away those of `collects`.
 const IMPORTER: &str = r"exec /usr/bin/inotifywait -m -e create,moved_to --format %f inbox > >(
@@ -21,26 +20,26 @@ const IMPORTER: &str = r"exec /usr/bin/inotifywait -m -e create,moved_to --forma
 
 pub struct Partner {
     pub login: String,
-    sshd: Running,
-    _importer: Running,
+    sshd: Process,
+    _importer: Process,
     _disk: SmallDisk,
     home: PathBuf,
 }
 
 impl Partner {
-    pub async fn start(site: &Site) -> anyhow::Result<Self> {
-        let (disk, port) = (SmallDisk::mount(&site.path("inbox"), 96 << 10)?, free_port()?);
-        site.ok("mkdir -p /run/sshd sessions inbox/taken; for key in host key; do ssh-keygen -qt ed25519 -N '' -f $key; done");
+    pub async fn start(installation: &Installation) -> anyhow::Result<Self> {
+        let (disk, port) = (SmallDisk::mount(&installation.path("inbox"), 96 << 10)?, free_port()?);
+        installation.ok("mkdir -p /run/sshd sessions inbox/taken; for key in host key; do ssh-keygen -qt ed25519 -N '' -f $key; done");
         // With another home, the shell that starts each session runs none of the account's own scripts.
-        let sshd = site.start(&format!(
+        let sshd = installation.start(&format!(
             "exec /usr/sbin/sshd -De -f /dev/null -p {port} -h $PWD/host -oListenAddress=127.0.0.1 -oPidFile=none -oStrictModes=no \
              -oAuthenticationMethods=publickey -oAuthorizedKeysFile=$PWD/key.pub -oMaxStartups=100 -oSetEnv=HOME=$PWD \
              -o \"Subsystem sftp exec /usr/lib/openssh/sftp-server -e -l VERBOSE -d $PWD/inbox 2>>$PWD/sessions/\\$\\$\""
         ))?;
-        let importer = site.start(IMPORTER)?;
+        let importer = installation.start(IMPORTER)?;
         tokio::try_join!(sshd.logs("listening"), importer.logs("established"))?;
         let login = format!("--to sftp://root@127.0.0.1:{port} --key-file key --host-key \"$(cat host.pub)\"");
-        Ok(Self { login, sshd, _importer: importer, _disk: disk, home: site.path("") })
+        Ok(Self { login, sshd, _importer: importer, _disk: disk, home: installation.path("") })
     }
 
     pub fn cut_connections(&self) -> anyhow::Result<()> {

@@ -7,10 +7,9 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use serde_json::{Value, json};
-use waybill_tests::wait;
+use waybill_tests::{SftpPartner, wait};
 
 use super::world::World;
-use crate::acme::Acme;
 use crate::proof::api::text;
 use crate::proof::history::{Period, now, rfc_3339, seconds};
 
@@ -29,7 +28,7 @@ pub struct Schedule {
 }
 
 impl Schedule {
-    pub fn of(acme: &Acme) -> anyhow::Result<Self> {
+    pub fn of(acme: &SftpPartner) -> anyhow::Result<Self> {
         Ok(Self { without: acme.read(SETTINGS)?, renamings: Cell::default(), times: Cell::default() })
     }
 
@@ -39,20 +38,20 @@ impl Schedule {
         self.until(world, |listed| listed["last_run"].is_string()).await.map(|()| now())
     }
 
-    pub fn put_in(&self, acme: &Acme) -> anyhow::Result<()> {
+    pub fn put_in(&self, acme: &SftpPartner) -> anyhow::Result<()> {
         self.write(acme, TIMES[self.times.get() % TIMES.len()])
     }
 
-    pub fn take_out(&self, acme: &Acme) -> anyhow::Result<()> {
+    pub fn take_out(&self, acme: &SftpPartner) -> anyhow::Result<()> {
         Ok(std::fs::write(acme.path(SETTINGS), &self.without)?)
     }
 
-    pub fn rename(&self, acme: &Acme) -> anyhow::Result<()> {
+    pub fn rename(&self, acme: &SftpPartner) -> anyhow::Result<()> {
         self.renamings.update(|count| count + 1);
         self.put_in(acme)
     }
 
-    pub fn change_times(&self, acme: &Acme) -> anyhow::Result<()> {
+    pub fn change_times(&self, acme: &SftpPartner) -> anyhow::Result<()> {
         self.times.update(|count| count + 1);
         self.put_in(acme)
     }
@@ -79,7 +78,7 @@ impl Schedule {
         format!("often{}", self.renamings.get())
     }
 
-    fn write(&self, acme: &Acme, cron: &str) -> anyhow::Result<()> {
+    fn write(&self, acme: &SftpPartner, cron: &str) -> anyhow::Result<()> {
         let schedule = format!("name = '{}'\ncron = {cron}\nkey = '{DESTINATION}-%s'\ndeadline = '3s'", self.name());
         Ok(std::fs::write(acme.path(SETTINGS), format!("{}\n[[destination.schedule]]\n{schedule}\n", self.without))?)
     }

@@ -5,15 +5,15 @@ use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
 use tokio::sync::{Mutex, RwLock};
+use waybill_tests::SftpPartner;
+use waybill_tests::api_host::listen;
 use waybill_tests::nats::NatsServer;
 
 use super::faults::Machines;
 use super::partner::Partner;
 use super::schedule::{self, Schedule};
-use crate::acme::Acme;
 use crate::proof::api::{Answer, Api, decision, text};
 use crate::proof::history::{self, COLLECTS, KEEPS, Notes, PURGED, UPLOADED, now, rfc_3339};
-use crate::service::listen;
 
 pub const DESTINATIONS: [&str; 4] = ["keeps", "collects", "ordered", schedule::DESTINATION];
 
@@ -32,12 +32,12 @@ pub struct World {
     pub clients: RwLock<()>,
     creating: Mutex<()>,
     pub is_over: Cell<bool>,
-    pub acme: Acme,
+    pub acme: SftpPartner,
 }
 
 impl World {
     pub async fn start(with_nats: bool) -> anyhow::Result<(Self, Machines)> {
-        let (acme, postgres) = Acme::with_postgres(&[]).await?;
+        let (acme, postgres) = SftpPartner::with_postgres(&[]).await?;
         history::prepare(&acme);
         let partner = Partner::start(&acme).await?;
         for (name, contract) in DESTINATIONS.into_iter().zip([KEEPS, COLLECTS, KEEPS]) {

@@ -1,4 +1,4 @@
-//! Recovery and reconciler of a house, one run at a time, each under its own login.
+//! Recovery and reconciler of an [`InProcessHost`], one run at a time, each under its own login.
 
 use std::time::Duration;
 
@@ -7,9 +7,9 @@ use waybill_remote::SessionLimits;
 use waybill_rules::job::status::Role;
 use waybill_upkeep::{Inspector, Reconciler, ReconcilerSettings, Recovery, RecoverySettings};
 
-use crate::House;
+use crate::InProcessHost;
 
-impl House {
+impl InProcessHost {
     /// Recovery that does not wait for a lease after its start.
     pub async fn recovery(&self) -> anyhow::Result<Recovery> {
         self.recovery_after(Duration::ZERO).await

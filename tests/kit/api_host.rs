@@ -1,26 +1,30 @@
-//! An installation whose host serves the API, and curl as its client.
+//! [`ApiHost`]: a running host that serves the HTTP API, with curl as its client.
+#![expect(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, reason = "a panic is the failed test")]
 
 use std::ops::Deref;
 use std::process::Command;
 
 use serde_json::{Value, json};
-use waybill_tests::services::free_port;
 
-use super::acme::{Acme, KEEPS};
-use super::site::{Running, Site, repository};
+use crate::services::free_port;
+use crate::sftp_partner::KEEPS;
+use crate::{Installation, Process, SftpPartner, repository};
 
-pub struct Service {
-    pub host: Running,
-    pub admin: Client,
-    pub acme: Acme,
+/// An [`SftpPartner`] whose host is running and listens for HTTP, with a client in the role admin.
+pub struct ApiHost {
+    pub host: Process,
+    pub admin: ApiClient,
+    pub acme: SftpPartner,
 }
 
+/// Calls the API with one token.
 #[derive(Clone)]
-pub struct Client {
+pub struct ApiClient {
     pub url: String,
     pub token: String,
 }
 
+/// An HTTP response. `json` is null if the body is not JSON.
 #[derive(Debug)]
 pub struct Reply {
     pub status: u16,
@@ -29,32 +33,32 @@ pub struct Reply {
     pub json: Value,
 }
 
-impl Deref for Service {
-    type Target = Acme;
+impl Deref for ApiHost {
+    type Target = SftpPartner;
 
-    fn deref(&self) -> &Acme {
+    fn deref(&self) -> &SftpPartner {
         &self.acme
     }
 }
 
-impl Service {
+impl ApiHost {
     pub async fn start() -> anyhow::Result<Self> {
-        let acme = Acme::new(&[KEEPS]).await?;
+        let acme = SftpPartner::new(&[KEEPS]).await?;
         acme.rule("acme", "scope = ['a', 'who']");
         Self::of(acme, "corrections = true").await
     }
 
-    /// `http`: further keys of `[http]`, and tables after it.
-    pub async fn of(acme: Acme, http: &str) -> anyhow::Result<Self> {
+    /// Starts the host. `http` holds further keys of `[http]`, and any tables after it.
+    pub async fn of(acme: SftpPartner, http: &str) -> anyhow::Result<Self> {
         let admin = listen(&acme, "waybill.toml", http)?;
         let host = acme.host().await?;
         host.logs("listening on").await?;
         Ok(Self { host, admin, acme })
     }
 
-    /// `options`: of `token create`.
-    pub fn client(&self, options: &str) -> Client {
-        Client {
+    /// A client with a new token, made with these options of `token create`.
+    pub fn client(&self, options: &str) -> ApiClient {
+        ApiClient {
             url: self.admin.url.clone(),
             token: self.ok(&format!("waybill token create {options}")).stdout.trim().to_owned(),
         }
@@ -62,17 +66,24 @@ impl Service {
 }
 
 /// Writes a configuration with `[http]` into this file, and makes a token for an admin. `URL` stands for the host's address.
-pub fn listen(site: &Site, file: &str, http: &str) -> anyhow::Result<Client> {
+pub fn listen(installation: &Installation, file: &str, http: &str) -> anyhow::Result<ApiClient> {
     let address = format!("127.0.0.1:{}", free_port()?);
     let url = format!("http://{address}");
     std::fs::write(
-        site.path(file),
-        format!("{}\n[http]\nlisten = '{address}'\n{}\n", site.read("waybill.toml")?, http.replace("URL", &url)),
+        installation.path(file),
+        format!(
+            "{}\n[http]\nlisten = '{address}'\n{}\n",
+            installation.read("waybill.toml")?,
+            http.replace("URL", &url)
+        ),
     )?;
-    Ok(Client { url, token: site.ok("waybill token create rosa --role admin --all-tenants").stdout.trim().to_owned() })
+    Ok(ApiClient {
+        url,
+        token: installation.ok("waybill token create rosa --role admin --all-tenants").stdout.trim().to_owned(),
+    })
 }
 
-impl Client {
+impl ApiClient {
     pub fn get(&self, path: &str) -> Reply {
         self.send("GET", path, "", &[])
     }
@@ -103,7 +114,7 @@ impl Client {
             .at("/job")
     }
 
-    /// What makes commands use this client.
+    /// The start of a script whose commands go through the API with this token.
     pub fn environment(&self) -> String {
         format!(
             "unset WAYBILL_DATABASE_URL WAYBILL_AS; export WAYBILL_SERVER={} WAYBILL_TOKEN={};",
@@ -125,7 +136,9 @@ impl Client {
 }
 
 impl Reply {
+    /// Checks the status, and that the body contains all of `parts`.
     #[track_caller]
+    #[expect(clippy::return_self_not_must_use, reason = "most callers want only the check")]
     pub fn is(self, status: u16, parts: &[&str]) -> Self {
         assert!(
             self.status == status && parts.iter().all(|part| self.text.contains(part)),
@@ -151,35 +164,22 @@ pub fn new_key() -> String {
     format!("Idempotency-Key: {}", uuid::Uuid::new_v4())
 }
 
-/// Starts `tests/tools/receiver.py`, and answers with its address too.
-pub async fn receiver(site: &Site) -> anyhow::Result<(Running, String)> {
+/// Starts `tests/tools/receiver.py`, which logs webhooks, and returns its address too.
+pub async fn receiver(installation: &Installation) -> anyhow::Result<(Process, String)> {
     let (root, port) = (repository().display().to_string(), free_port()?);
-    let receiver =
-        site.start(&format!("exec {root}/target/tools/python/bin/python {root}/tests/tools/receiver.py {port}"))?;
+    let receiver = installation
+        .start(&format!("exec {root}/target/tools/python/bin/python {root}/tests/tools/receiver.py {port}"))?;
     receiver.logs("ready").await?;
     Ok((receiver, format!("http://127.0.0.1:{port}")))
 }
 
 /// The lines of a log that are JSON.
-pub fn documents(process: &Running) -> Vec<Value> {
+pub fn documents(process: &Process) -> Vec<Value> {
     process.log().lines().filter_map(|line| line.parse().ok()).collect()
 }
 
-/// Compares a file of the repository with what it should be, or with `WAYBILL_BLESS` writes it.
-#[track_caller]
-#[expect(clippy::disallowed_methods, reason = "a switch of the tests")]
-pub fn is_current(file: &str, text: &str) {
-    if std::env::var_os("WAYBILL_BLESS").is_some() {
-        std::fs::write(repository().join(file), text).unwrap();
-    }
-    assert!(
-        std::fs::read_to_string(repository().join(file)).unwrap() == text,
-        "{file} is outdated; run this test with WAYBILL_BLESS=1"
-    );
-}
-
 /// Queues jobs while no worker runs.
-pub async fn backlog(acme: &Acme, destination: &str, jobs: usize) -> anyhow::Result<()> {
+pub async fn backlog(acme: &SftpPartner, destination: &str, jobs: usize) -> anyhow::Result<()> {
     acme.serve(&[destination]).await?.stop();
     let api = listen(acme, "api.toml", "requests_per_second = 10000")?;
     let host = acme.start("exec waybill serve --roles api --config api.toml")?;

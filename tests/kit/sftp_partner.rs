@@ -1,23 +1,29 @@
-//! An installation with one partner, whose SFTP server can hold, refuse or collect at a chosen request.
+//! [`SftpPartner`]: an installation with one partner, whose SFTP server the test controls.
+#![expect(clippy::unwrap_used, clippy::indexing_slicing, reason = "a panic is the failed test")]
 
 use std::ops::Deref;
 use std::time::Duration;
 
 use anyhow::Context as _;
-use waybill_tests::nats::NatsServer;
-use waybill_tests::sftp_server::{Action, Behaviour, Fault, Gate, When};
-use waybill_tests::{Database, Reach, SftpServer, failover, wait};
 
-use super::site::{ROWS, Ran, Running, Site};
+use crate::installation::ROWS;
+use crate::nats::NatsServer;
+use crate::sftp_server::{Action, Behaviour, Fault, Gate, When};
+use crate::{CommandOutput, Database, Installation, Process, Reach, SftpServer, failover, wait};
 
+/// Contract terms of a partner who publishes whole files and keeps them for an hour.
 pub const KEEPS: &str =
     "publishes_whole = true\none_name_space = true\nmay_remove_temporaries = true\nkeeps_seconds = 3600";
+/// Contract terms of a partner who writes acknowledgments.
 pub const ANSWERS: &str = r"acknowledgment = { name = '{final}.ack', accept = '^OK (?P<key>\S+)', refuse = '^NO (?P<key>\S+)', period_seconds = 600 }";
+/// Contract terms of a partner who waits for a trigger file.
 pub const TRIGGER: &str = "auxiliary = [{ name = '{final}.done', trigger = true }]";
+/// Contract terms of a partner who gets every file under the same name.
 pub const REUSED: &str = "names_reused = true\noverwrites_last = 'their mail'";
-/// What a person's decision needs.
+/// The options that a person's decision requires.
 pub const DECIDED: &str = "--reason asked --evidence ticket";
 
+/// A configuration with short intervals.
 const IMPATIENT: &str = "
 plugins = { every_seconds = 1 }
 worker = { lease_seconds = 60, renew_seconds = 1, first_backoff_seconds = 1, longest_backoff_seconds = 1 }
@@ -27,38 +33,40 @@ reconciler = { every_seconds = 1, first_wait_seconds = 1, longest_wait_seconds =
 sweeper = { every_seconds = 1 }
 ";
 
-pub struct Acme {
-    site: Site,
+/// A migrated [`Installation`] with the partner `acme`, whose in-process server can hold, refuse or collect at a chosen
+/// request. No host runs until the test calls [`SftpPartner::host`].
+pub struct SftpPartner {
+    installation: Installation,
     pub server: SftpServer,
     pub database: Database,
 }
 
-impl Deref for Acme {
-    type Target = Site;
-    fn deref(&self) -> &Site {
-        &self.site
+impl Deref for SftpPartner {
+    type Target = Installation;
+    fn deref(&self) -> &Installation {
+        &self.installation
     }
 }
 
-impl Acme {
-    /// Its files are called `KEY.csv`, or `feed.csv` where the contract reuses the name.
+impl SftpPartner {
+    /// `contract` holds lines of `[contract]`. Files are called `KEY.csv`, or `feed.csv` where the contract reuses the name.
     pub async fn new(contract: &[&str]) -> anyhow::Result<Self> {
         Self::on(Database::empty("UTF8").await?, contract).await
     }
 
-    /// With a PostgreSQL of its own.
+    /// Like `new`, on a PostgreSQL server of its own that the test can stop or copy.
     pub async fn with_postgres(contract: &[&str]) -> anyhow::Result<(Self, failover::Server)> {
         let postgres = failover::Server::primary().await?;
         let first = postgres.database();
-        Site::on(&first)?.ok("psql $DB -c 'CREATE DATABASE acme'");
+        Installation::on(&first)?.ok("psql $DB -c 'CREATE DATABASE acme'");
         Ok((Self::on(Database::of_server(first.address(), "acme"), contract).await?, postgres))
     }
 
     async fn on(database: Database, contract: &[&str]) -> anyhow::Result<Self> {
-        let mut site = Site::on(&database)?;
-        std::fs::write(site.path("waybill.toml"), IMPATIENT)?;
-        site.environment.push(("WAYBILL_CONFIG", "waybill.toml".to_owned()));
-        let acme = Self { site, server: SftpServer::start(Behaviour::default()).await?, database };
+        let mut installation = Installation::on(&database)?;
+        std::fs::write(installation.path("waybill.toml"), IMPATIENT)?;
+        installation.environment.push(("WAYBILL_CONFIG", "waybill.toml".to_owned()));
+        let acme = Self { installation, server: SftpServer::start(Behaviour::default()).await?, database };
         acme.ok("waybill migrate --admin-url $DB");
         acme.add("acme", &login(&Reach::in_process(&acme.server, &acme.path(""))?), contract);
         Ok(acme)
@@ -89,7 +97,7 @@ impl Acme {
         );
     }
 
-    /// For a host that will be killed.
+    /// Shortens the leases, for a host that will be killed.
     pub fn short_leases(&self) {
         self.edit("waybill.toml", "lease_seconds = 60", "lease_seconds = 4");
     }
@@ -100,7 +108,7 @@ impl Acme {
     }
 
     /// Starts a host, and has the server checked, so that no scratch file meets a fault.
-    pub async fn host(&self) -> anyhow::Result<Running> {
+    pub async fn host(&self) -> anyhow::Result<Process> {
         let host = self.serve(&["acme"]).await?;
         self.ok("waybill partner check acme");
         Ok(host)
@@ -127,12 +135,12 @@ impl Acme {
             .to_owned()
     }
 
-    pub fn explain(&self, job: &str) -> Ran {
+    pub fn explain(&self, job: &str) -> CommandOutput {
         self.ok(&format!("waybill job explain {job}"))
     }
 
     /// Repeats a command until it says this.
-    pub async fn until(&self, script: &str, text: &str) -> anyhow::Result<Ran> {
+    pub async fn until(&self, script: &str, text: &str) -> anyhow::Result<CommandOutput> {
         let said = wait::until(text, async || {
             tokio::time::sleep(Duration::from_millis(200)).await;
             Ok(Some(self.run(script)).filter(|ran| ran.said.contains(text)))
@@ -140,7 +148,8 @@ impl Acme {
         said.await.with_context(|| self.run(script).said)
     }
 
-    pub async fn tells(&self, job: &str, text: &str) -> anyhow::Result<Ran> {
+    /// Waits until `waybill job explain` says this about the job.
+    pub async fn tells(&self, job: &str, text: &str) -> anyhow::Result<CommandOutput> {
         self.until(&format!("waybill job explain {job}"), text).await
     }
 
@@ -161,7 +170,7 @@ impl Acme {
         self.becomes(&job, "Completed").await.map(|()| job)
     }
 
-    /// A job whose line drops during the upload.
+    /// Creates a job whose connection drops during the upload, and waits until it has failed.
     pub async fn unsent(&self, key: &str) -> anyhow::Result<String> {
         self.server.once(When::Before, Action::Write, Fault::Cut);
         let job = self.create(key);
@@ -173,7 +182,7 @@ impl Acme {
         self.server.set_behaviour(Behaviour::default().collecting(move |name| name.ends_with(ending)));
     }
 
-    /// Holds the answer to the close of a file with this ending.
+    /// Holds the reply to the close of a file with this ending.
     pub fn hold_close(&self, ending: &'static str) -> Gate {
         let gate = Gate::default();
         let mut fault = Some(Fault::Wait(gate.clone()));
@@ -184,10 +193,12 @@ impl Acme {
         gate
     }
 
+    /// Replaces the empty `scope` of a partner's destination with these lines.
     pub fn rule(&self, partner: &str, rules: &str) {
         self.edit(&format!("partners/{partner}/destinations.toml"), "scope = []", rules);
     }
 
+    /// Counts rows. `query` is what follows `FROM`.
     pub fn count(&self, query: &str) -> usize {
         self.ok(&format!("psql $DB -Atc \"SELECT count(*) FROM {query}\"")).stdout.trim().parse().unwrap()
     }
@@ -204,7 +215,7 @@ impl Acme {
         self.edit("waybill.toml", "plugins =", &format!("broker.nats_url = '{}'\nplugins =", nats.url()));
     }
 
-    /// By the server's own log.
+    /// How often the file of this key was written, by the server's own log.
     pub fn publishes(&self, key: &str) -> usize {
         self.server.times_written(&format!("/{key}.csv"))
     }

@@ -1,40 +1,43 @@
-//! Bundles as their authors have them, and the program run on them.
+//! [`BundleDirectory`]: a bundle as its author has it, and `waybill plugin` run on it. No database is involved.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::{Command, Output};
 
 use anyhow::Context as _;
 use serde_json::Value;
 
+use crate::files::copy;
+use crate::{program, repository};
+
 /// A program's name, and the shell script that stands for it.
 pub type Tool<'a> = (&'a str, &'a str);
 
 /// A bundle in a directory of its own.
-pub struct Bench {
+pub struct BundleDirectory {
     directory: tempfile::TempDir,
     name: String,
 }
 
-impl Bench {
+impl BundleDirectory {
     /// A shipped bundle with its cases.
     pub fn shipped(name: &str) -> anyhow::Result<Self> {
-        let bench = Self { directory: tempfile::tempdir()?, name: name.to_owned() };
-        copy(&repository().join("plugins/bundles").join(name), &bench.bundle())?;
-        Ok(bench)
+        let bundle = Self { directory: tempfile::tempdir()?, name: name.to_owned() };
+        copy(&repository().join("plugins/bundles").join(name), &bundle.path())?;
+        Ok(bundle)
     }
 
     /// A bundle of one case, whose builder writes two rows.
     pub fn made(manifest: &str, case: &str, destination: &str) -> anyhow::Result<Self> {
-        let bench = Self { directory: tempfile::tempdir()?, name: "made".to_owned() };
-        std::fs::create_dir_all(bench.bundle().join("tests/rows"))?;
-        bench.write("partner.toml", &format!("partner = 'made'\nrevision = 1\n{manifest}"))?;
-        bench.write("tests/one.toml", case)?;
-        bench.write("tests/rows/two.jsonl", "[{\"name\":\"n\",\"of\":\"integer\"}]\n[1]\n[2]\n")?;
-        bench.components("csv-builder", destination)?;
-        Ok(bench)
+        let bundle = Self { directory: tempfile::tempdir()?, name: "made".to_owned() };
+        std::fs::create_dir_all(bundle.path().join("tests/rows"))?;
+        bundle.write("partner.toml", &format!("partner = 'made'\nrevision = 1\n{manifest}"))?;
+        bundle.write("tests/one.toml", case)?;
+        bundle.write("tests/rows/two.jsonl", "[{\"name\":\"n\",\"of\":\"integer\"}]\n[1]\n[2]\n")?;
+        bundle.components("csv-builder", destination)?;
+        Ok(bundle)
     }
 
-    /// Nothing yet: a name for a bundle.
+    /// A place for a bundle `acme` that does not exist yet.
     pub fn empty() -> anyhow::Result<Self> {
         Ok(Self { directory: tempfile::tempdir()?, name: "acme".to_owned() })
     }
@@ -44,23 +47,23 @@ impl Bench {
         Ok(self.authors(command, arguments).output()?)
     }
 
-    /// The same, to be changed before it runs.
-    pub fn authors(&self, command: &str, arguments: &[&str]) -> Command {
+    /// The command that `author` runs, for a test that changes it first.
+    pub fn authors(&self, subcommand: &str, arguments: &[&str]) -> Command {
         let target = repository().join("target");
-        let mut program = Command::new(env!("CARGO_BIN_EXE_waybill"));
-        program
+        let mut command = Command::new(program::path());
+        command
             .current_dir(self.directory.path())
             .env_remove("WAYBILL_TOOLS")
             .env("XDG_CACHE_HOME", target.join("cache"))
             .env("WAYBILL_PLUGIN_CACHE", target.join("cache/waybill/compiled"))
             // The standard library may have to be compiled too; once is enough.
             .env("CARGO_TARGET_DIR", target.join("bundles"))
-            .args(["plugin", command, &self.name])
+            .args(["plugin", subcommand, &self.name])
             .args(arguments);
-        program
+        command
     }
 
-    pub fn bundle(&self) -> PathBuf {
+    pub fn path(&self) -> PathBuf {
         self.directory.path().join(&self.name)
     }
 
@@ -79,7 +82,7 @@ impl Bench {
     /// Files that a build made and did not finish.
     pub fn unfinished(&self) -> anyhow::Result<Vec<PathBuf>> {
         let mut unfinished = Vec::new();
-        for entry in std::fs::read_dir(self.bundle())? {
+        for entry in std::fs::read_dir(self.path())? {
             let path = entry?.path();
             if path.extension().is_some_and(|extension| extension == "unfinished") {
                 unfinished.push(path);
@@ -89,11 +92,11 @@ impl Bench {
     }
 
     pub fn write(&self, file: &str, text: &str) -> anyhow::Result<()> {
-        Ok(std::fs::write(self.bundle().join(file), text)?)
+        Ok(std::fs::write(self.path().join(file), text)?)
     }
 
     pub fn read(&self, file: &str) -> anyhow::Result<Vec<u8>> {
-        Ok(std::fs::read(self.bundle().join(file))?)
+        Ok(std::fs::read(self.path().join(file))?)
     }
 
     fn components(&self, builder: &str, destination: &str) -> anyhow::Result<()> {
@@ -104,7 +107,7 @@ impl Bench {
     /// A component that our set-up built, as this part of the bundle.
     pub fn component(&self, part: &str, guest: &str) -> anyhow::Result<()> {
         let built = repository().join("target/plugins").join(format!("{guest}.wasm"));
-        std::fs::copy(&built, self.bundle().join(format!("{part}.wasm")))
+        std::fs::copy(&built, self.path().join(format!("{part}.wasm")))
             .with_context(|| format!("{} is not built; run tests/setup.sh plugins", built.display()))?;
         Ok(())
     }
@@ -119,12 +122,12 @@ impl Bench {
 
     /// `waybill plugin …` in an empty environment.
     pub fn bare(&self) -> Command {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_waybill"));
-        command.current_dir(self.directory.path()).env_clear().arg("plugin");
+        let mut command = program::command();
+        command.current_dir(self.directory.path()).arg("plugin");
         command
     }
 
-    /// The same with `--json`: the exit code and the report.
+    /// Runs `waybill plugin test --json`, and returns the exit code and the report.
     pub fn report(&self, arguments: &[&str]) -> anyhow::Result<(Option<i32>, Value)> {
         let output = self.test(&[arguments, &["--json"]].concat())?;
         let said = String::from_utf8_lossy(&output.stderr).into_owned();
@@ -169,23 +172,4 @@ fn text<'a>(value: &'a Value, name: &str) -> &'a str {
 pub fn fault<'a>(report: &'a Value, id: &str) -> &'a Value {
     let faults = list(report, "cases").first().map_or(&[][..], |case| list(case, "faults"));
     faults.iter().find(|fault| part(fault, "fault") == id).unwrap_or(&Value::Null)
-}
-
-pub fn repository() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
-}
-
-/// A directory with all that is in it.
-pub fn copy(from: &Path, to: &Path) -> anyhow::Result<()> {
-    std::fs::create_dir_all(to)?;
-    for entry in std::fs::read_dir(from)? {
-        let entry = entry?;
-        let target = to.join(entry.file_name());
-        if entry.file_type()?.is_dir() {
-            copy(&entry.path(), &target)?;
-        } else {
-            std::fs::copy(entry.path(), target)?;
-        }
-    }
-    Ok(())
 }

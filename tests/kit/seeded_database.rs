@@ -1,6 +1,6 @@
-//! A database with one tenant and one destination, pools of the two roles that a job's way needs most, and jobs brought
-//! to a state by the very statements that the host uses.
+//! [`SeededDatabase`]: a database in which a test brings jobs to any state. No worker and no server runs.
 
+use std::process::{Child, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context, bail};
@@ -11,17 +11,21 @@ use waybill_rules::job::evidence::PublishForm;
 use waybill_rules::job::facts::{FileFacts, Sha256};
 use waybill_rules::job::model::{ClaimedJob, Digests};
 use waybill_rules::job::status::{EventKind, Role, Status};
+use waybill_store::take_over::{self, Resolution, Resolve, TakeOver};
 use waybill_store::{
     self as store, Authorization, Cancellation, CancellationRequest, CheckedServer, Claim,
     ConnectOptions as StoreOptions, Creation, Delivery, DeliveryOutcome, Finish, FinishedCheck, NewJob, Pool,
     RecordedCancellation, Release, ServerFindings, Write,
 };
-use waybill_tests::{Database, wait};
+
+use crate::{CommandOutput, Database, program, wait};
 
 pub const LEASE: Duration = Duration::from_secs(60);
 pub const MAX_ATTEMPTS: i32 = 3;
 
-pub struct World {
+/// A migrated database with one tenant and one destination. Jobs move by the host's own statements, each under the
+/// role that the host uses for it.
+pub struct SeededDatabase {
     pub database: Database,
     pub api: Pool,
     pub worker: Pool,
@@ -36,16 +40,16 @@ pub struct Attempt {
     pub attempt: Uuid,
 }
 
-impl World {
+impl SeededDatabase {
     pub async fn new() -> anyhow::Result<Self> {
         Self::on(Database::fresh().await?).await
     }
 
     pub async fn on(database: Database) -> anyhow::Result<Self> {
         let (api, worker) = (pool(&database, Role::Api).await?, pool(&database, Role::Worker).await?);
-        let mut world = Self { database, api, worker, tenant: Uuid::new_v4(), destination: Uuid::nil() };
-        world.destination = world.destination(world.tenant, json!({})).await?;
-        Ok(world)
+        let mut db = Self { database, api, worker, tenant: Uuid::new_v4(), destination: Uuid::nil() };
+        db.destination = db.destination(db.tenant, json!({})).await?;
+        Ok(db)
     }
 
     /// The host's own pool of a role.
@@ -101,14 +105,15 @@ impl World {
     }
 
     pub fn new_job(&self) -> NewJob {
+        let id = Uuid::now_v7();
         NewJob {
-            id: Uuid::new_v4(),
+            id,
             tenant: self.tenant,
             destination: self.destination,
-            scope: json!({ "list": "spring" }),
+            scope: json!({ "region": "emea" }),
             not_before: None,
             priority: 0,
-            delivery_key: Uuid::new_v4().to_string(),
+            delivery_key: format!("key-{id}"),
             created_by: "olga".to_owned(),
         }
     }
@@ -134,9 +139,13 @@ impl World {
         store::claim(&self.worker, Self::claim(job, version), None).await?.written().context("the claim was refused")
     }
 
+    /// Claims a queued job.
+    pub async fn attempt(&self, job: Uuid) -> anyhow::Result<Attempt> {
+        Ok(Attempt { job, attempt: self.claimed(job).await?.attempt })
+    }
+
     pub async fn running(&self) -> anyhow::Result<Attempt> {
-        let claimed = self.claimed(self.queued().await?).await?;
-        Ok(Attempt { job: claimed.id, attempt: claimed.attempt })
+        self.attempt(self.queued().await?).await
     }
 
     /// What the attempt asks to deliver: a name of its own.
@@ -165,6 +174,7 @@ impl World {
         }
     }
 
+    /// A delivering job that has passed the publish fence.
     pub async fn intended(&self) -> anyhow::Result<Attempt> {
         let of = self.delivering().await?;
         self.intend(of).await?.written().context("the fence was refused")?;
@@ -175,21 +185,41 @@ impl World {
         Ok(store::intend_publish(&self.worker, of.job, of.attempt, PublishForm::Rename).await?)
     }
 
-    pub async fn finish(&self, of: Attempt, outcome: DeliveryOutcome) -> anyhow::Result<Write<()>> {
-        let finish = Finish {
+    /// What a worker ends a delivery with.
+    pub fn ending(of: Attempt, outcome: DeliveryOutcome) -> Finish {
+        Finish {
             job: of.job,
             attempt: of.attempt,
             outcome,
-            proof: json!({ "because": "the test says so" }),
+            proof: json!({ "because": "The test says so." }),
             look_after: Duration::from_secs(10),
             acknowledgment_within: None,
-        };
-        Ok(store::finish_delivery(&self.worker, finish, None).await?)
+        }
+    }
+
+    pub async fn finish(&self, of: Attempt, outcome: DeliveryOutcome) -> anyhow::Result<Write<()>> {
+        Ok(store::finish_delivery(&self.worker, Self::ending(of, outcome), None).await?)
     }
 
     pub async fn ended(&self, outcome: DeliveryOutcome) -> anyhow::Result<Attempt> {
         let of = self.intended().await?;
         self.finish(of, outcome).await?.written().context("the terminal write was refused")?;
+        Ok(of)
+    }
+
+    /// A delivery whose lease expired, and that recovery could not settle.
+    pub async fn unknown(&self, passed_the_fence: bool) -> anyhow::Result<Attempt> {
+        let of = if passed_the_fence { self.intended().await? } else { self.delivering().await? };
+        self.expire(of).await?;
+        let resolve = Resolve {
+            take_over: TakeOver { job: of.job, attempt: of.attempt, run: "run-1".to_owned() },
+            resolution: Resolution::OutcomeUnknown,
+            proof: json!({ "because": "Nothing was seen." }),
+            look_after: Duration::from_secs(10),
+            acknowledgment_within: None,
+        };
+        let recovery = self.pool(Role::Recovery).await?;
+        take_over::resolve(&recovery, resolve).await?.written().context("the takeover was refused")?;
         Ok(of)
     }
 
@@ -254,6 +284,48 @@ impl World {
         Ok(self.found(job).await?.status)
     }
 
+    /// The status as people see it, with the reason of a failure: `Failed/NotDelivered`.
+    pub async fn state(&self, job: Uuid) -> anyhow::Result<String> {
+        let found = self.found(job).await?;
+        Ok(found.failure_reason.map_or_else(|| found.status.to_string(), |reason| format!("{}/{reason}", found.status)))
+    }
+
+    /// From now on the destination's partner accepts only delivery keys that match this pattern.
+    pub async fn accept_keys(&self, destination: Uuid, pattern: &str) -> anyhow::Result<()> {
+        let manifest = json!({ "names": { "key": pattern } });
+        self.run(Role::Worker, &format!("UPDATE destinations SET manifest = '{manifest}' WHERE id = '{destination}'"))
+            .await?;
+        Ok(())
+    }
+
+    /// Runs `waybill GROUP …` as an operator of the tenant.
+    pub fn program(&self, group: &str, arguments: &[&str]) -> anyhow::Result<CommandOutput> {
+        Ok(program::operator(&self.database, self.tenant).arg(group).args(arguments).output()?.into())
+    }
+
+    /// Runs `waybill job …`.
+    pub fn waybill(&self, arguments: &[&str]) -> anyhow::Result<CommandOutput> {
+        self.program("job", arguments)
+    }
+
+    /// Runs `waybill job explain`, which must succeed.
+    pub fn explain(&self, job: Uuid) -> anyhow::Result<CommandOutput> {
+        Ok(self.waybill(&["explain", &job.to_string()])?.says(0, &[]))
+    }
+
+    /// Starts `waybill job …` with its outputs piped.
+    pub fn start(&self, arguments: &[&str]) -> anyhow::Result<Child> {
+        let mut command = program::operator(&self.database, self.tenant);
+        Ok(command.arg("job").args(arguments).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()?)
+    }
+
+    /// Runs `waybill job replace`, and returns the id of the replacement.
+    pub fn replaced(&self, original: Uuid, arguments: &[&str]) -> anyhow::Result<Uuid> {
+        let replace = ["replace", &original.to_string(), "--reason", "they lost it", "--json"];
+        let made = self.waybill(&[&replace[..], arguments].concat())?.says(0, &[]).only_json()?;
+        Ok(made.get("replacement").and_then(|id| id.as_str()).context("no id")?.parse()?)
+    }
+
     pub async fn kinds(&self, job: Uuid) -> anyhow::Result<Vec<EventKind>> {
         Ok(store::events_of(&self.worker, job).await?.iter().map(|event| event.kind).collect())
     }
@@ -282,7 +354,7 @@ impl World {
 
     /// An uncommitted event of this kind: the statement that writes it for real does all its other work, then waits for
     /// the unique index. So a test can stop a single statement just before its commit.
-    pub async fn hold_event(&self, of: Attempt, kind: EventKind) -> anyhow::Result<Held> {
+    pub async fn hold_event(&self, of: Attempt, kind: EventKind) -> anyhow::Result<OpenTransaction> {
         let mut connection = self.login(Role::Worker).await?;
         sqlx::query("BEGIN").execute(&mut connection).await?;
         sqlx::query(
@@ -294,27 +366,27 @@ impl World {
         .bind(kind.as_str())
         .execute(&mut connection)
         .await?;
-        Held::of(connection).await
+        OpenTransaction::of(connection).await
     }
 
     /// A transaction of a role that has run this statement and stays open.
-    pub async fn hold(&self, role: Role, statement: &str) -> anyhow::Result<Held> {
+    pub async fn hold(&self, role: Role, statement: &str) -> anyhow::Result<OpenTransaction> {
         let mut connection = self.login(role).await?;
         sqlx::query("BEGIN").execute(&mut connection).await?;
         sqlx::query(AssertSqlSafe(statement)).execute(&mut connection).await?;
-        Held::of(connection).await
+        OpenTransaction::of(connection).await
     }
 }
 
 /// An open transaction.
-pub struct Held {
+pub struct OpenTransaction {
     connection: PgConnection,
     pub pid: i32,
 }
 
-impl Held {
+impl OpenTransaction {
     async fn of(mut connection: PgConnection) -> anyhow::Result<Self> {
-        let pid = waybill_tests::database::backend_pid(&mut connection).await?;
+        let pid = crate::database::backend_pid(&mut connection).await?;
         Ok(Self { connection, pid })
     }
 

@@ -1,8 +1,10 @@
-//! A running Waybill inside a test: a database of its own, a partner's server, a bundle, workers and a dispatcher, made of
-//! the same parts as `waybill serve` and with short times.
+//! [`InProcessHost`]: the parts of `waybill serve` inside the test's own process.
 //!
-//! Nothing here is faked: jobs are created by the API's role, wake-ups go through outbox and broker, files are built by
-//! the CSV guest from rows in PostgreSQL and delivered over SSH.
+//! Nothing is faked: the API's role creates jobs, wake-ups go through outbox and broker, and the CSV plugin builds files
+//! from rows in PostgreSQL. The parts are put together here and not by `waybill_service`, because tests need what a
+//! configuration cannot say: times below a second, a proxy before one pool, and one run of recovery at a time.
+
+mod upkeep;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -18,22 +20,20 @@ use waybill_delivery::{RetrySettings, Worker, WorkerParts};
 use waybill_plugin::{Bundle, PluginSettings, Plugins, Registry};
 use waybill_remote::{SessionCache, SessionLimits};
 use waybill_rules::job::model::Job;
-use waybill_rules::job::status::{Role, Status};
+use waybill_rules::job::status::{EventKind, Role, Status};
 use waybill_spool::Spool;
-use waybill_store::{
-    self as store, AttemptEvent, Cancellation, CancellationRequest, ConnectOptions, Creation, NewJob, Pool,
-};
+use waybill_store::{self as store, AttemptEvent, Cancellation, CancellationRequest, Creation, NewJob, Pool};
 use waybill_upkeep::{BundleChange, Dispatcher, DispatcherSettings, Registrar};
 
 use crate::services::TestDirectory;
-use crate::{Database, Proxy, Reach, wait};
+use crate::{Database, Proxy, Reach, SftpServer, Sshd, wait};
 
-/// The tenant whose jobs a house delivers.
+/// The tenant whose jobs an [`InProcessHost`] delivers.
 pub const TENANT: Uuid = Uuid::from_u128(0x7e4a_0001);
-/// Its one destination.
+/// That tenant's one destination.
 pub const DESTINATION: Uuid = Uuid::from_u128(0xde57_0001);
 
-/// What a house is made of; the defaults deliver a small CSV file.
+/// The bundle and the settings of an [`InProcessHost`]. The defaults deliver a small CSV file.
 pub struct Plan {
     /// The manifest without `partner` and `revision`.
     pub manifest: String,
@@ -51,11 +51,11 @@ pub struct Plan {
     pub first_backoff: Duration,
     /// How long its workers wait for the partner's server.
     pub limits: SessionLimits,
-    /// Where the destination's query runs instead of the house's own database, and what it asks.
+    /// Where the destination's query runs instead of the host's own database, and what it asks.
     pub query: Option<PlannedQuery>,
 }
 
-/// The query of a destination, in place of the house's own.
+/// The query of a destination, in place of the default one.
 pub struct PlannedQuery {
     pub url: String,
     pub sql: &'static str,
@@ -83,8 +83,8 @@ impl Default for Plan {
     }
 }
 
-/// A house. Workers and dispatchers are started by the test.
-pub struct House {
+/// A database of its own with one loaded bundle, `acme`. The test starts the workers and dispatchers that it needs.
+pub struct InProcessHost {
     pub database: Database,
     pub admin: PgPool,
     pub api: Pool,
@@ -94,15 +94,16 @@ pub struct House {
     pub registry: Registry,
     pub(crate) plan: Plan,
     directory: TestDirectory,
+    _secrets: Option<tempfile::TempDir>,
 }
 
 /// A worker or dispatcher that runs until it is stopped or dropped.
-pub struct Running {
+pub struct Task {
     shutdown: CancellationToken,
     task: tokio::task::JoinHandle<bool>,
 }
 
-impl Running {
+impl Task {
     /// Tells it to stop and waits. True if nothing was under way at its end.
     pub async fn stop(mut self) -> anyhow::Result<bool> {
         self.shutdown.cancel();
@@ -115,7 +116,7 @@ impl Running {
     }
 }
 
-impl Drop for Running {
+impl Drop for Task {
     fn drop(&mut self) {
         self.task.abort();
     }
@@ -145,8 +146,20 @@ pub async fn compiling() -> anyhow::Result<std::fs::File> {
     tokio::task::spawn_blocking(move || lock.lock().map(|()| lock)).await?.context("waiting to compile plugins")
 }
 
-impl House {
-    /// Builds a house before this server.
+impl InProcessHost {
+    /// Builds a host that delivers to OpenSSH.
+    pub async fn openssh(server: &Sshd, plan: Plan) -> anyhow::Result<Self> {
+        Self::before(&Reach::openssh(server)?, plan).await
+    }
+
+    /// Builds a host that delivers to the simulated SFTP server.
+    pub async fn simulated(server: &SftpServer, plan: Plan) -> anyhow::Result<Self> {
+        let secrets = tempfile::tempdir()?;
+        let host = Self::before(&Reach::in_process(server, secrets.path())?, plan).await?;
+        Ok(Self { _secrets: Some(secrets), ..host })
+    }
+
+    /// Builds a host that delivers to any SFTP server.
     pub async fn before(reach: &Reach, plan: Plan) -> anyhow::Result<Self> {
         let Reach { port, user, host_key, directory, secret } = reach;
         let place = format!(
@@ -155,13 +168,13 @@ impl House {
         Self::at(&place, plan).await
     }
 
-    /// Builds a house whose destination lies where these lines of `destinations.toml` say.
+    /// Builds a host whose destination lies where these lines of `destinations.toml` say.
     pub async fn at(place: &str, plan: Plan) -> anyhow::Result<Self> {
         Box::pin(Self::build(place, plan)).await
     }
 
     async fn build(place: &str, plan: Plan) -> anyhow::Result<Self> {
-        let directory = TestDirectory::new("house")?;
+        let directory = TestDirectory::new("host")?;
         let database = Database::fresh().await?;
         let admin = database.admin().await?;
         fill(&admin, plan.rows).await?;
@@ -198,7 +211,7 @@ impl House {
         drop(turn);
         let bundle = registry.bundles().into_iter().next().context("no bundle was loaded")?;
         let api = database.store(Role::Api).await?;
-        Ok(Self { database, admin, api, bundle, registry, plan, directory })
+        Ok(Self { database, admin, api, bundle, registry, plan, directory, _secrets: None })
     }
 
     /// Where its bundles lie.
@@ -247,7 +260,7 @@ impl House {
         format!("contacts-{}.csv", job.simple())
     }
 
-    /// A new click on cancel.
+    /// Requests a cancellation, under a new request id.
     pub async fn cancel(&self, job: Uuid) -> anyhow::Result<Cancellation> {
         let request = CancellationRequest {
             tenant: TENANT,
@@ -268,7 +281,7 @@ impl House {
         Ok(store::events_of(&self.api, job).await?)
     }
 
-    /// Waits until the job stands so.
+    /// Waits until the job has this status.
     pub async fn until(&self, job: Uuid, status: Status) -> anyhow::Result<Job> {
         wait::until(&format!("the job to be {status}"), async || {
             let job = self.job(job).await?;
@@ -296,7 +309,7 @@ impl House {
         .await
     }
 
-    /// The same until its destination could not be reached so many times in a row.
+    /// Moves delays into the past until the destination has been unreachable so many times in a row.
     pub async fn until_unreached(&self, times: i32) -> anyhow::Result<()> {
         wait::until("the destination to be tried in vain", async || {
             self.pass_time().await?;
@@ -320,6 +333,15 @@ impl House {
         Ok(())
     }
 
+    /// Waits until a worker has returned the job to the queue, and says why it did so the first time.
+    pub async fn until_released(&self, job: Uuid) -> anyhow::Result<String> {
+        wait::until("the job to be handed back", async || {
+            let released = self.events(job).await?.into_iter().find(|event| event.kind == EventKind::ReleasedByWorker);
+            Ok(released.and_then(|event| Some(event.detail?.get("why")?.as_str()?.to_owned())))
+        })
+        .await
+    }
+
     /// Waits until a person has to mend its destination, and says what.
     pub async fn until_attention(&self) -> anyhow::Result<String> {
         wait::until("the destination to need attention", async || {
@@ -330,23 +352,23 @@ impl House {
     }
 
     /// A worker of its own name, with its own pools and sessions.
-    pub async fn worker(&self) -> anyhow::Result<Running> {
+    pub async fn worker(&self) -> anyhow::Result<Task> {
         self.worker_named(&format!("worker-{}", Uuid::new_v4().simple())).await
     }
 
-    pub async fn worker_named(&self, name: &str) -> anyhow::Result<Running> {
+    pub async fn worker_named(&self, name: &str) -> anyhow::Result<Task> {
         let (pool, keeper) = (self.database.store(Role::Worker).await?, self.database.store(Role::Worker).await?);
         self.run_worker(name, pool, keeper)
     }
 
-    /// A worker whose every statement goes through this line; its renewals take their own.
-    pub async fn worker_on(&self, line: &Proxy) -> anyhow::Result<Running> {
+    /// A worker whose every statement goes through this proxy, except the renewals of its leases.
+    pub async fn worker_on(&self, line: &Proxy) -> anyhow::Result<Task> {
         let pool = line.store(&self.database, Role::Worker).await?;
         let keeper = self.database.store(Role::Worker).await?;
         self.run_worker(&format!("worker-{}", Uuid::new_v4().simple()), pool, keeper)
     }
 
-    fn run_worker(&self, name: &str, pool: Pool, keeper_pool: Pool) -> anyhow::Result<Running> {
+    fn run_worker(&self, name: &str, pool: Pool, keeper_pool: Pool) -> anyhow::Result<Task> {
         let parts = WorkerParts {
             name: name.to_owned(),
             receiver: Receiver::new(pool.clone(), name, Duration::from_secs(30)),
@@ -373,11 +395,11 @@ impl House {
         let worker = Worker::new(parts);
         let shutdown = CancellationToken::new();
         let told = shutdown.clone();
-        Ok(Running { shutdown, task: tokio::spawn(async move { worker.run(told, Duration::from_secs(30)).await }) })
+        Ok(Task { shutdown, task: tokio::spawn(async move { worker.run(told, Duration::from_secs(30)).await }) })
     }
 
-    /// A dispatcher that looks often.
-    pub async fn dispatcher(&self) -> anyhow::Result<Running> {
+    /// A dispatcher that polls often.
+    pub async fn dispatcher(&self) -> anyhow::Result<Task> {
         let pool = self.database.store(Role::Dispatcher).await?;
         let shutdown = CancellationToken::new();
         let settings = DispatcherSettings::new("dispatcher");
@@ -392,7 +414,7 @@ impl House {
             }
             true
         });
-        Ok(Running { shutdown, task })
+        Ok(Task { shutdown, task })
     }
 
     /// A connection on which the guards are off, for what only time could do. Only the superuser may switch them off.
@@ -422,7 +444,7 @@ impl House {
         let mut bytes = 0;
         for entry in std::fs::read_dir("/proc/self/fd")? {
             let path = entry?.path();
-            // A descriptor may be closed between the listing and the look.
+            // A descriptor may be closed between the listing and this call.
             let Ok(target) = std::fs::read_link(&path) else { continue };
             if target.starts_with(&spool) {
                 bytes += std::fs::metadata(&path).map_or(0, |metadata| metadata.len());
@@ -458,9 +480,4 @@ async fn fill(admin: &PgPool, rows: i32) -> anyhow::Result<()> {
         sqlx::query(AssertSqlSafe(statement)).execute(admin).await?;
     }
     Ok(())
-}
-
-/// Connect options with a name of the test's own, to find its connections.
-pub fn options(database: &Database, application: &str) -> ConnectOptions {
-    ConnectOptions::new(database.url(), application)
 }

@@ -1,0 +1,97 @@
+//! [`Installation`]: the program as a user has it, run from a shell in an empty directory.
+#![expect(clippy::unwrap_used, reason = "a panic is the failed test")]
+
+use std::fs;
+use std::os::unix::fs::{PermissionsExt as _, symlink};
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+
+use anyhow::Context as _;
+
+use crate::{CommandOutput, Database, Process, Sshd, program, repository};
+
+/// All that is on the PATH beside the program.
+const TOOLS: [&str; 13] =
+    ["cat", "curl", "cp", "mkdir", "mv", "rm", "sed", "script", "psql", "pg_dump", "sftp", "ssh", "ssh-keygen"];
+
+/// Options of `partner add` for two rows from the installation's own database.
+pub const ROWS: &str =
+    r#"--from-env DB --all-rows --sql "SELECT * FROM (VALUES (1, 'Ann'), (2, 'Jürg')) t (id, name)""#;
+/// Those rows as the built-in builder writes them.
+pub const CSV: &str = "id,name\r\n1,Ann\r\n2,Jürg\r\n";
+
+/// A temporary directory in which Bash scripts run, with only the program and a few tools on the PATH.
+pub struct Installation {
+    directory: tempfile::TempDir,
+    pub environment: Vec<(&'static str, String)>,
+}
+
+impl Installation {
+    pub fn new() -> anyhow::Result<Self> {
+        let installation = Self { directory: tempfile::tempdir()?, environment: Vec::new() };
+        // Under root a private PostgreSQL has an account of its own, which must get there.
+        fs::set_permissions(installation.path(""), fs::Permissions::from_mode(0o755))?;
+        fs::create_dir(installation.path("bin"))?;
+        symlink(program::path(), installation.path("bin/waybill"))?;
+        for tool in TOOLS {
+            symlink(Path::new("/usr/bin").join(tool), installation.path("bin").join(tool))?;
+        }
+        Ok(installation)
+    }
+
+    /// An installation that uses this database. Scripts find its URL in `$DB`.
+    pub fn on(database: &Database) -> anyhow::Result<Self> {
+        let mut installation = Self::new()?;
+        installation.environment = vec![
+            ("WAYBILL_DATABASE_URL", database.url()),
+            ("DB", database.url()),
+            ("WAYBILL_AS", "rosa".to_owned()),
+            ("WAYBILL_PLUGIN_CACHE", repository().join("target/cache/waybill/compiled").display().to_string()),
+        ];
+        Ok(installation)
+    }
+
+    pub fn path(&self, name: &str) -> PathBuf {
+        self.directory.path().join(name)
+    }
+
+    pub fn read(&self, name: &str) -> anyhow::Result<String> {
+        fs::read_to_string(self.path(name)).with_context(|| name.to_owned())
+    }
+
+    fn shell(&self, script: &str) -> Command {
+        let mut shell = Command::new("/bin/bash");
+        shell.args(["-euc", script]).current_dir(self.path("")).stdin(Stdio::null());
+        shell.env_clear().env("PATH", self.path("bin")).env("HOME", self.path("")).envs(self.environment.clone());
+        shell
+    }
+
+    pub fn run(&self, script: &str) -> CommandOutput {
+        self.shell(script).output().unwrap().into()
+    }
+
+    /// Runs a script that must succeed.
+    #[track_caller]
+    pub fn ok(&self, script: &str) -> CommandOutput {
+        self.run(script).says(0, &[])
+    }
+
+    /// Starts a script whose last command begins with `exec`.
+    pub fn start(&self, script: &str) -> anyhow::Result<Process> {
+        Process::start(&mut self.shell(script), self.path(&format!("{}.log", uuid::Uuid::new_v4())))
+    }
+
+    /// Starts a host, and waits until it serves these bundles.
+    pub async fn serve(&self, bundles: &[&str]) -> anyhow::Result<Process> {
+        let host = self.start("exec waybill serve")?;
+        for bundle in bundles {
+            host.logs(&format!("the bundle is served bundle=\"{bundle}\"")).await?;
+        }
+        Ok(host)
+    }
+}
+
+/// Options of `partner add` for the login's own directory on this server, without its host key.
+pub fn login(server: &Sshd) -> String {
+    format!("--to sftp://{}@127.0.0.1:{} --key-file {}", server.user(), server.port(), server.client_key().display())
+}
