@@ -1,4 +1,4 @@
-//! Holds the architecture: what may import what, what a statement may say, that each claimed requirement has its test.
+//! Rules for the repository: what may import what, what a statement may say, and that each requirement has a test.
 //!
 //! These tests read the sources as text and syntax; each check is also shown to fail on a source that breaks it.
 
