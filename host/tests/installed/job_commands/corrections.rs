@@ -58,7 +58,7 @@ async fn cor_03_a_failed_replacement_is_not_completed_while_another_holds_the_sl
         ..SeededDatabase::delivery(waybill_tests::Attempt { job: original, ..first })
     };
     assert_eq!(
-        waybill_store::authorize_delivery(&db.worker, delivery).await?,
+        waybill_store::authorize_delivery(&db.worker, delivery, None).await?,
         waybill_store::Authorization::Authorized
     );
     assert!(db.intend(first).await?.is_written());
