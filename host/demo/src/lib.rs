@@ -1,112 +1,107 @@
-//! `waybill demo`: everything at work, with nothing played.
+//! `waybill demo`: real hosts deliver to private OpenSSH servers while things go wrong.
 //!
-//! A private PostgreSQL holds the host's schema and a customer database; private OpenSSH servers are the partners; the
-//! plugins are the built-in ones, in the bundles of `plugins/bundles`; jobs are created and canceled through the store,
-//! as the other commands do it, and run by the same worker and dispatcher that `waybill serve` runs. In a second act that
-//! is `waybill serve` itself, in processes that are killed and paused (`lost_workers`). What is said at the end was asked of
-//! those servers through their own clients (`verify`). It promises nothing about speed.
+//! `installation` starts the database, the servers and the hosts. `scenes` is what happens to the jobs. `checks` compares
+//! the record with what the partners' servers have, and `summary` prints the result. `keep` leaves work in the console.
+//!
+//! The demo shows a few failures. The crash matrix and the chaos run of the tests cover all the others.
 
+mod checks;
+mod customers;
 mod directory;
-mod findings;
-mod history;
+mod installation;
 mod jobs;
-mod line;
-mod lost_workers;
-mod open_work;
+mod keep;
 mod output;
 mod partners;
-mod psql;
+mod program;
+mod proxy;
 mod scenes;
-mod stage;
-mod table;
-mod tenants;
-mod verify;
-mod watch;
+mod summary;
 
 use std::path::PathBuf;
-use std::time::Duration;
+use std::time::Instant;
 
 use anyhow::{Context as _, bail};
-use directory::Directory;
 use futures::future::LocalBoxFuture;
-pub use output::Output;
-use stage::Stage;
-use tokio_util::sync::CancellationToken;
+use tokio::signal::unix::{SignalKind, signal};
+
+use crate::directory::DemoDirectory;
+use crate::installation::Installation;
+pub use crate::output::Output;
+use crate::summary::Summary;
+
+const INTERRUPTED: &str = "interrupted; everything that was started has been stopped";
 
 /// How to run the demo.
 #[derive(Debug)]
 pub struct Demo {
     /// Leave everything running until a signal.
     pub keep: bool,
-    /// A directory with components to use in place of the built-in ones.
+    /// A directory with plugins to use in place of the built-in ones.
     pub plugins: Option<PathBuf>,
     /// Where everything is stored and kept; a temporary directory if absent.
     pub directory: Option<PathBuf>,
 }
 
-/// All jobs have ended by then, or something is wrong.
-const WITHIN: Duration = Duration::from_secs(120);
-
 impl Demo {
-    /// Fails unless everything that it reports is true.
+    /// Fails unless everything that the demo prints is true.
     pub fn run(self, output: Output) -> LocalBoxFuture<'static, anyhow::Result<()>> {
-        Box::pin(self.perform(output))
+        Box::pin(self.run_until_signal(output))
     }
 
-    async fn perform(self, output: Output) -> anyhow::Result<()> {
-        let began = tokio::time::Instant::now();
-        if let Some(plugins) = &self.plugins {
-            partners::plugin_files(plugins)?;
-        }
-        let directory = Directory::prepare(self.directory.as_deref())?;
-        let interrupted = interruption()?;
-        let mut stage = unless(&interrupted, Box::pin(Stage::set(&directory, output, self.keep))).await?;
-        let performed =
-            unless(&interrupted, Box::pin(stage.perform(&directory, self.plugins.as_deref(), WITHIN))).await;
-        let mut told = match performed {
-            Ok(mut told) => {
-                told.seconds = began.elapsed().as_secs_f32();
-                told.print(output)
-            }
-            Err(error) => Err(error),
+    async fn run_until_signal(self, output: Output) -> anyhow::Result<()> {
+        let started = Instant::now();
+        let plugins = self.plugins.as_deref().map(partners::plugin_files).transpose()?;
+        let directory = DemoDirectory::prepare(self.directory.as_deref())?;
+        let mut stop_signal = Box::pin(stop_signal().context("signals cannot be received")?);
+
+        let mut installation = tokio::select! {
+            () = &mut stop_signal => bail!(INTERRUPTED),
+            started = Box::pin(Installation::start(&directory, plugins.as_ref(), self.keep, output)) => started?,
         };
-        if self.keep && told.is_ok() {
-            told = unless(&interrupted, Box::pin(stage.keep(&directory))).await.and_then(|text| output.say(&text));
-            if told.is_ok() {
-                interrupted.cancelled().await;
-            }
+        let result = tokio::select! {
+            () = &mut stop_signal => Err(anyhow::anyhow!(INTERRUPTED)),
+            result = Box::pin(self.show(&mut installation, &directory, started, output)) => result,
+        };
+        if self.keep && result.is_ok() {
+            stop_signal.await;
         }
-        stage.end().await?;
-        told
+        installation.stop().await?;
+        result
+    }
+
+    async fn show(
+        &self,
+        installation: &mut Installation,
+        directory: &DemoDirectory,
+        started: Instant,
+        output: Output,
+    ) -> anyhow::Result<()> {
+        let mut jobs = scenes::ordinary_day(installation, output).await?;
+        jobs.extend(scenes::killed_worker(installation, output).await?);
+
+        output.step("fetching every file with OpenSSH's sftp, and computing it again in PostgreSQL")?;
+        let findings = checks::check(installation, &jobs, &directory.fetched()).await?;
+        Summary::new(installation, &jobs, findings, started).await?.print(output)?;
+
+        if self.keep {
+            keep::leave_work(installation).await?;
+            output.say(&keep::instructions(installation, directory))?;
+        }
+        Ok(())
     }
 }
 
-/// Set by the first Ctrl-C, SIGTERM or SIGHUP.
-fn interruption() -> anyhow::Result<CancellationToken> {
-    use tokio::signal::unix::{SignalKind, signal};
-    let mut interrupt = signal(SignalKind::interrupt()).context("signals cannot be received")?;
-    let mut terminate = signal(SignalKind::terminate()).context("signals cannot be received")?;
-    let mut hang_up = signal(SignalKind::hangup()).context("signals cannot be received")?;
-    let interrupted = CancellationToken::new();
-    let token = interrupted.clone();
-    tokio::spawn(async move {
+/// Starts to listen for Ctrl-C, SIGTERM and SIGHUP. The future ends with the first of them.
+fn stop_signal() -> std::io::Result<impl Future<Output = ()>> {
+    let mut interrupt = signal(SignalKind::interrupt())?;
+    let mut terminate = signal(SignalKind::terminate())?;
+    let mut hang_up = signal(SignalKind::hangup())?;
+    Ok(async move {
         tokio::select! {
             _ = interrupt.recv() => {}
             _ = terminate.recv() => {}
             _ = hang_up.recv() => {}
         }
-        token.cancel();
-    });
-    Ok(interrupted)
-}
-
-async fn unless<T>(
-    interrupted: &CancellationToken,
-    work: impl Future<Output = anyhow::Result<T>>,
-) -> anyhow::Result<T> {
-    tokio::select! {
-        biased;
-        () = interrupted.cancelled() => bail!("interrupted; everything that was started has been stopped"),
-        done = work => done,
-    }
+    })
 }

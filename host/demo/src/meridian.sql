@@ -1,4 +1,4 @@
--- What Meridian must get, made by PostgreSQL alone: rows, bytes and SHA-256 of the whole file.
+-- What Meridian must get, made by PostgreSQL alone: rows and SHA-256 of the whole file.
 WITH rows AS (
     SELECT number, ARRAY[number::text, last_name, first_name, company, email, phone, street, postal_code, city, country,
                CASE WHEN newsletter THEN 'J' ELSE 'N' END, credit_limit::text, last_contact::text, notes] AS fields
@@ -13,4 +13,4 @@ file AS (
                       || E'"Rundbrief";"Kreditrahmen";"Letzter Kontakt";"Bemerkung"\r\n'
                       || coalesce(string_agg(line, '' ORDER BY number), ''), 'WIN1252') AS bytes
     FROM lines)
-SELECT rows, length(bytes), encode(sha256(bytes), 'hex') FROM file;
+SELECT rows, encode(sha256(bytes), 'hex') FROM file;

@@ -1,4 +1,4 @@
--- What Northwind must get, made by PostgreSQL alone: rows, bytes and SHA-256 of the whole file.
+-- What Northwind and Kestrel must get, made by PostgreSQL alone: rows and SHA-256 of the whole file.
 WITH rows AS (
     SELECT number, ARRAY[number::text, first_name, last_name, company, email, phone, street, postal_code, city, country,
                language, newsletter::text, credit_limit::text, last_contact::text,
@@ -15,4 +15,4 @@ file AS (
                       || E'newsletter,credit_limit,last_contact,changed_at,notes\n'
                       || coalesce(string_agg(line, '' ORDER BY number), ''), 'UTF8') AS bytes
     FROM lines)
-SELECT rows, length(bytes), encode(sha256(bytes), 'hex') FROM file;
+SELECT rows, encode(sha256(bytes), 'hex') FROM file;

@@ -1,143 +1,109 @@
-//! What happens to single jobs while the others are delivered. Every step waits for a fact, never for a time.
+//! What happens during the demo, in order. Every step waits for a fact, never for a time.
 
-use std::time::Duration;
+use anyhow::Context as _;
+use waybill_rules::job::status::EventKind;
 
-use anyhow::{Context as _, bail};
-use uuid::Uuid;
-use waybill_embedded::openssh::OpenSsh;
-use waybill_rules::job::model::Job;
-use waybill_rules::job::status::{CancellationOutcome, EventKind, Status};
-use waybill_store::{self as store, Cancellation, CancellationRequest, Pool, RecordedCancellation};
+use crate::customers::{ALDER, BIRCH};
+use crate::installation::Installation;
+use crate::jobs::{Case, DemoJob, JobOrder};
+use crate::output::Output;
+use crate::partners::PartnerSite::{Harbor, Kestrel, Meridian, MeridianWest, Northwind};
+use crate::partners::UNANSWERED_KEY;
 
-use super::jobs::{Case, OPERATOR, Planned, the_one};
-use super::line::Line;
-use super::psql::{Held, Psql};
-use super::watch::Watch;
+/// The content of the file that occupies a job's final name.
+pub const FOREIGN_FILE: &[u8] = b"Not from Waybill: somebody else's file under the same name.\n";
 
-/// Pools that an operator's tools have.
-#[derive(Debug, Clone)]
-pub(super) struct Operator {
-    pub api: Pool,
-    pub reader: Pool,
-}
+const ORDINARY_JOBS: [JobOrder; 8] = [
+    (ALDER, Northwind, "alder-nw-de", "country=DE"),
+    (ALDER, Northwind, "alder-nw-fr", "country=FR"),
+    (ALDER, Northwind, "alder-nw-pl", "country=PL"),
+    (BIRCH, Northwind, "birch-nw-all", "country=all"),
+    (ALDER, Meridian, "alder-md-at", "country=AT"),
+    (ALDER, Meridian, "alder-md-ch", "country=CH"),
+    (ALDER, Meridian, "alder-md-fr", "country=FR"),
+    (BIRCH, Meridian, "birch-md-es", "country=ES"),
+];
 
-/// Counts the builders' queries that wait for the table of consents.
-pub(super) const WAITS_FOR_CONSENTS: &str = "SELECT count(*) FROM pg_locks JOIN pg_stat_activity USING (pid)
-    WHERE relation = 'consents'::regclass AND NOT granted AND application_name = 'waybill-source';";
+/// Deliveries to partners with different conventions, among them two cancellations, two failures and an outage.
+pub async fn ordinary_day(demo: &mut Installation, output: Output) -> anyhow::Result<Vec<DemoJob>> {
+    output.step(&format!("a worker starts (process {})", demo.start_worker().await?))?;
+    demo.servers.meridian_west.stop().await?;
+    let delayed = demo.create((ALDER, MeridianWest, "alder-md-west-gb", "country=GB"), Case::ServerDown).await?;
+    demo.wait_for_event(&delayed, EventKind::ReleasedByWorker).await?;
+    output.step(&format!("{}: the partner's server is down; the job returns to the queue, unsent", delayed.key))?;
+    demo.servers.meridian_west.start_again().await?;
+    output.step("the partner's server is up again")?;
 
-/// How often a fact is looked for.
-const LOOK_EVERY: Duration = Duration::from_millis(50);
+    let canceled = demo.create((ALDER, Northwind, "alder-nw-gb", "country=GB"), Case::CanceledWhileQueued).await?;
+    demo.cancel(&canceled, "Wrong country").await?;
+    output.step(&format!("{}: canceled before a worker claims it", canceled.key))?;
 
-impl Operator {
-    /// Asks for a job to be canceled.
-    pub async fn cancel(&self, job: &Planned, reason: &str) -> anyhow::Result<RecordedCancellation> {
-        let request = CancellationRequest {
-            tenant: job.place.tenant,
-            job: job.id,
-            id: Uuid::new_v4(),
-            requested_by: OPERATOR.to_owned(),
-            reason: Some(reason.to_owned()),
-            lock_timeout: Duration::from_secs(5),
-        };
-        match store::request_cancellation(&self.api, request).await? {
-            Cancellation::Recorded(recorded) => Ok(recorded),
-            other => bail!("the cancellation of {} was not recorded: {other:?}", job.key),
-        }
+    let stopped = demo.create((ALDER, Harbor, "PO-4710", "seconds=3000"), Case::StoppedWhileBuilding).await?;
+    demo.wait_for_state(&stopped, "Running").await?;
+    demo.cancel(&stopped, "The query takes too long").await?;
+    output.step(&format!("{}: asked to stop while its file is being built", stopped.key))?;
+
+    demo.servers.kestrel.put(FOREIGN_FILE, "alder/inbox/alder-ks-at.csv").await?;
+    let occupied = demo.create((ALDER, Kestrel, "alder-ks-at", "country=AT"), Case::NameOccupied).await?;
+    output.step(&format!("{}: someone else has uploaded a file under its final name", occupied.key))?;
+
+    let not_encodable = demo.create((ALDER, Meridian, "alder-md-pl", "country=PL"), Case::NotEncodable).await?;
+    output.step(&format!("{}: the partner's encoding, windows-1252, lacks Polish letters", not_encodable.key))?;
+
+    let mut jobs = vec![delayed, canceled, stopped, occupied, not_encodable];
+    for order in ORDINARY_JOBS {
+        jobs.push(demo.create(order, Case::Ordinary).await?);
     }
-
-    pub async fn job(&self, job: &Planned) -> anyhow::Result<Job> {
-        store::find_tenant_job(&self.reader, job.place.tenant, job.id)
-            .await?
-            .with_context(|| format!("the job {} is gone", job.key))
+    output.step(&format!("{} more jobs go to two partners with different formats and names", ORDINARY_JOBS.len()))?;
+    for job in &jobs {
+        demo.wait_for_state(job, job.case.final_state()).await?;
+        output.step(&format!("{} → {}", job.key, job.case.final_state()))?;
     }
-
-    async fn reaches(&self, job: &Planned, status: Status) -> anyhow::Result<()> {
-        loop {
-            let found = self.job(job).await?.status;
-            if found == status {
-                return Ok(());
-            }
-            if found.is_terminal() {
-                bail!("the job {} became {found} before it was {status}", job.key);
-            }
-            tokio::time::sleep(LOOK_EVERY).await;
-        }
-    }
+    Ok(jobs)
 }
 
-/// Cancels a job that no worker has seen yet.
-pub(super) async fn cancel_while_queued(operator: &Operator, jobs: &[Planned], watch: &Watch) -> anyhow::Result<()> {
-    let job = the_one(jobs, Case::CanceledWhileQueued)?;
-    let recorded = operator.cancel(job, "wrong country").await?;
-    watch.tell(&format!("{}: canceled before a worker claimed it → {}", job.key, recorded.outcome))?;
-    expect(job, recorded.outcome, CancellationOutcome::CanceledWhileQueued)
-}
+/// The worker is killed with one delivery before its publish and another after it. Evidence settles both.
+pub async fn killed_worker(demo: &mut Installation, output: Output) -> anyhow::Result<[DemoJob; 3]> {
+    let uploading =
+        demo.create((BIRCH, Kestrel, "birch-ks-uploading", "country=DE"), Case::KilledBeforePublish).await?;
+    let published = demo.create((ALDER, Kestrel, UNANSWERED_KEY, "country=DE"), Case::KilledAfterPublish).await?;
 
-/// Asks a job to stop while its query waits for a lock, which PostgreSQL itself reports.
-pub(super) async fn stop_while_building(
-    operator: &Operator,
-    jobs: &[Planned],
-    crm: &Psql,
-    lock: Held,
-    watch: &Watch,
-) -> anyhow::Result<()> {
-    let job = the_one(jobs, Case::StoppedWhileBuilding)?;
-    while crm.run(WAITS_FOR_CONSENTS, &[]).await? != "1" {
-        if operator.job(job).await?.status.is_terminal() {
-            bail!("the job {} ended although its table is locked", job.key);
-        }
-        tokio::time::sleep(LOOK_EVERY).await;
-    }
-    let recorded = operator.cancel(job, "the consents are being corrected").await?;
-    watch
-        .tell(&format!("{}: asked to stop while its query waits for a locked table → {}", job.key, recorded.outcome))?;
-    expect(job, recorded.outcome, CancellationOutcome::StopRequested)?;
-    operator.reaches(job, Status::Stopped).await?;
-    watch.tell(&format!("{}: stopped while the table is still locked", job.key))?;
-    lock.release().await
-}
+    // The proxies keep the worker from getting any further than these two points.
+    let files = demo.servers.kestrel.files();
+    demo.wait_until("an upload has begun", async || {
+        let Some(attempt) = demo.read(&uploading).await?.attempt else { return Ok(false) };
+        let temporary = files.join(format!("{}/inbox/.{attempt}.part", uploading.tenant.name));
+        Ok(temporary.metadata().is_ok_and(|file| file.len() > 0))
+    })
+    .await?;
+    output.step(&format!("{}: the connection stalls in the middle of the upload", uploading.key))?;
+    let final_path = files.join(published.final_path(&demo.read(&published).await?));
+    demo.wait_until("a file is published", async || Ok(final_path.exists())).await?;
+    output.step(&format!("{}: the file is published, but the server's reply does not arrive", published.key))?;
 
-/// Asks a job to stop while half of its file is on the line.
-pub(super) async fn cancel_too_late(
-    operator: &Operator,
-    jobs: &[Planned],
-    slow: &mut Line,
-    watch: &Watch,
-) -> anyhow::Result<()> {
-    let job = the_one(jobs, Case::TooLate)?;
-    slow.held().await?;
-    let recorded = operator.cancel(job, "changed my mind").await?;
-    watch.tell(&format!("{}: asked to stop during the upload → {}", job.key, recorded.outcome))?;
-    slow.release();
-    expect(job, recorded.outcome, CancellationOutcome::TooLate)
-}
+    let worker = demo.worker.take().context("no worker is running")?;
+    output.step(&format!("the worker (process {}) is killed, and the partner's server goes down", worker.pid))?;
+    worker.kill().await?;
+    demo.servers.kestrel.stop().await?;
+    demo.servers.upload_proxy.repair();
+    demo.servers.reply_proxy.repair();
+    let pid = demo.start_worker().await?;
+    output.step(&format!("another worker starts (process {pid}); recovery waits until the old leases have expired"))?;
 
-/// Starts a partner's server again, once a job was handed back because it did not answer.
-pub(super) async fn partner_comes_back(
-    operator: &Operator,
-    jobs: &[Planned],
-    west: &mut OpenSsh,
-    watch: &Watch,
-) -> anyhow::Result<()> {
-    let job = the_one(jobs, Case::PartnerDown)?;
-    loop {
-        let events = store::events_of(&operator.reader, job.id).await?;
-        if events.iter().any(|event| event.kind == EventKind::ReleasedByWorker) {
-            break;
-        }
-        if operator.job(job).await?.status.is_terminal() {
-            bail!("the job {} ended although its partner's server is down", job.key);
-        }
-        tokio::time::sleep(LOOK_EVERY).await;
-    }
-    watch.tell(&format!(
-        "{}: the partner's server is down; the job returns to the queue with nothing sent, and the destination is paused",
-        job.key
-    ))?;
-    west.start_again().await?;
-    watch.tell(&format!("{}: the server is up again; one job tries it, and the pause ends", job.key))
-}
+    demo.wait_for_event(&uploading, EventKind::ResolvedByRecovery).await?;
+    output.step(&format!("{}: recovery cannot know what the worker did → OutcomeUnknown", uploading.key))?;
+    demo.wait_for_state(&published, "OutcomeUnknown").await?;
+    output
+        .step(&format!("{}: the partner cannot be reached → OutcomeUnknown; nothing is sent again", published.key))?;
+    demo.servers.kestrel.start_again().await?;
+    output.step("the partner's server is up again")?;
+    demo.wait_for_state(&published, "Completed").await?;
+    output.step(&format!("{}: the host finds the complete file under its final name → Completed", published.key))?;
 
-fn expect(job: &Planned, found: CancellationOutcome, expected: CancellationOutcome) -> anyhow::Result<()> {
-    if found == expected { Ok(()) } else { bail!("the cancellation of {} ended as {found}, not {expected}", job.key) }
+    demo.wait_for_state(&uploading, "Failed/NotDelivered").await?;
+    output.step(&format!("{}: its worker never passed the publish fence → Failed/NotDelivered", uploading.key))?;
+    let replacement = demo.replace(&uploading, "The partner is still waiting for the file").await?;
+    demo.wait_for_state(&replacement, "Completed").await?;
+    output.step(&format!("{}: a person replaces the job (waybill job replace) → Completed", uploading.key))?;
+    Ok([uploading, replacement, published])
 }

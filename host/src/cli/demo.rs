@@ -5,8 +5,8 @@ use std::path::PathBuf;
 use super::output::{self, Output};
 use crate::cli::output::Ended;
 
-/// Starts a private PostgreSQL and private OpenSSH servers, loads 50,000 contacts of two tenants, runs 20 jobs for two
-/// partners, kills and pauses workers of a third partner's 6 jobs, and checks everything that it reports.
+/// Starts a private PostgreSQL and private OpenSSH servers, loads 50,000 contacts of two tenants, runs 16 jobs for four
+/// partners, takes servers down, kills a worker before and after a publish, and checks everything that it reports.
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Examples:\n  waybill demo\n  waybill demo --keep     (leave everything running afterwards, to explore)\n\n\

@@ -146,7 +146,7 @@ Exit code 0: stopped by a signal; 1: it could not start, or its private PostgreS
     /// Create, build, test and inspect a partner bundle. Needs no database.
     #[command(subcommand)]
     Plugin(plugin::PluginCommand),
-    /// Run the demonstration: private PostgreSQL and OpenSSH, 26 jobs, workers killed on purpose.
+    /// Run the demonstration: private PostgreSQL and OpenSSH, 16 jobs, a worker killed on purpose.
     Demo(demo::Demo),
 }
 
