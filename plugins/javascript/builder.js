@@ -229,13 +229,13 @@ function oneOf(job, name, words) {
 
 // Failures.
 
-/** A failure of the contract, to be thrown: stopped, forbidden, refused, unknown, invalid or other. Never a person's data. */
+/** A failure to throw. Its kind is stopped, forbidden, refused, unknown, invalid or other. Never a person's data. */
 function failure(tag, val) {
   return { tag, val };
 }
 
 /**
- * Runs a call. The contract's failures pass unchanged, the host's too: they carry their kind. Anything else that is thrown
+ * Runs a call. Our failures and the host's pass unchanged: they carry their kind. Anything else that is thrown
  * is a mistake in this file, and ends the call; without this line the operators would not learn where.
  */
 function told(call) {

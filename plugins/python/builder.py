@@ -258,5 +258,5 @@ def one_of(job: Job, name: str, words: list[str]) -> str:
 
 
 def invalid(why: str) -> Err:
-    """A failure of the contract, to be raised. Its text is shown to the operators: never write a person's data into it."""
+    """A failure that a plugin can raise. Its text is shown to the operators: never write a person's data into it."""
     return Err(Failure_Invalid(why))

@@ -2,19 +2,22 @@
 //!
 //! A pure state machine that the [`crate::Writer`] asks before it does anything, and tells what came of it. It keeps
 //! five rules, whatever a plugin does:
-//! - only names that are declared or minted by the host exist;
+//! - a plugin can use only names that the manifest declares or that the host chose for this attempt;
 //! - nothing that the partner could act on is created before the publish fence is committed;
-//! - after the fence no temporary file is created or written, and only what `send` sent whole is published;
-//! - what the contract puts before the data file lies there, or the data file is not published;
+//! - after the fence no temporary file is created or written, and only a completely uploaded file is published;
+//! - the data file is published only after every auxiliary file that must precede it is on the server;
 //! - at most one publish, and one request for each auxiliary name, is ever sent.
+//!
+//! A publish may replace an existing file only if the [`PublishPermit`] says so. In the diagram, `send` uploads the
+//! temporary file, and `put` writes an auxiliary file.
 //!
 //! ```mermaid
 //! stateDiagram-v2
 //!     [*] --> Ready
 //!     Ready --> Sending: send
 //!     Sending --> Sent: closed, size read back
-//!     Sending --> NotSent: anything else
-//!     Sending --> NotMade: certainly no file of ours
+//!     Sending --> NotSent: failed, and may have left a temporary file
+//!     Sending --> NotMade: failed, and certainly left no file
 //!     Sent --> Publishing: publish (commits the fence)
 //!     Sent --> Sent: put, where declared before-publish (commits the fence)
 //!     Sent --> Lost: the fence refuses
@@ -22,7 +25,7 @@
 //!     Publishing --> Published: acknowledged
 //!     Publishing --> Refused
 //!     Publishing --> Unanswered
-//!     Publishing --> Withheld: never left
+//!     Publishing --> Withheld: the request was never sent
 //!     Published --> Published: put
 //! ```
 

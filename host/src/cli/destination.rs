@@ -24,7 +24,8 @@ pub(super) enum DestinationCommand {
     List(List),
     /// Disable a destination: its jobs wait until it is enabled. `waybill partner disable` does the same.
     #[command(
-        after_help = "Example:\n  waybill destination pause acme --reason 'they move servers' --as ada@example.com"
+        visible_alias = "disable",
+        after_help = "Example:\n  waybill destination disable acme --reason 'they move servers' --as ada@example.com"
     )]
     Pause(Switch),
     /// Enable a disabled destination. `waybill partner enable` does the same.

@@ -14,7 +14,7 @@ async fn cli_01_commands_print_the_same_over_the_api() -> anyhow::Result<()> {
     api_host.run(&format!("echo wrong | waybill login {url}")).says(1, &["no token that this installation knows"]);
     api_host.ok(&format!("echo {token} | waybill login {url} --profile there"));
     api_host.run(&format!("WAYBILL_TOKEN={token} waybill token list")).says(1, &["WAYBILL_SERVER is not"]);
-    api_host.run("waybill destination pause acme --reason r; waybill destination list").says(0, &["disabled"]);
+    api_host.run("waybill destination disable acme --reason r; waybill destination list").says(0, &["disabled"]);
     api_host.ok("waybill destination enable acme --reason r");
     let (done, failed, queued) = (api_host.delivered("a").await?, api_host.unsent("b").await?, api_host.admin.queued());
     let same = format!(
