@@ -46,13 +46,13 @@ impl DestinationHealth {
 
     pub async fn mark_unreachable(&self, destination: Uuid, job: Uuid) {
         if let Err(error) = store::pause_destination(&self.pool, destination, job).await {
-            tracing::warn!(%destination, error = error_chain(&error), "could not record the destination's pause");
+            tracing::warn!(%destination, error = error_chain(&error), "could not record that the destination is unreachable");
         }
     }
 
     pub async fn mark_reachable(&self, destination: Uuid) {
         if let Err(error) = store::clear_pause(&self.pool, destination).await {
-            tracing::warn!(%destination, error = error_chain(&error), "could not record the end of the destination's pause");
+            tracing::warn!(%destination, error = error_chain(&error), "could not record that the destination is reachable again");
         }
     }
 }

@@ -312,7 +312,7 @@ impl WakeupHandler {
         match store::take_probe(&self.pool, destination, job, self.lease).await {
             Ok(taken) => taken,
             Err(error) => {
-                tracing::warn!(%destination, error = error_chain(&error), "could not reserve the test delivery to a paused destination");
+                tracing::warn!(%destination, error = error_chain(&error), "could not reserve the test delivery to an unreachable destination");
                 false
             }
         }

@@ -109,15 +109,17 @@ impl Operation for ResumeDestination {
         let destinations::Resumption { destination, before, mut woken } =
             destinations::resume(&context.pool, context.tenant, &self.destination, &context.by()).await?;
         let enables = woken.is_none() && !self.keep_disabled;
+        let mut was_disabled = false;
         if enables {
             let reason = self.reason.map_or_else(|| "resumed".to_owned(), |reason| reason.0);
             let request = SwitchRequest { destination: self.destination, by: context.by(), reason };
-            woken = destinations::enable(&context.pool, context.tenant, &request).await?.woken;
+            let enabled = destinations::enable(&context.pool, context.tenant, &request).await?;
+            (woken, was_disabled) = (enabled.woken, !enabled.was_enabled);
         }
         let (tried, was_paused) = (jobs_tried(woken), before.was_paused || enables);
         let (outcome, sentence) = match (&before.attention_why, was_paused) {
             (Some(why), _) => ("Resumed", format!("Resumed. It had needed attention: {why}\n{tried}")),
-            (None, true) if enables => ("Resumed", format!("Resumed. It had been disabled. {tried}")),
+            (None, true) if was_disabled => ("Resumed", format!("Resumed. It had been disabled. {tried}")),
             (None, true) => ("Resumed", format!("Resumed. It had been unreachable. {tried}")),
             (None, false) if woken.is_none() => ("WasReady", tried),
             (None, false) => ("WasReady", format!("It was already ready. {tried}")),
