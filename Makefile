@@ -73,10 +73,6 @@ prepare: ## Checks every SQL statement against the schema of migrations/ and wri
 
 lint: ## Formatting, lints and rustdoc; nothing is changed.
 	@cargo fmt --all --check
-	@cargo clippy --release --all-targets -- -D warnings
-	@cargo clippy --release -p waybill -p waybill-tests -p bench-probe --example bench-probe -- -D warnings
-	@RUSTDOCFLAGS="-D warnings" cargo doc --quiet --release --no-deps --document-private-items
-	@plugins/lint.sh
 	@shellcheck .ci/run tests/*.sh tests/bench/*.sh tests/released/*.sh plugins/*.sh host/console/vendor/*.sh deploy/*.sh deploy/debian/{postinst,prerm,waybill-admin}
 	@promtool check rules deploy/alerts.yml
 	@tests/setup.sh tools
@@ -86,6 +82,10 @@ lint: ## Formatting, lints and rustdoc; nothing is changed.
 	@target/tools/node/node_modules/.bin/biome lint --error-on-warnings tests/bench tests/tools plugins/javascript/*.js
 	@target/tools/node/node_modules/.bin/biome check --error-on-warnings host/console/assets tests/tools/{browser,flows}.js
 	@target/tools/node/node_modules/.bin/tsc --noEmit --allowJs --checkJs --strict --target es2022 --module es2022 host/console/assets/*.{js,ts}
+	@cargo clippy --release --all-targets -- -D warnings
+	@cargo clippy --release -p waybill -p waybill-tests -p bench-probe --example bench-probe -- -D warnings
+	@RUSTDOCFLAGS="-D warnings" cargo doc --quiet --release --no-deps --document-private-items
+	@plugins/lint.sh
 
 deny: ## Checks the licenses and sources of all dependencies, and that no banned crate is among them.
 	@cargo fetch --quiet --locked

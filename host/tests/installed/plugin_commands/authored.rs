@@ -14,34 +14,42 @@ fn answer(output: &Output) -> anyhow::Result<Value> {
     serde_json::from_slice(&output.stdout).map_err(|error| anyhow::anyhow!("no answer ({error}): {said}"))
 }
 
-/// new → build → test → dropped into the partners directory of a host that runs. Only JavaScript gets a probe in between.
-async fn begin(language: &str) -> anyhow::Result<()> {
+/// Creates a bundle, builds these of its parts, tests it, and drops it into the partners directory of a running host.
+///
+/// Building and compiling a part in JavaScript or Python takes most of a minute. So a part that is not named is taken
+/// from the tests' set-up, which has built the same source.
+async fn begin(language: &str, parts: &[&str]) -> anyhow::Result<()> {
     let bundle = BundleDirectory::empty()?;
     let made = bundle.author("new", &["--language", language, "--json"])?;
     let document = answer(&made)?;
     assert_eq!((made.status.code(), document.get("outcome")), (Some(0), Some(&"Created".into())), "{document}");
 
+    for part in ["builder", "destination"].into_iter().filter(|part| !parts.contains(part)) {
+        std::fs::remove_dir_all(bundle.path().join(part))?;
+        bundle.component(part, &format!("{language}-{part}"))?;
+    }
     if language == "javascript" {
         let (source, start) =
             (String::from_utf8(bundle.read("builder/builder.js")?)?, "export function build(job, output) {");
         bundle.write("builder/builder.js", &source.replace(start, &format!("{start}{PROBE}")))?;
     }
     let manifest = String::from_utf8(bundle.read("partner.toml")?)?;
-    let pinned = |pin: &str| format!("{manifest}\n[builder]\nfile = 'builder.wasm'\nsha256 = '{pin}' # ours\n");
+    let first = parts.first().unwrap_or(&"builder");
+    let pinned = |pin: &str| format!("{manifest}\n[{first}]\nfile = '{first}.wasm'\nsha256 = '{pin}' # ours\n");
     bundle.write("partner.toml", &pinned(&"0".repeat(64)))?;
     let built = bundle.author("build", &["--json"])?;
     let document = answer(&built)?;
     assert_eq!((built.status.code(), document.get("outcome")), (Some(0), Some(&"Built".into())), "{document}");
     let digest = document.pointer("/parts/0/sha256").and_then(Value::as_str).unwrap_or_default();
     assert_eq!(String::from_utf8(bundle.read("partner.toml")?)?, pinned(digest), "the pin is not of what was built");
-    let parts = document.get("parts").and_then(Value::as_array).into_iter().flatten();
-    let parts: Vec<_> = parts.filter_map(|part| part.get("file")).collect();
-    assert_eq!(parts, ["builder.wasm", "destination.wasm"]);
+    let files = document.get("parts").and_then(Value::as_array).into_iter().flatten();
+    let files: Vec<_> = files.filter_map(|part| part.get("file")?.as_str()?.strip_suffix(".wasm")).collect();
+    assert_eq!(files, parts);
     assert!(bundle.unfinished()?.is_empty(), "nothing is left beside the components");
     let components = [bundle.read("builder.wasm")?, bundle.read("destination.wasm")?];
     let again = answer(&bundle.author("build", &["--json"])?)?;
     let unchanged = |part| again.pointer(&format!("/parts/{part}/unchanged")) == Some(&(language != "rust").into());
-    assert!(unchanged(0) && unchanged(1), "{again}");
+    assert!((0..parts.len()).all(unchanged), "{again}");
     assert!(components == [bundle.read("builder.wasm")?, bundle.read("destination.wasm")?], "a host compiles it anew");
 
     let tested = bundle.author("test", &["--json"])?;
@@ -80,17 +88,17 @@ fn has_randomness_and_the_jobs_clock(bundle: &BundleDirectory) -> anyhow::Result
 
 #[tokio::test]
 async fn plg_07_plg_01_a_new_bundle_in_rust_builds_passes_and_delivers() -> anyhow::Result<()> {
-    begin("rust").await
+    begin("rust", &["builder", "destination"]).await
 }
 
 #[tokio::test]
 async fn plg_07_plg_01_a_new_bundle_in_javascript_builds_passes_and_delivers() -> anyhow::Result<()> {
-    begin("javascript").await
+    begin("javascript", &["builder"]).await
 }
 
 #[tokio::test]
 async fn plg_07_plg_01_a_new_bundle_in_python_builds_passes_and_delivers() -> anyhow::Result<()> {
-    begin("python").await
+    begin("python", &["destination"]).await
 }
 
 #[test]
