@@ -31,7 +31,7 @@ IFS='|' read -r tenant destination < <(psql -At "$database" -c 'SELECT tenant_id
 
 key='md5(:n::text)'
 values=("$key::uuid" "'$tenant'::uuid" "'$destination'::uuid" "'{}'::jsonb" NULL::timestamptz 0 "$key" "'bench'" "$key"
-    "sha256('')" "'2000'" "'127.0.0.1'" "$key" NULL NULL NULL NULL)
+    "sha256('')" "'2000'" "'127.0.0.1'" "$key" NULL NULL NULL NULL "'acme'")
 statement=$(cat "$root/host/store/src/jobs/create.sql")
 for ((n = ${#values[@]}; n > 0; n--)); do statement=${statement//\$$n/${values[n - 1]}}; done
 printf '\\set n random(1, 1000000000000000)\n%s;\n' "$statement" >create.sql

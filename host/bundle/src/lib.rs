@@ -15,9 +15,7 @@ mod read;
 pub use conflicts::{BundleIdentity, check_conflicts};
 pub use destinations::version::{BundleFacts, DestinationVersion};
 pub use destinations::written::SigningKey;
-pub use destinations::{
-    DestinationEntry, FILE as DESTINATIONS_FILE, carries_password, declared_tenants, parse as parse_destinations,
-};
+pub use destinations::{DestinationEntry, FILE as DESTINATIONS_FILE, carries_password, parse as parse_destinations};
 pub use document::{DocumentError, nearest, with_fix};
 pub use error::{BundleError, BundleFault};
 pub use manifest::component_file::ComponentFile;
@@ -26,4 +24,4 @@ pub use manifest::option_files::{option_file_names, parse_with_files};
 pub use manifest::pins::repinned;
 pub use manifest::{FILE as MANIFEST_FILE, Manifest, NamePatterns};
 pub use part::Part;
-pub use read::{ComponentBytes, DocumentTexts, read_component, read_text};
+pub use read::{ComponentBytes, DocumentTexts, declared_tenants, read_component, read_text};

@@ -19,6 +19,11 @@ pub fn read_text(directory: &Path, file: &'static str) -> Result<String, BundleF
         .map_err(|fault| BundleFault::Document(DocumentError { file, line: fault.line, what: fault.what.to_owned() }))
 }
 
+/// The id and name of the tenant of each destination in a bundle. A bundle that cannot be read has none.
+pub fn declared_tenants(directory: &Path) -> Vec<(uuid::Uuid, Option<String>)> {
+    read_text(directory, destinations::FILE).map(|text| destinations::tenants_in(&text)).unwrap_or_default()
+}
+
 fn unreadable(file: &str, error: &ReadError) -> BundleFault {
     let file = file.to_owned();
     match error {

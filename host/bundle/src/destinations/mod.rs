@@ -23,7 +23,6 @@ use self::check_digest::canonical_digest;
 use self::version::{BundleFacts, DestinationVersion};
 use self::written::{Position, SigningKey, WrittenDestination, WrittenQuery};
 use crate::document::{Document, DocumentError};
-use crate::read::read_text;
 
 pub const FILE: &str = "destinations.toml";
 
@@ -52,10 +51,10 @@ pub struct DestinationEntry {
     pub version: DestinationVersion,
 }
 
-/// The id and name of the tenant of each destination in a bundle. A file that cannot be read has none.
-pub fn declared_tenants(bundle: &Path) -> Vec<(Uuid, Option<String>)> {
-    let read = || Document::parse(FILE, &read_text(bundle, FILE).ok()?, false).ok()?.read::<Written>().ok();
-    read().into_iter().flat_map(|file| file.destinations).map(|entry| (entry.tenant, entry.tenant_name)).collect()
+/// The id and name of the tenant of each destination. A text that cannot be read has none.
+pub(crate) fn tenants_in(text: &str) -> Vec<(Uuid, Option<String>)> {
+    let written = Document::parse(FILE, text, false).and_then(|document| document.read::<Written>());
+    written.into_iter().flat_map(|file| file.destinations).map(|entry| (entry.tenant, entry.tenant_name)).collect()
 }
 
 #[derive(Deserialize)]
