@@ -11,8 +11,8 @@ use crate::database::pools::Pool;
 /// its delay is not over, or another job is probing it.
 ///
 /// The job stays the probe for `hold`, which must last until the claim, and then for as long as it runs with a current
-/// lease. [`pause_destination`](crate::destinations::pause_destination) and
-/// [`clear_pause`](crate::destinations::clear_pause) end the probe. If the attempt ends in another way, another job may
+/// lease. [`crate::pause_destination()`] and [`crate::clear_pause()`] end the probe.
+/// If the attempt ends in another way, another job may
 /// become the probe.
 pub async fn take_probe(pool: &Pool, destination: Uuid, job: Uuid, hold: Duration) -> Result<bool, StoreError> {
     const ACT: &str = "take_probe";

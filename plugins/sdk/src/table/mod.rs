@@ -1,7 +1,7 @@
 //! What builders of files of rows share, whatever the files look like.
 //!
 //! The way of a row: [`Query`] names where it comes from, [`columns`] and [`pick`] which of its values go into the file and under
-//! which names, [`Words`] writes a value as text, a [`Format`] makes bytes of the row with an [`Encoder`], and [`write`] brings
+//! which names, [`Words`] writes a value as text, a [`Format`] makes bytes of the row with an [`Encoder`], and [`write()`] brings
 //! them to the output, through [`Compression`] if the partner wants it.
 //!
 //! Settings are read when the build begins, so that a mistake in them shows before the first byte. An error about a value names row,

@@ -1,4 +1,4 @@
-//! The facts that [`conclude`](super::conclude) weighs: each a small enum, so that every combination can be tried.
+//! The facts that [`super::conclude()`] weighs: each a small enum, so that every combination can be tried.
 
 /// One property of a file against what was expected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]

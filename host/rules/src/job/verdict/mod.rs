@@ -2,11 +2,11 @@
 //!
 //! These pure functions decide:
 //!
-//! - [`before_sending`] decides whether an attempt may send at all.
-//! - [`conclude`] decides what became of an attempt, and [`conclude_own`] does so for the worker at the attempt's end.
+//! - [`before_sending()`] decides whether an attempt may send at all.
+//! - [`conclude()`] decides what became of an attempt, and [`conclude_own`] does so for the worker at the attempt's end.
 //! - [`after_removal`] decides after we have removed the attempt's temporary file.
 //! - [`without_fence`] decides for an attempt that never passed the publish fence.
-//! - [`contradiction`] finds what speaks against an outcome that is already recorded.
+//! - [`contradiction()`] finds what speaks against an outcome that is already recorded.
 //!
 //! Their facts are small enums, so tests enumerate every input and print tables for people to review (`golden/`).
 //! [`compare`] turns evidence into these facts, [`acknowledgment`] reads a partner's acknowledgments, [`stricter`]

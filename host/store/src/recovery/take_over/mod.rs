@@ -1,7 +1,7 @@
 //! Recovery's takeovers, which are the only way in which an attempt loses its job. Each is one conditional statement
 //! that also writes its event.
 //!
-//! [`find_expired`](super::find_expired) only proposes attempts. The statement checks again everything that justified
+//! [`crate::find_expired()`] only proposes attempts. The statement checks again everything that justified
 //! the takeover: status, attempt, expired lease, stop request, cap of attempts, and that the database was not restored
 //! since the claim. So a renewal, a stop request or a cutoff that commits in between makes it match nothing, and only
 //! one of two recovery runs takes a job over.
