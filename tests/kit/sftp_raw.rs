@@ -65,7 +65,7 @@ where
     Ok(())
 }
 
-/// The same behind SSH on 127.0.0.1.
+/// Starts a scripted SFTP server behind SSH on 127.0.0.1.
 pub async fn start(script: impl Fn(&Request) -> Vec<u8> + Send + Sync + 'static) -> anyhow::Result<SshServer> {
     let script: Script = Arc::new(script);
     let server = SshServer::start(move |Opened { stream, line }| {

@@ -48,7 +48,7 @@ pub async fn pass(db: &SeededDatabase, interval: &str) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// The same for the outbox.
+/// Moves the outbox's times into the past by this interval.
 pub async fn pass_outbox(db: &SeededDatabase, interval: &str) -> anyhow::Result<()> {
     let statement = format!(
         "UPDATE outbox_claims SET ready_at = ready_at - interval '{interval}', expires_at = expires_at - interval '{interval}'"

@@ -77,7 +77,7 @@ impl Partner {
         self.when(When::After, Action::Rename, act);
     }
 
-    /// The same before our first look at the final name.
+    /// Lets the partner act before the host first observes the final name.
     fn before_the_first_look(&self, act: impl Fn(&SftpServer, &str) + Send + 'static) {
         let acted = std::sync::atomic::AtomicBool::new(false);
         self.when(When::Before, Action::Stat, move |server, key| {

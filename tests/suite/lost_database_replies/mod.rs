@@ -93,7 +93,7 @@ impl OnTheLine {
         Ok(Self { worker, ..self })
     }
 
-    /// The same where the line refuses new connections, so that the row could not be read again; then it takes them again.
+    /// Stops a worker that could not read the row again because the proxy refused connections, and lets connections through.
     async fn worker_ended_unread(self) -> anyhow::Result<Self> {
         assert!(self.worker.stop().await?, "the worker had something under way");
         self.line.take_connections_again();
@@ -144,7 +144,7 @@ impl OnTheLine {
         Ok(())
     }
 
-    /// The same of a Delivering attempt, of whose outcome nothing is known.
+    /// Takes over a Delivering attempt whose outcome is unknown.
     async fn resolve(&self, job: Uuid) -> anyhow::Result<()> {
         let attempt = self.attempt(job).await?;
         self.host.expire_lease(job).await?;

@@ -96,7 +96,7 @@ impl Rehearsal {
         Ok((found, sending, record))
     }
 
-    /// The same with all that was reported.
+    /// Delivers, and returns the plugin's whole report.
     async fn report(
         &self,
         settings: &[(&str, &str)],

@@ -1,4 +1,4 @@
-//! Two versions of the contract side by side: a bundle that was built for an earlier one goes on delivering, and its two
+//! Two versions of the plugin interface side by side: a bundle that was built for an earlier one goes on delivering, and its two
 //! components need not be of the same one.
 
 use waybill_rules::job::evidence::{Evidence, Receipt};

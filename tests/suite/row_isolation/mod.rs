@@ -68,7 +68,7 @@ pub async fn bring(actors: &Actors, new: &NewJob, stage: Stage) -> anyhow::Resul
     go_on(actors, new.tenant, new.id, stage).await
 }
 
-/// The same for a job that is queued.
+/// Brings a queued job to this stage.
 pub async fn go_on(actors: &Actors, tenant: Uuid, job: Uuid, stage: Stage) -> anyhow::Result<Attempt> {
     match stage {
         Stage::Queued => return Ok(Attempt { job, attempt: Uuid::new_v4() }),

@@ -168,7 +168,7 @@ pub async fn measure(server: &str, reach: &Reach, files: &Files<'_>) -> anyhow::
     Ok(Measured { behaviour: behaviour.into(), announced: vec![server.to_owned(), facts.banner] })
 }
 
-/// The same of an object store, which has one form or none.
+/// Measures an object store, which has one form of publishing or none.
 pub async fn measure_store(store: &str, place: &dyn Place) -> anyhow::Result<Measured> {
     let (plan, _data) = plan("").await?;
     let (host, files) = (InProcessHost::at(&place.lines(), plan).await?, Files::At(place));

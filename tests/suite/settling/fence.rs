@@ -19,7 +19,7 @@ async fn cut_before(behaviour: Behaviour, plan: Plan) -> anyhow::Result<Silent> 
     Ok(silent)
 }
 
-/// The same before a link.
+/// A delivery whose connection is cut just before the link.
 async fn cut_before_link(contract: &str) -> anyhow::Result<Silent> {
     let mut silent = Silent::at(Behaviour::default(), agreed(contract), When::Before, Action::Link).await?;
     assert_eq!(silent.taken_over().await?.status, Status::OutcomeUnknown);

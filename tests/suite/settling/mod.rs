@@ -72,7 +72,7 @@ impl Silent {
         Self::held_in(host, server, here).await
     }
 
-    /// The same before a server that an earlier job has made known, so that every request is this job's own.
+    /// Holds a delivery at a server that an earlier job has checked, so that every request is this job's own.
     pub async fn held_at_a_known_server(
         behaviour: Behaviour,
         plan: Plan,
@@ -116,7 +116,7 @@ impl Silent {
         Self::ended_with(behaviour, plan, &[], breaks).await
     }
 
-    /// The same before a server that has these folders.
+    /// An attempt that has ended, at a server that has these folders.
     pub async fn ended_with(
         behaviour: Behaviour,
         plan: Plan,

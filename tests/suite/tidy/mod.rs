@@ -2,9 +2,9 @@
 //!
 //! These tests read the sources as text and syntax; each check is also shown to fail on a source that breaks it.
 
-mod contract;
 mod imports;
 mod manual;
+mod plugin_interface;
 mod repository;
 mod requirements;
 mod settings;

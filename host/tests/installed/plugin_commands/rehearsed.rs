@@ -22,7 +22,7 @@ fn sentences(settings: &str) -> anyhow::Result<String> {
     Ok(wrong(&report).join("\n"))
 }
 
-/// The same as a library, for authors' own tests.
+/// Authors can also run a rehearsal from their own Rust tests.
 #[tokio::test]
 async fn plg_06_the_same_is_a_library() -> anyhow::Result<()> {
     let bundle = BundleDirectory::made(MANIFEST, CASE, "sftp-destination")?;

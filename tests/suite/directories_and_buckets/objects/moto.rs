@@ -1,4 +1,4 @@
-//! The same single requests before a store that is not ours. A whole delivery to it is in `suite/servers/products.rs`.
+//! Single requests to moto, an object store that we did not write. A whole delivery to it is in `suite/servers/products.rs`.
 
 use waybill_remote::{Endpoint, ObjectsEndpoint, RemoteError, Session, SessionLimits};
 use waybill_rules::job::facts::Found;
