@@ -69,7 +69,7 @@ fn list_exports(module: &str, items: &[syn::Item], listed: &mut Vec<String>) {
             | syn::Item::Trait(syn::ItemTrait { vis: Public(_), ident, .. })
             | syn::Item::Type(syn::ItemType { vis: Public(_), ident, .. })
             | syn::Item::Const(syn::ItemConst { vis: Public(_), ident, .. }) => {
-                listed.push(format!("{module}::{ident}"))
+                listed.push(format!("{module}::{ident}"));
             }
             _ => {}
         }
