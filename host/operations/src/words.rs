@@ -97,6 +97,13 @@ pub fn bounded(text: &str, most: usize) -> String {
     waybill_rules::shown::visible(&short).into_owned()
 }
 
+/// Like [`bounded`], with a limit on the words. It also limits the characters, because one word can be huge.
+pub fn shortened(text: &str, most_words: usize) -> String {
+    let mut words = text.split_whitespace();
+    let kept = words.by_ref().take(most_words).collect::<Vec<_>>().join(" ");
+    bounded(&if words.next().is_some() { kept + "…" } else { kept }, most_words * 12)
+}
+
 /// `1 time`, `2 times`.
 pub fn counted(count: impl Into<u64>, one: &str) -> String {
     match count.into() {

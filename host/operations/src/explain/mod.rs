@@ -1,5 +1,6 @@
 //! A job in plain sentences, from its row, its events, what people asked for, and the other jobs of its key.
 //!
+//! - `cause`: why a file was not delivered, in one sentence; `error_text`: recorded errors in plain words
 //! - `timeline`: a line for each thing that happened; `evidence`: the documents of partners' answers and checks
 //! - `status_text`: what is true to say of a state, to operators and partners; `next`: what a person can do in it
 //! - `queue_reason`: why a queued job waits; `partner_side`: what is recorded of the partner's answer and files;
@@ -15,9 +16,11 @@
 
 pub(crate) mod adoption;
 pub(crate) mod alert;
+mod cause;
 mod changed_query;
 mod conditions;
 mod delivery;
+mod error_text;
 mod evidence;
 mod family;
 pub(crate) mod held;
@@ -34,6 +37,7 @@ mod trigger;
 
 use std::time::Duration;
 
+pub use cause::{cause, cause_without_values};
 pub(crate) use delivery::older_over_newer;
 pub use delivery::{Delivery, DeliveryState};
 pub(crate) use family::Family;

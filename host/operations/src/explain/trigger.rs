@@ -10,6 +10,7 @@ use waybill_rules::job::status::Status;
 use waybill_rules::job::verdict::WhyUnknown;
 use waybill_store::AttemptEvent;
 
+use super::cause::conclusion;
 use super::evidence::{answered, contract, evidence};
 use crate::words::bounded;
 
@@ -35,7 +36,7 @@ impl Unconfirmed {
         if job.status != Status::OutcomeUnknown || job.publish_intended_at.is_none() {
             return None;
         }
-        let newest = events.iter().rev().filter(|event| Some(event.attempt) == job.attempt).find_map(concluded)?;
+        let newest = events.iter().rev().filter(|event| Some(event.attempt) == job.attempt).find_map(conclusion)?;
         if newest != WhyUnknown::TriggerNotConfirmed.as_str() {
             return None;
         }
@@ -76,12 +77,6 @@ impl File {
             None => format!("There is no record that the trigger file {} was uploaded.", self.name),
         }
     }
-}
-
-/// The code of the conclusion in an event of a worker, of recovery, or of a look.
-fn concluded(event: &AttemptEvent) -> Option<&str> {
-    let text = |pointer: &str| event.detail.as_ref()?.pointer(pointer)?.as_str();
-    text("/proof/code").or_else(|| text("/proof/conclusion")).or_else(|| text("/conclusion"))
 }
 
 fn puts(event: &AttemptEvent) -> Vec<AuxiliaryPut> {

@@ -1,0 +1,214 @@
+//! Why a job's file was not delivered, or not surely, in one short sentence.
+//!
+//! The errors of a tenant's database are recorded without a row's values. Other texts can quote one: a plugin's message,
+//! from which the host removes only the values that it recognizes; a server's reply after the upload; a partner's reason
+//! for a refusal; and a person's words. [`cause_without_values`] leaves those out.
+
+use waybill_rules::job::evidence::{Answer, Evidence};
+use waybill_rules::job::model::Job;
+use waybill_rules::job::status::{EventKind, FailureReason, Status};
+use waybill_rules::job::verdict::{NotDeliveredProof, WhyUnknown};
+use waybill_store::AttemptEvent;
+
+use super::error_text;
+use super::evidence::evidence;
+use super::family::concludes;
+use super::partner_side::{AnswerKind, PartnerAnswer};
+use crate::words::{shortened, stopped};
+
+/// The most words that are quoted from a person, a partner or a server.
+const MOST_WORDS: usize = 20;
+
+/// Says why a job that is Failed, Rejected or `OutcomeUnknown` was not (surely) delivered, or what the partner has
+/// answered against a delivery. `None` for every other job. `events` are the job's own, oldest first.
+pub fn cause(job: &Job, events: &[AttemptEvent]) -> Option<String> {
+    Cause::of(job, events).map(|cause| cause.sentence)
+}
+
+/// Like [`cause`], but without any text that could quote a value of a row. Use it for what leaves the installation, such
+/// as mail and chat.
+pub fn cause_without_values(job: &Job, events: &[AttemptEvent]) -> Option<String> {
+    Cause::of(job, events).map(|cause| cause.without_values)
+}
+
+struct Cause {
+    sentence: String,
+    without_values: String,
+}
+
+impl Cause {
+    fn of(job: &Job, events: &[AttemptEvent]) -> Option<Self> {
+        if let Some(answer) = PartnerAnswer::of(job, events).and_then(|answer| answered(&answer)) {
+            return Some(answer);
+        }
+        match job.status {
+            Status::Failed => Some(failed(job, events)),
+            Status::Rejected => {
+                let said = job.rejection.as_ref().and_then(|rejection| rejection.get("sentence")?.as_str());
+                Some(Self::plain(&stopped(&shortened(said.unwrap_or("No reason is recorded"), 2 * MOST_WORDS))))
+            }
+            Status::OutcomeUnknown => Some(Self::plain(unknown(job, events))),
+            Status::Queued
+            | Status::Running
+            | Status::Delivering
+            | Status::Canceled
+            | Status::Stopped
+            | Status::Completed => None,
+        }
+    }
+
+    fn plain(sentence: &str) -> Self {
+        Self { sentence: sentence.to_owned(), without_values: sentence.to_owned() }
+    }
+
+    /// Our own words, followed by those of somebody else.
+    fn quoting(own: &str, quoted: Option<&str>) -> Self {
+        let quoted = quoted.filter(|text| !text.trim().is_empty());
+        let quoted = quoted.map(|text| format!(": {}", shortened(text, MOST_WORDS))).unwrap_or_default();
+        Self { sentence: stopped(&format!("{own}{quoted}")), without_values: stopped(own) }
+    }
+
+    /// A recorded error. `otherwise` takes its place where it could quote a value.
+    fn error(recorded: &str, otherwise: &str) -> Self {
+        let without_values = error_text::without_values(recorded).unwrap_or_else(|| otherwise.to_owned());
+        Self { sentence: error_text::in_short(recorded), without_values }
+    }
+}
+
+fn answered(answer: &PartnerAnswer) -> Option<Cause> {
+    let own = match answer.kind {
+        AnswerKind::Accepted => return None,
+        AnswerKind::Refused => "The partner refused this file",
+        AnswerKind::Duplicate => "The partner reported this file as a duplicate",
+        AnswerKind::OtherContent => "The partner accepted other content than we sent",
+    };
+    Some(Cause::quoting(own, answer.reason.as_deref()))
+}
+
+fn failed(job: &Job, events: &[AttemptEvent]) -> Cause {
+    let last = events.iter().rev().find(|event| concludes(event.kind) || event.kind == EventKind::AttemptsExhausted);
+    let Some(last) = last else { return Cause::plain("Its cause is no longer on record.") };
+    if text(last, "/evidence_ref").is_some() {
+        let who = shortened(last.observed_by.as_deref().unwrap_or("A person"), MOST_WORDS);
+        return Cause::quoting(&format!("{who} recorded it as not delivered"), text(last, "/reason"));
+    }
+    let recorded = text(last, "/cause").or_else(|| text(last, "/why")).or_else(|| text(last, "/proof/because"));
+    match (job.failure_reason, recorded) {
+        (Some(FailureReason::AttemptsExhausted), Some(why)) => Cause::error(why, "All its attempts failed."),
+        (Some(FailureReason::AttemptsExhausted), None) => {
+            Cause::plain("The worker of its last attempt stopped responding.")
+        }
+        (Some(FailureReason::FinalNameOccupied), Some(cause)) if cause.contains("already has the final name") => {
+            Cause::plain(&error_text::in_short(cause))
+        }
+        (Some(FailureReason::FinalNameOccupied), _) => {
+            Cause::plain("Another file already has its name at the partner.")
+        }
+        (Some(FailureReason::OriginalDelivered), _) => {
+            Cause::plain("An earlier job of its key turned out to have delivered the file.")
+        }
+        (Some(FailureReason::NotDelivered), _) => not_delivered(last, events),
+        (Some(FailureReason::BuildFailed) | None, Some(cause)) => {
+            Cause::error(cause, "The file could not be built, because a plugin reported an error.")
+        }
+        (Some(FailureReason::BuildFailed) | None, None) => Cause::plain("The file could not be built."),
+    }
+}
+
+/// The conclusion only proves that nothing was published. What went wrong is in the attempt's evidence.
+fn not_delivered(last: &AttemptEvent, events: &[AttemptEvent]) -> Cause {
+    let mut documents = events.iter().filter(|event| event.attempt == last.attempt).filter_map(evidence);
+    let told = documents.find_map(|document| match document {
+        Evidence::Publish { answer: Answer::Refused { text, .. }, .. } => {
+            Some(Cause::quoting("The server refused to give the file its final name", Some(&text)))
+        }
+        Evidence::Publish { answer: Answer::Unanswered { .. }, .. } => {
+            Some(Cause::plain("The server did not reply when the file was to get its final name."))
+        }
+        Evidence::Receipt(receipt) => match (receipt.held_back, receipt.call) {
+            (Some(why), _) => Some(Cause::error(&why, "The host did not start the upload.")),
+            (None, Some(call)) => Some(Cause::quoting("The upload failed", Some(&error_text::in_full(&call)))),
+            (None, None) => None,
+        },
+        Evidence::Publish { answer: Answer::Acknowledged, .. }
+        | Evidence::Baseline { .. }
+        | Evidence::Observation(_)
+        | Evidence::RemovalIntended { .. }
+        | Evidence::RemovalAnswered { .. } => None,
+    });
+    told.unwrap_or_else(|| {
+        if conclusion(last) == Some(NotDeliveredProof::NoFence.as_str()) {
+            Cause::plain("Its worker stopped responding before the file got its final name.")
+        } else {
+            Cause::plain("The file never got its final name.")
+        }
+    })
+}
+
+/// The reason of the newest conclusion, since a later look may have found another one than the attempt did.
+fn unknown(job: &Job, events: &[AttemptEvent]) -> &'static str {
+    let mut codes = events.iter().rev().filter(|event| Some(event.attempt) == job.attempt).filter_map(conclusion);
+    let why = codes.find_map(|code| WhyUnknown::ALL.iter().copied().find(|why| why.as_str() == code));
+    why.map_or("The delivery was interrupted, and nothing shows yet how it ended.", why_unknown)
+}
+
+/// Says why an outcome is unknown, in plainer words than the conclusion's own where those need the protocol.
+pub(super) fn why_unknown(why: WhyUnknown) -> &'static str {
+    let plainer = [
+        (WhyUnknown::NotPromisedWhole, "The size is right, but we could not verify the content."),
+        (WhyUnknown::Interrupted, "The delivery was interrupted while the file was getting its final name."),
+        (WhyUnknown::Fenced, "Its worker stopped responding when the file was about to get its final name."),
+        (WhyUnknown::AcknowledgedButAbsent, "The server confirmed the file, but it is not there now."),
+        (
+            WhyUnknown::UnansweredAndAbsent,
+            "The server did not reply when the file was to get its final name, and the file is not there now.",
+        ),
+    ];
+    plainer.into_iter().find(|(known, _)| *known == why).map_or(why.sentence(), |(_, words)| words)
+}
+
+/// The code of the conclusion in an event of a worker, of recovery, or of a look.
+pub(super) fn conclusion(event: &AttemptEvent) -> Option<&str> {
+    text(event, "/proof/code").or_else(|| text(event, "/proof/conclusion")).or_else(|| text(event, "/conclusion"))
+}
+
+pub(super) fn text<'a>(event: &'a AttemptEvent, pointer: &str) -> Option<&'a str> {
+    event.detail.as_ref()?.pointer(pointer)?.as_str()
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::explain::partner_side::tests::event;
+    use crate::explain::status_text::tests::job;
+
+    #[test]
+    fn the_words_of_plugins_servers_partners_and_people_are_quoted_but_not_mailed() {
+        let evidence = |document| event(1, EventKind::DeliveryEvidence, document);
+        let plugin = "the plugin failed (other): \"not Ann\"";
+        let ended = || event(2, EventKind::Finished, json!({}));
+        let answer = json!({ "name": "a.ack", "says": "refused", "reason": "not Ann" });
+        let publish = json!({ "evidence": "publish", "form": "link", "answer": "refused", "text": "not Ann" });
+        for (reason, events) in [
+            (FailureReason::BuildFailed, vec![event(1, EventKind::Failed, json!({ "cause": plugin }))]),
+            (FailureReason::AttemptsExhausted, vec![event(1, EventKind::AttemptsExhausted, json!({ "why": plugin }))]),
+            (FailureReason::NotDelivered, vec![evidence(json!({ "evidence": "receipt", "call": plugin })), ended()]),
+            (FailureReason::NotDelivered, vec![evidence(publish), ended()]),
+            (
+                FailureReason::NotDelivered,
+                vec![evidence(json!({ "evidence": "receipt", "acknowledgments": [answer] }))],
+            ),
+            (
+                FailureReason::NotDelivered,
+                vec![event(1, EventKind::Corrected, json!({ "reason": "not Ann", "evidence_ref": "mail" }))],
+            ),
+        ] {
+            let job = job(Status::Failed, Some(reason), true, true);
+            assert!(cause(&job, &events).is_some_and(|said| said.ends_with("ot Ann.")), "{events:?}");
+            assert!(cause_without_values(&job, &events).is_some_and(|said| !said.contains("Ann")), "{events:?}");
+        }
+        assert_eq!(cause(&job(Status::Completed, None, true, true), &[]), None);
+    }
+}
