@@ -71,6 +71,16 @@ impl CommandOutput {
         }
     }
 
+    /// Checks that the output has at most this many words, no code of a state or conclusion, and no id outside a command.
+    #[track_caller]
+    pub fn is_plain(&self, most_words: usize) {
+        assert!(self.said.split_whitespace().count() <= most_words, "over {most_words} words: {}", self.said);
+        self.omits(&["Failed/", "OutcomeUnknown", "NotDelivered", "BuildFailed", "never_sent", "SQLSTATE"]);
+        let prose = self.said.lines().filter(|line| !line.starts_with("  waybill "));
+        let mut words = prose.flat_map(|line| line.split(|one: char| !one.is_ascii_hexdigit() && one != '-'));
+        assert!(!words.any(|word| word.len() == 36 && word.parse::<uuid::Uuid>().is_ok()), "{}", self.said);
+    }
+
     /// Standard output as JSON.
     #[track_caller]
     pub fn json(&self) -> Value {

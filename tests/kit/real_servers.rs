@@ -69,7 +69,7 @@ impl RealServers {
         self.processes[0].logs(&format!("the bundle is served bundle=\"{name}\"")).await?;
         self.ok(&format!("waybill partner check {name}"));
         let (job, completed) = self.send(name, name).await?;
-        let story = self.ok(&format!("waybill job explain {job}"));
+        let story = self.ok(&format!("waybill job explain {job} --full"));
         anyhow::ensure!(completed, "{}", story.said);
         Ok(story)
     }

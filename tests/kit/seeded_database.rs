@@ -308,9 +308,9 @@ impl SeededDatabase {
         self.program("job", arguments)
     }
 
-    /// Runs `waybill job explain`, which must succeed.
+    /// Runs `waybill job explain --full`, which must succeed.
     pub fn explain(&self, job: Uuid) -> anyhow::Result<CommandOutput> {
-        Ok(self.waybill(&["explain", &job.to_string()])?.says(0, &[]))
+        Ok(self.waybill(&["explain", &job.to_string(), "--full"])?.says(0, &[]))
     }
 
     /// Starts `waybill job …` with its outputs piped.

@@ -136,7 +136,7 @@ impl SftpPartner {
     }
 
     pub fn explain(&self, job: &str) -> CommandOutput {
-        self.ok(&format!("waybill job explain {job}"))
+        self.ok(&format!("waybill job explain {job} --full"))
     }
 
     /// Repeats a command until it says this.
@@ -148,9 +148,9 @@ impl SftpPartner {
         said.await.with_context(|| self.run(script).said)
     }
 
-    /// Waits until `waybill job explain` says this about the job.
+    /// Waits until `waybill job explain --full` says this about the job.
     pub async fn tells(&self, job: &str, text: &str) -> anyhow::Result<CommandOutput> {
-        self.until(&format!("waybill job explain {job}"), text).await
+        self.until(&format!("waybill job explain {job} --full"), text).await
     }
 
     /// Waits for this state, and fails at once at another that is final.

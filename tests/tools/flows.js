@@ -15,7 +15,13 @@ const search = (page, text) => page.goto(`/jobs?q=${encodeURIComponent(text)}`);
 async function open(page, key) {
   await search(page, `key:${key}`);
   await page.locator('tbody a').first().click();
-  await sees(page, 'What happened');
+  await page.getByRole('region', { name: 'What happened' }).waitFor();
+}
+
+/** Opens a folded part of a job's page, if there is one. */
+async function unfold(page, title) {
+  for (const summary of await page.locator('details.card:not([open]) > summary', { hasText: title }).all())
+    await summary.click();
 }
 
 async function fill(within, fields) {
@@ -37,6 +43,7 @@ async function confirm(page, fields, expected) {
 }
 
 async function act(page, name, fields, expected = /^Done/) {
+  await unfold(page, 'Other actions');
   await press(page, new RegExp(`^${name}…`));
   return confirm(page, fields, expected);
 }
@@ -77,6 +84,10 @@ export async function phoneCall(page) {
   await page.goto('/');
   await follow(page, 'PO-4711');
   await becomes(page, 'Outcome unknown');
+  await sees(page, 'orders-PO-4711.csv may have reached harbor');
+  assert.deepEqual(await page.getByRole('main').getByRole('button').allInnerTexts(), ['Settle as delivered…']);
+  assert.doesNotMatch(await page.getByRole('main').textContent(), /waybill [a-z]/);
+  for (const title of ['Evidence', 'What you can tell', 'Timeline']) await unfold(page, title);
   assert.match(
     await page.locator('.compare').innerText(),
     /Expected.*PO-4711.*Baseline.*No file.*Found.*same.*not read/s,
@@ -90,7 +101,7 @@ export async function phoneCall(page) {
   await sees(page.locator('.timeline'), /admin.*Ticket 8841/);
 
   await open(page, 'PO-4712');
-  const answer = await act(page, 'Request cancellation', { Reason: 'Ordered twice' }, /^Requested, and not done yet/);
+  const answer = await act(page, 'Request cancellation', { Reason: 'Ordered twice' }, /^Requested\./);
   assert.doesNotMatch(answer, /(is|was) canceled/i);
   await becomes(page, 'Stopped');
   await follow(page, 'Audit');
@@ -103,16 +114,19 @@ export async function phoneCall(page) {
 export async function cancellations(page) {
   await open(page, 'leaving');
   await becomes(page, 'Delivering');
+  await unfold(page, 'Other actions');
   assert.equal(await page.getByRole('button', { name: /cancel/i }).count(), 0);
 
   const [, seen, unseen, gone] = await Promise.all(['plain', 'seen', 'unseen', 'gone'].map((key) => queue(page, key)));
   await open(page, 'plain');
   await act(page, 'Cancel the job', { Reason: HOSTILE });
   await becomes(page, 'Canceled');
+  await unfold(page, 'Requests');
   await sees(page.locator('tbody'), HOSTILE);
 
   // Somebody else is quicker: the page notices, or while it is paused, the answer says so.
   await open(page, 'seen');
+  await unfold(page, 'Other actions');
   await press(page, 'Start now');
   await post(page, `/jobs/${seen.job}/cancellations`, {});
   await sees(page, 'no longer possible');
@@ -138,9 +152,33 @@ export async function cancellations(page) {
 
 export async function decisions(page) {
   await open(page, 'unsent');
-  await act(page, 'Send a replacement', { Reason: 'The line is back' }, /Open the replacement/);
-  await follow(page, /^Replacement$/);
+  await press(page, 'Send it now');
   await becomes(page, 'Completed');
+  await press(page, 'Copy the receipt');
+  const receipt = await page.evaluate('navigator.clipboard.readText()');
+  assert.match(receipt, /^Delivered \w+day .* UTC, to \/unsent\.csv: 2 rows, checksum verified\.$/);
+  await follow(page, 'Print the receipt');
+  await sees(page, 'SHA-256');
+  await accessible(page);
+  await page.emulateMedia({ media: 'print' });
+  const printed = await page.locator('body').innerText();
+  assert(printed.startsWith('Delivery receipt') && printed.includes(receipt) && !printed.includes('Print'), printed);
+  await page.emulateMedia({ media: null });
+
+  await open(page, 'late');
+  await press(page, 'Create a new job');
+  await fill(page.getByRole('dialog'), { 'Delivery key': 'late-again' });
+  await page.getByRole('dialog').locator('.primary').click();
+  await sees(page, 'to /late-again.csv');
+
+  await queue(page, 'later');
+  await open(page, 'later');
+  await unfold(page, 'Other actions');
+  await press(page, 'Change the job');
+  await page.getByRole('dialog').getByLabel('New start time').fill('2998-03-04T05:06');
+  await confirm(page, {}, /^Done/);
+  await sees(page, '4 Mar 2998, 05:06');
+
   await open(page, 'sent');
   await act(page, 'Correct to not delivered', DECIDED);
   await becomes(page, 'Failed');
@@ -233,6 +271,7 @@ export async function tokens(page) {
   await page.goto(permalink);
   await accessible(page);
   await signIn(page, token);
+  await unfold(page, 'Other actions');
   await sees(page, 'Needs the role reconciler');
   assert.equal((await page.request.get('/system/tokens')).status(), 403);
 }

@@ -21,6 +21,7 @@ pub static ENDPOINTS: &[Endpoint] = &[
     Endpoint::of::<job_reads::ListJobs>(),
     Endpoint::of::<job_reads::ShowJob>(),
     Endpoint::of::<job_reads::ExplainJob>(),
+    Endpoint::of::<job_reads::ShowReceipt>(),
     Endpoint::of::<job_reads::JobEvents>(),
     Endpoint::of::<job_reads::DownloadHistory>(),
     Endpoint::of::<job_reads::FollowEvents>(),

@@ -42,7 +42,15 @@ async function refresh(isWanted = () => true) {
     }
     for (const part of document.querySelectorAll('[data-live]')) {
       const next = fresh.getElementById(part.id);
-      if (next) Idiomorph.morph(part, next, { callbacks: { beforeAttributeUpdated: (name) => name !== 'open' } });
+      if (next)
+        Idiomorph.morph(part, next, {
+          callbacks: {
+            beforeAttributeUpdated: (name) => name !== 'open',
+            // A form without a dialog keeps its refusal, and its key for another try.
+            beforeNodeMorphed: (old) =>
+              !(old instanceof Element && old.matches('[data-direct] [data-key]:not(:has([data-done]))')),
+          },
+        });
     }
     stale?.replaceChildren();
     withdrawIfGone();
@@ -103,7 +111,7 @@ function answered(form, request) {
       form,
       'No answer came, so it is not known whether this was done. You can send it again: it is done at most once.',
     );
-  const next = form.querySelector('[data-follow]');
+  const next = form.querySelector('[data-follow], [data-direct] [data-done] a');
   if (next instanceof HTMLAnchorElement) location.assign(next.href);
   else if (liveButton) refresh();
   const close = form.querySelector('[data-close]');
@@ -127,6 +135,8 @@ async function clicked(button) {
       getSelection()?.selectAllChildren(button.previousElementSibling);
       button.textContent = 'Press Ctrl+C';
     }
+  } else if ('print' in button.dataset) {
+    print();
   } else if (button.id === 'theme') {
     const root = document.documentElement.dataset;
     const isDark = root.theme ? root.theme === 'dark' : matchMedia('(prefers-color-scheme: dark)').matches;

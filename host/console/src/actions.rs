@@ -88,13 +88,14 @@ fn answer(visit: &Visit<'_>, route: &Route, answer: &Value) -> Result<Markup> {
         }
     } else {
         let is_pending = route.pending.contains(&field("outcome")) || route.status == 202;
+        let is_look = route.name == job_changes::RequestLook::ROUTE.name;
         let needs_care = is_pending || answer.get("may_be_sent").is_some();
         html! {
             p.note.warn[needs_care].good[!needs_care] {
-                b { @if is_pending { "Requested, and not done yet. " } @else { "Done. " } }
-                @if !field("sentence").is_empty() { (prose(visit, &words::sentence(field("sentence")))) }
+                b { @if is_look { "Checking their server…" } @else if is_pending { "Requested. " } @else { "Done. " } }
+                @if !is_look && !field("sentence").is_empty() { (prose(visit, &words::sentence(field("sentence")))) }
             }
-            @if is_pending { p.faint { "That was the answer at the moment of asking. Close this: the page shows what comes of it." } }
+            @if is_pending { p.faint { "The page will show the result." } }
             @if !field("replacement").is_empty() { p { a href=(visit.job_link(field("replacement"))) { "Open the replacement" } } }
         }
     })

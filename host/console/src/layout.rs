@@ -33,7 +33,14 @@ impl Page {
 /// The media type and content of a static file.
 pub fn asset(name: &str) -> Option<(&'static str, &'static str)> {
     Some(match name {
-        "style.css" => ("text/css", concat!(include_str!("../assets/base.css"), include_str!("../assets/widgets.css"))),
+        "style.css" => (
+            "text/css",
+            concat!(
+                include_str!("../assets/base.css"),
+                include_str!("../assets/widgets.css"),
+                include_str!("../assets/job.css")
+            ),
+        ),
         "console.js" => ("text/javascript", include_str!("../assets/console.js")),
         "search.js" => ("text/javascript", include_str!("../assets/search.js")),
         "icon.svg" => ("image/svg+xml", include_str!("../assets/icon.svg")),

@@ -65,7 +65,10 @@ impl Summary {
             let (state, lines) = (story.state.clone(), story.timeline.clone());
             timelines.push(JobTimeline { job: job.key, case: job.case.description(), state, lines });
             if job.case.loses_worker() {
-                explanations.push(JobExplanation { command: command_line::command(&Action::Explain(job.id)), story });
+                explanations.push(JobExplanation {
+                    command: command_line::command(&Action::Explain(job.id)) + " --full",
+                    story,
+                });
             }
         }
         Ok(Self {
@@ -85,7 +88,7 @@ impl Summary {
             (output.print)(&serde_json::to_string_pretty(&command_line::document(self)?)?)?;
         }
         for JobExplanation { command, story } in &self.explanations {
-            output.say(&format!("\n$ {command}\n\n{}", story.to_string().trim_end()))?;
+            output.say(&format!("\n$ {command}\n\n{}", story.in_full()))?;
         }
         output.say(&format!("\n{}", self.table()))?;
         ensure!(failures.is_empty(), "{} of {checks} checks failed:\n  {}", failures.len(), failures.join("\n  "));

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use time::OffsetDateTime;
 use waybill_rules::job::status::{FailureReason, Status};
+use waybill_rules::zone::Zone;
 use waybill_store::DestinationPause;
 
 /// A time of the database, in UTC to the second.
@@ -63,12 +64,37 @@ pub(super) fn joined(things: &[String]) -> String {
     stopped(&said)
 }
 
-/// Why the jobs of an unreachable destination wait. The text names every possible cause, because none is recorded.
+/// Why the jobs of an unreachable destination wait. The text names no cause, because only the jobs record theirs.
 pub fn why_unreachable(pause: &DestinationPause) -> String {
     let left = pause.left.as_secs() + u64::from(pause.left.subsec_nanos() > 0);
-    let times = if pause.failures > 1 { format!(" {} times in a row", pause.failures) } else { String::new() };
-    let again = if left == 0 { "trying again now".to_owned() } else { format!("trying again in {left} s") };
-    format!("uploads fail, or the partner or a database could not be reached{times}; {again}")
+    let tries = if pause.failures > 1 { format!("{} tries", pause.failures) } else { "try".to_owned() };
+    let next = match left {
+        0 => "due now".to_owned(),
+        1..120 => format!("in {left} s"),
+        _ => format!("in {} min", left.div_ceil(60)),
+    };
+    format!("the last {tries} failed, and the next is {next}")
+}
+
+/// A time as people say it, such as `Tuesday 5 January, 06:02 CET`. It has the year unless that is the year of `now`.
+pub fn day_and_time(time: OffsetDateTime, zone: &Zone, now: OffsetDateTime) -> String {
+    let time = zone.at(time);
+    let format = if time.year() == zone.at(now).year() { "%A %-d %B, %R %Z" } else { "%A %-d %B %Y, %R %Z" };
+    time.strftime(format).to_string()
+}
+
+/// True if the host made this delivery key, so that it means nothing to a person.
+pub fn is_generated_key(key: &str) -> bool {
+    key.len() == 32 && uuid::Uuid::try_parse(key).is_ok()
+}
+
+/// Leaves out the sentences and clauses that name a command, for places that offer a button or another command instead.
+pub fn without_commands(text: &str) -> String {
+    let kept = text.split_inclusive(". ").filter_map(|sentence| match sentence.split_once("`waybill ") {
+        None => Some(sentence.trim_end().to_owned()),
+        Some((before, _)) => before.rfind([';', ':', '(']).and_then(|end| before.get(..end)).map(stopped),
+    });
+    kept.collect::<Vec<_>>().join(" ")
 }
 
 /// An agreed period, in the largest unit that divides it.
@@ -108,8 +134,13 @@ pub fn shortened(text: &str, most_words: usize) -> String {
 pub fn counted(count: impl Into<u64>, one: &str) -> String {
     match count.into() {
         1 => format!("1 {one}"),
-        count => format!("{count} {one}s"),
+        count => format!("{} {one}s", grouped(count)),
     }
+}
+
+/// Formats a number like `1,234,567`.
+pub fn grouped(number: u64) -> String {
+    if number < 1000 { number.to_string() } else { format!("{},{:03}", grouped(number / 1000), number % 1000) }
 }
 
 #[cfg(test)]
@@ -160,7 +191,25 @@ mod tests {
     fn cli_01_a_pause_says_no_more_than_is_recorded_of_it() {
         let pause = |failures, left| DestinationPause { failures, since: Duration::ZERO, left, probing: None };
         let said = why_unreachable(&pause(1, Duration::from_millis(14_200)));
-        assert_eq!(said, "uploads fail, or the partner or a database could not be reached; trying again in 15 s");
-        assert!(why_unreachable(&pause(3, Duration::ZERO)).ends_with("3 times in a row; trying again now"));
+        assert_eq!(said, "the last try failed, and the next is in 15 s");
+        assert_eq!(
+            why_unreachable(&pause(6, Duration::from_secs(392))),
+            "the last 6 tries failed, and the next is in 7 min"
+        );
+    }
+
+    #[test]
+    fn a_time_has_its_year_only_if_that_is_another_one_in_its_zone() {
+        let berlin = Zone::try_from("Europe/Berlin".to_owned()).unwrap();
+        let new_year = OffsetDateTime::from_unix_timestamp(1_798_758_000).unwrap();
+        let (before, after) = (new_year - Duration::from_mins(1), new_year + Duration::from_hours(5));
+        assert_eq!(day_and_time(new_year, &berlin, after), "Friday 1 January, 00:00 CET");
+        assert_eq!(day_and_time(before, &berlin, new_year), "Thursday 31 December 2026, 23:59 CET");
+    }
+
+    #[test]
+    fn what_names_a_command_is_left_out() {
+        let text = "It waits; see `waybill doctor`. Approve it. `waybill schedule approve-query` does that for all.";
+        assert_eq!(without_commands(text), "It waits. Approve it.");
     }
 }

@@ -4,7 +4,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use uuid::Uuid;
-use waybill_operations::explain::{Delivery, Line, Story};
+use waybill_operations::explain::{Delivery, DeliveryReceipt, Line, Story};
 use waybill_operations::jobs::JobSummary;
 use waybill_operations::{Action, JobRef, Message, OperationError, jobs, words};
 use waybill_rules::job::status::{Role, Status};
@@ -113,6 +113,25 @@ impl Operation for ExplainJob {
 
     async fn run(self, context: &Context) -> Result<Self::Answer> {
         Ok(Story::of(&jobs::record(&context.pool, context.job(&self.job).await?).await?))
+    }
+}
+
+/// Show the receipt of a delivered file: when it went where, and what proves that.
+///
+/// If a replacement delivered the job's key, the receipt is that job's. 409: no delivery is recorded.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ShowReceipt {
+    /// The job's id, or its beginning.
+    pub job: String,
+}
+
+impl Operation for ShowReceipt {
+    type Answer = DeliveryReceipt;
+    const ROUTE: Route = Route::get("job.receipt", "/jobs/{job}/receipt");
+
+    async fn run(self, context: &Context) -> Result<Self::Answer> {
+        jobs::receipt(&context.pool, context.job(&self.job).await?).await
     }
 }
 

@@ -28,6 +28,10 @@ pub struct ReplaceJob {
     /// The partner has removed the file that was last seen.
     #[serde(default)]
     pub file_removed: bool,
+    /// Refuse, with `NeedsDecision`, if the file may have arrived, a newer one has its name, a person has canceled the
+    /// delivery, or its `not_after` has passed.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub only_if_unsent: bool,
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
@@ -49,10 +53,16 @@ impl Operation for ReplaceJob {
         Route { status: 201, ..Route::post("job.replace", "/jobs/{job}/replacements", AccessRole::Replacer) };
 
     async fn run(self, context: &Context) -> Result<Self::Answer> {
-        let Self { job, reason, cannot_upload, overwrite_agreement, file_removed } = self;
+        let Self { job, reason, cannot_upload, overwrite_agreement, file_removed, only_if_unsent } = self;
         let job = context.job(&job).await?;
-        let request =
-            jobs::ReplaceRequest { by: context.by(), reason, cannot_upload, overwrite_agreement, file_removed };
+        let request = jobs::ReplaceRequest {
+            by: context.by(),
+            reason,
+            cannot_upload,
+            overwrite_agreement,
+            file_removed,
+            only_if_unsent,
+        };
         let made = jobs::replace(&context.pool, job, request).await?;
         let open_attempts = made.open_attempts.iter().map(|open| open.attempt).collect();
         let about = Replacement {

@@ -1,14 +1,16 @@
-//! The page of one job: what happened, what the partner can be told, and what can be done now.
+//! The page of one job: a headline and one recommended action. Other actions and the record are folded away.
 
 use maud::{Markup, html};
-use waybill_api::requests::destinations::ShowDestination;
+use waybill_api::requests::destinations::{ListDestinations, ShowDestination};
 use waybill_api::requests::job_reads::{DownloadHistory, ExplainJob, JobHistory, ListJobs};
 use waybill_operations::destination_profile::DestinationProfile;
-use waybill_operations::explain::Line;
+use waybill_operations::explain::{DeliveryState, Line, Story};
 use waybill_operations::jobs::JobSummary;
+use waybill_operations::words::without_commands;
 use waybill_rules::zone::Zone;
 
-use super::{audit, evidence, job_actions};
+use super::job_actions::{self, Actions};
+use super::{audit, evidence, receipt};
 use crate::layout::Page;
 use crate::visit::{Result, Visit};
 use crate::widgets::table::{Cell, Table};
@@ -25,6 +27,8 @@ pub(super) async fn page(visit: &Visit<'_>, typed: &str) -> Result<Page> {
         visit.ask(ShowDestination { destination: job.destination.to_string() }),
         visit.ask(ListJobs { delivery_key: Some(job.delivery_key.clone()), ..ListJobs::default() }),
     )?;
+    let destinations = if job.status == "Queued" { visit.ask(ListDestinations {}).await? } else { Vec::new() };
+    let actions = Actions { visit, job, story: &story, destinations: &destinations };
     let zone = destination.zone();
     let body = html! {
         div #job.stack data-live {
@@ -32,30 +36,62 @@ pub(super) async fn page(visit: &Visit<'_>, typed: &str) -> Result<Page> {
                 h1 { (job.delivery_key) " " span role="status" { (badge(&story.state)) } }
                 span.faint { "to " a href=(visit.destination_link(job.destination)) { (destination.summary.name) } }
             }
+            (verdict(visit, &story, &actions))
             div.columns.wide-first {
                 div.stack {
-                    (card("What happened", &html! {
-                        @if job.alert.is_some() || story.answer.as_ref().is_some_and(|answer| answer.contradicts_the_record) { p.note.bad { "Read this before you rely on the state." } }
-                        p.lead { (prose(visit, &story.status)) }
+                    (folded("actions", "Other actions", &html! {
                         @if let Some(looks) = &story.later_looks { p.faint { (prose(visit, &looks.text)) } }
+                        (actions.others())
                     }))
-                    (card("What you can tell the partner", &to_the_partner(visit, &story.to_the_partner)))
-                    (card("What you can do now", &job_actions::list(visit, job, &story.next)))
+                    (folded("words", "What you can tell the partner", &to_the_partner(visit, &story.to_the_partner)))
+                    (folded("evidence", "Evidence", &html! {
+                        p { (prose(visit, &without_commands(&story.status))) }
+                        (evidence::section(visit, &history, zone.as_ref()))
+                    }))
+                    (folded("timeline", "Timeline", &timeline(visit, &story.timeline, zone.as_ref())))
+                    (folded("requests", "Requests and their answers", &requests(visit, &history)))
                 }
                 div.stack {
-                    (card("Details", &details(visit, job, &destination)))
+                    (card("Details", &details(visit, job, &story, &destination)))
                     @if family.items.len() > 1 { (card("Jobs with this key", &html! { ul.rows { @for other in family.items.iter().rev() { li {
                         div { a href=(visit.job_link(other.job)) { @if other.replaces.is_some() { "Replacement" } @else { "Original" } } @if other.job == job.job { " (this one)" } }
                         (badge(&other.state))
                     } } } })) }
                 }
             }
-            (card("Evidence", &evidence::section(visit, &history, zone.as_ref())))
-            (card("Timeline", &timeline(visit, &story.timeline, zone.as_ref())))
-            (card("Requests and their answers", &requests(visit, &history)))
         }
     };
     Ok(Page::new(&job.delivery_key, body).live(2))
+}
+
+/// The headline with its notes, and the recommended action. The colour only repeats the words.
+fn verdict(visit: &Visit<'_>, story: &Story, actions: &Actions<'_>) -> Markup {
+    let receipt = story.receipt.as_ref().filter(|receipt| receipt.sentence == story.headline);
+    let tone = match (story.delivery.state, story.recommended.is_some()) {
+        (DeliveryState::Delivered, false) => "good",
+        (DeliveryState::Delivered, true) if receipt.is_none() => "bad",
+        (DeliveryState::UnderWay, false) => "busy",
+        (DeliveryState::NotDelivered, false) => "idle",
+        (DeliveryState::NotDelivered, true) => "bad",
+        _ => "warn",
+    };
+    html! {
+        section #verdict.card.verdict.(tone) aria-label="What happened" {
+            @if let Some(receipt) = receipt { (receipt::sentence(receipt)) } @else { p.headline { (story.headline) } }
+            @for note in story.notes.iter().filter(|note| receipt.is_none_or(|receipt| !receipt.warnings.contains(note))) {
+                p { (prose(visit, note)) }
+            }
+            @if let Some(receipt) = &story.receipt {
+                p { a href=(visit.link(&format!("/jobs/{}/receipt", receipt.job), &[])) { "Print the receipt" } }
+            }
+            (actions.recommended())
+        }
+    }
+}
+
+/// A card that shows only its title until it is opened. Its id keeps it open when the page is refreshed.
+fn folded(id: &str, title: &str, body: &Markup) -> Markup {
+    html! { details.card id=(id) { summary { (title) } div.stack { (body) } } }
 }
 
 /// Only what stands between the quotes is for the partner; the rest is advice.
@@ -68,20 +104,22 @@ fn to_the_partner(visit: &Visit<'_>, text: &str) -> Markup {
     html! { p { (prose(visit, before)) } (copyable(words)) p { (prose(visit, after)) } }
 }
 
-fn details(visit: &Visit<'_>, job: &JobSummary, destination: &DestinationProfile) -> Markup {
+fn details(visit: &Visit<'_>, job: &JobSummary, story: &Story, destination: &DestinationProfile) -> Markup {
+    let delivered =
+        story.receipt.as_ref().filter(|receipt| receipt.job == job.job).and_then(|receipt| receipt.delivered_at);
     html! {
         dl {
             dt { "Partner" } dd { (destination.summary.partner) }
             @if let Some(file) = &job.file { dt { "File" } dd { code { (file) } } }
             @if let Some(rows) = job.rows { dt { "Rows" } dd { (number(rows)) } }
             @if let Some(serial) = job.serial { dt { "Number" } dd { (serial) } }
-            @for (name, at) in [("Created", Some(job.created_at)), ("Not before", job.not_before), ("Deadline", job.deadline), ("Not after", job.not_after)] {
+            @for (name, at) in [("Created", Some(job.created_at)), ("Delivered", delivered), ("Not before", job.not_before), ("Deadline", job.deadline), ("Not after", job.not_after)] {
                 @if let Some(at) = at { dt { (name) } dd { (times(visit, at, destination.zone().as_ref())) } }
             }
             dt { "Created by" } dd { (job.created_by) }
             @for line in job_actions::scope_lines(job) { dt { "Parameter" } dd { code { (line) } } }
             dt { "Attempts" } dd { (job.attempts) }
-            dt { "Permalink" } dd { a href=(visit.job_link(job.job)) { code { (job.job) } } }
+            dt { "Job id" } dd { a href=(visit.job_link(job.job)) { code { (job.job) } } }
         }
         a href=(visit.link(&format!("/v1/jobs/{}/history", job.job), &[])) { "Download the whole record" }
     }

@@ -3,35 +3,86 @@
 use maud::{Markup, html};
 use serde_json::json;
 use waybill_api::requests::fields::job_tag;
-use waybill_api::requests::{decisions, holds, job_changes, partners, replacements};
-use waybill_operations::explain::OfferedStep;
+use waybill_api::requests::{decisions, destinations, holds, job_changes, partners, replacements};
+use waybill_operations::destinations::DestinationSummary;
+use waybill_operations::explain::{OfferedStep, Story};
 use waybill_operations::jobs::JobSummary;
+use waybill_operations::words::without_commands;
 use waybill_operations::{Action, Input, Outcome};
 
 use crate::visit::Visit;
 use crate::widgets::form::{Form, optional};
 use crate::widgets::text::{label, place_of, prose};
 
-pub(super) fn list(visit: &Visit<'_>, job: &JobSummary, steps: &[OfferedStep]) -> Markup {
-    let is_held = steps.iter().any(|step| step.action == Some(Action::AcceptLoss));
-    html! {
-        ul.rows {
-            @for step in steps {
-                @let means = step.means.replace(" (generated, or set with --key)", "");
-                li {
-                    div { (prose(visit, &means)) }
-                    @match step.action.as_ref().map(|action| (action, form(job, action, is_held))) {
-                        Some((_, Some(form))) => (form.means(&means).button(visit)),
-                        Some((action, None)) => {
-                            @let (to, name) = place_of(visit, action);
-                            @if to != visit.job_link(job.job) { a.button href=(to) { (name) } }
-                        }
-                        None => {}
+/// The reason that is recorded for a replacement which needed no decision.
+const FIRST_SENDING: &str = "Sent from the job's page. Nothing had reached the partner.";
+
+/// The actions on the page of one job.
+pub(super) struct Actions<'a> {
+    pub visit: &'a Visit<'a>,
+    pub job: &'a JobSummary,
+    pub story: &'a Story,
+    /// Where a queued job can be sent instead.
+    pub destinations: &'a [DestinationSummary],
+}
+
+impl Actions<'_> {
+    /// The advice, with the one button that carries it out.
+    pub fn recommended(&self) -> Markup {
+        let Some(recommended) = &self.story.recommended else { return html! {} };
+        let step = self.story.next.iter().find(|step| step.action.is_some() && step.action == recommended.action);
+        html! {
+            div.advice {
+                p { (prose(self.visit, &recommended.advice)) }
+                @match &recommended.action {
+                    Some(Action::Replace { job, .. }) if recommended.is_first_sending => {
+                        @let known = json!({ "job": job.id, "reason": FIRST_SENDING, "only_if_unsent": true });
+                        (self.at_once("send", &Form::new::<replacements::ReplaceJob>("Send it now", known)))
+                    }
+                    Some(action) => (self.button(action, &step.map_or(recommended.advice.clone(), means))),
+                    None => {}
+                }
+            }
+        }
+    }
+
+    /// Every possible step but the recommended one.
+    pub fn others(&self) -> Markup {
+        let recommended = self.story.recommended.as_ref().and_then(|recommended| recommended.action.as_ref());
+        html! {
+            ul.rows {
+                @for step in self.story.next.iter().filter(|step| recommended.is_none() || step.action.as_ref() != recommended) {
+                    li {
+                        div { (prose(self.visit, &means(step))) }
+                        @if let Some(action) = &step.action { (self.button(action, &means(step))) }
                     }
                 }
             }
         }
     }
+
+    fn button(&self, action: &Action, means: &str) -> Markup {
+        let is_held = self.story.next.iter().any(|step| step.action == Some(Action::AcceptLoss));
+        match (action, form(self.job, action, is_held, self.destinations)) {
+            // A look changes nothing at the partner, and the page shows what it finds.
+            (Action::Look(_), Some(form)) if !is_held => self.at_once("look", &form),
+            (_, Some(form)) => form.means(means).button(self.visit),
+            (_, None) => {
+                let (to, name) = place_of(self.visit, action);
+                html! { @if to != self.visit.job_link(self.job.job) { a.button href=(to) { (name) } } }
+            }
+        }
+    }
+
+    /// A button that acts without a dialog.
+    fn at_once(&self, id: &str, form: &Form) -> Markup {
+        html! { div.action id=(id) data-direct { (form.inline(self.visit)) } }
+    }
+}
+
+/// What a step means, without what only a terminal needs.
+fn means(step: &OfferedStep) -> String {
+    without_commands(&step.means.replace(" (generated, or set with --key)", ""))
 }
 
 pub(super) fn scope_lines(job: &JobSummary) -> impl Iterator<Item = String> {
@@ -43,7 +94,8 @@ pub(super) fn scope_lines(job: &JobSummary) -> impl Iterator<Item = String> {
 }
 
 /// The form for an action. `None` if the action is done on another page.
-fn form(shown: &JobSummary, action: &Action, is_held: bool) -> Option<Form> {
+fn form(shown: &JobSummary, action: &Action, is_held: bool, all: &[DestinationSummary]) -> Option<Form> {
+    let parameters = html! { label { "Parameters" textarea name="scope" rows="3" { (scope_lines(shown).collect::<Vec<_>>().join("\n")) } small { "name=value, one a line." } } };
     let decision = |form: Form| {
         form.reason().required("evidence", "Evidence", "Where it can be found: a ticket, an email, the partner's log.")
     };
@@ -56,8 +108,20 @@ fn form(shown: &JobSummary, action: &Action, is_held: bool) -> Option<Form> {
         Action::ReleaseTurn(job) => Form::new::<holds::ReleaseTurn>("Let later jobs pass", json!({ "job": job.id })).reason(),
         Action::Adopt(job) => Form::new::<replacements::AdoptFile>("Adopt the file", json!({ "job": job.id })).reason(),
         Action::StartNow { job, version } => Form::new::<job_changes::EditJob>("Start now", json!({ "job": job.id, "if_match": job_tag(version, "Queued"), "start_now": true })),
-        Action::Edit { job, version } => Form::new::<job_changes::EditJob>("Change parameters", json!({ "job": job.id, "if_match": job_tag(version, "Queued"), "scope": {} }))
-            .with(html! { label { "Parameters" textarea name="scope" rows="3" { (scope_lines(shown).collect::<Vec<_>>().join("\n")) } small { "name=value, one a line." } } }),
+        Action::Edit { job, version } => Form::new::<job_changes::EditJob>("Change the job", json!({ "job": job.id, "if_match": job_tag(version, "Queued"), "scope": {} }))
+            .with(parameters)
+            .with(html! { label { "Destination" select name="destination" { @for one in all { option value=(one.destination) selected[one.destination == shown.destination] { (one.name) } } } } })
+            .with(optional("not_before", "datetime-local", "New start time", "Without it, the start time stays as it is.")),
+        Action::Create { destination: Some(destination), needs_key, .. } => {
+            let form = Form::new::<job_changes::CreateJob>("Create a new job", json!({ "destination": destination })).with(parameters);
+            if needs_key {
+                form.required("delivery_key", "Delivery key", "This job's key is used up, so the new job needs another.")
+            } else {
+                form.with(optional("delivery_key", "text", "Delivery key", "Without it, one is made."))
+            }
+        }
+        Action::EnableDestination { destination, .. } => Form::new::<destinations::EnableDestination>("Enable the destination", json!({ "destination": destination })).reason(),
+        Action::ResumeDestination { destination, .. } => Form::new::<destinations::ResumeDestination>("Resume the destination", json!({ "destination": destination, "keep_disabled": true })),
         Action::Reconcile { job, attempt, outcome } => {
             decision(Form::new::<decisions::ReconcileJob>(&format!("Settle as {}", said(outcome)), json!({ "job": job.id, "attempt": attempt, "outcome": outcome })))
         }
@@ -71,6 +135,6 @@ fn form(shown: &JobSummary, action: &Action, is_held: bool) -> Option<Form> {
             (optional("overwrite_agreement", "text", label(Input::OverwriteAgreement), "Where it is written down. Without it, nothing is overwritten."))
         }),
         Action::Show(_) | Action::Explain(_) | Action::Watch(_) | Action::Create { .. } | Action::ListJobs { .. } | Action::ListDestinations { .. }
-        | Action::CheckServer { .. } | Action::EnableDestination { .. } | Action::ResumeDestination { .. } | Action::AcceptLoss => return None,
+        | Action::CheckServer { .. } | Action::AcceptLoss => return None,
     })
 }

@@ -8,6 +8,7 @@ mod jobs;
 mod new_job;
 mod overview;
 mod partners;
+mod receipt;
 mod schedules;
 mod system;
 
@@ -20,10 +21,11 @@ use crate::layout::{Page, framed};
 use crate::visit::{Result, Visit};
 use crate::widgets::text::refusal;
 
-pub const PATHS: [&str; 9] = [
+pub const PATHS: [&str; 10] = [
     "/",
     "/jobs",
     "/jobs/{job}",
+    "/jobs/{job}/receipt",
     "/new",
     "/partners",
     "/partners/{destination}",
@@ -76,6 +78,7 @@ fn find<'a>(visit: &'a Visit<'a>, path: &'a str) -> BoxFuture<'a, Result<Page>> 
         ["jobs"] => jobs::list(visit).boxed(),
         ["jobs", "cancel"] => jobs::cancel(visit).boxed(),
         ["jobs", job] => job::page(visit, job).boxed(),
+        ["jobs", job, "receipt"] => receipt::page(visit, job).boxed(),
         ["new"] => new_job::page(visit).boxed(),
         ["partners", destination] => partners::one(visit, destination).boxed(),
         _ => async { Err(OperationError::not_found("NotFound", Message::new("There is no page at this address."))) }

@@ -4,6 +4,7 @@ use std::sync::LazyLock;
 
 use maud::{Markup, html};
 use regex::Regex;
+pub use waybill_operations::words::grouped as number;
 use waybill_operations::{Action, Input, OperationError, Refusal, RefusalKind, Segment};
 use waybill_rules::zone::Zone;
 use waybill_store::Timestamp;
@@ -53,11 +54,6 @@ pub fn duration(seconds: f64) -> String {
         ..172_800.0 => format!("{:.0} h", seconds / 3600.0),
         _ => format!("{:.0} days", seconds / 86_400.0),
     }
-}
-
-/// Formats a number like `1,234,567`.
-pub fn number(number: u64) -> String {
-    if number < 1000 { number.to_string() } else { format!("{},{:03}", self::number(number / 1000), number % 1000) }
 }
 
 /// Turns a code such as `NotDelivered` into `not delivered`.

@@ -61,6 +61,17 @@ impl Alert {
         }
     }
 
+    /// Like [`Self::sentence`], without the details.
+    pub(super) fn in_short(&self) -> String {
+        match self {
+            Self::FileChanged(text) if *text == ANOTHER_FILE => "A different file has its name now.",
+            Self::FileChanged(_) => "The file is gone, although the partner agreed to keep it for longer.",
+            Self::VanishedOnRead => "The file vanished when we read it back, so their server may count it as fetched.",
+            Self::AnswerUnknown(_) => "The partner's answer is not known, and may be a refusal.",
+        }
+        .to_owned()
+    }
+
     pub(super) fn step(&self) -> Step {
         match self {
             Self::FileChanged(_) => {

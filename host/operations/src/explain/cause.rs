@@ -7,11 +7,11 @@
 use waybill_rules::job::evidence::{Answer, Evidence};
 use waybill_rules::job::model::Job;
 use waybill_rules::job::status::{EventKind, FailureReason, Status};
-use waybill_rules::job::verdict::{NotDeliveredProof, WhyUnknown};
+use waybill_rules::job::verdict::{Conclusion, NotDeliveredProof, WhyUnknown};
 use waybill_store::AttemptEvent;
 
 use super::error_text;
-use super::evidence::evidence;
+use super::evidence::{conclusion_in_words, evidence};
 use super::family::concludes;
 use super::partner_side::{AnswerKind, PartnerAnswer};
 use crate::words::{shortened, stopped};
@@ -149,22 +149,9 @@ fn not_delivered(last: &AttemptEvent, events: &[AttemptEvent]) -> Cause {
 fn unknown(job: &Job, events: &[AttemptEvent]) -> &'static str {
     let mut codes = events.iter().rev().filter(|event| Some(event.attempt) == job.attempt).filter_map(conclusion);
     let why = codes.find_map(|code| WhyUnknown::ALL.iter().copied().find(|why| why.as_str() == code));
-    why.map_or("The delivery was interrupted, and nothing shows yet how it ended.", why_unknown)
-}
-
-/// Says why an outcome is unknown, in plainer words than the conclusion's own where those need the protocol.
-pub(super) fn why_unknown(why: WhyUnknown) -> &'static str {
-    let plainer = [
-        (WhyUnknown::NotPromisedWhole, "The size is right, but we could not verify the content."),
-        (WhyUnknown::Interrupted, "The delivery was interrupted while the file was getting its final name."),
-        (WhyUnknown::Fenced, "Its worker stopped responding when the file was about to get its final name."),
-        (WhyUnknown::AcknowledgedButAbsent, "The server confirmed the file, but it is not there now."),
-        (
-            WhyUnknown::UnansweredAndAbsent,
-            "The server did not reply when the file was to get its final name, and the file is not there now.",
-        ),
-    ];
-    plainer.into_iter().find(|(known, _)| *known == why).map_or(why.sentence(), |(_, words)| words)
+    why.map_or("The delivery was interrupted, and nothing shows yet how it ended.", |why| {
+        conclusion_in_words(Conclusion::Unknown(why))
+    })
 }
 
 /// The code of the conclusion in an event of a worker, of recovery, or of a look.

@@ -21,7 +21,7 @@ pub(super) fn in_full(recorded: &str) -> String {
 
 /// The error in one short sentence, without the advice that follows it.
 pub(super) fn in_short(recorded: &str) -> String {
-    let text = in_full(recorded);
+    let text = without_job_id(in_full(recorded));
     query_failure(&text).unwrap_or_else(|| {
         let is_from_plugin = PLUGINS_WORDS.iter().any(|words| recorded.contains(words));
         let text = if is_from_plugin { &text } else { before(before(&text, "; "), ". ") };
@@ -42,7 +42,11 @@ pub(super) fn without_values(recorded: &str) -> Option<String> {
     }
 }
 
-/// The parameter that a query needed and did not get, if that is the error.
+/// The parameter that a query needed and did not get, if that is the recorded error.
+pub(super) fn parameter_missing_in(recorded: &str) -> Option<String> {
+    missing_parameter(&plugins_message(recorded)?).map(str::to_owned)
+}
+
 fn missing_parameter(text: &str) -> Option<&str> {
     let (query, rest) = text.strip_prefix("the query \"")?.split_once("\" needs the parameter :")?;
     let (name, _) = rest.split_once(", which neither the plugin")?;
@@ -70,6 +74,14 @@ fn plugins_message(recorded: &str) -> Option<String> {
         message.push(escaped.unwrap_or(character));
     }
     Some(message).filter(|message| !message.trim().is_empty())
+}
+
+/// Leaves out a `(job ID)` that follows a delivery key.
+fn without_job_id(text: String) -> String {
+    match text.split_once(" (job ").and_then(|(start, rest)| Some((start, rest.split_once(')')?))) {
+        Some((start, (id, end))) if id.parse::<uuid::Uuid>().is_ok() => format!("{start}{end}"),
+        Some(_) | None => text,
+    }
 }
 
 fn before<'a>(text: &'a str, mark: &str) -> &'a str {

@@ -9,8 +9,10 @@ use waybill_rules::job::evidence::{Answer, Evidence, PublishForm, Receipt};
 use waybill_rules::job::facts::{Found, Listing};
 use waybill_rules::job::model::Job;
 use waybill_rules::job::status::EventKind;
+use waybill_rules::job::verdict::{Conclusion, WhyUnknown};
 use waybill_store::AttemptEvent;
 
+use super::error_text;
 use crate::words::{bounded, joined, short};
 
 /// The most characters that are quoted from a server or a plugin.
@@ -46,7 +48,12 @@ fn of_evidence(evidence: &Evidence, observer: &str) -> String {
                 format!("{text} It is sent under `{}`, {one}.", one.term)
             })
         }
-        Evidence::Publish { form, answer } => format!("The publish ({}) was {}.", form_name(*form), answered(answer)),
+        Evidence::Publish { answer: Answer::Acknowledged, .. } => {
+            "The server confirmed that the file now has its final name.".to_owned()
+        }
+        Evidence::Publish { answer, .. } => {
+            format!("The request to give the file its final name was {}.", answered(answer))
+        }
         Evidence::Receipt(Receipt { held_back: Some(why), .. }) => {
             format!("The host sent nothing: {}.", bounded(why, WORDS))
         }
@@ -110,14 +117,32 @@ fn receipt_in_words(receipt: &Receipt) -> String {
         None => {}
     }
     if let Some(call) = &receipt.call {
-        said.push(format!("the plugin's call ended early ({})", bounded(call, WORDS)));
+        said.push(format!("the plugin's call ended early ({})", bounded(&error_text::in_full(call), WORDS)));
     }
     // Each of these was also logged as a warning.
     said.extend(receipt.differences.iter().map(|difference| format!("ALERT: {}", bounded(difference, WORDS))));
-    if let Some(conclusion) = &receipt.conclusion {
+    let known = Conclusion::all().find(|known| Some(known.code()) == receipt.conclusion.as_deref());
+    if let Some(conclusion) = receipt.conclusion.as_ref().filter(|_| known.is_none()) {
         said.push(format!("conclusion: {}", bounded(conclusion, WORDS)));
     }
-    if said.is_empty() { "nothing was checked.".to_owned() } else { joined(&said) }
+    let seen = if said.is_empty() { "nothing was checked.".to_owned() } else { joined(&said) };
+    known.map(conclusion_in_words).iter().fold(seen, |text, conclusion| text + " " + conclusion)
+}
+
+/// A conclusion's reason, in plainer words than its own where those need the protocol.
+pub(super) fn conclusion_in_words(conclusion: Conclusion) -> &'static str {
+    let plainer = [
+        (WhyUnknown::NotPromisedWhole, "The size is right, but we could not verify the content."),
+        (WhyUnknown::Interrupted, "The delivery was interrupted while the file was getting its final name."),
+        (WhyUnknown::Fenced, "Its worker stopped responding when the file was about to get its final name."),
+        (WhyUnknown::AcknowledgedButAbsent, "The server confirmed the file, but it is not there now."),
+        (
+            WhyUnknown::UnansweredAndAbsent,
+            "The server did not reply when the file was to get its final name, and the file is not there now.",
+        ),
+    ];
+    let found = plainer.into_iter().find(|(why, _)| Conclusion::Unknown(*why) == conclusion);
+    found.map_or(conclusion.sentence(), |(_, words)| words)
 }
 
 fn seen(look: &Listing) -> String {
@@ -245,8 +270,7 @@ mod tests {
             "the partner's answers could not be read (cut)",
             "our temporary file was removed",
             "ended early (timed out)",
-            "ALERT: the plugin reported 8 bytes;",
-            "conclusion: checksum",
+            "ALERT: the plugin reported 8 bytes. The file under the final name has the expected checksum",
         ] {
             assert!(said.contains(part), "{part:?} is not in: {said}");
         }

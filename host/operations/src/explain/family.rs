@@ -13,7 +13,7 @@ use waybill_store::{
     StoreError,
 };
 
-use super::partner_side::{PartnerAnswer, SeenFile};
+use super::partner_side::{PartnerAnswer, SeenFile, SeenKind};
 
 /// An original and its replacements, newest first, with what happened to each.
 #[derive(Debug, Default)]
@@ -36,6 +36,8 @@ pub(super) struct Key {
     pub publishes: usize,
     /// This job found the original's file, and a person said later that the partner does not have it.
     pub overtaken: bool,
+    /// A person has adopted the file that was in the way.
+    pub adopted: bool,
 }
 
 /// The furthest that any other job of the key has come.
@@ -164,6 +166,33 @@ impl Family {
         SeenFile::of(job.expected.as_ref().or(self.original(job).expected.as_ref())?, events)
     }
 
+    /// True if a later job of the key was cleared to publish. A file under the final name may then be that job's.
+    pub fn was_followed(&self, job: &Job) -> bool {
+        self.jobs.iter().any(|other| other.created_at > job.created_at && other.publish_intended_at.is_some())
+    }
+
+    /// What a person has to weigh before replacing this job. `None` if nothing of its key can have reached the partner,
+    /// and nothing speaks against sending it now.
+    pub async fn risk_of_replacing(&self, pool: &Pool, job: &Job) -> Result<Option<&'static str>, StoreError> {
+        Ok(if self.newer().is_some() || self.adopted_file().is_some_and(|file| file.overtaken) {
+            Some("A replacement would put older data in the place of a newer file.")
+        } else if self.adopted_file().is_some() {
+            Some("A replacement overwrites the adopted file.")
+        } else if self.jobs.iter().any(|job| job.status == Status::OutcomeUnknown) {
+            Some("The first file may have arrived, and the partner would then have it twice.")
+        } else if self.jobs.iter().any(|job| self.may_have_arrived(job) || self.answer(job).is_some()) {
+            Some("If our record is wrong and the first file did arrive, the partner gets it twice.")
+        } else if self.seen_file(job).is_some_and(|seen| seen.kind != SeenKind::Nothing) {
+            Some("A file had its name at the partner when we last checked.")
+        } else if self.outlook.as_ref().is_some_and(|outlook| outlook.was_canceled) {
+            Some("A person has canceled this delivery.")
+        } else {
+            // A person's replacement is not bound by `not_after`, so only the original's conditions have that time.
+            let conditions = store::job_conditions(pool, self.original(job).id).await?;
+            conditions.too_late().map(|_| "The time by which it had to leave has passed.")
+        })
+    }
+
     /// The original: this job, or the one that it replaces.
     pub fn original<'a>(&'a self, job: &'a Job) -> &'a Job {
         let id = job.replaces.unwrap_or(job.id);
@@ -183,6 +212,7 @@ impl Family {
             beside: others_say.max_by_key(|says| *says as u8).unwrap_or(Beside::Nothing),
             publishes: others().chain([job]).filter(|job| self.may_have_arrived(job)).count(),
             overtaken: self.overtaken(job),
+            adopted: self.adopted_file().is_some(),
         }
     }
 

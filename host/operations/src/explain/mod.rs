@@ -1,5 +1,6 @@
 //! A job in plain sentences, from its row, its events, what people asked for, and the other jobs of its key.
 //!
+//! - `brief`: the headline and the recommended action; `receipt`: of a delivered file; `sending`: where and when it went
 //! - `cause`: why a file was not delivered, in one sentence; `error_text`: recorded errors in plain words
 //! - `timeline`: a line for each thing that happened; `evidence`: the documents of partners' answers and checks
 //! - `status_text`: what is true to say of a state, to operators and partners; `next`: what a person can do in it
@@ -9,13 +10,14 @@
 //! - `held`: a job after a restore; `adoption`: a job that failed on a file that we do not know
 //! - `step`: a possible step, with its condition and consequence; `plain_text`: the layout for a terminal
 //!
-//! Only `Record::read`, `Family::read` and the functions here read from the database; the rest is pure.
+//! Only the `async` functions read from the database; the rest is pure.
 //!
 //! Every sentence says only what is recorded: never "canceled" of a job that was asked to stop, never "delivered" without the
 //! evidence that completed it, never "not delivered" without its proof.
 
 pub(crate) mod adoption;
 pub(crate) mod alert;
+mod brief;
 mod cause;
 mod changed_query;
 mod conditions;
@@ -30,6 +32,8 @@ mod partner_side;
 mod plain_text;
 pub(crate) mod purged;
 mod queue_reason;
+mod receipt;
+mod sending;
 mod status_text;
 mod step;
 mod timeline;
@@ -37,12 +41,14 @@ mod trigger;
 
 use std::time::Duration;
 
+pub use brief::Recommendation;
 pub use cause::{cause, cause_without_values};
 pub(crate) use delivery::older_over_newer;
 pub use delivery::{Delivery, DeliveryState};
 pub(crate) use family::Family;
 pub(crate) use next::in_the_way;
 pub use partner_side::{Awaited, PartnerAnswer, PartnerSide, SeenKind};
+pub use receipt::DeliveryReceipt;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 pub use status_text::cancellation;
@@ -51,14 +57,17 @@ use time::OffsetDateTime;
 pub use timeline::Line;
 use waybill_rules::job::model::Job;
 use waybill_rules::job::status::Status;
+use waybill_rules::zone::Zone;
 use waybill_store::{
     self as store, AttemptEvent, DestinationState, LaterLooks, Pool, RecordedCancellation, RecordedEdit, StoreError,
 };
 
 pub use self::later_looks::LooksInWords;
 use self::queue_reason::{QueueReason, Returned};
+use self::sending::Sending;
 use self::trigger::Unconfirmed;
 use crate::destinations::disabled_by;
+use crate::tenants;
 use crate::words::state;
 
 /// A job's story.
@@ -66,6 +75,18 @@ use crate::words::state;
 pub struct Story {
     pub job: String,
     pub state: String,
+    /// What has become of the delivery, in one sentence. For a delivered file it is the receipt.
+    #[serde(default)]
+    pub headline: String,
+    /// What must be read with the headline, such as the cause of a failure.
+    #[serde(default)]
+    pub notes: Vec<String>,
+    /// Absent if nothing needs to be done.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub recommended: Option<Recommendation>,
+    /// Present if this job, or another one with its key, delivered the file.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub receipt: Option<DeliveryReceipt>,
     #[serde(rename = "told")]
     pub timeline: Vec<Line>,
     /// What the partner answered.
@@ -96,6 +117,10 @@ pub struct Record {
     cancellations: Vec<RecordedCancellation>,
     edits: Vec<RecordedEdit>,
     destination: Option<DestinationState>,
+    /// The destination's time zone, or UTC.
+    zone: Zone,
+    /// How a command names the job's tenant. `None` if there is only one.
+    tenant_option: Option<String>,
     /// Who disabled the destination and why, if it is disabled.
     disabled_by: Option<String>,
     /// The `not_before` of a queued job, while it lies in the future.
@@ -104,6 +129,8 @@ pub struct Record {
     ruled: Option<String>,
     conditions: waybill_rules::policy::Conditions,
     changed_query: Option<changed_query::ChangedQuery>,
+    /// What a person has to weigh before replacing the job.
+    risk_of_replacing: Option<&'static str>,
     family: Family,
     partner: PartnerSide,
 }
@@ -128,6 +155,8 @@ impl Record {
             cancellations: store::cancellations_of(pool, job.tenant, job.id).await?,
             edits: store::edits_of(pool, job.tenant, job.id).await?,
             destination,
+            zone: zone(pool, &job).await?,
+            tenant_option: tenant_option(pool, &job).await?,
             disabled_by,
             scheduled: scheduled(pool, &job).await?,
             ruled: match &changed_query {
@@ -135,6 +164,7 @@ impl Record {
                 None => queue_reason::ruled(pool, &job).await?,
             },
             changed_query,
+            risk_of_replacing: family.risk_of_replacing(pool, &job).await?,
             family,
             job,
         })
@@ -155,6 +185,31 @@ impl Record {
     /// What has become of the job's delivery key as a whole.
     pub fn delivery(&self) -> Delivery {
         Delivery::of(&self.job, &self.family)
+    }
+
+    /// The job of the key that the delivery's state comes from.
+    fn deciding_job(&self) -> &Job {
+        let deciding = self.delivery().job;
+        let other = self.family.jobs().iter().find(|other| other.id == deciding && other.id != self.job.id);
+        other.unwrap_or(&self.job)
+    }
+
+    fn destination_name(&self) -> &str {
+        self.destination
+            .as_ref()
+            .filter(|state| state.tenant == self.job.tenant)
+            .map_or("its destination", |state| &state.name)
+    }
+
+    /// Adds when and where the file was sent to the words for the partner, if they have it or may have it.
+    fn with_sending(&self, to_the_partner: String) -> String {
+        let job = self.deciding_job();
+        let sending = Sending::of(job, self.family.events(job.id))
+            .filter(|_| matches!(job.status, Status::Completed | Status::OutcomeUnknown));
+        match sending.zip(to_the_partner.strip_suffix('"')) {
+            Some((sending, words)) => format!("{words} {}\"", sending.to_the_partner(&self.zone, self.conditions.now)),
+            None => to_the_partner,
+        }
     }
 
     /// What is true of the job and its delivery now, and why.
@@ -205,6 +260,20 @@ impl Record {
     }
 }
 
+async fn zone(pool: &Pool, job: &Job) -> Result<Zone, StoreError> {
+    let terms = store::registered_terms(pool, job.tenant, job.destination).await?;
+    let zone = terms.and_then(|terms| Zone::deserialize(terms.rules.get("time_zone")?).ok());
+    Ok(zone.unwrap_or_default())
+}
+
+/// The tenant's name if that is unambiguous, or else its id. `None` if there is no other tenant.
+async fn tenant_option(pool: &Pool, job: &Job) -> Result<Option<String>, StoreError> {
+    let all = tenants::list(pool).await?;
+    let means_it = |name: Option<&str>| tenants::choose(&all, name) == Ok(job.tenant);
+    let mut names = all.iter().filter(|tenant| tenant.id == job.tenant).flat_map(|tenant| &tenant.names);
+    Ok((!means_it(None)).then(|| names.find(|name| means_it(Some(name))).cloned().unwrap_or(job.tenant.to_string())))
+}
+
 /// The `not_before` of a queued job, if it lies in the future by the database's clock.
 async fn scheduled(pool: &Pool, job: &Job) -> Result<Option<OffsetDateTime>, StoreError> {
     let Some(time) = job.not_before.filter(|_| job.status == Status::Queued) else { return Ok(None) };
@@ -218,7 +287,7 @@ pub(crate) async fn read_partner_side(pool: &Pool, job: &Job, family: &Family) -
         None => None,
         within => Awaited::of(job, events, within, store::clock(pool).await?),
     };
-    let seen_file = family.seen_file(job);
+    let seen_file = family.seen_file(job).filter(|_| !family.was_followed(job));
     let (answer, later_looks) = (family.answer(job), later_looks::read(pool, job).await?);
     let due = later_looks.is_some_and(|looks| looks.next == store::ComingLook::Due);
     let alert = alert::Alert::of(job, events, awaited.map(|awaited| awaited.over && due)).filter(|_| answer.is_none());
@@ -265,7 +334,7 @@ impl Story {
                 if record.may_have_been_replaced && !is_delivered {
                     held::to_the_partner(job)
                 } else {
-                    status_text::to_the_partner(job, key, &record.partner)
+                    record.with_sending(status_text::to_the_partner(job, key, &record.partner))
                 },
                 conditions::steps(
                     job,
@@ -281,8 +350,14 @@ impl Story {
         if let Some(changed) = record.changed_query.as_ref().filter(|_| !record.held) {
             changed.offer_approval(job, &mut next);
         }
+        let receipt = DeliveryReceipt::of(record);
+        let (headline, notes) = brief::headline_and_notes(record, receipt.as_ref());
         Self {
             job: job.id.to_string(),
+            headline,
+            notes,
+            recommended: Recommendation::of(record, &next),
+            receipt,
             state: state(job.status, job.failure_reason),
             timeline: record.timeline(),
             answer: record.partner.answer.clone(),

@@ -1,32 +1,63 @@
-//! Lays out a job's explanation for a terminal.
+//! Lays out a job's explanation and a receipt for a terminal.
 
 use std::fmt;
 
 use super::Story;
+use super::receipt::DeliveryReceipt;
 use super::timeline::Line;
+use crate::words::is_generated_key;
 
-impl fmt::Display for Story {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        writeln!(f, "Job {}: {}\n", self.job, self.state)?;
-        for line in &self.timeline {
-            writeln!(f, "  {line}")?;
+impl Story {
+    /// The headline, the notes and the recommended action.
+    pub fn in_short(&self) -> String {
+        let mut lines = vec![self.headline.clone()];
+        lines.extend(self.notes.iter().cloned());
+        if let Some(DeliveryReceipt { sentence, destination_name, delivery_key, .. }) = &self.receipt
+            && *sentence == self.headline
+        {
+            lines.push(if is_generated_key(delivery_key) {
+                format!("It went to {destination_name}.")
+            } else {
+                format!("It went to {destination_name} with the delivery key {delivery_key}.")
+            });
         }
+        if let Some(recommended) = &self.recommended {
+            lines.push(format!("\nNext: {}", recommended.advice));
+            lines.extend(recommended.command.iter().map(|command| format!("  {command}")));
+        }
+        lines.push("\nAdd --full for the timeline, the evidence and all possible steps.".to_owned());
+        lines.join("\n")
+    }
+
+    /// The headline, the whole status, every possible step, and the timeline.
+    pub fn in_full(&self) -> String {
         let checked = self.later_looks.as_ref().map(|looks| format!(" {}", looks.text)).unwrap_or_default();
-        writeln!(f, "\nStatus: {}{checked}", self.status)?;
-        writeln!(f, "\nTell the partner: {}", self.to_the_partner)?;
-        writeln!(f, "\nWhat you can do next:")?;
+        let mut lines = vec![
+            self.headline.clone(),
+            format!("\nJob {}: {}", self.job, self.state),
+            format!("\nStatus: {}{checked}", self.status),
+            format!("\nTell the partner: {}", self.to_the_partner),
+            "\nWhat you can do next:".to_owned(),
+        ];
         for step in &self.next {
-            writeln!(f, "  - {}", step.means)?;
-            if let Some(command) = &step.command {
-                writeln!(f, "      {command}")?;
-            }
+            lines.push(format!("  - {}", step.means));
+            lines.extend(step.command.iter().map(|command| format!("      {command}")));
         }
-        Ok(())
+        lines.push("\nTimeline:".to_owned());
+        lines.extend(self.timeline.iter().map(|line| format!("  {line}")));
+        lines.join("\n")
     }
 }
 
 impl fmt::Display for Line {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}  {}", self.at, self.text)
+    }
+}
+
+impl fmt::Display for DeliveryReceipt {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        writeln!(f, "{}\n", self.text())?;
+        self.details().iter().try_for_each(|(label, value)| writeln!(f, "{label:12}  {value}"))
     }
 }

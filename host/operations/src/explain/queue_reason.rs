@@ -8,11 +8,12 @@ use std::time::Duration;
 use time::OffsetDateTime;
 use waybill_rules::job::model::Job;
 use waybill_rules::job::status::{EventKind, Status};
-use waybill_rules::policy::{self, Decision, DestinationRules};
+use waybill_rules::policy::{self, Conditions, Decision, DestinationRules};
 use waybill_store::{self as store, AttemptEvent, DestinationState, Pool, StoreError};
 
+use super::error_text;
 use crate::command_line::resume;
-use crate::words::{at, bounded, stopped, why_unreachable};
+use crate::words::{at, bounded, is_generated_key, shortened, stopped, why_unreachable, without_commands};
 
 /// The most characters that are quoted from a person or a server.
 const WORDS: usize = 400;
@@ -89,6 +90,45 @@ impl QueueReason<'_> {
                     None => format!("It is waiting for {}.", self.host()),
                 },
             },
+        }
+    }
+
+    /// The same reasons as [`Self::sentence`], without commands and ids.
+    pub fn in_short(&self, conditions: &Conditions) -> Vec<String> {
+        let ahead = conditions.order.as_ref().and_then(|order| order.ahead.as_ref());
+        let ruled = self.ruled.map(|ruled| match ahead.filter(|ahead| ruled.contains(&ahead.job.to_string())) {
+            Some(ahead) if !is_generated_key(&ahead.delivery_key) => {
+                format!("It waits for the delivery before it, {}.", bounded(&ahead.delivery_key, WORDS))
+            }
+            Some(_) => "It waits for the delivery before it.".to_owned(),
+            None => without_commands(ruled),
+        });
+        let blocked = self.destination.and_then(|state| match (state.enabled, &state.attention, &state.pause) {
+            (false, ..) => Some(match self.disabled_by {
+                Some(by) => format!("{} was disabled {}", state.name, stopped(&shortened(by, 25))),
+                None => format!("{} is disabled.", state.name),
+            }),
+            (true, Some(attention), _) => {
+                Some(format!("{} needs attention: {}", state.name, stopped(&shortened(&attention.why, 45))))
+            }
+            (true, None, Some(pause)) => Some(format!("{} is unreachable: {}.", state.name, why_unreachable(pause))),
+            (true, None, None) => None,
+        });
+        let is_explained = ruled.is_some() || self.destination.is_some_and(|state| state.attention.is_some());
+        let returned = self.returned.as_ref().filter(|_| !is_explained);
+        let reasons: Vec<String> = [
+            self.scheduled.map(|time| format!("It does not start before {}.", at(time))),
+            ruled,
+            blocked,
+            returned.map(|own| format!("Its last attempt ended at {}. {}", at(own.at), error_text::in_short(&own.why))),
+        ]
+        .into_iter()
+        .flatten()
+        .collect();
+        if reasons.is_empty() {
+            vec!["No host that serves its destination has taken it yet.".to_owned()]
+        } else {
+            reasons
         }
     }
 

@@ -15,6 +15,7 @@ use super::family::{Beside, Key, concludes};
 use super::partner_side::{AnswerKind, PartnerAnswer, PartnerSide, SeenFile};
 use super::queue_reason::QueueReason;
 use super::trigger::Unconfirmed;
+use super::{cause, error_text};
 use crate::words::{at, bounded, period, sentence, stopped};
 
 /// The most characters that are quoted from a person.
@@ -99,9 +100,7 @@ fn recorded(job: &Job, because: Option<&str>, queue: &QueueReason<'_>) -> String
         Status::Stopped => "Stopped before delivery was authorized. Nothing was sent.".to_owned(),
         Status::Completed => format!("Recorded as delivered. {}", because.unwrap_or("No reason is recorded.")),
         Status::OutcomeUnknown if fenced && because == Some(WhyUnknown::NotPromisedWhole.sentence()) => {
-            "The file was published, and has the expected size. By the contract, that is no proof of delivery: the partner's answer is, or a \
-             person's word."
-                .to_owned()
+            "We uploaded the file. It counts as delivered once the partner confirms it, or you do.".to_owned()
         }
         Status::OutcomeUnknown if fenced || because == Some(WhyUnknown::TemporaryTaken.sentence()) => format!(
             "It is not known whether the file was delivered. {}",
@@ -122,7 +121,7 @@ fn failed(reason: Option<FailureReason>, authorized: bool, because: Option<&str>
         Some(FailureReason::BuildFailed) if authorized => format!("Recorded as not built. {because}"),
         Some(FailureReason::BuildFailed) => format!("The file could not be prepared. Nothing was sent. {because}"),
         Some(FailureReason::AttemptsExhausted) if authorized => format!("Recorded as given up. {because}"),
-        Some(FailureReason::AttemptsExhausted) => "All attempts were used up. Nothing was sent.".to_owned(),
+        Some(FailureReason::AttemptsExhausted) => format!("All attempts were used up. Nothing was sent. {because}"),
         Some(FailureReason::NotDelivered) => format!("Recorded as not delivered. {because}"),
         Some(FailureReason::FinalNameOccupied) => {
             format!("Not published, because its final name was already taken. {because}")
@@ -138,7 +137,10 @@ fn failed(reason: Option<FailureReason>, authorized: bool, because: Option<&str>
 
 /// The reason that the last conclusion gave: the evidence's, or a named person's.
 pub fn because(events: &[AttemptEvent]) -> Option<String> {
-    let last = events.iter().rev().find(|event| concludes(event.kind))?;
+    let last = events.iter().rev().find(|event| concludes(event.kind) || event.kind == EventKind::AttemptsExhausted)?;
+    if last.kind == EventKind::AttemptsExhausted {
+        return Some(why_exhausted(last));
+    }
     let detail = last.detail.as_ref()?;
     let text = |name: &str| detail.get(name).and_then(|value| value.as_str()).map(|text| bounded(text, WORDS));
     match (text("reason"), text("evidence_ref")) {
@@ -152,7 +154,15 @@ pub fn because(events: &[AttemptEvent]) -> Option<String> {
         // A job that failed before its authorization records a cause in place of a conclusion.
         _ => grounds(detail)
             .map(|text| stopped(&bounded(text, WORDS)))
-            .or_else(|| text("cause").map(|cause| sentence(&cause))),
+            .or_else(|| Some(sentence(&bounded(&error_text::in_full(cause::text(last, "/cause")?), WORDS)))),
+    }
+}
+
+/// How the last attempt of a job that was given up has ended.
+pub(super) fn why_exhausted(event: &AttemptEvent) -> String {
+    match cause::text(event, "/why") {
+        Some(why) => format!("The last one failed: {}", stopped(&bounded(&error_text::in_full(why), WORDS))),
+        None => "The worker of the last one stopped responding.".to_owned(),
     }
 }
 
@@ -204,7 +214,11 @@ pub(super) fn to_the_partner(job: &Job, key: Key, partner: &PartnerSide) -> Stri
             "\"{it} was sent, but it is no longer on your server as we sent it. Did you receive all of it?\""
         );
     }
-    let own = if key.overtaken { Own::NotDelivered } else { own(job) };
+    let own = match own(job) {
+        _ if key.overtaken => Own::NotDelivered,
+        Own::Occupied if key.adopted => Own::NotDelivered,
+        own => own,
+    };
     if let Some(says) = partner.answer.as_ref().and_then(|answer| answered(&own, key, answer, partner.seen_file)) {
         return format!("\"{it} {says}{}\"", trigger(partner, key));
     }

@@ -8,7 +8,8 @@ use waybill_rules::job::status::EventKind;
 use waybill_store::{AttemptEvent, RecordedCancellation, RecordedEdit, Timestamp};
 
 use super::evidence::{form_in_words, of_document};
-use super::status_text::{cancellation, grounds};
+use super::status_text::{cancellation, grounds, why_exhausted};
+use super::{cause, error_text};
 use crate::words::{bounded, short, stopped};
 
 /// Most characters of one text of a person, a plugin or a server.
@@ -146,7 +147,12 @@ fn of_event(event: &AttemptEvent) -> String {
             format!("The job was stopped as requested{during}. Nothing was sent.")
         }
         EventKind::Failed => {
-            format!("The job failed before anything was sent ({}): {}", text("/reason"), stopped(&text("/cause")))
+            let cause = error_text::in_full(cause::text(event, "/cause").unwrap_or_default());
+            format!(
+                "The job failed before anything was sent ({}): {}",
+                text("/reason"),
+                stopped(&bounded(&cause, WORDS))
+            )
         }
         EventKind::Finished => {
             let reason = text("/reason");
@@ -170,7 +176,7 @@ fn of_event(event: &AttemptEvent) -> String {
                 .to_owned()
         }
         EventKind::AttemptsExhausted => {
-            "All attempts were used up, so the job was given up. Nothing was sent.".to_owned()
+            format!("All attempts were used up, so the job was given up. Nothing was sent. {}", why_exhausted(event))
         }
         EventKind::ResolvedByRecovery => ended(
             format!("The worker's lease expired during the delivery. Recovery recorded {}.", text("/outcome")),

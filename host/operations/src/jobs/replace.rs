@@ -24,6 +24,8 @@ pub struct ReplaceRequest {
     pub overwrite_agreement: Option<String>,
     /// The partner has removed the file that was last seen under the final name.
     pub file_removed: bool,
+    /// Refuse if there is anything for a person to weigh.
+    pub only_if_unsent: bool,
 }
 
 #[derive(Debug)]
@@ -65,6 +67,12 @@ async fn create(
     mut notes: Vec<String>,
 ) -> Result<Replacement, OperationError> {
     let family = explain::Family::read(pool, job).await?;
+    if request.only_if_unsent
+        && let Some(risk) = family.risk_of_replacing(pool, job).await?
+    {
+        let message = Message::new(format!("{risk} Nothing was created."));
+        return Err(OperationError::conflict("NeedsDecision", message.see(Action::Explain(job.into()))));
+    }
     notes.extend(check_it_can_send(pool, job, &family, &request).await?);
     notes.extend(family.adopted_file().filter(|file| file.overtaken).map(|_| explain::adoption::OVERTAKEN.to_owned()));
     if store::installation_is_held(pool).await? {

@@ -167,7 +167,7 @@ fn publishing(inputs: &FindingInputs<'_>) -> Vec<Finding> {
                 "remove `rename_one_step` from the contract",
             ),
             Some(PublishForm::LocalRename) => agrees("rename_one_step", "a directory renames in one step"),
-            Some(PublishForm::Rename | PublishForm::LookThenRename) => not_shown("rename_one_step", "whether a RENAME takes one step cannot be tested; it relies on the partner's assurance"),
+            Some(PublishForm::Rename | PublishForm::LookThenRename) => not_shown("rename_one_step", "they say that a RENAME takes one step, which we cannot test"),
             _ => not_shown("rename_one_step", "it is not needed: RENAME is not used to publish here"),
         });
     }
@@ -357,7 +357,7 @@ fn visibility(inputs: &FindingInputs<'_>, seen: &ServerVisibility) -> Vec<Findin
         found.push(if seen.tells_time {
             not_shown(
                 "time_proves_overwrite",
-                "the server reports modification times; that an overwrite makes them newer relies on the partner's assurance",
+                "they say that an overwrite makes a file's modification time newer, which we cannot test",
             )
         } else {
             contradicts(
@@ -399,22 +399,28 @@ fn assurances(contract: &Contract) -> Vec<Finding> {
     if let Some(keeps) = contract.keeps {
         found.push(not_shown(
             "keeps_seconds",
-            format!("that final names stay for {} s relies on the partner's assurance", keeps.as_secs()),
+            format!("they say that files stay for {}, which we cannot test", in_words(keeps)),
         ));
     }
     if contract.collects {
-        found.push(not_shown("collects", "that the partner may take files immediately relies on its assurance"));
+        found.push(not_shown("collects", "they say that they may take files at once, which we cannot test"));
     }
     if let Some(settle) = contract.settle {
         found.push(not_shown(
             "settle_seconds",
-            format!(
-                "that the server shows its current state within {} s relies on the partner's assurance",
-                settle.as_secs()
-            ),
+            format!("they say that their server shows a change within {}, which we cannot test", in_words(settle)),
         ));
     }
     found
+}
+
+/// A period in the largest unit that divides it, such as `7 days`.
+fn in_words(period: std::time::Duration) -> String {
+    let seconds = period.as_secs();
+    let units = [(86_400, "day"), (3_600, "hour"), (60, "minute")];
+    let fitting = units.into_iter().find(|(length, _)| seconds >= *length && seconds.is_multiple_of(*length));
+    let (length, unit) = fitting.unwrap_or((1, "second"));
+    format!("{} {unit}{}", seconds / length, if seconds == length { "" } else { "s" })
 }
 
 /// The contradiction between a server that removes what is read and a bundle that reads files of up to

@@ -42,10 +42,14 @@ Exit code 0: listed, even if there are none; 3: no such destination.")]
     #[command(after_help = "Example:\n  waybill job show 018f… --tenant 6f1…\n\n\
 Exit code 0: shown; 3: no such job.")]
     Show(OneJob),
-    /// Explain a job: what happened, what you can tell the partner, and what you can do next.
+    /// Say what has become of a job, and what to do next.
     #[command(after_help = "Example:\n  waybill job explain 018f… --tenant 6f1…\n\n\
 Exit code 0: explained; 3: no such job.")]
-    Explain(OneJob),
+    Explain(show::Explain),
+    /// Print the receipt of a delivered file: when it went where, and what proves that.
+    #[command(after_help = "Example:\n  waybill job receipt PO-4711\n\n\
+Exit code 0: printed; 3: no such job; 4: no delivery is recorded.")]
+    Receipt(OneJob),
     /// Print all that is recorded about a job, with its evidence, as JSON.
     #[command(after_help = "Example:\n  waybill job history 018f… > history.json")]
     History(OneJob),
@@ -168,7 +172,8 @@ impl JobCommand {
             Self::Release(command) => command.release(backend, output).await,
             Self::Adopt(command) => command.adopt(backend, output).await,
             Self::Show(target) => show::show(backend, target, output).await,
-            Self::Explain(target) => show::explain(backend, target, output).await,
+            Self::Explain(command) => show::explain(backend, command, output).await,
+            Self::Receipt(target) => show::receipt(backend, target, output).await,
             Self::History(target) => show::history(backend, target).await,
             Self::Watch(target) => watch::watch(backend, target, output).await,
         }

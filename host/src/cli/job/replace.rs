@@ -25,6 +25,9 @@ pub(in crate::cli) struct Replace {
     /// Confirm that the partner has removed the file that was last seen under the final name.
     #[arg(long)]
     file_removed: bool,
+    /// Refuse if the file may have arrived, a newer one has its name, or the delivery was canceled or is too late.
+    #[arg(long)]
+    only_if_unsent: bool,
     #[command(flatten)]
     by: By,
 }
@@ -32,7 +35,7 @@ pub(in crate::cli) struct Replace {
 impl Replace {
     pub async fn run(self, backend: &Backend, output: Output) -> anyhow::Result<Ended> {
         let session = backend.open(Role::Api, &self.target.tenant, Some(&self.by)).await?;
-        let Self { target, reason, cannot_upload, overwrite_agreement, file_removed, .. } = self;
+        let Self { target, reason, cannot_upload, overwrite_agreement, file_removed, only_if_unsent, .. } = self;
         let created = session
             .call(replacements::ReplaceJob {
                 job: target.job,
@@ -40,6 +43,7 @@ impl Replace {
                 cannot_upload,
                 overwrite_agreement,
                 file_removed,
+                only_if_unsent,
             })
             .await?;
         for note in &created.about.notes {

@@ -1,4 +1,4 @@
-//! `waybill job show` and `waybill job explain`: one job's current state, and its history with what can be done.
+//! `waybill job show`, `explain`, `receipt` and `history`: what is recorded about one job.
 
 use waybill_api::requests::job_reads;
 
@@ -49,9 +49,26 @@ pub(super) async fn show(backend: &Backend, target: OneJob, output: Output) -> a
     Ok(Ended::Done)
 }
 
-pub(super) async fn explain(backend: &Backend, target: OneJob, output: Output) -> anyhow::Result<Ended> {
+#[derive(Debug, clap::Args)]
+pub(in crate::cli) struct Explain {
+    #[command(flatten)]
+    pub target: OneJob,
+    /// Also print the timeline, the evidence, the words for the partner, and every possible step.
+    #[arg(long)]
+    full: bool,
+}
+
+pub(super) async fn explain(backend: &Backend, command: Explain, output: Output) -> anyhow::Result<Ended> {
+    let Explain { target, full } = command;
     let story = backend.ask(&target.tenant, None, job_reads::ExplainJob { job: target.job }).await?;
-    output.answer(&story, || story.to_string())?;
+    // A host of an earlier release sends no headline.
+    output.answer(&story, || if full || story.headline.is_empty() { story.in_full() } else { story.in_short() })?;
+    Ok(Ended::Done)
+}
+
+pub(super) async fn receipt(backend: &Backend, target: OneJob, output: Output) -> anyhow::Result<Ended> {
+    let receipt = backend.ask(&target.tenant, None, job_reads::ShowReceipt { job: target.job }).await?;
+    output.answer(&receipt, || receipt.to_string())?;
     Ok(Ended::Done)
 }
 

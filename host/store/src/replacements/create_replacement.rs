@@ -52,10 +52,7 @@ pub enum ReplacementRefused {
     )]
     SlotTaken,
     /// Some may still bring the file.
-    #[error(
-        "{} earlier attempt(s) of this delivery may still upload; state why they cannot, or wait until they are fenced off",
-        .0.len()
-    )]
+    #[error("we cannot rule out that an earlier upload still runs; confirm that it has stopped")]
     EarlierAttemptsOpen(Vec<OpenAttempt>),
     #[error("the original changed in the meantime, and nothing was created; try again")]
     Moved,

@@ -69,6 +69,7 @@ fn explain_every_job(installation: &Installation, expected: usize) -> BTreeSet<S
     let state = |job: &serde_json::Value| {
         let story = installation.ok(&format!("waybill job explain {} --json", job["job"]));
         assert!(!story.stdout.contains("this version"), "{}", story.stdout);
+        installation.ok(&format!("waybill job explain {}", job["job"])).is_plain(150);
         story.json()["state"].as_str().unwrap().to_owned()
     };
     jobs.as_array().unwrap().iter().map(state).collect()

@@ -143,7 +143,7 @@ async fn a_broker_without_jetstream_is_named_by_the_log_the_doctor_and_the_job()
     let api_host = ApiHost::of(acme, "").await?;
     api_host.host.logs("check that JetStream is on").await?;
     let job = api_host.admin.post("/v1/jobs", &serde_json::json!({ "destination": "acme" })).at("/job");
-    api_host.until(&format!("waybill job explain {job}"), "It is waiting for the broker").await?;
+    api_host.until(&format!("waybill job explain {job} --full"), "It is waiting for the broker").await?;
     api_host.run("waybill doctor | cat").says(0, &["cannot reach it", "`-js`"]);
     nats.restart().await?;
     api_host.completes(1).await?;

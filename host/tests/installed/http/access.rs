@@ -12,7 +12,7 @@ use waybill_tests::{ApiHost, Proxy, SftpPartner, repository};
 const NEEDS: [(&str, &str); 8] = [
     (
         "reader",
-        "installation.concerns job.statistics destination.show schedule.list destination.serial job.list job.show job.explain job.events job.history event.follow destination.list destination.show_standing_order installation.tenants access.whoami",
+        "installation.concerns job.statistics destination.show schedule.list destination.serial job.list job.show job.explain job.receipt job.events job.history event.follow destination.list destination.show_standing_order installation.tenants access.whoami",
     ),
     (
         "reader*",

@@ -59,8 +59,10 @@ async fn con_01_a_job_is_replaced_and_another_corrected() -> anyhow::Result<()> 
     let api_host = ApiHost::start().await?;
     api_host.delivered("sent").await?;
     api_host.unsent("unsent").await?;
+    let late = api_host.create("late --not-after 2020-01-01T00:00Z");
+    api_host.becomes(&late, "Rejected").await?;
     as_admin(&api_host, "decisions");
-    assert_eq!(["sent", "unsent"].map(|key| api_host.publishes(key)), [1, 1]);
+    assert_eq!(["sent", "unsent", "late", "late-again"].map(|key| api_host.publishes(key)), [1, 1, 0, 1]);
     Ok(())
 }
 

@@ -239,9 +239,9 @@ async fn folders_and_reading_back() -> anyhow::Result<()> {
     acme.add("small", "--to out", &[KEEPS]);
     acme.edit("partners/small/partner.toml", "[options]", "[limits]\nread_back_mib = 1\n[options]");
     let _host = acme.serve(&["deep", "small"]).await?;
-    for (bytes, words) in [(1_048_576, "conclusion: checksum"), (1_048_577, "conclusion: listing")] {
-        acme.run(&format!("{HELPERS} x {bytes} >f; waybill job create --destination small --file f --wait"))
-            .says(0, &[words]);
+    for (bytes, words) in [(1_048_576, "checksum verified"), (1_048_577, "size verified")] {
+        acme.ok(&format!("{HELPERS} x {bytes} >f"));
+        acme.tells(&acme.create_at("small", &format!("of-{bytes} --file f")), words).await?;
     }
     refused(&acme, "waybill job create --destination deep --wait", 4, "1025 bytes, and the limit is 1024");
     assert_eq!(std::fs::read_dir(deep)?.count(), 0);

@@ -183,7 +183,7 @@ async fn cli_01_a_pause_names_no_cause_that_is_not_known() -> anyhow::Result<()>
     let waiting = db.queued().await?;
     let job = handed_back(&db, "the database of the query \"rows\" could not be reached at db.test:5432").await?;
     let told = db.explain(job)?;
-    let stands = "uploads fail, or the partner or a database could not be reached; trying again in ";
+    let stands = "the last try failed, and the next is in ";
     in_order(
         &told,
         &[

@@ -98,7 +98,7 @@ async fn rpl_01_no_replacement_is_made_in_passing_while_the_refused_file_lies_th
             "have the partner remove the file first",
             "--outcome not-delivered",
             "--file-removed",
-            "ends as Failed/OriginalDelivered. That blocks every later replacement",
+            "Have the partner delete it first, with its trigger and checksum files, or this delivery can never be sent again",
         ],
     );
     told.omits(&["Ask the partner whether", "Please check whether"]);
@@ -203,8 +203,8 @@ async fn cli_01_one_failure_is_one_time() -> anyhow::Result<()> {
     let db = SeededDatabase::new().await?;
     let job = db.queued().await?;
     store::pause_destination(&db.worker, db.destination, job).await?;
-    db.explain(job)?.says(0, &["could not be reached; trying again"]);
-    db.program("destination", &["list"])?.says(0, &["could not be reached; trying again"]);
+    db.explain(job)?.says(0, &["the last try failed"]);
+    db.program("destination", &["list"])?.says(0, &["the last try failed"]);
     Ok(())
 }
 

@@ -73,7 +73,7 @@ async fn plg_02_the_list_says_what_is_not_served_as_it_lies_there() -> anyhow::R
     let none = waybill(&host, &["partner", "list"]).await?;
     none.says(0, &["none", &DESTINATION.to_string(), "no bundle here", "its jobs wait until the bundle is back"]);
     let job = host.create().await?.to_string();
-    let explained = waybill(&host, &["job", "explain", &job]).await?;
+    let explained = waybill(&host, &["job", "explain", &job, "--full"]).await?;
     explained.says(0, &["a free host that serves acme", "waybill partner list"]);
     std::fs::rename(&aside, &acme)?;
 

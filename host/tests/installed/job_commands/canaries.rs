@@ -165,12 +165,14 @@ async fn plg_08_planted_secrets_and_personal_data_are_in_nothing_that_comes_out(
         &["plugin", "inspect", &host.partners().join("telling").display().to_string()],
         &["destination", "list"],
         &["job", "show", &delivered.to_string()],
-        &["job", "explain", &delivered.to_string()],
-        &["job", "explain", &told.to_string()],
+        &["job", "explain", &delivered.to_string(), "--full"],
+        &["job", "explain", &told.to_string(), "--full"],
         &["job", "show", &dumped.to_string()],
-        &["job", "explain", &dumped.to_string()],
+        &["job", "explain", &dumped.to_string(), "--full"],
         &["job", "show", &quoted.to_string()],
-        &["job", "explain", &quoted.to_string()],
+        &["job", "explain", &quoted.to_string(), "--full"],
+        &["job", "explain", &told.to_string()],
+        &["job", "receipt", &quoted.to_string()],
         &["job", "list"],
     ] {
         for format in [&[][..], &["--json"]] {

@@ -38,7 +38,7 @@ async fn cor_01_a_person_corrects_once_and_the_second_is_refused_with_its_senten
             ],
         );
     }
-    let told = db.waybill(&["explain", &id])?;
+    let told = db.waybill(&["explain", &id, "--full"])?;
     told.says(
         0,
         &["rosa corrected the record: from Completed to Failed", "Evidence: case 4711", "was not delivered.\""],
@@ -79,7 +79,8 @@ async fn cor_03_a_failed_replacement_is_not_completed_while_another_holds_the_sl
     assert_eq!(db.state(first.job).await?, "Failed/NotDelivered");
     db.waybill(&["cancel", &second.to_string()])?.says(0, &[]);
     db.waybill(&correct)?.says(0, &["The job is now recorded as Completed"]);
-    db.waybill(&["explain", &original.to_string()])?.says(0, &["was delivered in a separate transfer.\""]);
+    db.waybill(&["explain", &original.to_string(), "--full"])?
+        .says(0, &["was delivered in a separate transfer. We sent it to "]);
     Ok(())
 }
 
@@ -93,7 +94,7 @@ async fn cor_01_what_was_never_authorized_is_not_corrected() -> anyhow::Result<(
     let refused = db.waybill(&[&["correct", &id, "--from", "failed", "--to", "completed"], &WORDS[..]].concat())?;
     refused.says(4, &["NeverAuthorized", "never authorized to deliver", "waybill job explain"]);
     assert_eq!(db.state(of.job).await?, "Failed/BuildFailed");
-    let told = db.waybill(&["explain", &id])?;
+    let told = db.waybill(&["explain", &id, "--full"])?;
     told.says(
         0,
         &[

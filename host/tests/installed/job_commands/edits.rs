@@ -22,7 +22,8 @@ async fn edt_01_an_edit_carries_over_what_is_not_named_and_is_told() -> anyhow::
     db.waybill(&["edit", &id, "--version", "3", "--no-not-before"])?
         .says(0, &["as soon as the destination's rules allow"]);
     assert_eq!(store::find_job(&db.api, job).await?.unwrap().not_before, None);
-    db.waybill(&["explain", &id])?.says(0, &["rosa edited the job; version 2 applies now", "version 4 applies now"]);
+    db.waybill(&["explain", &id, "--full"])?
+        .says(0, &["rosa edited the job; version 2 applies now", "version 4 applies now"]);
     Ok(())
 }
 

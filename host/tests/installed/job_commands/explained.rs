@@ -12,7 +12,7 @@ async fn can_08_a_delivery_under_way_is_neither_canceled_nor_delivered() -> anyh
     let late = db.waybill(&["cancel", &id, "--reason", "wrong region"])?;
     late.says(4, &["TooLate", "It is too late"]);
     assert!(!late.said.contains("canceled"), "{}", late.said);
-    let told = db.waybill(&["explain", &id])?;
+    let told = db.waybill(&["explain", &id, "--full"])?;
     told.says(
         0,
         &[
@@ -36,7 +36,7 @@ async fn can_08_an_unknown_outcome_is_neither_delivered_nor_not() -> anyhow::Res
     let db = SeededDatabase::new().await?;
     let of = db.unknown(true).await?;
     let id = of.job.to_string();
-    let told = db.waybill(&["explain", &id])?;
+    let told = db.waybill(&["explain", &id, "--full"])?;
     told.says(
         0,
         &[
@@ -56,7 +56,7 @@ async fn can_08_an_unknown_outcome_is_neither_delivered_nor_not() -> anyhow::Res
 
     // Proven never to have published: a person cannot complete it, so that step is not offered.
     let never = db.unknown(false).await?;
-    let told = db.waybill(&["explain", &never.job.to_string()])?;
+    let told = db.waybill(&["explain", &never.job.to_string(), "--full"])?;
     told.says(0, &["--outcome not-delivered"]);
     assert!(!told.said.contains("--outcome completed"), "{}", told.said);
     Ok(())
@@ -72,10 +72,10 @@ async fn cli_01_a_job_that_a_rule_puts_off_says_which_and_until_when() -> anyhow
     let waiting = db.queued().await?.to_string();
     let rate = "accepts at most 2 jobs in 3600 seconds. It is tried again soon after ";
     for _ in 0..2 {
-        assert!(!db.waybill(&["explain", &waiting])?.said.contains(rate));
+        assert!(!db.waybill(&["explain", &waiting, "--full"])?.said.contains(rate));
         db.running().await?;
     }
-    db.waybill(&["explain", &waiting])?.says(0, &[rate]);
+    db.waybill(&["explain", &waiting, "--full"])?.says(0, &[rate]);
     Ok(())
 }
 
@@ -94,7 +94,7 @@ async fn cli_01_evidence_that_this_version_does_not_know_is_shown_as_it_stands()
         .execute(&db.database.pool(Role::Recovery.login()).await?)
         .await?;
     }
-    let told = db.waybill(&["explain", &of.job.to_string()])?;
+    let told = db.waybill(&["explain", &of.job.to_string(), "--full"])?;
     told.says(
         0,
         &["run-9 recorded evidence of a kind that this version does not know", "\"phase\":\"full\"", "Fix the cause"],

@@ -2,8 +2,20 @@
 
 #[test]
 fn cli_01_every_job_command_has_help_with_an_example() -> anyhow::Result<()> {
-    let commands =
-        ["create", "list", "show", "explain", "watch", "look", "edit", "cancel", "replace", "reconcile", "correct"];
+    let commands = [
+        "create",
+        "list",
+        "show",
+        "explain",
+        "receipt",
+        "watch",
+        "look",
+        "edit",
+        "cancel",
+        "replace",
+        "reconcile",
+        "correct",
+    ];
     for command in commands {
         let output = waybill_tests::program::command().args(["job", command, "--help"]).output()?;
         let help = String::from_utf8(output.stdout)?;

@@ -46,12 +46,12 @@ async fn rec_02_a_person_has_a_host_look_now_and_is_told_what_it_found() -> anyh
     let of = db.unknown(true).await?;
     let id = of.job.to_string();
     let command = format!("waybill job look {id} --tenant {} --as YOU", db.tenant);
-    db.waybill(&["explain", &id])?.says(0, &["A host checks the partner's server again at ", &command]);
+    db.waybill(&["explain", &id, "--full"])?.says(0, &["A host checks the partner's server again at ", &command]);
     assert_eq!(looks(&db, of.job)?["next"], "at");
     assert!(taken(&db).await?.is_none(), "it is not due yet");
 
     db.waybill(&["look", &id, "--wait", "0"])?.says(0, &["Due: ", "waybill job explain"]);
-    db.waybill(&["explain", &id])?.says(0, &["A check of the partner's server is due"]);
+    db.waybill(&["explain", &id, "--full"])?.says(0, &["A check of the partner's server is due"]);
     db.waybill(&["look", &id, "--wait", "1"])?.says(5, &["StillDue", "No host has finished the check within 1 s"]);
     let asked: i64 = sqlx::query_scalar(
         "SELECT count(*) FROM audit WHERE action = 'request_look' AND actor = 'rosa' AND target = $1",
@@ -65,7 +65,7 @@ async fn rec_02_a_person_has_a_host_look_now_and_is_told_what_it_found() -> anyh
     db.waybill(&["look", &id])?.says(5, &["UnderWay", "right now"]);
     assert_eq!(looks(&db, of.job)?["next"], "under_way");
     looked(&db, &look, NextLook::After(SOON)).await?;
-    db.waybill(&["explain", &id])?.says(0, &["server again at ", "(1 check so far)"]);
+    db.waybill(&["explain", &id, "--full"])?.says(0, &["server again at ", "(1 check so far)"]);
 
     // While the command waits, a host looks and finds something.
     let mut asking = db.start(&["look", &id])?;
@@ -88,12 +88,13 @@ async fn rec_04_the_end_of_watching_for_an_answer_is_told() -> anyhow::Result<()
     let db = SeededDatabase::new().await?;
     let of = watched(&db, DeliveryOutcome::Completed, Duration::from_secs(3600)).await?;
     let id = of.job.to_string();
-    db.waybill(&["explain", &id])?.says(0, &["server again at ", ", and watches for an answer until "]);
+    db.waybill(&["explain", &id, "--full"])?.says(0, &["server again at ", ", and watches for an answer until "]);
     assert!(looks(&db, of.job)?["until"].is_string());
     db.waybill(&["look", &id, "--wait", "0"])?.says(0, &["Due: "]);
     let look = taken(&db).await?.context("it is due")?;
     looked(&db, &look, NextLook::Never).await?;
-    db.waybill(&["explain", &id])?.says(0, &["No further check of the partner's server is planned (1 check so far)."]);
+    db.waybill(&["explain", &id, "--full"])?
+        .says(0, &["No further check of the partner's server is planned (1 check so far)."]);
 
     // The partner calls weeks later: what is under its name is looked at once more.
     db.waybill(&["look", &id, "--wait", "0"])?.says(0, &["Due: "]);
@@ -103,7 +104,7 @@ async fn rec_04_the_end_of_watching_for_an_answer_is_told() -> anyhow::Result<()
     assert_eq!(looks(&db, of.job)?["so_far"], 2);
 
     let last = watched(&db, DeliveryOutcome::Completed, Duration::ZERO).await?;
-    db.waybill(&["explain", &last.job.to_string()])?.says(0, &["server for the last time at "]);
+    db.waybill(&["explain", &last.job.to_string(), "--full"])?.says(0, &["server for the last time at "]);
     Ok(())
 }
 

@@ -10,6 +10,7 @@ mod creations;
 mod edits;
 mod explained;
 mod help;
+mod in_short;
 mod looks;
 mod operators;
 mod partners;

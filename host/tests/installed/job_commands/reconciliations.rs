@@ -34,7 +34,7 @@ async fn rec_01_a_person_sees_the_record_settles_it_and_settles_it_once() -> any
     let second = run(&["--outcome", "not-delivered"])?;
     second.says(4, &["AlreadyReconciled", "settled by rosa at", "possible only once", "waybill job explain"]);
     assert_eq!(db.state(of.job).await?, "Completed");
-    db.waybill(&["explain", &id])?
+    db.waybill(&["explain", &id, "--full"])?
         .says(0, &["rosa settled the outcome: Completed. Reason: their log names it. Evidence: case 4711."]);
     Ok(())
 }

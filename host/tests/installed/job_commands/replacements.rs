@@ -61,7 +61,7 @@ async fn rpl_01_a_replacement_of_a_replacement_is_resolved_to_its_original() -> 
     let second: Uuid = made["replacement"].as_str().unwrap().parse()?;
     let row = store::find_job(&db.api, second).await?.unwrap();
     assert_eq!((row.replaces, row.created_by.as_str()), (Some(original), "rosa"));
-    db.waybill(&["explain", &second.to_string()])?
+    db.waybill(&["explain", &second.to_string(), "--full"])?
         .says(0, &["rosa created the job to replace", "again", "It overwrites nothing"]);
     Ok(())
 }

@@ -16,7 +16,7 @@ async fn a_confirmed_link_never_ends_as_not_delivered() -> anyhow::Result<()> {
     for _ in 0..2 {
         acme.run(&format!("waybill job look {job}")).says(0, &["The job is OutcomeUnknown"]);
     }
-    acme.explain(&job).says(0, &["was acknowledged by the server", "may have reached you"]);
+    acme.explain(&job).says(0, &["the file now has its final name", "may have reached you"]);
     assert_eq!(acme.publishes("a"), 1);
     Ok(())
 }

@@ -65,7 +65,7 @@ async fn explain_and_wait_follow_the_key_before_and_after_its_replacement_and_af
     waiting.wait();
     assert_eq!(acme.publishes("a"), 1);
 
-    acme.until(&format!("{purge}; waybill job explain {original}"), "were purged").await?;
+    acme.until(&format!("{purge}; waybill job explain {original} --full"), "were purged").await?;
     advises_no_new_job(&acme, &original, &[&format!("job {second} delivered the file"), "a was delivered."]);
     Ok(())
 }

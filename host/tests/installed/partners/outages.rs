@@ -197,7 +197,7 @@ async fn a_frozen_worker_does_not_blame_the_partner_for_a_temporary_file_that_we
     acme.tells(&job, "The removal of the temporary file").await?;
     upload.open();
     frozen.signal(Signal::CONT);
-    acme.tells(&job, "After sending").await?.says(0, &["conclusion: never_sent"]);
+    acme.tells(&job, "After sending").await?.says(0, &["No request to publish was sent"]);
     acme.run("waybill destination list").says(0, &["ready"]);
     assert_eq!(acme.publishes("a"), 0);
     Ok(())
@@ -216,7 +216,7 @@ async fn a_later_look_clears_what_a_worker_or_a_persons_decision_left() -> anyho
     let job = acme.create("c");
     acme.becomes(&job, "OutcomeUnknown").await?;
     acme.ok(&format!("waybill job reconcile {job} --outcome completed {DECIDED}"));
-    acme.until(&format!("waybill job look {job}; waybill job explain {job}"), cleared).await?;
+    acme.until(&format!("waybill job look {job}; waybill job explain {job} --full"), cleared).await?;
     assert_eq!((acme.server.names_in("/").len(), ["a", "b", "c"].map(|key| acme.publishes(key))), (1, [1, 0, 1]));
     Ok(())
 }

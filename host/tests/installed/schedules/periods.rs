@@ -166,3 +166,22 @@ async fn schedules_that_overlap_repeat_a_key_or_mix_day_and_weekday_are_named() 
     assert_eq!(schedules(&acme).as_array().unwrap().len(), 1);
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_run_that_failed_is_sent_with_its_own_period_and_the_corrected_query() -> anyhow::Result<()> {
+    let acme = SftpPartner::new(&[KEEPS]).await?;
+    acme.set_query(&format!("{BY_PERIOD} WHERE 1 / 0 = 1"));
+    acme.rule("acme", OFTEN);
+    let _host = acme.host().await?;
+    let failed = &acme.until("waybill job list --status failed --json", "BuildFailed").await?.json()[0];
+    let job = failed["job"].as_str().unwrap();
+    let told = acme.run(&format!("waybill job explain {job}"));
+    told.says(0, &["The query \"rows\" failed: division by zero.", "waybill job replace"]).is_plain(80);
+
+    acme.edit(DESTINATIONS, " WHERE 1 / 0 = 1", "");
+    more_files(&acme, 1).await?;
+    acme.becomes(&acme.replace(job, "--only-if-unsent"), "Completed").await?;
+    let period = ["period_start", "period_end"].map(|bound| failed["scope"][bound].as_str().unwrap()).join(",");
+    assert_eq!(files(&acme).iter().filter(|file| file.contains(&period)).count(), 1);
+    Ok(())
+}

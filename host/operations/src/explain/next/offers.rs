@@ -1,11 +1,11 @@
 //! The steps that several states offer, each with its action and with what always follows from it.
 
-use uuid::Uuid;
 use waybill_rules::job::model::Job;
 use waybill_store::{ComingLook, DestinationState, LaterLooks};
 
 use crate::action::{Action, JobRef, Outcome};
 use crate::explain::step::{Consequence, Step};
+use crate::words::is_generated_key;
 
 /// The step that releases a queued job whose destination waits for a person.
 pub(super) fn held_up(job: &Job, state: Option<&DestinationState>) -> Option<Step> {
@@ -23,7 +23,7 @@ pub(super) fn held_up(job: &Job, state: Option<&DestinationState>) -> Option<Ste
 /// A new job for the same destination. It has a key of its own: a generated one only where this job has one.
 pub(super) fn create(job: &Job, scope: Scope, instruction: &str) -> Step {
     let needs_scope = scope == Scope::Another || !job.scope.as_object().is_some_and(serde_json::Map::is_empty);
-    let needs_key = job.delivery_key.len() != 32 || Uuid::try_parse(&job.delivery_key).is_err();
+    let needs_key = !is_generated_key(&job.delivery_key);
     Step::new(
         Action::Create { tenant: job.tenant, destination: Some(job.destination), needs_scope, needs_key },
         instruction,

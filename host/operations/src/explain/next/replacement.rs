@@ -45,13 +45,9 @@ pub(super) fn once_more(original: &Job, instruction: &str) -> Step {
 
 /// Says what a replacement would do while the final name holds a file that may be the original's.
 pub fn in_the_way(seen: SeenFile) -> String {
-    let ends = match seen.kind {
-        SeenKind::OfOurSize => "Failed/FinalNameOccupied or Failed/OriginalDelivered. The latter blocks",
-        SeenKind::Ours | SeenKind::Another | SeenKind::Nothing => "Failed/OriginalDelivered. That blocks",
-    };
+    let can = if seen.kind == SeenKind::OfOurSize { "may" } else { "can" };
     format!(
-        "Do this only after the partner has removed the file, with everything that belongs to it (done-file, checksum). {} While it is there, a replacement sends nothing and ends as {ends} every \
-         later replacement: the key could never be delivered again.",
+        "{} Have the partner delete it first, with its trigger and checksum files, or this delivery {can} never be sent again.",
         seen.sentence()
     )
 }

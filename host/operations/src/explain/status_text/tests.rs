@@ -18,7 +18,7 @@ use crate::words::state;
 const BESIDE: [Beside; 5] = [Beside::Nothing, Beside::ToCome, Beside::MayHave, Beside::Found, Beside::Delivered];
 
 const fn key(beside: Beside, publishes: usize) -> Key {
-    Key { beside, publishes, overtaken: false }
+    Key { beside, publishes, overtaken: false, adopted: false }
 }
 
 fn answer(job: &Job, kind: AnswerKind) -> PartnerSide {

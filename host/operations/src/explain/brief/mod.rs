@@ -1,0 +1,222 @@
+//! The short form of an explanation: one headline, a few notes, and one recommended action.
+//!
+//! It leaves out the protocol, codes and ids. It never leaves out a refusal by the partner, a contradiction, a hold, or
+//! that the file may have arrived.
+
+mod commands;
+mod recommendation;
+
+pub use recommendation::Recommendation;
+use waybill_rules::job::model::Job;
+use waybill_rules::job::status::{FailureReason, Status};
+use waybill_store::ComingLook;
+
+use super::Record;
+use super::alert::Alert;
+use super::cause::cause;
+use super::delivery::DeliveryState;
+use super::partner_side::{AnswerKind, Awaited, SeenFile};
+use super::receipt::DeliveryReceipt;
+use crate::words::{at, bounded, is_generated_key, shortened, stopped, without_commands};
+
+/// Most characters of a file's name or a delivery key.
+const NAME: usize = 200;
+/// The most words that are quoted from a person or a partner.
+const QUOTED_WORDS: usize = 20;
+
+/// The headline, and the sentences that follow it.
+pub(super) fn headline_and_notes(record: &Record, receipt: Option<&DeliveryReceipt>) -> (String, Vec<String>) {
+    let (job, file, partner) = (&record.job, file_name(record), record.destination_name());
+    let deciding = record.deciding_job();
+    let mut notes = Vec::new();
+    let headline = if record.held || record.key_in_doubt() {
+        notes.push("The database was restored or failed over, and may have forgotten what became of it.".to_owned());
+        notes.extend(cause(deciding, record.family.events(deciding.id)));
+        format!("{} is held back, and may have been delivered to {partner}.", file.subject)
+    } else if let Some(headline) = answered(record, &file) {
+        notes.push(match receipt {
+            Some(receipt) => format!("This contradicts our record: {}", receipt.sentence),
+            None => recorded_beside_an_answer(record).to_owned(),
+        });
+        // The receipt's first warning is this answer.
+        notes.extend(receipt.iter().flat_map(|receipt| receipt.warnings.iter().skip(1).cloned()));
+        headline
+    } else if let Some(receipt) = receipt {
+        notes.extend(receipt.warnings.iter().cloned());
+        receipt.sentence.clone()
+    } else {
+        notes.extend(reasons(record));
+        undelivered(record, &file)
+    };
+    notes.extend(other_jobs(record));
+    if record.may_have_been_replaced && receipt.is_none() && !record.key_in_doubt() && record.purged_at.is_none() {
+        notes.push("It may have been delivered in the time that a restore or failover has lost.".to_owned());
+    }
+    if record.conditions.deadline_missed {
+        notes.extend(record.conditions.deadline.map(|time| format!("It missed its deadline, {}.", at(time))));
+    }
+    if record.conditions.order.as_ref().is_some_and(|order| order.holds_up) {
+        notes.push("Later jobs of its destination wait for it.".to_owned());
+    }
+    notes.extend(record.purged_at.filter(|_| receipt.is_none()).map(|at| format!("Its history was purged at {at}.")));
+    notes.extend(record.later_looks().and_then(|looks| match looks.next {
+        ComingLook::UnderWay => Some("Checking their server…".to_owned()),
+        ComingLook::Due => Some("Their server is about to be checked.".to_owned()),
+        ComingLook::At(time) if job.status == Status::OutcomeUnknown => {
+            Some(format!("We check again at {}.", at(time)))
+        }
+        ComingLook::At(_) | ComingLook::Never => None,
+    }));
+    (headline, notes)
+}
+
+/// What a delivery is called at the beginning of a sentence, and within one.
+struct FileName {
+    subject: String,
+    object: String,
+}
+
+fn file_name(record: &Record) -> FileName {
+    let job = &record.job;
+    let built = job.expected.as_ref().or(record.family.jobs().iter().find_map(|other| other.expected.as_ref()));
+    let (subject, object) = match built {
+        Some(file) => (bounded(&file.name, NAME), bounded(&file.name, NAME)),
+        None if is_generated_key(&job.delivery_key) => ("The file".to_owned(), "the file".to_owned()),
+        None => {
+            let key = bounded(&job.delivery_key, NAME);
+            (format!("The delivery {key}"), format!("the delivery {key}"))
+        }
+    };
+    FileName { subject, object }
+}
+
+/// The headline if the partner's answer speaks against the delivery or against the record. An answer to a job that a
+/// delivered or open one has followed is only a note.
+fn answered(record: &Record, file: &FileName) -> Option<String> {
+    let (partner, file) = (record.destination_name(), &file.object);
+    let deciding = record.deciding_job();
+    let answer = record.family.answer(deciding)?;
+    let said = match answer.kind {
+        AnswerKind::Accepted if !answer.contradicts_the_record => return None,
+        AnswerKind::Accepted => format!("{partner} accepted {file}"),
+        AnswerKind::Refused => format!("{partner} refused {file}"),
+        AnswerKind::Duplicate => format!("{partner} reported {file} as a duplicate"),
+        AnswerKind::OtherContent => format!("{partner} accepted other content than we sent as {file}"),
+    };
+    let reason = answer.reason.map(|reason| format!(": {}", shortened(&reason, QUOTED_WORDS)));
+    Some(stopped(&(said + &reason.unwrap_or_default())))
+}
+
+fn recorded_beside_an_answer(record: &Record) -> &'static str {
+    match record.delivery().state {
+        DeliveryState::Unknown => "Its outcome stays unknown until a person records it.",
+        DeliveryState::Found => "A replacement found the file at the partner, and sent nothing.",
+        DeliveryState::Delivered
+        | DeliveryState::UnderWay
+        | DeliveryState::AwaitsStandingOrder
+        | DeliveryState::NotDelivered => {
+            if record.family.answer(record.deciding_job()).is_some_and(|answer| answer.contradicts_the_record) {
+                "This contradicts our record, which says that it was not delivered."
+            } else {
+                "It is recorded as not delivered."
+            }
+        }
+    }
+}
+
+/// The headline of a delivery without a receipt. The job that decides the delivery's state gives it.
+fn undelivered(record: &Record, file: &FileName) -> String {
+    let (job, partner, subject) = (record.deciding_job(), record.destination_name(), &file.subject);
+    let says = match job.status {
+        _ if record.family.found_the_file(job) => format!("was found at {partner}, but is not recorded as delivered"),
+        Status::Queued => format!("waits to be sent to {partner}"),
+        Status::Running if job.stop_request.is_some() => format!("is being stopped, and will not be sent to {partner}"),
+        Status::Running => format!("is being prepared for {partner}"),
+        Status::Delivering => format!("is being sent, and can reach {partner} at any moment"),
+        Status::OutcomeUnknown => format!("may have reached {partner}. We do not know yet"),
+        Status::Canceled | Status::Stopped if job.replaces.is_none() => {
+            format!("was canceled, and nothing was sent to {partner}")
+        }
+        Status::Rejected if job.replaces.is_none() => format!("was not sent to {partner}"),
+        Status::Completed => format!("is recorded as delivered to {partner}"),
+        Status::Failed | Status::Canceled | Status::Stopped | Status::Rejected => {
+            format!("was not delivered to {partner}")
+        }
+    };
+    format!("{subject} {says}.")
+}
+
+/// Why the job that was asked about waits or has ended without a delivery.
+fn reasons(record: &Record) -> Vec<String> {
+    let (job, partner) = (&record.job, &record.partner);
+    if record.purged_at.is_some() || record.deciding_job().id != job.id {
+        return Vec::new();
+    }
+    if job.status == Status::Queued {
+        return record.queue_reason().in_short(&record.conditions);
+    }
+    let is_unknown = job.status == Status::OutcomeUnknown;
+    [
+        cause(job, record.family.events(job.id)),
+        partner.triggers.as_ref().map(|triggers| format!("That is the {}.", triggers.called())),
+        partner.answer.as_ref().map(|_| "The partner has accepted it.".to_owned()),
+        partner.alert.as_ref().map(Alert::in_short),
+        partner.awaited.map(Awaited::sentence),
+        partner
+            .seen_file
+            .filter(|seen| partner.seen_since && (is_unknown || seen.may_be_ours()))
+            .map(SeenFile::sentence),
+        super::adoption::remark(job, &record.family),
+        record.conditions.bars_replacement().filter(|_| job.status.is_replaceable(job.failure_reason)),
+    ]
+    .into_iter()
+    .flatten()
+    .collect()
+}
+
+/// What the other jobs of the key and a standing order add.
+fn other_jobs(record: &Record) -> Vec<String> {
+    let (job, deciding, delivery) = (&record.job, record.deciding_job(), record.delivery());
+    let cause_of = |job: &Job| cause(job, record.family.events(job.id)).filter(|_| record.purged_at.is_none());
+    let mut notes = Vec::new();
+    if deciding.id != job.id {
+        let other = if deciding.replaces.is_some() { "a replacement" } else { "the original job" };
+        let own = match job.status {
+            Status::Failed if job.failure_reason != Some(FailureReason::OriginalDelivered) => "This job failed.",
+            Status::OutcomeUnknown => "This job may have delivered the file too.",
+            Status::Failed | Status::Canceled | Status::Stopped | Status::Rejected => "This job sent nothing.",
+            Status::Completed => "This job is recorded as delivered too.",
+            Status::Queued | Status::Running | Status::Delivering => "This job has not ended yet.",
+        };
+        notes.push(format!("That is the state of {other}. {own}"));
+        notes.extend(cause_of(job));
+    } else if let Some(latest) = record.family.jobs().first().filter(|latest| latest.id != job.id)
+        && delivery.state == DeliveryState::NotDelivered
+    {
+        let says = match cause_of(latest) {
+            Some(cause) if Some(&cause) == cause_of(job).as_ref() => "ended in the same way.".to_owned(),
+            Some(cause) => format!("did not deliver it either. {cause}"),
+            None => "sent nothing.".to_owned(),
+        };
+        notes.push(format!("Its latest replacement {says}"));
+    }
+    let third = |other: &&Job| other.id != job.id && other.id != deciding.id;
+    if delivery.state == DeliveryState::UnderWay
+        && record.family.jobs().iter().filter(third).any(|other| other.status == Status::OutcomeUnknown)
+    {
+        notes.push("An earlier job with its key may have delivered the file already.".to_owned());
+    }
+    if delivery.state == DeliveryState::Unknown
+        && record.family.jobs().iter().any(|other| record.family.found_the_file(other))
+    {
+        notes.push("A replacement has found the file at the partner.".to_owned());
+    }
+    let mut answers = record.family.jobs().iter().filter(|other| other.id != deciding.id);
+    if answers.any(|other| record.family.answer(other).is_some_and(|answer| answer.contradicts_the_record)) {
+        notes.push("The partner's answer contradicts our record of one of the jobs with this key.".to_owned());
+    }
+    if matches!(delivery.state, DeliveryState::AwaitsStandingOrder | DeliveryState::NotDelivered) {
+        notes.extend(delivery.sentence.as_deref().map(without_commands));
+    }
+    notes
+}

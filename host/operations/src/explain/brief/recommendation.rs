@@ -1,0 +1,229 @@
+//! The one thing that a person should do about a job. It is chosen among the steps that the job's state allows.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use waybill_rules::job::status::{FailureReason, Status};
+
+use super::commands;
+use crate::action::{Action, Outcome};
+use crate::explain::alert::Alert;
+use crate::explain::cause::text;
+use crate::explain::delivery::DeliveryState;
+use crate::explain::partner_side::AnswerKind;
+use crate::explain::step::Step;
+use crate::explain::{Record, adoption, error_text};
+use crate::words::{at, without_commands};
+
+const NOT_TWICE: &str = "Until you know, do not send it another way: they could get it twice.";
+
+/// What to do next. `next` has every possible step, with its conditions and consequences.
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct Recommendation {
+    pub advice: String,
+    /// Absent if it is done outside Waybill, or if there is only waiting to do.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub action: Option<Action>,
+    /// The action in a terminal, with names in place of ids where those are unambiguous.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub command: Option<String>,
+    /// True if the action is a replacement with nothing to weigh, so that it can be requested with `only_if_unsent`.
+    pub is_first_sending: bool,
+}
+
+/// Advice, and the action that carries it out.
+type Advice = (String, Option<Action>);
+
+impl Recommendation {
+    /// `None` if nothing needs to be done.
+    pub(in crate::explain) fn of(record: &Record, steps: &[Step]) -> Option<Self> {
+        let (advice, action) = choose(record, &Steps(steps))?;
+        let is_first_sending =
+            matches!(action, Some(Action::Replace { file_removed: false, .. })) && record.risk_of_replacing.is_none();
+        let command = action.as_ref().map(|action| commands::with_names(record, action, missing_parameter(record)));
+        Some(Self { advice: without_commands(&advice), action, command, is_first_sending })
+    }
+}
+
+struct Steps<'a>(&'a [Step]);
+
+impl Steps<'_> {
+    fn find(&self, wanted: impl Fn(&Action) -> bool) -> Option<&Step> {
+        self.0.iter().find(|step| step.action.as_ref().is_some_and(&wanted))
+    }
+
+    /// This advice, if the state allows such an action.
+    fn advise(&self, advice: &str, wanted: impl Fn(&Action) -> bool) -> Option<Advice> {
+        self.find(wanted).map(|step| (advice.to_owned(), step.action.clone()))
+    }
+
+    /// The likeliest step, in its own words.
+    fn first(&self) -> Option<Advice> {
+        self.0.first().map(in_own_words)
+    }
+
+    /// A new job. One for an uploaded file has no action, because it needs the file.
+    fn create(&self, advice: &str) -> Advice {
+        self.advise(advice, |action| matches!(action, Action::Create { .. })).unwrap_or((advice.to_owned(), None))
+    }
+}
+
+fn in_own_words(step: &Step) -> Advice {
+    (step.instruction.clone(), step.action.clone())
+}
+
+fn choose(record: &Record, steps: &Steps<'_>) -> Option<Advice> {
+    let (job, deciding) = (&record.job, record.deciding_job());
+    if record.purged_at.is_some() {
+        return None;
+    }
+    if record.held || record.key_in_doubt() {
+        let advice = format!("Look for the file at the partner, or ask them whether they have it. {NOT_TWICE}");
+        return steps.advise(&advice, |action| matches!(action, Action::Look(_)));
+    }
+    if record.partner.answer.as_ref().is_some_and(|answer| answer.contradicts_the_record)
+        && job.status == Status::Failed
+    {
+        return Some(("Clear this up with the partner before you send anything again.".to_owned(), None));
+    }
+    let see_deciding = |advice: &str| Some((advice.to_owned(), Some(Action::Explain(deciding.into()))));
+    match (record.delivery().state, deciding.id == job.id) {
+        (DeliveryState::AwaitsStandingOrder, _) => {
+            return Some(("Wait. Do not send it another way: they could get it twice.".to_owned(), None));
+        }
+        (DeliveryState::UnderWay, false) => {
+            return see_deciding("Wait for that job. Do not send it another way: they could get it twice.");
+        }
+        (DeliveryState::Unknown, false) => return see_deciding(&format!("Settle that job's outcome. {NOT_TWICE}")),
+        (DeliveryState::Delivered, false) if job.status != Status::OutcomeUnknown => {
+            let events = record.family.events(deciding.id);
+            let is_doubted = record.family.answer(deciding).is_some_and(|answer| answer.kind != AnswerKind::Accepted)
+                || Alert::of(deciding, events, None).is_some();
+            return see_deciding("See the job that delivered it.").filter(|_| is_doubted);
+        }
+        _ => {}
+    }
+    match job.status {
+        Status::Queued => queued(steps),
+        Status::Running | Status::Delivering => None,
+        Status::Completed => completed(record, steps),
+        Status::OutcomeUnknown => unknown(record, steps),
+        Status::Failed => failed(record, steps),
+        Status::Rejected | Status::Canceled | Status::Stopped => unsent(record, steps),
+    }
+}
+
+fn queued(steps: &Steps<'_>) -> Option<Advice> {
+    let needs_a_person = |action: &Action| {
+        matches!(action, Action::Approve(_) | Action::EnableDestination { .. } | Action::ResumeDestination { .. })
+    };
+    steps.find(needs_a_person).or(steps.find(|action| matches!(action, Action::Explain(_)))).map(in_own_words)
+}
+
+/// The advice if the partner's answer speaks against the delivery.
+fn after_an_answer(record: &Record, steps: &Steps<'_>) -> Option<Advice> {
+    Some(match record.partner.answer.as_ref()?.kind {
+        AnswerKind::Accepted => return None,
+        AnswerKind::Refused => steps.create("Correct the data, then send it as a new job with its own key."),
+        AnswerKind::Duplicate | AnswerKind::OtherContent => {
+            (format!("Ask the partner what they have under this name. {NOT_TWICE}"), None)
+        }
+    })
+}
+
+fn completed(record: &Record, steps: &Steps<'_>) -> Option<Advice> {
+    let is_overdue = record.partner.awaited.is_some_and(|awaited| awaited.over);
+    after_an_answer(record, steps)
+        .or_else(|| record.partner.alert.as_ref().map(|alert| in_own_words(&alert.step())))
+        .or_else(|| is_overdue.then(|| ("Ask the partner for their answer.".to_owned(), None)))
+}
+
+fn unknown(record: &Record, steps: &Steps<'_>) -> Option<Advice> {
+    if let Some(advice) = after_an_answer(record, steps) {
+        return Some(advice);
+    }
+    let partner = &record.partner;
+    if partner.awaited.is_some_and(|awaited| !awaited.over) && partner.triggers.is_none() {
+        let advice = format!("Wait. The file counts as delivered once the partner confirms it, or you do. {NOT_TWICE}");
+        return Some((advice, None));
+    }
+    let ask = match &partner.triggers {
+        Some(_) => "Ask the partner whether they have the file and its trigger.",
+        None => "Ask the partner whether they have the file.",
+    };
+    let settles =
+        |wanted| move |action: &Action| matches!(action, Action::Reconcile { outcome, .. } if *outcome == wanted);
+    steps.advise(&format!("{ask} {NOT_TWICE} If they have it, record that."), settles(Outcome::Completed)).or_else(
+        || {
+            let advice = format!("{ask} {NOT_TWICE} If they do not have it, record that.");
+            steps.advise(&advice, settles(Outcome::NotDelivered))
+        },
+    )
+}
+
+fn failed(record: &Record, steps: &Steps<'_>) -> Option<Advice> {
+    let job = &record.job;
+    if record.delivery().state == DeliveryState::Found {
+        return after_an_answer(record, steps).or_else(|| {
+            let earlier = record.family.arrivals().next().unwrap_or(record.family.original(job));
+            let advice =
+                "Ask the partner whether they have the file, then put the record of the job that sent it right.";
+            Some((advice.to_owned(), (earlier.id != job.id).then(|| Action::Explain(earlier.into()))))
+        });
+    }
+    if let Some(step) = adoption::step(job, &record.family) {
+        let advice = "Find out with the partner whose file that is. If it may be overwritten, adopt it.";
+        return Some((advice.to_owned(), step.action));
+    }
+    if job.failure_reason == Some(FailureReason::FinalNameOccupied) && record.family.adopted_file().is_none() {
+        return steps.first();
+    }
+    // A replacement has the same scope, so it would lack the parameter too.
+    if missing_parameter(record).is_some()
+        && let Some(advice) =
+            steps.advise("Create a new job with that parameter.", |action| matches!(action, Action::Create { .. }))
+    {
+        return Some(advice);
+    }
+    Some(replace(record, steps).unwrap_or_else(|| steps.create("If the file is still needed, create a new job.")))
+}
+
+/// The advice to replace the job, with whatever the person has to weigh.
+fn replace(record: &Record, steps: &Steps<'_>) -> Option<Advice> {
+    let action = steps.find(|action| matches!(action, Action::Replace { .. }))?.action.clone();
+    let advice = if matches!(action, Some(Action::Replace { file_removed: true, .. })) {
+        "The old file is still there. Have the partner delete it first, or this delivery can never be sent again. Then \
+         send a replacement."
+            .to_owned()
+    } else {
+        match record.risk_of_replacing {
+            None => {
+                "Fix the cause, then send the file. The partner has not got it, so it cannot arrive twice.".to_owned()
+            }
+            Some(risk) => format!("{risk} If it is still needed, send a replacement."),
+        }
+    };
+    Some((advice, action))
+}
+
+fn unsent(record: &Record, steps: &Steps<'_>) -> Option<Advice> {
+    let job = &record.job;
+    let code = job.rejection.as_ref().and_then(|rejection| rejection.get("code")?.as_str());
+    match (code, job.replaces) {
+        (Some("nothing_to_send"), _) => None,
+        (_, Some(_)) => replace(record, steps),
+        (None, None) => Some(steps.create("If the file is still needed, create a new job.")),
+        (Some("too_late"), None) => {
+            let ended = record.conditions.not_after.map(|time| format!(" after {}", at(time))).unwrap_or_default();
+            Some(steps.create(&format!("If the partner still wants the file{ended}, create a new job.")))
+        }
+        (Some(_), None) => Some(steps.create("Fix that, then create a new job with another key.")),
+    }
+}
+
+/// The parameter for lack of which the job failed. A schedule gives its own, so there the query is what needs fixing.
+fn missing_parameter(record: &Record) -> Option<String> {
+    let job = &record.job;
+    let is_scheduled = waybill_rules::schedule::PERIOD.iter().all(|bound| job.scope.get(bound).is_some());
+    let cause = record.family.events(job.id).iter().rev().find_map(|event| text(event, "/cause"))?;
+    error_text::parameter_missing_in(cause).filter(|_| !is_scheduled)
+}

@@ -1,0 +1,80 @@
+//! Where and when a job's file was sent, by the record of its own attempt. Today's settings may name another folder.
+
+use time::OffsetDateTime;
+use waybill_rules::job::evidence::{Answer, Evidence};
+use waybill_rules::job::facts::FileFacts;
+use waybill_rules::job::model::Job;
+use waybill_rules::job::status::EventKind;
+use waybill_rules::zone::Zone;
+use waybill_store::AttemptEvent;
+
+use super::cause::text;
+use super::evidence::evidence;
+use super::family::concludes;
+use crate::words::{bounded, counted, day_and_time};
+
+/// Most characters of a folder or a server's address.
+const PLACE: usize = 400;
+/// What cutoff 2 records in place of a server if the destination is a directory.
+const NO_SERVER: &str = "file://";
+
+#[derive(Debug)]
+pub(super) struct Sending {
+    pub file: FileFacts,
+    /// When the server confirmed the publish, or else when the attempt was cleared to publish.
+    pub at: OffsetDateTime,
+    pub rows: Option<u64>,
+    pub server: Option<String>,
+    /// As the server resolved it. `None` once the job's history is purged.
+    pub folder: Option<String>,
+}
+
+impl Sending {
+    /// `None` unless the job's outcome is that of an attempt which was cleared to publish. After a restore, a person can
+    /// record a delivery that the database has forgotten, and the job's row does not describe that file.
+    pub fn of(job: &Job, events: &[AttemptEvent]) -> Option<Self> {
+        let (file, fenced_at) = job.expected.clone().zip(job.publish_intended_at)?;
+        let attempt = events.iter().rev().find(|event| concludes(event.kind)).map(|event| event.attempt);
+        let own = || events.iter().filter(|event| Some(event.attempt) == attempt.or(job.attempt));
+        let authorized = own().find(|event| event.kind == EventKind::DeliveryAuthorized);
+        if authorized.is_none() && !events.is_empty() {
+            return None;
+        }
+        // A worker that was frozen records the server's reply late, after another host has concluded.
+        let confirmed = own()
+            .take_while(|event| !concludes(event.kind))
+            .find(|event| matches!(evidence(event), Some(Evidence::Publish { answer: Answer::Acknowledged, .. })));
+        let recorded = |pointer| authorized.and_then(|event| text(event, pointer));
+        let server = recorded("/endpoint").filter(|server| *server != NO_SERVER);
+        // A bucket's address ends with its name.
+        let bucket = server.and_then(|server| server.rsplit_once('/')).map_or("", |(_, bucket)| bucket);
+        Some(Self {
+            file,
+            at: confirmed.map_or(fenced_at, |event| event.recorded_at),
+            rows: authorized.and_then(|event| event.detail.as_ref()?.get("rows")?.as_u64()),
+            server: server.map(|server| bounded(server, PLACE)),
+            folder: recorded("/directory").map(|folder| bounded(&format!("{bucket}{folder}"), PLACE)),
+        })
+    }
+
+    /// The file's whole name at the partner.
+    pub fn path(&self) -> Option<String> {
+        let name = self.file.name.rsplit('/').next()?;
+        Some(format!("{}/{}", self.folder.as_ref()?.trim_end_matches('/'), bounded(name, PLACE)))
+    }
+
+    /// What the partner needs in order to find the file.
+    pub fn to_the_partner(&self, zone: &Zone, now: OffsetDateTime) -> String {
+        let place = match self.folder.as_deref() {
+            Some("" | "/") => " to your top folder".to_owned(),
+            Some(folder) => format!(" to {folder}"),
+            None => String::new(),
+        };
+        let rows = self.rows.map(|rows| counted(rows, "row") + ", ").unwrap_or_default();
+        format!(
+            "We sent it{place} on {} ({rows}{}).",
+            day_and_time(self.at, zone, now),
+            counted(self.file.bytes, "byte")
+        )
+    }
+}
