@@ -83,6 +83,18 @@ pub fn day_and_time(time: OffsetDateTime, zone: &Zone, now: OffsetDateTime) -> S
     time.strftime(format).to_string()
 }
 
+/// Rewrites the times that [`at`] has put into a text as people in this zone say them.
+pub(crate) fn with_times_in(text: &str, zone: &Zone) -> String {
+    const LENGTH: usize = "2027-01-05 05:02:00Z".len();
+    text.match_indices('Z').fold(text.to_owned(), |rewritten, (index, _)| {
+        let written = (index + 1).checked_sub(LENGTH).and_then(|start| text.get(start..=index)).unwrap_or_default();
+        match waybill_store::Timestamp::try_from(written.replace(' ', "T")) {
+            Ok(time) => rewritten.replace(written, &zone.at(time.0).strftime("%-d %B %Y, %R %Z").to_string()),
+            Err(_) => rewritten,
+        }
+    })
+}
+
 /// True if the host made this delivery key, so that it means nothing to a person.
 pub fn is_generated_key(key: &str) -> bool {
     key.len() == 32 && uuid::Uuid::try_parse(key).is_ok()
@@ -204,6 +216,8 @@ mod tests {
         let new_year = OffsetDateTime::from_unix_timestamp(1_798_758_000).unwrap();
         let (before, after) = (new_year - Duration::from_mins(1), new_year + Duration::from_hours(5));
         assert_eq!(day_and_time(new_year, &berlin, after), "Friday 1 January, 00:00 CET");
+        let text = format!("Zoë has until {}.", at(new_year));
+        assert_eq!(with_times_in(&text, &berlin), "Zoë has until 1 January 2027, 00:00 CET.");
         assert_eq!(day_and_time(before, &berlin, new_year), "Thursday 31 December 2026, 23:59 CET");
     }
 

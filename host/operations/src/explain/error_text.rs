@@ -24,7 +24,7 @@ pub(super) fn in_short(recorded: &str) -> String {
     let text = without_job_id(in_full(recorded));
     query_failure(&text).unwrap_or_else(|| {
         let is_from_plugin = PLUGINS_WORDS.iter().any(|words| recorded.contains(words));
-        let text = if is_from_plugin { &text } else { before(before(&text, "; "), ". ") };
+        let text = if is_from_plugin { &text } else { before(before(before(&text, "; "), ". "), " (SQLSTATE ") };
         sentence(&shortened(text, MOST_WORDS))
     })
 }

@@ -81,6 +81,9 @@ pub struct Story {
     /// What must be read with the headline, such as the cause of a failure.
     #[serde(default)]
     pub notes: Vec<String>,
+    /// The destination's time zone, or UTC.
+    #[serde(default)]
+    pub time_zone: String,
     /// Absent if nothing needs to be done.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub recommended: Option<Recommendation>,
@@ -207,7 +210,9 @@ impl Record {
         let sending = Sending::of(job, self.family.events(job.id))
             .filter(|_| matches!(job.status, Status::Completed | Status::OutcomeUnknown));
         match sending.zip(to_the_partner.strip_suffix('"')) {
-            Some((sending, words)) => format!("{words} {}\"", sending.to_the_partner(&self.zone, self.conditions.now)),
+            Some((sending, words)) => {
+                format!("{words} {}\"", sending.sentence("your", &self.zone, self.conditions.now))
+            }
             None => to_the_partner,
         }
     }
@@ -356,6 +361,7 @@ impl Story {
             job: job.id.to_string(),
             headline,
             notes,
+            time_zone: record.zone.name().to_owned(),
             recommended: Recommendation::of(record, &next),
             receipt,
             state: state(job.status, job.failure_reason),

@@ -2,16 +2,19 @@
 
 use std::fmt;
 
+use waybill_rules::zone::Zone;
+
 use super::Story;
 use super::receipt::DeliveryReceipt;
 use super::timeline::Line;
-use crate::words::is_generated_key;
+use crate::words::{is_generated_key, with_times_in};
 
 impl Story {
     /// The headline, the notes and the recommended action.
     pub fn in_short(&self) -> String {
         let mut lines = vec![self.headline.clone()];
-        lines.extend(self.notes.iter().cloned());
+        let zone = Zone::try_from(self.time_zone.clone()).unwrap_or_default();
+        lines.extend(self.notes.iter().map(|note| with_times_in(note, &zone)));
         if let Some(DeliveryReceipt { sentence, destination_name, delivery_key, .. }) = &self.receipt
             && *sentence == self.headline
         {

@@ -17,7 +17,7 @@ use super::family::concludes;
 use super::partner_side::{AnswerKind, Awaited, PartnerAnswer};
 use super::sending::Sending;
 use super::status_text::because;
-use crate::words::{bounded, counted, day_and_time, shortened};
+use crate::words::{bounded, counted, day_and_time, grouped, shortened, with_times_in};
 
 /// Most characters of a file's name or a delivery key.
 const NAME: usize = 400;
@@ -128,7 +128,7 @@ impl DeliveryReceipt {
             ("Delivered", self.delivered_at.map(time)),
             ("Server", self.server.clone()),
             ("File", self.path.clone().or(self.file.as_ref().map(|file| bounded(file, NAME)))),
-            ("Rows", self.rows.map(crate::words::grouped)),
+            ("Rows", self.rows.map(grouped)),
             ("Size", self.bytes.map(|bytes| counted(bytes, "byte"))),
             ("SHA-256", self.sha256.clone()),
             ("Evidence", self.evidence.clone()),
@@ -177,5 +177,6 @@ fn warnings(record: &Record, job: &Job, events: &[AttemptEvent]) -> Vec<String> 
     ]
     .into_iter()
     .flatten()
+    .map(|warning| with_times_in(&warning, &record.zone))
     .collect()
 }

@@ -63,10 +63,10 @@ impl Sending {
         Some(format!("{}/{}", self.folder.as_ref()?.trim_end_matches('/'), bounded(name, PLACE)))
     }
 
-    /// What the partner needs in order to find the file.
-    pub fn to_the_partner(&self, zone: &Zone, now: OffsetDateTime) -> String {
+    /// What the partner needs in order to find the file. `whose` is `your` or `their`.
+    pub fn sentence(&self, whose: &str, zone: &Zone, now: OffsetDateTime) -> String {
         let place = match self.folder.as_deref() {
-            Some("" | "/") => " to your top folder".to_owned(),
+            Some("" | "/") => format!(" to {whose} top folder"),
             Some(folder) => format!(" to {folder}"),
             None => String::new(),
         };

@@ -22,7 +22,7 @@ async fn a_delivery_has_a_receipt_that_claims_only_what_is_on_record() -> anyhow
     let plain = acme.delivered("PO-1").await?;
     let told = in_short(&acme, &plain, 80, &["It went to acme with the delivery key PO-1."]);
     let receipt = acme.ok(&format!("waybill job receipt {plain} --json")).json();
-    let when = acme.ok(&format!("TZ=Asia/Tokyo date -d {} '+%A %-d %B, %R'", receipt["delivered_at"])).stdout;
+    let when = acme.ok(&format!("TZ=JST-9 /bin/date -d {} '+%A %-d %B, %R'", receipt["delivered_at"])).stdout;
     let sentence = format!("Delivered {} JST, to /PO-1.csv: 2 rows, checksum verified.", when.trim());
     assert_eq!((told.stdout.lines().next(), receipt["sentence"].as_str()), (Some(&*sentence), Some(&*sentence)));
     let bytes = acme.server.read("/PO-1.csv").unwrap().len();
@@ -44,7 +44,7 @@ async fn a_delivery_has_a_receipt_that_claims_only_what_is_on_record() -> anyhow
     let settle = "waybill job reconcile PO-3 --outcome completed --reason WHY";
     in_short(&acme, &unknown, 150, &["PO-3.csv may have reached acme.", "do not send it another way", settle]);
     acme.run(&format!("waybill job replace {unknown} --reason r --only-if-unsent")).says(4, &["NeedsDecision"]);
-    acme.ok(&format!("waybill job reconcile PO-3 --outcome completed {DECIDED}"));
+    acme.ok(&format!("waybill job reconcile {unknown} --outcome completed {DECIDED}"));
     in_short(&acme, &unknown, 80, &["to /PO-3.csv: 2 rows, confirmed by rosa."]).omits(&["verified"]);
 
     // The receipt names the folder of that day.

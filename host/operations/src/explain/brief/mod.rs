@@ -17,7 +17,8 @@ use super::cause::cause;
 use super::delivery::DeliveryState;
 use super::partner_side::{AnswerKind, Awaited, SeenFile};
 use super::receipt::DeliveryReceipt;
-use crate::words::{at, bounded, is_generated_key, shortened, stopped, without_commands};
+use super::sending::Sending;
+use crate::words::{at, bounded, day_and_time, is_generated_key, shortened, stopped, without_commands};
 
 /// Most characters of a file's name or a delivery key.
 const NAME: usize = 200;
@@ -81,7 +82,11 @@ fn file_name(record: &Record) -> FileName {
     let built = job.expected.as_ref().or(record.family.jobs().iter().find_map(|other| other.expected.as_ref()));
     let (subject, object) = match built {
         Some(file) => (bounded(&file.name, NAME), bounded(&file.name, NAME)),
-        None if is_generated_key(&job.delivery_key) => ("The file".to_owned(), "the file".to_owned()),
+        None if is_generated_key(&job.delivery_key) => {
+            let original = record.family.original(job);
+            let when = day_and_time(original.created_at, &record.zone, record.conditions.now);
+            (format!("The file of {when},"), format!("the file of {when}"))
+        }
         None => {
             let key = bounded(&job.delivery_key, NAME);
             (format!("The delivery {key}"), format!("the delivery {key}"))
@@ -156,15 +161,18 @@ fn reasons(record: &Record) -> Vec<String> {
         return record.queue_reason().in_short(&record.conditions);
     }
     let is_unknown = job.status == Status::OutcomeUnknown;
+    let events = record.family.events(job.id);
+    let sending = Sending::of(job, events).filter(|_| is_unknown);
     [
-        cause(job, record.family.events(job.id)),
+        sending.map(|sending| sending.sentence("their", &record.zone, record.conditions.now)),
+        cause(job, events),
         partner.triggers.as_ref().map(|triggers| format!("That is the {}.", triggers.called())),
         partner.answer.as_ref().map(|_| "The partner has accepted it.".to_owned()),
         partner.alert.as_ref().map(Alert::in_short),
         partner.awaited.map(Awaited::sentence),
         partner
             .seen_file
-            .filter(|seen| partner.seen_since && (is_unknown || seen.may_be_ours()))
+            .filter(|seen| partner.seen_since && !is_unknown && seen.may_be_ours())
             .map(SeenFile::sentence),
         super::adoption::remark(job, &record.family),
         record.conditions.bars_replacement().filter(|_| job.status.is_replaceable(job.failure_reason)),

@@ -12,7 +12,7 @@ use crate::explain::delivery::DeliveryState;
 use crate::explain::partner_side::AnswerKind;
 use crate::explain::step::Step;
 use crate::explain::{Record, adoption, error_text};
-use crate::words::{at, without_commands};
+use crate::words::without_commands;
 
 const NOT_TWICE: &str = "Until you know, do not send it another way: they could get it twice.";
 
@@ -142,13 +142,12 @@ fn unknown(record: &Record, steps: &Steps<'_>) -> Option<Advice> {
         return Some(advice);
     }
     let partner = &record.partner;
-    if partner.awaited.is_some_and(|awaited| !awaited.over) && partner.triggers.is_none() {
-        let advice = format!("Wait. The file counts as delivered once the partner confirms it, or you do. {NOT_TWICE}");
-        return Some((advice, None));
-    }
-    let ask = match &partner.triggers {
-        Some(_) => "Ask the partner whether they have the file and its trigger.",
-        None => "Ask the partner whether they have the file.",
+    let ask = match (&partner.triggers, partner.awaited) {
+        (Some(_), _) => "Ask the partner whether they have the file and its trigger.",
+        (None, Some(awaited)) if !awaited.over => {
+            "Wait for the partner's answer, or ask them whether they have the file."
+        }
+        (None, _) => "Ask the partner whether they have the file.",
     };
     let settles =
         |wanted| move |action: &Action| matches!(action, Action::Reconcile { outcome, .. } if *outcome == wanted);
@@ -212,10 +211,7 @@ fn unsent(record: &Record, steps: &Steps<'_>) -> Option<Advice> {
         (Some("nothing_to_send"), _) => None,
         (_, Some(_)) => replace(record, steps),
         (None, None) => Some(steps.create("If the file is still needed, create a new job.")),
-        (Some("too_late"), None) => {
-            let ended = record.conditions.not_after.map(|time| format!(" after {}", at(time))).unwrap_or_default();
-            Some(steps.create(&format!("If the partner still wants the file{ended}, create a new job.")))
-        }
+        (Some("too_late"), None) => Some(steps.create("If the partner still wants the file, create a new job.")),
         (Some(_), None) => Some(steps.create("Fix that, then create a new job with another key.")),
     }
 }
