@@ -16,7 +16,11 @@ use crate::widgets::{badge, card};
 
 /// The most urgent first: the kind, its heading, and what it means.
 const CONCERNS: [(&str, &str, &str); 11] = [
-    ("contradiction", "Contradiction", "A later look speaks against what is recorded."),
+    (
+        "contradiction",
+        "Contradiction",
+        "The partner refused this file, or their server shows that our record is wrong.",
+    ),
     ("unknown_outcomes", "Outcome unknown", "The partner may or may not have this file."),
     ("unclear_answer", "Unclear answer", "This file of the partner counts for no delivery. It may be a refusal."),
     ("needs_attention", "Needs attention", "Its jobs wait until somebody fixes it."),

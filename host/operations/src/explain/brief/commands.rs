@@ -15,18 +15,21 @@ pub(super) fn with_names(record: &Record, action: &Action, missing: Option<Strin
         *attempt = None;
     }
     let mut command = command_line::command(&action);
+    if let Some(destination) = record.destination.as_ref().filter(|state| is_name(&state.name)) {
+        command = command.replace(&destination.id.to_string(), &destination.name);
+    }
     let tenant = match &record.tenant_option {
         Some(name) if is_one_word(name) => format!(" --tenant {name}"),
         Some(_) => format!(" --tenant {}", job.tenant),
         None => String::new(),
     };
-    command = command.replace(&format!(" --tenant {}", job.tenant), &tenant);
-    if let Some(destination) = record.destination.as_ref().filter(|state| is_name(&state.name)) {
-        command = command.replace(&destination.id.to_string(), &destination.name);
+    let by_id = format!(" --tenant {}", job.tenant);
+    // A key is unique only within its tenant, and it would not say which of several jobs is meant.
+    if record.family.jobs().len() == 1 && is_name(&job.delivery_key) && tenant != by_id {
+        let named = format!("{}{tenant}", job.delivery_key);
+        command = command.replace(&format!("{}{by_id}", job.id), &named).replace(&job.id.to_string(), &named);
     }
-    if record.family.jobs().len() == 1 && is_name(&job.delivery_key) {
-        command = command.replace(&job.id.to_string(), &job.delivery_key);
-    }
+    command = command.replace(&by_id, &tenant);
     let rejected_for = job.rejection.as_ref().and_then(|rejection| rejection.get("code")?.as_str());
     if matches!(action, Action::Create { .. }) && !rejected_for.is_some_and(|code| code.starts_with("scope_")) {
         let known = job.scope.as_object().into_iter().flatten().map(|(name, value)| match value {
