@@ -336,7 +336,11 @@ CREATE TABLE destination_versions (
     -- chosen before it.
     was_edited boolean DEFAULT false NOT NULL,
     -- Null unless it is in force.
-    in_force_since timestamp with time zone
+    in_force_since timestamp with time zone,
+    -- The parameters that every job without a finished file needs. Null if the builder may supply parameters itself.
+    required_parameters text[],
+    -- The required parameters that cannot be empty, because the query casts them to a type such as date.
+    typed_parameters text[] DEFAULT '{}'::text[] NOT NULL
 );
 ALTER TABLE destination_versions ADD CONSTRAINT destination_versions_pkey PRIMARY KEY (destination_id, digest);
 CREATE UNIQUE INDEX uq_destination_versions_in_force ON destination_versions USING btree (destination_id) WHERE (in_force_since IS NOT NULL);
@@ -1428,13 +1432,15 @@ GRANT SELECT ON waiting_for_people TO waybill_api, waybill_corrector, waybill_re
 CREATE FUNCTION public.add_version(version jsonb) RETURNS public.destination_versions
     LANGUAGE sql
     BEGIN ATOMIC
- INSERT INTO public.destination_versions (destination_id, digest, revision, query_digest, parameters, description)  SELECT jsonb_populate_record.destination_id,
+ INSERT INTO public.destination_versions (destination_id, digest, revision, query_digest, parameters, description, required_parameters, typed_parameters)  SELECT jsonb_populate_record.destination_id,
              jsonb_populate_record.digest,
              jsonb_populate_record.revision,
              jsonb_populate_record.query_digest,
              jsonb_populate_record.parameters,
-             jsonb_populate_record.description
-            FROM jsonb_populate_record(NULL::public.destination_versions, add_version.version) jsonb_populate_record(destination_id, digest, revision, query_digest, parameters, description, chosen_at, was_edited, in_force_since) ON CONFLICT DO NOTHING;
+             jsonb_populate_record.description,
+             jsonb_populate_record.required_parameters,
+             jsonb_populate_record.typed_parameters
+            FROM jsonb_populate_record(NULL::public.destination_versions, add_version.version) jsonb_populate_record(destination_id, digest, revision, query_digest, parameters, description, chosen_at, was_edited, in_force_since, required_parameters, typed_parameters) ON CONFLICT DO NOTHING;
  SELECT destination_versions.destination_id,
      destination_versions.digest,
      destination_versions.revision,
@@ -1443,7 +1449,9 @@ CREATE FUNCTION public.add_version(version jsonb) RETURNS public.destination_ver
      destination_versions.description,
      destination_versions.chosen_at,
      destination_versions.was_edited,
-     destination_versions.in_force_since
+     destination_versions.in_force_since,
+     destination_versions.required_parameters,
+     destination_versions.typed_parameters
     FROM public.destination_versions
    WHERE ((destination_versions.destination_id = ((add_version.version ->> 'destination_id'::text))::uuid) AND (destination_versions.digest = (add_version.version ->> 'digest'::text)));
 END;
@@ -2980,6 +2988,43 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION retire_uploads(keep interval, with_bucket boolean) FROM PUBLIC;
 GRANT ALL ON FUNCTION retire_uploads TO waybill_recovery;
+
+-- Ends a schedule's current period early and creates its job, so that the next run starts where this one ends.
+CREATE FUNCTION public.run_schedule_now(of_chain uuid, known_definition jsonb, previous timestamp with time zone, period_end timestamp with time zone, person text, job uuid, key text, parameters jsonb) RETURNS text
+    LANGUAGE plpgsql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+DECLARE
+    schedule schedules;
+    queries text;
+BEGIN
+    -- A change of the destination locks its row and then its schedules, so the same order is kept here.
+    PERFORM FROM destinations WHERE id = (SELECT destination_id FROM schedules WHERE chain = of_chain) FOR KEY SHARE;
+    -- The scheduler moves the same row under the same condition, so only one of the two gets the period.
+    SELECT * INTO schedule FROM schedules
+    WHERE chain = of_chain AND definition = known_definition AND last_occurrence IS NOT DISTINCT FROM previous
+      AND coalesce(period_end > last_occurrence, true) AND period_end <= clock_timestamp()
+    FOR UPDATE;
+    IF NOT FOUND THEN
+        RETURN 'Moved';
+    END IF;
+    -- The period may have been sent in the time that a restore has lost.
+    IF installation_is_held() OR NOT history_is_known(NULL, schedule.known_system, schedule.known_timeline, true) THEN
+        RETURN 'Held';
+    END IF;
+    SELECT query_digest INTO queries FROM destination_versions
+    WHERE destination_id = schedule.destination_id AND in_force_since IS NOT NULL;
+    IF NOT create_period_job(schedule.destination_id, of_chain, queries, period_end, person, job, key, parameters, NULL, NULL) THEN
+        RETURN 'KeyTaken';
+    END IF;
+    UPDATE schedules
+    SET last_occurrence = period_end,
+        first_start = coalesce(first_start, CASE WHEN previous IS NULL THEN (parameters ->> 'period_start')::timestamptz END, '-infinity')
+    WHERE chain = of_chain;
+    RETURN 'Created';
+END $$;
+REVOKE ALL ON FUNCTION run_schedule_now(of_chain uuid, known_definition jsonb, previous timestamp with time zone, period_end timestamp with time zone, person text, job uuid, key text, parameters jsonb) FROM PUBLIC;
+GRANT ALL ON FUNCTION run_schedule_now TO waybill_api;
 
 -- True after a restore, until a person has stated the last number.
 CREATE FUNCTION public.serial_is_held(destination uuid) RETURNS boolean

@@ -231,11 +231,16 @@ export async function partners(page) {
   await follow(page, 'Partners');
   await follow(page, 'acme');
   await sees(page, 'Final names stay visible for at least');
-  await act(page, 'Try the query', {}, /Jürg/);
+  await sees(page, 'Their host key');
+  await act(page, 'Preview', {}, /preview\.csv.*2 rows.*2,Jürg/s);
   await act(page, 'Check the server', {}, /agree with the contract/);
   await act(page, 'Disable', { Reason: 'Maintenance' });
   await becomes(page, 'disabled');
   await act(page, 'Enable', { Reason: 'It is over' });
+  await press(page, 'Run now…');
+  await sees(page.getByRole('dialog'), 'all rows that the query returns now');
+  await page.getByRole('dialog').locator('.primary').click();
+  await becomes(page, 'Completed');
   for (const [key, button] of [
     ['built', 'Build and send'],
     ['uploaded', 'Upload and send'],

@@ -139,6 +139,7 @@ impl Gateway {
             tenant: tenant.unwrap_or_default(),
             idempotency_key: call.idempotency_key.clone(),
             partners: self.partners.clone(),
+            registry: None,
             file: None.into(),
         })
     }
@@ -185,7 +186,7 @@ impl Gateway {
         };
         let request = relay::Request::new(&endpoint.route, context, input.clone());
         match self.worker.as_ref().filter(serves) {
-            Some(worker) => request.run(&worker.pool, &self.partners).await,
+            Some(worker) => request.run(&worker.pool, &self.partners, worker.registry.clone()).await,
             None => request.pass_on(&self.pool).await,
         }
     }

@@ -11,6 +11,7 @@ use uuid::Uuid;
 use waybill_bundle::Limits;
 use waybill_operations::bundles::Bundles;
 use waybill_operations::{JobRef, OperationError, jobs};
+use waybill_plugin::{Registry, ServedDestination};
 use waybill_rules::access::Grants;
 use waybill_store::Pool;
 use waybill_uploads::{Content, Uploads};
@@ -52,6 +53,8 @@ pub struct Context {
     pub tenant: Uuid,
     pub idempotency_key: Option<String>,
     pub partners: PartnersDirectory,
+    /// What the worker serves, if the request runs on one.
+    pub registry: Option<Registry>,
     /// The file that came with the request, and the store for it.
     pub file: tokio::sync::Mutex<Option<(Content, Uploads)>>,
 }
@@ -63,6 +66,15 @@ impl Context {
 
     pub async fn job(&self, typed: &str) -> Result<JobRef> {
         jobs::resolve(&self.pool, self.tenant, typed).await
+    }
+
+    /// The tenant's destination with this name or id, as this worker delivers to it.
+    pub fn served(&self, typed: &str) -> Option<ServedDestination> {
+        self.registry.as_ref()?.bundles().into_iter().find_map(|bundle| {
+            let mut own = bundle.destinations.iter().filter(|one| one.tenant == self.tenant);
+            let destination = own.find(|one| one.name == typed || typed.parse() == Ok(one.id))?.clone();
+            Some(ServedDestination { bundle, destination })
+        })
     }
 
     pub async fn bundles(&self) -> Result<Bundles> {

@@ -36,7 +36,7 @@ impl Request {
         Self { operation: route.name.to_owned(), input, tenant: context.tenant, caller: context.caller.clone() }
     }
 
-    pub async fn run(self, pool: &Pool, partners: &PartnersDirectory) -> Result<Value> {
+    pub async fn run(self, pool: &Pool, partners: &PartnersDirectory, registry: Option<Registry>) -> Result<Value> {
         let endpoint = catalog::find(&self.operation)?;
         if !endpoint.route.at_worker {
             return Err(OperationError::invalid(format!("{} is not a worker's to do", self.operation)));
@@ -48,6 +48,7 @@ impl Request {
             idempotency_key: None,
             file: None.into(),
             partners: partners.clone(),
+            registry,
         };
         (endpoint.run)(&context, self.input).await
     }
@@ -98,11 +99,12 @@ impl Responder {
         while let Ok(place) = Arc::clone(&self.places).try_acquire_owned()
             && let Some((id, request)) = worker_requests::take(&self.pool, &subjects(&self.registry)).await?
         {
-            let (pool, partners) = (self.pool.clone(), self.partners.clone());
+            let (pool, partners, registry) = (self.pool.clone(), self.partners.clone(), Some(self.registry.clone()));
             let request_id = request.pointer("/caller/request_id").and_then(Value::as_str);
             let span = tracing::error_span!("request", request_id);
             let respond = async move {
-                let answer = async { serde_json::from_value::<Request>(request)?.run(&pool, &partners).await }.await;
+                let answer =
+                    async { serde_json::from_value::<Request>(request)?.run(&pool, &partners, registry).await }.await;
                 if let Err(error) = worker_requests::answer(&pool, id, json!(answer.map_err(Refusal::from))).await {
                     tracing::warn!(%error, "an answer did not reach the host that asked");
                 }

@@ -13,6 +13,7 @@ mod part;
 mod read;
 
 pub use conflicts::{BundleIdentity, check_conflicts};
+pub use destinations::version::SINGLE_QUERY_BUILDERS;
 pub use destinations::version::{BundleFacts, DestinationVersion};
 pub use destinations::written::SigningKey;
 pub use destinations::{DestinationEntry, FILE as DESTINATIONS_FILE, carries_password, parse as parse_destinations};

@@ -2,10 +2,13 @@
 
 use maud::{Markup, html};
 use serde_json::{Map, Value};
-use waybill_api::requests::{access, bulk, job_changes, partners};
+use waybill_api::requests::{access, bulk, job_changes, partners, periods};
 use waybill_api::{ENDPOINTS, Operation, Route};
-use waybill_operations::partners::Sample;
+use waybill_operations::partners::Preview;
 use waybill_operations::{OperationError, words};
+use waybill_rules::schedule::PERIOD;
+use waybill_rules::zone::Zone;
+use waybill_store::Timestamp;
 use waybill_uploads::Content;
 
 use crate::shown;
@@ -35,13 +38,15 @@ fn input(visit: &Visit<'_>, route: &Route) -> Result<Map<String, Value>> {
     let (mut scope, mut roles, mut jobs) = (Vec::new(), Vec::new(), Map::new());
     for (name, value) in visit.parameters.iter().map(|(name, value)| (name.as_str(), value.trim())) {
         match (name, name.strip_prefix("scope.")) {
-            ("known" | "tenant", _) => {}
+            ("known" | "tenant" | "period_zone", _) => {}
             _ if value.is_empty() => {}
-            (_, Some(name)) => scope.push((name, value)),
+            (_, Some(name)) if PERIOD.contains(&name) => scope.push((name, period_bound(visit, value))),
+            (_, Some(name)) => scope.push((name, value.to_owned())),
             ("scope", _) => {
                 let lines = value.lines().filter(|line| !line.trim().is_empty());
-                let pairs: Option<Vec<_>> =
-                    lines.map(|line| line.split_once('=').map(|(name, value)| (name.trim(), value.trim()))).collect();
+                let pairs: Option<Vec<_>> = lines
+                    .map(|line| line.split_once('=').map(|(name, value)| (name.trim(), value.trim().to_owned())))
+                    .collect();
                 scope.extend(
                     pairs.ok_or_else(|| OperationError::invalid("write each parameter as name=value, one a line"))?,
                 );
@@ -69,16 +74,24 @@ fn input(visit: &Visit<'_>, route: &Route) -> Result<Map<String, Value>> {
     Ok(input)
 }
 
+/// Writes a time as a schedule does, with the offset of the destination's zone, because a query may take only its date.
+fn period_bound(visit: &Visit<'_>, time: &str) -> String {
+    let zone: Zone = visit.parameter("period_zone").and_then(|name| name.try_into().ok()).unwrap_or_default();
+    Timestamp::try_from(time.to_owned()).map_or_else(|_| time.to_owned(), |at| zone.rfc_3339(at.0))
+}
+
 fn answer(visit: &Visit<'_>, route: &Route, answer: &Value) -> Result<Markup> {
     let field = |name| answer.get(name).and_then(Value::as_str).unwrap_or_default();
-    Ok(if [job_changes::CreateJob::ROUTE.name, job_changes::SendFile::ROUTE.name].contains(&route.name) {
+    let creations =
+        [job_changes::CreateJob::ROUTE.name, job_changes::SendFile::ROUTE.name, periods::RunNow::ROUTE.name];
+    Ok(if creations.contains(&route.name) {
         html! { p.note.good { "The job is created. " a data-follow href=(visit.job_link(field("job"))) { "Open it" } } }
     } else if route.name == access::CreateToken::ROUTE.name {
         html! { p.note.good { "Copy the token now. It is not shown again." } (copyable(field("token"))) }
     } else if route.name == bulk::CancelJobs::ROUTE.name {
         cancellations(visit, field("sentence"), &serde_json::from_value(answer.clone())?)
-    } else if route.name == partners::TryQuery::ROUTE.name {
-        sample(&serde_json::from_value(answer.clone())?)
+    } else if route.name == partners::PreviewFile::ROUTE.name {
+        preview(visit, &serde_json::from_value(answer.clone())?)
     } else if route.name == partners::CheckServer::ROUTE.name {
         let check: partners::ServerCheck = serde_json::from_value(answer.clone())?;
         html! {
@@ -119,14 +132,15 @@ fn cancellations(visit: &Visit<'_>, sentence: &str, all: &bulk::Cancellations) -
     }
 }
 
-fn sample(sample: &Sample) -> Markup {
+fn preview(visit: &Visit<'_>, file: &Preview) -> Markup {
     html! {
-        div.scroll tabindex="0" role="group" aria-label="The first rows" {
-            table {
-                thead { tr { @for name in &sample.columns { th { (name) } } } }
-                @for row in &sample.rows { tr { @for value in row { td { @if let Some(value) = value { (value) } @else { i.faint { "null" } } } } } }
+        p { b { code { (file.name) } } small { (file.size()) ". Nothing was sent." } }
+        @if let Some(lines) = file.lines.as_ref().filter(|lines| !lines.is_empty()) {
+            pre.excerpt tabindex="0" role="group" aria-label="The first lines" {
+                @for line in lines { span { (line) "\n" } }
+                @if file.has_more { span.faint { "…" } }
             }
         }
-        @if sample.rows.is_empty() { p.empty { "The query works, and returns no rows." } }
+        @for note in file.notes() { small { (prose(visit, &note)) } }
     }
 }

@@ -38,7 +38,8 @@ pub fn asset(name: &str) -> Option<(&'static str, &'static str)> {
             concat!(
                 include_str!("../assets/base.css"),
                 include_str!("../assets/widgets.css"),
-                include_str!("../assets/job.css")
+                include_str!("../assets/job.css"),
+                include_str!("../assets/partner.css")
             ),
         ),
         "console.js" => ("text/javascript", include_str!("../assets/console.js")),

@@ -50,6 +50,12 @@ impl Bundles {
         self.missing.iter().filter(move |state| is_unread && state.partner == partner)
     }
 
+    /// The directory of the bundle from which this destination was read.
+    pub fn directory_of(&self, destination: &Destination) -> std::path::PathBuf {
+        let has_it = |bundle: &&ExaminedBundle| bundle.destinations.iter().any(|one| std::ptr::eq(one, destination));
+        self.directory.join(self.all.iter().find(has_it).map_or("", |bundle| bundle.bundle.as_str()))
+    }
+
     /// The destinations in the database that no bundle here has.
     pub fn without_bundle(&self) -> impl Iterator<Item = &DestinationState> {
         let unread: HashSet<Uuid> =

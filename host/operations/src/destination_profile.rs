@@ -29,12 +29,25 @@ pub struct DestinationProfile {
     pub time_zone: Option<String>,
     /// The names that a job's scope may have; null if the rules do not say.
     pub parameters: Option<Vec<String>>,
+    /// The names that its queries use.
+    #[serde(default)]
+    pub query_parameters: Vec<String>,
+    /// The names without which a job is refused; null if the builder may supply parameters itself.
+    pub required_parameters: Option<Vec<String>>,
+    /// A plugin of the bundle names and sends its files, and not the built-in one.
+    #[serde(default)]
+    pub has_own_destination_plugin: bool,
     pub output_mib: u64,
     pub takes_files: bool,
     pub numbered: bool,
 }
 
 impl DestinationProfile {
+    /// False if it gets only finished files.
+    pub fn builds_files(&self) -> bool {
+        self.builder != "builtin:file"
+    }
+
     pub fn zone(&self) -> Option<Zone> {
         self.time_zone.clone()?.try_into().ok()
     }
@@ -60,6 +73,11 @@ pub async fn read(pool: &Pool, tenant: Uuid, typed: &str) -> Result<DestinationP
         builder: manifest("/builder/file").as_str().unwrap_or_default().to_owned(),
         time_zone: rules.time_zone.map(String::from),
         parameters: rules.scope.map(Vec::from_iter),
+        query_parameters: terms.parameters,
+        required_parameters: terms.required_parameters,
+        has_own_destination_plugin: manifest("/destination/file")
+            .as_str()
+            .is_some_and(|file| !file.starts_with("builtin:")),
         output_mib: manifest("/limits/output_mib").as_u64().unwrap_or_default(),
         takes_files: rules.files != Some(false),
         numbered: rules.serial.is_some(),

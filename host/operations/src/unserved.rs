@@ -1,13 +1,40 @@
-//! Faults that show only when a bundle's plugins run, for bundles that no host has accepted as they are.
+//! Loads bundles outside a host's registry, and finds the faults that show only when their plugins run.
 
 use std::path::Path;
 
-use waybill_bundle::BundleFault;
-use waybill_plugin::{ExaminedBundle, PluginError, PluginSettings, Plugins};
+use waybill_bundle::{BundleFault, Manifest};
+use waybill_plugin::{Bundle, ExaminedBundle, PluginError, PluginSettings, Plugins};
 use waybill_store::DestinationState;
 
 /// A host's cache of compiled plugins is read, but never written. Without the cache only built-in plugins are compiled,
 /// because others can take a minute.
+pub(crate) struct Loader {
+    hosts: Option<Plugins>,
+    own: Plugins,
+    _scratch: tempfile::TempDir,
+}
+
+impl Loader {
+    pub fn open(compiled: &Path) -> Result<Self, PluginError> {
+        let scratch =
+            tempfile::tempdir().map_err(|source| PluginError::Cache { directory: std::env::temp_dir(), source })?;
+        let own = Plugins::open(&PluginSettings::new(scratch.path().join("compiled")))?;
+        let hosts = compiled.is_dir().then(|| Plugins::open(&PluginSettings::new(compiled.to_owned())).ok()).flatten();
+        Ok(Self { hosts, own, _scratch: scratch })
+    }
+
+    pub async fn load(&self, directory: &Path, manifest: &Manifest) -> Result<Bundle, BundleFault> {
+        let is_builtin = manifest.builder.builtin().and(manifest.destination.builtin()).is_some();
+        match self.hosts.as_ref().unwrap_or(&self.own).load_compiled(directory).await.map_err(|error| error.fault) {
+            Err(BundleFault::NotCompiled { .. }) if is_builtin => {
+                self.own.load_one(directory).await.map_err(|error| error.fault)
+            }
+            loaded => loaded,
+        }
+    }
+}
+
+/// Adds those faults to the bundles that no host has accepted as they are.
 pub(crate) async fn add_faults(
     all: &mut [ExaminedBundle],
     known: &[DestinationState],
@@ -19,23 +46,11 @@ pub(crate) async fn add_faults(
     if unserved.is_empty() {
         return Ok(());
     }
-    let scratch =
-        tempfile::tempdir().map_err(|source| PluginError::Cache { directory: std::env::temp_dir(), source })?;
-    let own = Plugins::open(&PluginSettings::new(scratch.path().join("compiled")))?;
-    let hosts = compiled.is_dir().then(|| Plugins::open(&PluginSettings::new(compiled.to_owned())).ok()).flatten();
+    let loader = Loader::open(compiled)?;
     for bundle in unserved {
-        let directory = partners.join(&bundle.bundle);
-        let is_builtin =
-            bundle.manifest.as_ref().is_some_and(|one| one.builder.builtin().and(one.destination.builtin()).is_some());
-        bundle.problems.extend(
-            match hosts.as_ref().unwrap_or(&own).load_compiled(&directory).await.map_err(|error| error.fault) {
-                Err(BundleFault::NotCompiled { .. }) if is_builtin => {
-                    own.load_one(&directory).await.err().map(|error| error.fault)
-                }
-                Ok(_) | Err(BundleFault::NotCompiled { .. }) => None,
-                Err(fault) => Some(fault),
-            },
-        );
+        let Some(manifest) = &bundle.manifest else { continue };
+        let fault = loader.load(&partners.join(&bundle.bundle), manifest).await.err();
+        bundle.problems.extend(fault.filter(|fault| !matches!(fault, BundleFault::NotCompiled { .. })));
     }
     Ok(())
 }

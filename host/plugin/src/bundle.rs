@@ -101,6 +101,18 @@ impl Bundle {
         output: Draft,
         stop: &CancellationToken,
     ) -> Result<(BuiltFile, u64), CallError> {
+        let (built, content) = self.build_sealed(destination, job, output, stop).await?;
+        Ok((built, content_bytes(&content).await?))
+    }
+
+    /// Builds the file as it is sent. Also returns its content, without compression or encryption around it.
+    pub(crate) async fn build_sealed(
+        &self,
+        destination: &Destination,
+        job: &ClaimedJob,
+        output: Draft,
+        stop: &CancellationToken,
+    ) -> Result<(BuiltFile, SpoolFile), CallError> {
         if self.must_encrypt(destination) && destination.setting("recipients").is_none() {
             return Err(CallError::Failed {
                 kind: crate::FailureKind::Invalid,
@@ -108,7 +120,7 @@ impl Bundle {
             });
         }
         let built = self.content(destination, job, output, stop).await?;
-        let bytes = content_bytes(&built.file).await?;
+        let content = built.file.clone();
         let origin = if destination.sends_unchanged() {
             Origin::Upload
         } else {
@@ -119,7 +131,7 @@ impl Bundle {
             label.final_name = self.final_name(destination, job, stop).await?;
         }
         let file = seal(destination, built.file, label, origin, self.manifest.limits.output_bytes(), stop).await?;
-        Ok((BuiltFile { file, ..built }, bytes))
+        Ok((BuiltFile { file, ..built }, content))
     }
 
     /// True if the builder or the final name implies that the file must be encrypted.

@@ -11,6 +11,7 @@
 mod bundle;
 mod destination;
 mod error;
+mod preview;
 mod registry;
 mod rehearsed;
 mod sandbox;
@@ -20,6 +21,7 @@ pub use destination::Destination;
 pub use destination::job_inputs::JobInputs;
 pub use destination::open_query::OpenQuery;
 pub use error::PluginError;
+pub use preview::{PreviewedFile, build_preview};
 pub use registry::examine::{ExaminedBundle, ExaminedComponent, examine, examine_all, examine_preferring, namesakes};
 pub use registry::loader::{PluginSettings, Plugins};
 pub use registry::scan::{BundleDigests, Scanner, declared_tenants};

@@ -24,7 +24,7 @@ use std::time::Duration;
 pub use batch::Batch;
 pub use file::FileRows;
 use futures::future::BoxFuture;
-pub use query::{check_query, parameters};
+pub use query::{check_query, parameters, typed_parameters};
 pub use typed_rows::RowsFault;
 pub use uploaded::UploadedRows;
 use uuid::Uuid;

@@ -38,6 +38,22 @@ pub fn parameters(sql: &str) -> impl Iterator<Item = &str> {
     })
 }
 
+/// The parameters for which an empty text always fails, because each of their uses is cast to a number, a time or a
+/// similar type. Any other parameter may be meant to be empty, as in `:country = '' OR country = :country`.
+pub fn typed_parameters(sql: &str) -> Vec<&str> {
+    const TYPES: &str = "bigint bool boolean date decimal int int2 int4 int8 integer interval numeric real smallint time timestamp timestamptz uuid";
+    let is_cast = |after: Option<&Piece<'_>>| {
+        let Some(Piece::Text(text)) = after else { return false };
+        let name = text.strip_prefix("::").and_then(|rest| rest.split(|c| !is_in_word(c)).next());
+        name.is_some_and(|name| TYPES.split(' ').any(|one| one.eq_ignore_ascii_case(name)))
+    };
+    let pieces = scan(sql);
+    let is_always_cast = |name: &&str| {
+        pieces.iter().enumerate().all(|(at, piece)| *piece != Piece::Parameter(name) || is_cast(pieces.get(at + 1)))
+    };
+    parameters(sql).filter(is_always_cast).collect()
+}
+
 /// Binds the tenant and the parameters of a query that was checked.
 pub(super) fn bind(
     query: &str,

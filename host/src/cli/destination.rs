@@ -11,6 +11,7 @@ use crate::cli::arguments::{By, Tenant, pair, words};
 use crate::cli::backend::Backend;
 use crate::cli::output::{Ended, Output};
 use crate::cli::partner::switch::Switch;
+use crate::cli::partner::{details, preview, run_now};
 
 /// Most characters of a reason in the table, so that its lines fit on a wide terminal.
 const WHY: usize = 90;
@@ -22,6 +23,26 @@ pub(super) enum DestinationCommand {
     /// List a tenant's destinations, their status, and what needs your action.
     #[command(after_help = "Example:\n  waybill destination list --tenant 6f1…")]
     List(List),
+    /// Show a destination's server, folder, keys, query and schedules, and which files to edit.
+    #[command(after_help = "Example:\n  waybill destination show acme")]
+    Show(details::Details),
+    /// Build a destination's file, and show its name, size and first lines. Nothing is sent.
+    ///
+    /// No job is created, and no serial number is used. With a schedule, it is the file of the next run.
+    #[command(after_help = "Example:\n  waybill destination preview acme --as ada@example.com\n\n\
+Exit code 0: built; 3: no such destination; 4: the file cannot be built, or has more than 64 MiB; 5: the query's database \
+could not be reached, or it took more than 30 s.")]
+    Preview(preview::Preview),
+    /// Send a destination's file now.
+    ///
+    /// With a schedule, the file has the period since the last run, and the next scheduled run starts where it ends.
+    /// Without one, this creates an ordinary job.
+    #[command(
+        after_help = "Examples:\n  waybill destination run acme --dry-run\n  waybill destination run acme --as ada@example.com\n\n\
+Exit code 0: the job is created; 3: no such destination or schedule; 4: refused, with the reason; 5: a scheduled run is due, \
+try again."
+    )]
+    Run(run_now::RunAhead),
     /// Disable a destination: its jobs wait until it is enabled. `waybill partner disable` does the same.
     #[command(
         visible_alias = "disable",
@@ -82,6 +103,9 @@ impl DestinationCommand {
     pub async fn run(self, backend: &Backend, output: Output) -> anyhow::Result<Ended> {
         match self {
             Self::List(command) => command.run(backend, output).await,
+            Self::Show(command) => command.run(backend, output).await,
+            Self::Preview(command) => command.run(backend, output).await,
+            Self::Run(command) => command.run(backend, output).await,
             Self::StandingOrder(command) => command.run(backend, output).await,
             Self::Pause(command) => command.disable(backend, output).await,
             Self::Enable(command) => command.enable(backend, output).await,

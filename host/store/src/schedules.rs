@@ -119,7 +119,7 @@ pub async fn create_occurrence(
     Ok(if row.moved_on { row.left_open.map_or(Run::JobCreated, Run::PeriodLeftOpen) } else { Run::NotThisHosts })
 }
 
-/// The job that a person creates for an open period.
+/// The job that a person creates for a period.
 pub struct PeriodJob<'a> {
     pub id: Uuid,
     pub key: &'a str,
@@ -153,6 +153,40 @@ pub async fn close_period(
         job.map(|job| &job.scope)
     );
     Ok(run!(pool, "close_period", query.fetch_one)?.0)
+}
+
+/// What came of a run that a person started.
+#[derive(Debug, PartialEq, Eq, Deserialize)]
+pub enum EarlyRun {
+    Created,
+    /// The schedule has had another run, or was changed, since it was read.
+    Moved,
+    /// After a restore, no job is created until a person has stated the schedule's last run.
+    Held,
+    KeyTaken,
+}
+
+/// Ends the schedule's current period at `end`, and creates its job.
+pub async fn run_now(
+    pool: &Pool,
+    state: &ScheduleState,
+    end: OffsetDateTime,
+    person: &str,
+    job: &PeriodJob<'_>,
+) -> Result<EarlyRun, StoreError> {
+    let query = sqlx::query_scalar!(
+        r#"-- store::run_schedule_now
+           SELECT to_jsonb(run_schedule_now($1, $2, $3, $4, $5, $6, $7, $8)) AS "run!: Json<EarlyRun>""#,
+        state.chain,
+        &state.schedule as _,
+        state.last,
+        end,
+        person,
+        job.id,
+        job.key,
+        job.scope
+    );
+    Ok(run!(pool, "run_schedule_now", query.fetch_one)?.0)
 }
 
 /// Records that the time since a removed schedule's last period needs no file. False if it has returned meanwhile.

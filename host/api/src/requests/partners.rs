@@ -1,4 +1,4 @@
-//! Requests that need a worker's bundles: showing partners, checking their servers, and trying their queries.
+//! Requests that need a worker's bundles: showing partners, checking their servers, and trying their queries and files.
 
 use std::collections::BTreeMap;
 
@@ -6,8 +6,10 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use uuid::Uuid;
-use waybill_operations::partners::{self, PartnerDetails, PartnerSummary, Sample};
-use waybill_operations::{OperationError, RefusalKind, destinations, jobs, server_check};
+use waybill_operations::partners::{
+    self, DestinationSetup, PartnerDetails, PartnerSummary, Preview, PreviewOptions, Sample, Trial, TrialRequest,
+};
+use waybill_operations::{Message, OperationError, RefusalKind, destinations, jobs, server_check};
 use waybill_remote::Finding;
 use waybill_rules::access::AccessRole;
 use waybill_rules::job::status::Role;
@@ -109,6 +111,7 @@ pub struct TryQuery {
     pub destination: String,
     /// Its name in destinations.toml. Not needed if there is only one.
     pub query: Option<String>,
+    /// By default the parameters of the next scheduled run.
     #[serde(default)]
     pub scope: BTreeMap<String, String>,
     /// How many, from 1 to 100; 5 by default.
@@ -131,7 +134,88 @@ impl Operation for TryQuery {
         let bundles = context.bundles().await?;
         let (_, destination) =
             partners::find(&context.pool, &bundles, Some(&[context.tenant]), &self.destination).await?;
-        partners::sample(destination, self.query.as_deref(), &Vec::from_iter(self.scope), rows.into()).await
+        let request = TrialRequest { scope: self.scope, ..TrialRequest::default() };
+        let trial = Trial::read(&context.pool, destination, request).await?;
+        partners::sample(destination, self.query.as_deref(), trial, rows.into()).await
+    }
+}
+
+/// Build a destination's file, and show its name, size and first lines.
+///
+/// Nothing is sent, no job is created, and no serial number is used. For a destination with a schedule, it is the file
+/// of the next run. A preview takes at most 30 seconds and 64 MiB.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct PreviewFile {
+    /// The destination's name or id.
+    pub destination: String,
+    /// By default the one that runs next.
+    pub schedule: Option<String>,
+    /// Parameters of the query. They override the schedule's.
+    #[serde(default)]
+    pub scope: BTreeMap<String, String>,
+    /// By default that of the next scheduled run, or `preview`.
+    pub delivery_key: Option<String>,
+    /// How many, from 1 to 100; 10 by default.
+    #[schemars(range(min = 1, max = 100))]
+    pub lines: Option<u8>,
+    /// Also return the whole content, up to 4 MiB, as it is before compression and encryption.
+    #[serde(default)]
+    pub with_content: bool,
+}
+
+impl Operation for PreviewFile {
+    type Answer = Preview;
+    const ROUTE: Route =
+        Route { name: "destination.preview", path: "/destinations/{destination}/previews", ..TryQuery::ROUTE };
+
+    async fn run(self, context: &Context) -> Result<Self::Answer> {
+        let Self { destination: typed, schedule, scope, delivery_key, lines, with_content } = self;
+        let lines @ 1..=100 = lines.unwrap_or(10) else {
+            return Err(OperationError::invalid("lines must be from 1 to 100"));
+        };
+        let served = if let Some(served) = context.served(&typed) {
+            served
+        } else {
+            let bundles = context.bundles().await?;
+            let (manifest, found) = partners::find(&context.pool, &bundles, Some(&[context.tenant]), &typed).await?;
+            partners::load(&bundles.directory_of(found), manifest, found.id, &context.partners.compiled).await?
+        };
+        let trial =
+            Trial::read(&context.pool, &served.destination, TrialRequest { schedule, scope, delivery_key }).await?;
+        partners::preview(&served, trial, PreviewOptions { lines: lines.into(), with_content }).await
+    }
+}
+
+/// Show what a destination's bundle says: its server, folder and queries, its keys' fingerprints, and which files to edit.
+///
+/// The queries, and paths on the host, are shown only to the role operator.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ShowSetup {
+    /// The destination's name or id.
+    pub destination: String,
+}
+
+impl Operation for ShowSetup {
+    type Answer = DestinationSetup;
+    const ROUTE: Route =
+        Route { at_worker: true, ..Route::get("destination.show_setup", "/destinations/{destination}/setup") };
+
+    async fn run(self, context: &Context) -> Result<Self::Answer> {
+        let for_operator = context.caller.grants.allow(AccessRole::Operator, Some(context.tenant));
+        if let Some(served) = context.served(&self.destination) {
+            let directory = context.partners.path.join(&served.bundle.directory);
+            return partners::setup(&served.destination, &directory, for_operator).await;
+        }
+        let id = destinations::existing(&context.pool, context.tenant, &self.destination).await?;
+        let bundles = context.bundles().await?;
+        let mut all =
+            bundles.all.iter().filter(|bundle| bundle.problems.is_empty()).flat_map(|bundle| &bundle.destinations);
+        let text = "this host has no bundle for the destination, or refuses the one that it has";
+        let found = all.find(|one| (one.id, one.tenant) == (id, context.tenant));
+        let found = found.ok_or_else(|| OperationError::conflict("NoBundle", Message::new(text)))?;
+        partners::setup(found, &bundles.directory_of(found), for_operator).await
     }
 }
 

@@ -1,4 +1,7 @@
-//! What a person decides about a schedule's periods: those that have no job, and those whose query has changed.
+//! What a person decides about a schedule's periods: the current one, those that have no job, and those whose query
+//! has changed.
+
+use std::collections::BTreeMap;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -21,6 +24,45 @@ pub struct DecidedPeriods {
     pub periods: usize,
     /// The jobs that were created or approved for them, oldest first.
     pub jobs: Vec<Uuid>,
+}
+
+/// Send a destination's file now.
+///
+/// With a schedule, the file has the period since the last run, and the next scheduled run starts where it ends. Without
+/// one, this creates an ordinary job.
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct RunNow {
+    /// The destination's name or id.
+    pub destination: String,
+    /// Needed only if the destination has several.
+    pub schedule: Option<String>,
+    /// The query's parameters, for a destination without a schedule.
+    #[serde(default)]
+    pub scope: BTreeMap<String, String>,
+    /// Generated if absent.
+    pub delivery_key: Option<String>,
+    /// As a dry run has shown it. If the schedule has had another run since, nothing is created.
+    pub period_start: Option<Timestamp>,
+    /// Only say what would be in the file.
+    #[serde(default)]
+    pub dry_run: bool,
+}
+
+impl Operation for RunNow {
+    type Answer = Done<jobs::RunNowAnswer>;
+    const ROUTE: Route = Route::post("destination.run_now", "/destinations/{destination}/runs", AccessRole::Creator);
+
+    async fn run(self, context: &Context) -> Result<Self::Answer> {
+        let Self { destination, schedule, scope, delivery_key, period_start, dry_run } = self;
+        let request =
+            jobs::RunNowRequest { destination, schedule, scope, delivery_key, period_start, dry_run, by: context.by() };
+        let run = jobs::run_now(&context.pool, context.tenant, request).await?;
+        Ok(match run.job {
+            Some(job) => Done::new("Created", format!("Job {job} is queued. {}", run.contents), run),
+            None => Done::new("DryRun", format!("Nothing was created. {}", run.contents), run),
+        })
+    }
 }
 
 /// Create the jobs of a schedule's runs that got none.

@@ -41,6 +41,9 @@ pub struct ScheduleSummary {
     pub removed: bool,
     /// It waits after a restore, until a person states its last run.
     pub held: bool,
+    /// A run has been due for a minute, so no host seems to run the schedule.
+    #[serde(default)]
+    pub overdue: bool,
     /// How many of its queued jobs were created for another query than the one in force.
     pub jobs_with_changed_query: usize,
     /// What is probably not meant in the schedules of its destination.
@@ -68,6 +71,7 @@ impl ScheduleSummary {
             open_periods,
             removed: state.removed,
             held: state.held,
+            overdue: schedules::is_overdue(state),
             jobs_with_changed_query,
             warnings: schedules::warnings(of_destination).into_iter().map(|warning| warning.text).collect(),
         }

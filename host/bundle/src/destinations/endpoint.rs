@@ -88,6 +88,8 @@ fn refuse_foreign_keys(written: &WrittenDestination, kind: Kind, at: &Position<'
         ("host_keys", Kind::Host, written.host_keys.is_some()),
         ("key_file", Kind::Host, written.key_file.is_some()),
         ("key_env", Kind::Host, written.key_env.is_some()),
+        ("next_key_file", Kind::Host, written.next_key_file.is_some()),
+        ("next_key_env", Kind::Host, written.next_key_env.is_some()),
         ("password_file", Kind::Host, written.password_file.is_some()),
         ("password_env", Kind::Host, written.password_env.is_some()),
         ("passphrase_file", Kind::Host, written.passphrase_file.is_some()),

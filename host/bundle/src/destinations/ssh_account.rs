@@ -90,6 +90,11 @@ fn login(written: &WrittenAccount, at: &Position<'_>, bundle: &Path) -> Result<(
         written.key_env.clone().map(SecretRef::KeyEnv),
     )?;
     let mut options = SshOptions {
+        next_key: at.secret(
+            "next_key",
+            path(&written.next_key_file).map(SecretRef::KeyFile),
+            written.next_key_env.clone().map(SecretRef::KeyEnv),
+        )?,
         password: at.password("password", written.password_file.as_deref(), written.password_env.as_deref(), bundle)?,
         passphrase: at.password(
             "passphrase",
@@ -103,6 +108,9 @@ fn login(written: &WrittenAccount, at: &Position<'_>, bundle: &Path) -> Result<(
     };
     if key.is_none() && (options.passphrase.is_some() || options.certificate.is_some()) {
         return Err(at.fault(&["user"], "a passphrase or a certificate needs its key: set key_file or key_env"));
+    }
+    if key.is_none() && options.next_key.is_some() {
+        return Err(at.fault(&["user"], "a next key follows a current one: set key_file or key_env too"));
     }
     if written.password_method.is_some() && options.password.is_none() {
         return Err(

@@ -13,6 +13,9 @@ use waybill_source::Query;
 use crate::destinations::check_digest::canonical_digest;
 use crate::manifest::Manifest;
 
+/// The built-in builders that open exactly one query, and give it nothing but the job's scope.
+pub const SINGLE_QUERY_BUILDERS: [&str; 5] = ["csv", "xml", "json-lines", "fixed-width", "openpgp"];
+
 /// A longer value is cut, and followed by its digest.
 const LONGEST_VALUE: usize = 120;
 
@@ -25,6 +28,12 @@ pub struct DestinationVersion {
     pub query_digest: String,
     /// The names that the queries use besides the tenant.
     pub parameters: Vec<String>,
+    /// The parameters that every job without a finished file needs. `None` if the builder may supply them itself.
+    pub required_parameters: Option<Vec<String>>,
+    /// The required parameters that cannot be empty.
+    pub typed_parameters: Vec<String>,
+    /// The text of each query, by its name. It might hold a secret, so it is not stored in the database.
+    pub query_texts: BTreeMap<String, String>,
     /// Each key of both files, such as `schedule.daily.cron`, with its value.
     pub description: BTreeMap<String, String>,
 }
@@ -72,13 +81,27 @@ impl DestinationVersion {
         }
         let texts: BTreeMap<_, _> = queries.iter().map(|(name, query)| (name, &query.sql)).collect();
         let parameters: BTreeSet<_> = texts.values().flat_map(|sql| waybill_source::parameters(sql)).collect();
+        let only_query = queries
+            .get(settings.get("query").map_or("rows", String::as_str))
+            .filter(|_| manifest.builder.builtin().is_some_and(|one| SINGLE_QUERY_BUILDERS.contains(&one.name)));
+        let typed: BTreeSet<_> = only_query.iter().flat_map(|one| waybill_source::typed_parameters(&one.sql)).collect();
         Ok(Self {
+            required_parameters: only_query.map(|query| required_parameters(query, settings)),
+            typed_parameters: typed.into_iter().map(str::to_owned).collect(),
+            query_texts: texts.iter().map(|(name, sql)| ((*name).clone(), (*sql).clone())).collect(),
             digest: canonical_digest(&(manifest.revision, &entry))?,
             query_digest: canonical_digest(&(&texts, settings.get("query"), settings.get("parameters")))?,
             parameters: parameters.into_iter().map(str::to_owned).collect(),
             description,
         })
     }
+}
+
+/// The builder fails if the scope lacks a parameter of its query, or one that the setting `parameters` names.
+fn required_parameters(query: &Query, settings: &BTreeMap<String, String>) -> Vec<String> {
+    let named = settings.get("parameters").into_iter().flat_map(|names| names.split(',')).map(str::trim);
+    let all: BTreeSet<_> = waybill_source::parameters(&query.sql).chain(named).collect();
+    all.into_iter().filter(|name| !name.is_empty()).map(str::to_owned).collect()
 }
 
 /// Turns the list of schedules into a table, because their order means nothing.

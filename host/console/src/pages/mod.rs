@@ -7,6 +7,9 @@ mod job_actions;
 mod jobs;
 mod new_job;
 mod overview;
+mod parameters;
+mod partner;
+mod partner_actions;
 mod partners;
 mod receipt;
 mod schedules;
@@ -80,7 +83,7 @@ fn find<'a>(visit: &'a Visit<'a>, path: &'a str) -> BoxFuture<'a, Result<Page>> 
         ["jobs", job] => job::page(visit, job).boxed(),
         ["jobs", job, "receipt"] => receipt::page(visit, job).boxed(),
         ["new"] => new_job::page(visit).boxed(),
-        ["partners", destination] => partners::one(visit, destination).boxed(),
+        ["partners", destination] => partner::page(visit, destination).boxed(),
         _ => async { Err(OperationError::not_found("NotFound", Message::new("There is no page at this address."))) }
             .boxed(),
     }

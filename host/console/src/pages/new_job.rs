@@ -6,10 +6,13 @@ use waybill_api::requests::destinations::{ListDestinations, ShowDestination};
 use waybill_api::requests::fields::Limit;
 use waybill_api::requests::job_changes::{CreateJob, SendFile};
 use waybill_api::requests::job_reads::ListJobs;
+use waybill_api::requests::schedules::ListSchedules;
+use waybill_rules::schedule::PERIOD;
 
+use super::parameters;
 use crate::layout::Page;
 use crate::visit::{Result, Visit};
-use crate::widgets::form::{Form, optional, scope};
+use crate::widgets::form::{Form, optional};
 use crate::widgets::{badge, card};
 
 pub(super) async fn page(visit: &Visit<'_>) -> Result<Page> {
@@ -28,7 +31,18 @@ pub(super) async fn page(visit: &Visit<'_>) -> Result<Page> {
         limit: Limit(1),
         ..ListJobs::default()
     };
-    let last: Vec<_> = visit.ask(delivered).await?.items.iter().flat_map(super::job_actions::scope_lines).collect();
+    let is_asked = |line: &String| {
+        let name = line.split('=').next().unwrap_or_default();
+        !PERIOD.contains(&name) && parameters::used(&profile).iter().any(|used| used == name)
+    };
+    let last = visit.ask(delivered).await?.items;
+    let last: Vec<_> = last.iter().flat_map(super::job_actions::scope_lines).filter(is_asked).collect();
+    let schedules = visit.ask(ListSchedules { runs: Some(0) }).await?;
+    let is_scheduled = schedules.iter().any(|one| one.destination == profile.summary.destination && !one.removed);
+    let overlap = html! { @if is_scheduled && parameters::uses_period(&profile) { p.note.warn {
+        "Its schedule sends every period by itself, so the partner may get the rows of this job twice. To send the current period early, use "
+        a href=(visit.destination_link(profile.summary.destination)) { "Run now on the partner's page" } "."
+    } } };
     let example = html! { @if !last.is_empty() { small { "The last delivery had " code { (last.join(", ")) } "." } } };
     let known = json!({ "destination": profile.summary.destination });
     let common = html! {
@@ -43,14 +57,15 @@ pub(super) async fn page(visit: &Visit<'_>) -> Result<Page> {
         }
     };
     let query = Form::new::<CreateJob>("Build and send", known.clone())
-        .with(scope(profile.parameters.as_deref()))
+        .with(overlap)
+        .with(parameters::fields(&profile))
         .with(example)
         .with(common.clone());
     let file = html! { label { "File" input type="file" required data-most-mib=(profile.output_mib); small { "At most " (profile.output_mib) " MiB." } } };
     let body = html! {
         div.heading { h1 { "New job for " (profile.summary.name) " " (badge(&profile.summary.status)) } a href=(visit.link("/new", &[])) { "Another destination" } }
         div.columns {
-            @if profile.builder != "builtin:file" { (card("From its query", &query.inline(visit))) }
+            @if profile.builds_files() { (card("From its query", &query.inline(visit))) }
             @if profile.takes_files { (card("From a finished file", &Form::new::<SendFile>("Upload and send", known).with(file).with(common).inline(visit))) }
         }
     };

@@ -9,25 +9,47 @@ use waybill_operations::words::sentence;
 
 use crate::visit::Visit;
 use crate::widgets::form::{Form, optional};
-use crate::widgets::text::{prose, times};
+use crate::widgets::text::{prose, time, times};
 
 const SHOWN_PERIODS: usize = 10;
 
-pub(super) fn of_destination(visit: &Visit<'_>, all: &[ScheduleSummary]) -> Markup {
+/// `run_now` holds a button for each schedule, if the page's heading has none.
+pub(super) fn of_destination(visit: &Visit<'_>, all: &[ScheduleSummary], run_now: &[Markup]) -> Markup {
     html! {
-        @if all.is_empty() { p.empty { "None. Its jobs are created by people or programs." } }
+        @if all.is_empty() { p.faint { "None. People or programs create its jobs." } }
         @for warning in all.iter().take(1).flat_map(|one| &one.warnings) { p.note.warn { (prose(visit, &sentence(warning))) } }
-        @for one in all { (schedule(visit, one)) }
+        @for (index, one) in all.iter().enumerate() { (schedule(visit, one, run_now.get(index))) }
     }
 }
 
-fn schedule(visit: &Visit<'_>, one: &ScheduleSummary) -> Markup {
+/// Says what is wrong with a schedule. The buttons below it are the advice.
+fn problem(one: &ScheduleSummary) -> Option<&'static str> {
+    let has = |cause| one.open_periods.iter().any(|period| period.cause == cause);
+    Some(if one.held {
+        "It waits for a person, because the database was restored or an older bundle brought it back."
+    } else if one.overdue {
+        "It is overdue. No running host with the role upkeep has this schedule and its query."
+    } else if has(Cause::NoJob) {
+        "A run got no job. Send its period, or skip it if the partner has those rows."
+    } else if has(Cause::Removed) {
+        "It was removed. Put it back to send the rows since its last run, or skip them."
+    } else if one.jobs_with_changed_query > 0 {
+        "Its queued jobs were created for another query, and wait for approval."
+    } else {
+        return None;
+    })
+}
+
+fn schedule(visit: &Visit<'_>, one: &ScheduleSummary, run_now: Option<&Markup>) -> Markup {
     let zone = one.time_zone.clone().try_into().ok();
     let known = || json!({ "destination": one.destination, "schedule": one.name });
     html! {
-        h3 { (one.name) small { code { (one.cron) } " in " (one.time_zone) @if one.removed { ". Removed." } @else { ". Next runs:" } } }
-        ul.steps { @for at in one.next_runs.iter().filter_map(|at| at.clone().try_into().ok()) { li { (times(visit, at, zone.as_ref())) } } }
-        @if let Some(problem) = &one.problem { p.note.warn { (prose(visit, &sentence(problem))) } }
+        div.heading { h3 { (one.name) small { code { (one.cron) } " in " (one.time_zone) } } @if let Some(button) = run_now { (button) } }
+        @if !one.next_runs.is_empty() { dl.facts {
+            dt { "Next runs" }
+            dd { @for at in one.next_runs.iter().filter_map(|at| at.clone().try_into().ok()) { div { (times(visit, at, zone.as_ref())) } } }
+        } }
+        @if let Some(problem) = problem(one) { p.note.warn { (problem) } }
         @if one.held {
             (Form::new::<ResumeSchedule>("State its last run", known())
                 .means("Every run after that one gets its job.")
@@ -47,8 +69,9 @@ fn schedule(visit: &Visit<'_>, one: &ScheduleSummary) -> Markup {
 
 fn open_period(visit: &Visit<'_>, schedule: &ScheduleSummary, period: &OpenPeriod) -> Markup {
     let known = || json!({ "destination": schedule.destination, "schedule": schedule.name, "start": period.start });
+    let bound = |text: &String| text.clone().try_into().map_or_else(|_| html! { (text) }, |at| time(visit, at));
     html! {
-        p { "The period from " (period.start) " to " (period.end) " is open, because " (period.why) "." }
+        p { "The period from " (bound(&period.start)) " to " (bound(&period.end)) " is open, because " (period.why) "." }
         div.buttons {
             @if period.cause == Cause::NoJob {
                 (Form::new::<SendPeriod>("Send this period", known())

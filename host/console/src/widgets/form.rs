@@ -88,13 +88,3 @@ impl Form {
 pub fn optional(name: &str, kind: &str, label: &str, hint: &str) -> Markup {
     html! { label { span { (label) " " span.faint { "(optional)" } } input name=(name) type=(kind); small { (hint) } } }
 }
-
-/// A field for each parameter, or one for all where the destination does not list them.
-pub fn scope(names: Option<&[String]>) -> Markup {
-    html! {
-        @match names {
-            Some(names) => { @for name in names { label { span { "Parameter " code { (name) } } input name={ "scope." (name) }; } } }
-            None => { label { "Parameters" textarea name="scope" rows="2" {} small { "name=value, one a line, if the query has any." } } }
-        }
-    }
-}

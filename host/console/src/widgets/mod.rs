@@ -1,5 +1,6 @@
 //! What several pages are made of.
 
+mod advice;
 pub mod chart;
 pub mod form;
 pub mod table;

@@ -10,6 +10,7 @@ use waybill_rules::job::names::{NamePattern, Parts};
 use waybill_rules::job::portable_name;
 use waybill_store::{self as store, CreatedOnce, Creation, JobFilter, KeyedCreation, NewJob, Pool};
 
+use super::parameters::require_parameters;
 use crate::action::{Action, Input};
 use crate::error::OperationError;
 use crate::explain::{Delivery, DeliveryState, Family};
@@ -59,6 +60,9 @@ async fn create_new(
         return Err(OperationError::invalid(
             "this destination gets only finished files; give one with --file, or send it to /v1/files",
         ));
+    }
+    if request.from.upload.is_none() {
+        require_parameters(&request.scope, &terms.required_parameters, &terms.typed_parameters)?;
     }
     let job = new_job(tenant, terms.destination, request);
     let made = store::RecordedCreation { job: job.id, delivery_key: job.delivery_key.clone() };
@@ -193,7 +197,7 @@ pub(super) fn forbidden_key(
 }
 
 /// `given` is the key as a person gave it, or none if it was generated.
-fn refusal_of_key(
+pub(super) fn refusal_of_key(
     destination: &str,
     given: Option<&str>,
     terms: &store::NamingTerms,
@@ -227,7 +231,7 @@ fn key_forbidden(destination: &str, given: Option<&str>, pattern: &str) -> Opera
 }
 
 /// The refusal of a key that is taken. It names the job that has the key.
-async fn key_taken(pool: &Pool, tenant: Uuid, key: &str) -> Result<OperationError, store::StoreError> {
+pub(super) async fn key_taken(pool: &Pool, tenant: Uuid, key: &str) -> Result<OperationError, store::StoreError> {
     let filter = JobFilter { delivery_key: Some(key.to_owned()), ..JobFilter::default() };
     let jobs = store::list_jobs(pool, tenant, &filter.into(), None, store::LARGEST_PAGE).await?.jobs;
     const ANOTHER_KEY: &str = "Use another key, or see that job";

@@ -7,6 +7,7 @@ use waybill_rules::job::status::Status;
 use waybill_rules::policy::FileTerms;
 use waybill_store::{self as store, Edit, Pool, TermsEdit, Write};
 
+use super::parameters::require_parameters;
 use super::read::{find, not_found};
 use crate::action::{Action, JobRef};
 use crate::destinations;
@@ -74,6 +75,13 @@ pub async fn edit(pool: &Pool, target: JobRef, request: EditRequest) -> Result<(
     }
     if destination != job.destination && job.replaces.is_none() {
         require_fitting_file(pool, &job, destination).await?;
+    }
+    if (destination != job.destination || terms.scope != job.scope)
+        && let Some(needs) = store::naming_terms(pool, tenant, &destination.to_string()).await?
+        && let Err(missing) = require_parameters(&terms.scope, &needs.required_parameters, &needs.typed_parameters)
+        && store::job_conditions(pool, job.id).await?.upload.is_none()
+    {
+        return Err(missing);
     }
     match store::edit_terms(pool, terms.clone()).await {
         Ok(Edit::Answered(Write::Written(version))) => Ok((terms, version)),

@@ -134,7 +134,7 @@ pub(crate) fn contract_in_words(contract: &Contract) -> Vec<String> {
         said.push(format!("the file that we delivered last may be replaced ({reference})"));
     }
     if let Some(keeps) = contract.keeps {
-        said.push(format!("final names stay visible for at least {} s", keeps.as_secs()));
+        said.push(format!("final names stay visible for at least {}", crate::words::period(keeps)));
     }
     if let Some(settle) = contract.settle {
         said.push(format!("the server may show outdated contents for up to {} s", settle.as_secs()));

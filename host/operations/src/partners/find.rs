@@ -1,16 +1,19 @@
 //! Finds a destination among the bundles.
 
 use std::collections::BTreeSet;
+use std::path::Path;
+use std::sync::Arc;
 
 use serde_json::json;
 use uuid::Uuid;
-use waybill_bundle::Manifest;
-use waybill_plugin::{Destination, ExaminedBundle};
+use waybill_bundle::{BundleFault, Manifest};
+use waybill_plugin::{Destination, ExaminedBundle, ServedDestination};
 use waybill_store::Pool;
 
 use crate::bundles::{Bundles, DestinationStatus};
 use crate::error::OperationError;
 use crate::message::Message;
+use crate::unserved::Loader;
 
 /// Finds the one destination with this name or id. If `tenants` is given, only their destinations count.
 pub async fn find<'b>(
@@ -39,6 +42,27 @@ pub async fn find<'b>(
             Err(not_found(bundles, asked, &ids, if tenants.is_none() { unread(&bundles.all) } else { Vec::new() }))
         }
     }
+}
+
+/// Loads the bundle in this directory, so that its plugins can run for the destination.
+pub async fn load(
+    directory: &Path,
+    manifest: &Manifest,
+    destination: Uuid,
+    compiled: &Path,
+) -> Result<ServedDestination, OperationError> {
+    let bundle = Loader::open(compiled)?.load(directory, manifest).await.map_err(|fault| {
+        if matches!(fault, BundleFault::NotCompiled { .. }) {
+            let text =
+                "no host on this machine has compiled the bundle's plugins yet; try again once one serves the bundle";
+            OperationError::try_again("NotCompiled", Message::new(text))
+        } else {
+            OperationError::conflict("Refused", Message::new(format!("hosts refuse the bundle: {fault}")))
+        }
+    })?;
+    let changed = || OperationError::try_again("Changed", Message::new("the bundle has just changed; try again"));
+    let destination = Arc::clone(bundle.destination(destination).ok_or_else(changed)?);
+    Ok(ServedDestination { bundle: Arc::new(bundle), destination })
 }
 
 fn not_found(bundles: &Bundles, asked: &str, ids: &BTreeSet<Uuid>, unread: Vec<String>) -> OperationError {

@@ -1,14 +1,22 @@
-//! The bundles of a partners directory: listed, described, and their queries tried.
+//! The bundles of a partners directory: listed, described, and their queries and files tried.
 
+mod dated_name;
 mod described;
 mod find;
 mod list;
+mod preview;
 mod sample;
+mod setup;
 mod show;
+mod trial;
 
+pub use dated_name::dated_name;
 pub(crate) use described::contract_in_words;
 pub use described::{Described, describe};
-pub use find::find;
+pub use find::{find, load};
 pub use list::{PartnerSummary, list};
+pub use preview::{Preview, PreviewOptions, preview};
 pub use sample::{Sample, sample};
+pub use setup::{DestinationSetup, KeyFacts, KeyPurpose, setup};
 pub use show::{PartnerDetails, show};
+pub use trial::{Trial, TrialRequest};

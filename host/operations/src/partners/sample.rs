@@ -1,16 +1,14 @@
 //! The first rows of a query, as a builder would get them.
 
-use std::time::Duration;
-
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use waybill_plugin::Destination;
 use waybill_source::{SourceError, Value};
 
+use super::trial::{Trial, bounded};
 use crate::error::OperationError;
 use crate::message::Message;
 
-const WITHIN: Duration = Duration::from_secs(30);
 const LONGEST_VALUE: usize = 200;
 
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
@@ -23,7 +21,7 @@ pub struct Sample {
 pub async fn sample(
     destination: &Destination,
     query: Option<&str>,
-    scope: &[(String, String)],
+    trial: Trial,
     most: usize,
 ) -> Result<Sample, OperationError> {
     let query = match (query, destination.queries.as_slice()) {
@@ -31,8 +29,9 @@ pub async fn sample(
         (None, [only]) => only,
         (None, all) => return Err(OperationError::invalid(format!("name one of the destination's queries: {all:?}"))),
     };
+    let scope = Vec::from_iter(trial.scope);
     let read = async {
-        let mut open = destination.open_query(query, scope).await?;
+        let mut open = destination.open_query(query, &scope).await?;
         let mut sample =
             Sample { columns: open.columns().iter().map(|column| column.name.clone()).collect(), rows: Vec::new() };
         while sample.rows.len() < most
@@ -42,10 +41,8 @@ pub async fn sample(
         }
         Ok::<_, SourceError>(sample)
     };
-    let late = |_| OperationError::try_again("QueryNotAsked", Message::new("the query gave no rows within 30 s"));
-    tokio::time::timeout(WITHIN, read)
-        .await
-        .map_err(late)?
+    bounded("the query gave no rows", read)
+        .await?
         .map_err(|error| OperationError::conflict("QueryRefused", Message::new(error.to_string())))
 }
 

@@ -1,7 +1,28 @@
-//! The finding about a destination's OpenPGP keys for encryption and signing.
+//! The findings about a destination's next login key, and about its OpenPGP keys for encryption and signing.
 
 use waybill_plugin::Destination;
-use waybill_remote::{Finding, FindingStatus};
+use waybill_remote::{ConnectError, Endpoint, Finding, FindingStatus, Session, SessionLimits};
+
+/// Logs in once with the next key alone. Returns `None` if the destination has no next key.
+pub(super) async fn next_login_key(destination: &Destination) -> Option<Finding> {
+    let mut account = destination.account();
+    let Endpoint::Sftp(endpoint) = &mut account.endpoint else { return None };
+    endpoint.secret = account.access.ssh.next_key.take()?;
+    account.access.ssh.certificate = None;
+    let (stands, sentence, next) = match Session::open(&account, &SessionLimits::default()).await {
+        Ok(session) => {
+            session.close().await;
+            let next = "make it the `key_file` in destinations.toml, and remove `next_key_file`";
+            (FindingStatus::Agrees, "the server accepts it".to_owned(), Some(next))
+        }
+        Err(ConnectError::Credential { .. }) => {
+            let next = "have the partner install its public key; deliveries use the current key until then";
+            (FindingStatus::Noted, "the server does not accept it yet".to_owned(), Some(next))
+        }
+        Err(error) => (FindingStatus::NotShown, error.to_string(), None),
+    };
+    Some(Finding { about: "next login key".to_owned(), stands, sentence, next: next.map(str::to_owned) })
+}
 
 /// Returns `None` if the destination does not use OpenPGP. This blocks while it reads the keys.
 pub(super) fn finding(destination: &Destination) -> Option<Finding> {

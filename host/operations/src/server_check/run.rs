@@ -70,6 +70,10 @@ pub async fn check(
     let recorded = store::keep_check(pool, finished(destination, by, &reached)?).await?;
     let state = store::destination_state(pool, destination.id).await?;
     let mut report = report(destination, manifest, reached, queries::findings(described), recorded, state);
+    // After a refused login, both keys have been tried already.
+    if report.server.is_some() {
+        report.findings.extend(super::keys::next_login_key(destination).await);
+    }
     let own = destination.clone();
     if let Some(keys) = tokio::task::spawn_blocking(move || super::keys::finding(&own)).await? {
         if keys.stands == FindingStatus::Contradicts && report.refusal.is_none() {

@@ -10,7 +10,7 @@ use std::time::Duration;
 use serde::Serialize;
 use time::OffsetDateTime;
 use uuid::Uuid;
-use waybill_bundle::{DestinationEntry, DestinationVersion, Manifest, SigningKey};
+use waybill_bundle::{DestinationEntry, DestinationVersion, Manifest, SINGLE_QUERY_BUILDERS, SigningKey};
 use waybill_remote::{Account, Endpoint};
 use waybill_rules::job::model::Digests;
 use waybill_rules::policy::DestinationRules;
@@ -19,9 +19,6 @@ use waybill_source::{Described, Queries, Rows, SourceError};
 use self::job_inputs::JobInputs;
 use self::open_query::OpenQuery;
 use crate::sandbox::measure::Meter;
-
-/// The built-in builders that never open more than one query.
-const SINGLE_QUERY_BUILDERS: [&str; 5] = ["csv", "xml", "json-lines", "fixed-width", "openpgp"];
 
 /// One destination of a bundle.
 #[derive(Clone)]

@@ -60,6 +60,8 @@ pub struct Access {
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct SshOptions {
+    /// The key that will replace the main one. A login offers the other key only if the server refuses the first.
+    pub next_key: Option<SecretRef>,
     /// For a server that demands a password in addition to the key.
     pub password: Option<SecretRef>,
     pub passphrase: Option<SecretRef>,

@@ -16,29 +16,49 @@ use crate::error::ConnectError;
 pub(super) struct Credentials {
     pub key: Option<Arc<PrivateKey>>,
     pub certificate: Option<Certificate>,
+    pub next_key: Option<Arc<PrivateKey>>,
     pub password: Option<String>,
 }
 
 impl Credentials {
     pub async fn read(secret: &SecretRef, options: &SshOptions) -> Result<Self, ConnectError> {
         let text = match secret.fetch()? {
-            Secret::Password(password) => return Ok(Self { key: None, certificate: None, password: Some(password) }),
+            Secret::Password(password) => {
+                return Ok(Self { key: None, certificate: None, next_key: None, password: Some(password) });
+            }
             Secret::Key(text) => text,
         };
+        let key = private_key(secret, text, options).await?;
         let unusable = |why| ConnectError::SecretMissing { secret: secret.clone(), why };
-        let passphrase = options.passphrase.as_ref().map(SecretRef::read).transpose()?;
-        // Decrypting a key is deliberately slow, so it runs on a thread that may block.
-        let key = tokio::task::spawn_blocking(move || decode(&text, passphrase.as_deref())).await;
-        let key = key.unwrap_or(Err("it could not be decoded")).map_err(|why| unusable(why.to_owned()))?;
         let certificate = options.certificate.as_ref().map(|path| {
             certificate(path, &key).map_err(|why| unusable(format!("its certificate {}: {why}", path.display())))
         });
         Ok(Self {
             certificate: certificate.transpose()?,
             key: Some(Arc::new(key)),
+            next_key: next_key(options).await,
             password: options.password.as_ref().map(SecretRef::read).transpose()?,
         })
     }
+}
+
+/// A next key that cannot be used must not stop the logins with the current one. The server check reports it.
+async fn next_key(options: &SshOptions) -> Option<Arc<PrivateKey>> {
+    let secret = options.next_key.as_ref()?;
+    let key = async { private_key(secret, secret.read()?, options).await }.await;
+    key.inspect_err(|error| tracing::warn!(%error, "the next login key is left out")).ok().map(Arc::new)
+}
+
+pub(super) async fn private_key(
+    secret: &SecretRef,
+    text: String,
+    options: &SshOptions,
+) -> Result<PrivateKey, ConnectError> {
+    let passphrase = options.passphrase.as_ref().map(SecretRef::read).transpose()?;
+    // Decrypting a key is deliberately slow, so it runs on a thread that may block.
+    let key = tokio::task::spawn_blocking(move || decode(&text, passphrase.as_deref())).await;
+    key.unwrap_or(Err("it could not be decoded"))
+        .map_err(|why| ConnectError::SecretMissing { secret: secret.clone(), why: why.to_owned() })
 }
 
 fn decode(text: &str, passphrase: Option<&str>) -> Result<PrivateKey, &'static str> {

@@ -3,23 +3,35 @@
 //! Servers count a wrong password under each method that carries it, so a password that was rejected by one method is
 //! not tried by the other. Where both are offered and `password_method` is not set, keyboard-interactive comes first,
 //! as in OpenSSH's client, with which partners test their accounts.
+//!
+//! While our key is being changed, an account has two. The second is offered only if the server refuses the first, and
+//! later logins of this process then begin with the second, so that the refusal is not repeated.
 
-use std::sync::Arc;
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use russh::client::{AuthResult, KeyboardInteractiveAuthResponse as Dialog};
-use russh::keys::{HashAlg, PrivateKeyWithHashAlg};
+use russh::keys::{Certificate, HashAlg, PrivateKey, PrivateKeyWithHashAlg};
 use russh::{MethodKind, MethodSet};
 
 use super::context::ConnectContext;
 use super::credentials::{Credentials, KeySigner};
 use super::handshake::Connection;
 use super::listener::excerpt;
+use super::pins::fingerprint;
 use crate::account::access::PasswordMethod;
 use crate::error::ConnectError;
 
 const LOGIN_REPLY: &str = "an answer to the login";
 /// Some servers send rounds without a question.
 const MAX_ROUNDS: usize = 5;
+
+/// For each account with two keys, the fingerprint of the one that its server refused last.
+static REFUSED_KEYS: Mutex<BTreeMap<String, String>> = Mutex::new(BTreeMap::new());
+
+fn refused_keys() -> MutexGuard<'static, BTreeMap<String, String>> {
+    REFUSED_KEYS.lock().unwrap_or_else(PoisonError::into_inner)
+}
 
 /// The end of a login that the server did not reject.
 pub(super) enum LoginOutcome {
@@ -59,7 +71,7 @@ pub(super) async fn log_in(
     loop {
         left.retain(|one| *one != method);
         let result = match (method, &credentials.key, &credentials.password) {
-            (MethodKind::PublicKey, Some(key), _) => login.by_key(key, credentials).await?,
+            (MethodKind::PublicKey, Some(key), _) => login.by_either_key(key, credentials).await?,
             (MethodKind::Password, _, Some(password)) => login.by_password(password).await?,
             (MethodKind::KeyboardInteractive, _, Some(password)) => {
                 let has_other_way = left.contains(&MethodKind::Password) && offered.contains(&MethodKind::Password);
@@ -92,14 +104,40 @@ fn asks_for_password(prompt: &str) -> bool {
 }
 
 impl Login<'_> {
+    async fn by_either_key(
+        &mut self,
+        key: &Arc<PrivateKey>,
+        credentials: &Credentials,
+    ) -> Result<AuthResult, ConnectError> {
+        let certificate = credentials.certificate.as_ref();
+        let Some(next) = &credentials.next_key else { return self.by_key(key, certificate).await };
+        let account = format!("{}@{}", self.context.endpoint.user, self.context.endpoint.server());
+        let (mut first, mut second) = ((key, certificate), (next, None));
+        if refused_keys().get(&account) == Some(&fingerprint(key.public_key())) {
+            std::mem::swap(&mut first, &mut second);
+        }
+        let result = self.by_key(first.0, first.1).await?;
+        let AuthResult::Failure { remaining_methods, partial_success: false } = &result else { return Ok(result) };
+        refused_keys().insert(account, fingerprint(first.0.public_key()));
+        if !remaining_methods.contains(&MethodKind::PublicKey) {
+            return Ok(result);
+        }
+        tracing::info!(
+            server = self.context.server(),
+            "the server refused one of our two keys, so the other is offered"
+        );
+        self.hint = " (the next key was refused too)";
+        self.by_key(second.0, second.1).await
+    }
+
     async fn by_key(
         &mut self,
-        key: &Arc<russh::keys::PrivateKey>,
-        credentials: &Credentials,
+        key: &Arc<PrivateKey>,
+        certificate: Option<&Certificate>,
     ) -> Result<AuthResult, ConnectError> {
         let (context, handle) = (self.context, &mut self.connection.handle);
         let (user, mut hash) = (&context.endpoint.user, key.algorithm().is_rsa().then_some(HashAlg::Sha512));
-        if let Some(certificate) = credentials.certificate.clone() {
+        if let Some(certificate) = certificate.cloned() {
             self.hint = " (`ssh-keygen -Lf` shows for whom and until when the certificate is valid)";
             return context
                 .within(LOGIN_REPLY, handle.authenticate_certificate_with(user, certificate, hash, &mut KeySigner(key)))

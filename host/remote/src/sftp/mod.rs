@@ -15,11 +15,13 @@ mod credentials;
 mod handshake;
 mod listener;
 mod login;
+mod login_keys;
 pub mod normalise;
 mod pins;
 mod session;
 mod transfer;
 mod window;
 
-pub use pins::host_key_fault;
+pub use login_keys::{KeyPair, KeyType, login_key_fingerprint};
+pub use pins::{host_key_fault, host_key_fingerprint};
 pub use session::Session;

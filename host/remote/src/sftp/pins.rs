@@ -129,6 +129,14 @@ pub fn host_key_fault(line: &str) -> Option<&'static str> {
     parse(line.trim()).err()
 }
 
+/// The fingerprint of a line of `host_keys`, or `None` if the line is no key.
+pub fn host_key_fingerprint(line: &str) -> Option<String> {
+    Some(match parse(line.trim()).ok()? {
+        Pin::Key(key) => fingerprint(&key),
+        Pin::Fingerprint(text) => text,
+    })
+}
+
 fn parse(line: &str) -> Result<Pin, &'static str> {
     if line.starts_with("---- BEGIN SSH2") {
         return Err("is in the format of RFC 4716, which `ssh-keygen -i -f FILE` converts");

@@ -4,7 +4,10 @@
 
 mod add;
 mod check;
+pub(super) mod details;
 mod list;
+pub(super) mod preview;
+pub(super) mod run_now;
 mod show;
 pub(super) mod switch;
 
@@ -14,7 +17,7 @@ use crate::cli::output::{Ended, Output};
 #[derive(Debug, clap::Subcommand)]
 pub(super) enum PartnerCommand {
     /// Add a partner: write a working bundle, after checking the server and asking what was agreed.
-    #[command(after_help = add::HELP)]
+    #[command(after_help = add::SHORT_HELP, after_long_help = add::HELP, mut_args = add::shorten_help)]
     Add(Box<add::Add>),
     /// List the bundles in the partners directory, with their destinations and any problems.
     #[command(after_help = "Example:\n  waybill partner list")]

@@ -36,7 +36,7 @@ pub async fn agreement_in_force(
     .map_err(|error| StoreError::sort(ACT, error))
 }
 
-/// What a new job's key must fit.
+/// What a new job's key, file and parameters must fit.
 #[derive(Debug)]
 pub struct NamingTerms {
     pub destination: Uuid,
@@ -46,6 +46,9 @@ pub struct NamingTerms {
     pub takes_files: bool,
     pub needs_file: bool,
     pub output_mib: i64,
+    /// The parameters that a job without a file needs, and those of them that cannot be empty.
+    pub required_parameters: Vec<String>,
+    pub typed_parameters: Vec<String>,
 }
 
 /// Reads the naming terms of a tenant's destination, which is given by name or id.
@@ -57,8 +60,10 @@ pub async fn naming_terms(pool: &Pool, tenant: Uuid, typed: &str) -> Result<Opti
                CASE WHEN NOT contract @> '{"any_names": true}' THEN manifest #>> '{names,final}' END AS final_name,
                   NOT rules @> '{"files": false}' AS "takes_files!",
                   manifest @> '{"builder": {"file": "builtin:file"}}' AS "needs_file!",
-                  coalesce((manifest #>> '{limits,output_mib}')::bigint, 0) AS "output_mib!"
-        FROM destinations WHERE tenant_id = $1 AND (id = $2 OR ($2 IS NULL AND name = $3))"#,
+                  coalesce((manifest #>> '{limits,output_mib}')::bigint, 0) AS "output_mib!",
+                  coalesce(required_parameters, '{}') AS "required_parameters!", coalesce(typed_parameters, '{}') AS "typed_parameters!"
+        FROM destinations LEFT JOIN destination_versions ON destination_id = id AND in_force_since IS NOT NULL
+        WHERE tenant_id = $1 AND (id = $2 OR ($2 IS NULL AND name = $3))"#,
         tenant,
         typed.parse::<Uuid>().ok(),
         typed
@@ -74,6 +79,12 @@ pub struct RegisteredTerms {
     pub contract: serde_json::Value,
     pub rules: serde_json::Value,
     pub checked: Option<String>,
+    /// The parameters that the queries in force use.
+    pub parameters: Vec<String>,
+    /// The parameters that a job without a file needs. `None` if the builder may supply them itself.
+    pub required_parameters: Option<Vec<String>>,
+    /// The manifest's option `name`, if that is known to make the files' names.
+    pub name_setting: Option<String>,
 }
 
 pub async fn registered_terms(
@@ -83,9 +94,13 @@ pub async fn registered_terms(
 ) -> Result<Option<RegisteredTerms>, StoreError> {
     let query = sqlx::query_as!(
         RegisteredTerms,
-        "-- store::registered_terms
-         SELECT revision, endpoint, manifest, contract, rules, digests ->> 'checked' AS checked
-         FROM destinations WHERE tenant_id = $1 AND id = $2",
+        r#"-- store::registered_terms
+         SELECT destination.revision, endpoint, manifest, contract, rules, digests ->> 'checked' AS checked,
+                coalesce(parameters, '{}') AS "parameters!", required_parameters,
+                CASE WHEN manifest @> '{"destination": {"file": "builtin:sftp"}}' AND NOT description ? 'settings.name'
+                     THEN manifest #>> '{options,name}' END AS name_setting
+         FROM destinations AS destination LEFT JOIN destination_versions ON destination_id = id AND in_force_since IS NOT NULL
+         WHERE tenant_id = $1 AND id = $2"#,
         tenant,
         destination
     );

@@ -55,6 +55,8 @@ pub struct ServedVersion<'a> {
     pub digest: &'a str,
     pub query_digest: &'a str,
     pub parameters: &'a [String],
+    pub required_parameters: Option<&'a [String]>,
+    pub typed_parameters: &'a [String],
     pub description: &'a BTreeMap<String, String>,
     pub schedules: &'a [Schedule],
     #[serde(skip)]

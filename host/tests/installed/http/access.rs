@@ -12,16 +12,16 @@ use waybill_tests::{ApiHost, Proxy, SftpPartner, repository};
 const NEEDS: [(&str, &str); 8] = [
     (
         "reader",
-        "installation.concerns job.statistics destination.show schedule.list destination.serial job.list job.show job.explain job.receipt job.events job.history event.follow destination.list destination.show_standing_order installation.tenants access.whoami",
+        "installation.concerns job.statistics destination.show destination.show_setup schedule.list destination.serial job.list job.show job.explain job.receipt job.events job.history event.follow destination.list destination.show_standing_order installation.tenants access.whoami",
     ),
     (
         "reader*",
         "partner.list partner.show outbox.list outbox.show installation.hosts installation.doctor database.show",
     ),
-    ("creator", "job.create job.send_file"),
+    ("creator", "job.create job.send_file destination.run_now"),
     (
         "operator",
-        "job.cancel_many job.approve job.release destination.state_serial schedule.resume schedule.send_period schedule.skip_period schedule.approve_query job.edit job.cancel job.look destination.pause destination.enable destination.resume destination.check destination.try_query destination.search access.audit",
+        "job.cancel_many job.approve job.release destination.state_serial schedule.resume schedule.send_period schedule.skip_period schedule.approve_query job.edit job.cancel job.look destination.pause destination.enable destination.resume destination.check destination.try_query destination.preview destination.search access.audit",
     ),
     ("operator*", "outbox.replay"),
     ("replacer", "job.replace job.adopt destination.replace_unsent destination.give_standing_order"),

@@ -2,6 +2,7 @@
 
 mod buckets;
 mod harm;
+mod key_changes;
 mod logins;
 mod outages;
 mod partner_add;

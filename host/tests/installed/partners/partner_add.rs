@@ -7,7 +7,7 @@ use waybill_bundle::Manifest;
 use waybill_rules::job::contract::Contract;
 use waybill_tests::installation::{CSV, ROWS, login};
 use waybill_tests::object_store::{BUCKET, PREFIX};
-use waybill_tests::{Database, Installation, Moto, Sshd};
+use waybill_tests::{CommandOutput, Database, Installation, Moto, Sshd};
 
 #[tokio::test]
 async fn plg_01_an_added_partner_gets_a_querys_rows_at_openssh_once_its_host_key_is_confirmed() -> anyhow::Result<()> {
@@ -38,26 +38,67 @@ async fn plg_01_an_added_partner_gets_a_querys_rows_at_openssh_once_its_host_key
         .says(0, &["Completed"]);
     let expected = format!("id,city,tenant\r\n7,Köln,{}\r\n", added["tenant"].as_str().unwrap());
     assert_eq!((server.fetch("one.csv").await?, server.times_created("one.csv")?), (expected.into_bytes(), 1));
-    installation.run("waybill job create --destination acme --scope town=Köln --wait").says(4, &["Rejected"]);
+    installation
+        .run("waybill job create --destination acme --scope city=a --scope town=b --wait")
+        .says(4, &["Rejected"]);
     Ok(())
 }
 
+/// Runs a command on a terminal, and types these lines.
+fn typed(installation: &Installation, command: &str, lines: &[&str]) -> CommandOutput {
+    std::fs::write(installation.path("answers"), lines.join("\n") + "\n").unwrap();
+    installation.run(&format!("script -qec '{command}' /dev/null <answers"))
+}
+
 #[tokio::test]
-async fn at_a_terminal_only_what_is_answered_with_yes_is_promised() -> anyhow::Result<()> {
+async fn at_a_terminal_each_wrong_answer_is_asked_again_and_only_a_yes_is_promised() -> anyhow::Result<()> {
     let (database, server) = (Database::fresh().await?, Sshd::start().await?);
     let installation = Installation::on(&database)?;
-    let typed = |answers: &str| {
-        std::fs::write(installation.path("answers"), answers).unwrap();
-        installation
-            .run(&format!("script -qec 'waybill partner add acme {} --from-env DB' /dev/null <answers", login(&server)))
-    };
-    typed("\n").says(4, &["presents the host key SHA256:", "HostKeyNotConfirmed"]);
-    typed("yes\nSELECT 1 AS one\nyes\nperhaps\nY\n\nno\n\n2 days\n{final}.done\nmail \"7\"\n")
-        .says(0, &["answer yes or no"]);
-    let contract = Manifest::parse(&installation.read("partners/acme/partner.toml")?)?.contract;
-    let expected = "agreement = 'mail \"7\"'\npublishes_whole = true\nkeeps_seconds = 172800\n\
-                    auxiliary = [{ name = '{final}.done', trigger = true }]";
-    assert_eq!(contract, toml::from_str(expected)?);
+    installation.ok("ssh-keygen -q -t ed25519 -N '' -f stranger");
+    let (address, key) = (format!("sftp://{}@127.0.0.1:{}", server.user(), server.port()), server.client_key());
+    let (missing, key) = (format!("{address}/missing"), key.display().to_string());
+    let query = "SELECT :city AS city, 7 AS id WHERE :period_start::timestamptz < :period_end::timestamptz";
+    let answers: [&[&str]; 10] = [
+        &["ftp://host", &missing, "no", &missing, "yes"],
+        &["nowhere", "stranger", "login", &key, "address", &address],
+        &["excel", "csv"],
+        &["$UNSET", "database", "$DB"],
+        &["SELECT nmae", query, "yes"],
+        &["ab", "settings", "delimiter=;", ""],
+        &["{day}.csv", "feed-{date}.csv"],
+        &["0 25 * * *", "0 6,18 * * *", "Köln", "Berlin", "Europe/Berlin", "name", "feed.csv", "yes", "their mail"],
+        &["perhaps", "Y", "", "no", "", "2 days", "mail \"7\"", "{final}.done"],
+        &["settings", "header=no", "", ""],
+    ];
+    typed(&installation, "waybill partner add acme", &answers.concat()).says(
+        0,
+        &[
+            "presents the host key SHA256:",
+            "rejects the login",
+            "/missing",
+            "UNSET",
+            "\"nmae\" does not exist",
+            "the setting \"delimiter\" is \"ab\"",
+            "Its columns are city, id.",
+            "would both be called feed-",
+            "answer yes or no",
+            "feed.csv: 1 row",
+            "city;id",
+            "Köln;7",
+        ],
+    );
+    let manifest = Manifest::parse(&installation.read("partners/acme/partner.toml")?)?;
+    let expected = "agreement = 'mail \"7\"'\npublishes_whole = true\nkeeps_seconds = 172800\nnames_reused = true\n\
+                    overwrites_last = 'their mail'\nauxiliary = [{ name = '{final}.done', trigger = true }]";
+    assert_eq!((manifest.contract, manifest.options["header"].as_str()), (toml::from_str(expected)?, "no"));
+    installation
+        .run("cat partners/acme/destinations.toml")
+        .says(0, &["0 6,18 * * *", "Europe/Berlin", "city = \"Köln\""]);
+
+    typed(&installation, "waybill partner add other", &["."]).says(1, &["no bundle was written"]);
+    assert_eq!(std::fs::read_dir(installation.path("partners"))?.count(), 1, "a hidden bundle is left");
+    let help = installation.ok("waybill partner add -h").stdout;
+    assert!(help.lines().count() <= 32 && help.contains("--new-key"), "{help}");
     Ok(())
 }
 
@@ -94,6 +135,10 @@ async fn a_wrong_answer_is_named_and_leaves_no_bundle() -> anyhow::Result<()> {
         ("--to out --key-env KEY ROWS", 2, "is for an SFTP server"),
         ("--to out --option recipients=x ROWS", 2, "there is no key"),
         ("--to out --option line_ending=windows ROWS", 2, "line_ending"),
+        ("ROWS", 2, "--to"),
+        ("--to out --file-name feed.csv ROWS", 2, "--names-reused"),
+        ("--to out --file-name '{date}.csv' --schedule @hourly ROWS", 2, "would both be called"),
+        ("--to out --schedule 06:00 --from-env DB --sql 'SELECT :tenant, :city'", 2, "--schedule-scope city="),
         ("--to out --collects yes --keeps 1d ROWS", 2, "--keeps"),
     ] {
         installation.run(&format!("waybill partner add acme {}", options.replace("ROWS", ROWS))).says(code, &[says]);

@@ -2,4 +2,5 @@
 
 mod period_changes;
 pub mod periods;
+mod run_now;
 mod runs;

@@ -152,6 +152,8 @@ pub(super) fn served_version<'a>(
         digest: &version.digest,
         query_digest: &version.query_digest,
         parameters: &version.parameters,
+        required_parameters: version.required_parameters.as_deref(),
+        typed_parameters: &version.typed_parameters,
         description: &version.description,
         schedules: &destination.rules.schedules,
         occasion,

@@ -11,7 +11,7 @@ use crate::cli::arguments::UsageError;
 /// Keys of a TOML table, in the order in which they are written.
 pub(super) type Entries = Vec<(&'static str, Value)>;
 
-#[derive(Debug, clap::Args)]
+#[derive(Debug, Clone, clap::Args)]
 pub(super) struct AccessOptions {
     /// A file with the private key's passphrase.
     #[arg(long, value_name = "FILE")]

@@ -2,64 +2,55 @@
 
 use std::io::Write as _;
 use std::os::unix::fs::OpenOptionsExt as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
+use tempfile::TempDir;
 use toml::{Table, Value};
 use uuid::Uuid;
+use waybill_bundle::Manifest;
+use waybill_plugin::{Destination, examine};
+use waybill_remote::sftp::KeyPair;
 
 use super::access::Entries;
 use super::contract::Answers;
+use super::endpoint::KEY_FILE;
+use super::file::{FileOptions, filled};
 use super::query::{ADDRESS_FILE, Query};
+use super::schedule::ScheduleOptions;
 use super::tenant::ChosenTenant;
-use crate::cli::arguments::pair;
+use crate::cli::arguments::UsageError;
 
-/// The built-in builders, each with the ending of its files.
-const FORMATS: [(&str, &str); 6] = [
-    ("csv", "csv"),
-    ("fixed-width", "txt"),
-    ("json-lines", "jsonl"),
-    ("xml", "xml"),
-    ("openpgp", "csv"),
-    ("file", "dat"),
-];
-
-#[derive(Debug, clap::Args)]
-pub(super) struct FileOptions {
-    /// The built-in builder.
-    #[arg(long, default_value = "csv", value_parser = FORMATS.map(|(name, _)| name))]
-    pub format: String,
-    /// The file's name, with {key} for the delivery key and, if wanted, {date} [default: NAME-{date}-{key}.csv].
-    #[arg(long, value_name = "NAME", value_parser = file_name)]
-    file_name: Option<String>,
-    /// Its name during the upload, with {attempt} in it. It must be one that the partner ignores.
-    #[arg(long, value_name = "NAME", default_value = ".{attempt}.part")]
-    temporary_name: String,
-    /// A setting of the builder, such as `delimiter=;`. Repeat for several.
-    #[arg(long = "option", value_name = "NAME=VALUE", value_parser = pair)]
-    options: Vec<(String, String)>,
-}
-
-/// Everything that was answered.
+/// Everything that was answered so far.
 pub(super) struct Draft {
     pub name: String,
     pub id: Uuid,
     pub tenant: ChosenTenant,
     pub endpoint: Entries,
+    pub new_key: Option<KeyPair>,
     /// None for finished files.
     pub query: Option<Query>,
     pub file: FileOptions,
+    pub schedule: ScheduleOptions,
     pub contract: Answers,
 }
 
-impl FileOptions {
-    pub fn option(&self, name: &str) -> Option<&str> {
-        self.options.iter().rfind(|(its, _)| its == name).map(|(_, value)| value.as_str())
-    }
+/// A draft, written under a hidden name that hosts ignore, and read back as a host would read it. Dropping it removes it.
+pub(super) struct Staged {
+    pub path: PathBuf,
+    pub manifest: Manifest,
+    pub destination: Destination,
+    _hidden: TempDir,
+}
 
-    pub fn ending(&self) -> &'static str {
-        FORMATS.iter().find(|(name, _)| *name == self.format).map_or("", |(_, ending)| ending)
-    }
+/// How much of a draft is written. An answer that is checked early must not fail because of one that comes later.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Extent {
+    /// The server, the query and the format.
+    Content,
+    /// Also the file's name and the contract.
+    Names,
+    Whole,
 }
 
 impl Draft {
@@ -69,41 +60,71 @@ impl Draft {
 
     /// The setting that makes each file's name.
     pub fn file_name(&self) -> String {
-        let gzip = if self.file.option("compress") == Some("gzip") { ".gz" } else { "" };
-        let pgp = if self.file.option("recipients").is_some() { ".pgp" } else { "" };
-        self.file
-            .file_name
-            .clone()
-            .unwrap_or_else(|| format!("{}-{{date}}-{{key}}.{}{gzip}{pgp}", self.name, self.file.ending()))
+        self.file.name(&self.name)
     }
 
-    pub fn write(&self, bundle: &Path) -> anyhow::Result<()> {
-        write_file(&bundle.join("partner.toml"), &self.manifest(), SHARED)?;
-        write_file(&bundle.join("destinations.toml"), &self.destinations(), SHARED)?;
-        if let Some(address) = self.query.as_ref().and_then(|query| query.secret_address.as_ref()) {
-            write_file(&bundle.join(ADDRESS_FILE), address, 0o600)?;
-            write_file(&bundle.join(".gitignore"), &format!("/{ADDRESS_FILE}\n"), SHARED)?;
+    /// Like [`Self::file_name`], but a stand-in if the extent leaves the name out.
+    pub fn file_name_within(&self, extent: Extent) -> String {
+        if extent < Extent::Names { "{key}.dat".to_owned() } else { self.file_name() }
+    }
+
+    pub fn stage(&self, partners: &Path, extent: Extent) -> anyhow::Result<Staged> {
+        let hidden =
+            tempfile::Builder::new().prefix(".new-").tempdir_in(partners).with_context(|| cannot_write(partners))?;
+        let path = hidden.path().join(&self.name);
+        self.write(&path, extent)?;
+        let mut examined = examine(&path, true)?;
+        if let Some(problem) = examined.problems.first() {
+            return Err(UsageError(format!("a host would refuse the bundle that these answers make: {problem}")).into());
+        }
+        let (manifest, destination) =
+            examined.manifest.zip(examined.destinations.pop()).context("the new bundle has no destination")?;
+        Ok(Staged { path, manifest, destination, _hidden: hidden })
+    }
+
+    fn write(&self, bundle: &Path, extent: Extent) -> anyhow::Result<()> {
+        write_file(&bundle.join("partner.toml"), &self.manifest(extent), SHARED)?;
+        write_file(&bundle.join("destinations.toml"), &self.destinations(extent), SHARED)?;
+        let address = self.query.as_ref().and_then(|query| query.secret_address.as_ref());
+        let mut ignored = String::new();
+        for (name, secret) in [(ADDRESS_FILE, address), (KEY_FILE, self.new_key.as_ref().map(|key| &key.private))] {
+            if let Some(secret) = secret {
+                write_file(&bundle.join(name), secret, 0o600)?;
+                ignored += &format!("/{name}\n");
+            }
+        }
+        if !ignored.is_empty() {
+            write_file(&bundle.join(".gitignore"), &ignored, SHARED)?;
+        }
+        if let Some(key) = &self.new_key {
+            write_file(&bundle.join(format!("{KEY_FILE}.pub")), &format!("{}\n", key.public), SHARED)?;
         }
         Ok(())
     }
 
-    fn manifest(&self) -> String {
+    fn manifest(&self, extent: Extent) -> String {
+        let (name, has_names) = (self.file_name_within(extent), extent >= Extent::Names);
         let mut options: Table =
             self.file.options.iter().map(|(name, value)| (name.clone(), value.as_str().into())).collect();
-        options.insert("name".to_owned(), self.file_name().into());
-        options.extend(self.contract.done_file.clone().map(|name| ("done_file".to_owned(), name.into())));
+        options.insert("name".to_owned(), name.as_str().into());
+        let done_file = self.contract.done_file.clone().filter(|_| has_names);
+        options.extend(done_file.map(|name| ("done_file".to_owned(), name.into())));
+        let mut pattern = filled(&name, |placeholder| if placeholder == "key" { "{key}" } else { "*" }.to_owned());
+        while pattern.contains("**") {
+            pattern = pattern.replace("**", "*");
+        }
         format!(
             include_str!("partner.toml.in"),
             partner = self.name,
-            format = self.file.format,
-            pattern = Value::from(self.file_name().replace("{date}", "*")),
+            format = self.file.format(),
+            pattern = Value::from(pattern),
             temporary = Value::from(self.file.temporary_name.as_str()),
-            contract = self.contract.toml(),
+            contract = if has_names { self.contract.toml() } else { "[contract]".to_owned() },
             options = options
         )
     }
 
-    fn destinations(&self) -> String {
+    fn destinations(&self, extent: Extent) -> String {
         let lines = |entries: Entries| {
             entries.iter().map(|(key, value)| format!("{key} = {value}")).collect::<Vec<_>>().join("\n")
         };
@@ -113,16 +134,23 @@ impl Draft {
             ("tenant", self.tenant.id.to_string().into()),
         ];
         entry.extend(self.tenant.name.clone().map(|name| ("tenant_name", name.into())));
+        entry.extend(self.schedule.time_zone.as_deref().map(|zone| ("time_zone", zone.into())));
         entry.extend(self.endpoint.clone());
         let query = self.query.as_ref().map(|query| {
             let mut entries = vec![query.database.clone(), ("sql", query.sql.as_str().into())];
             entries.extend(query.all_rows.then(|| ("all_rows", true.into())));
             format!("[destination.queries.rows]\n{}\n\n", lines(entries))
         });
+        let is_numbered = self.file_name_within(extent).contains("{serial");
+        let serial =
+            if is_numbered { "# Files are numbered, and sent one at a time.\nserial = { first = 1 }\n" } else { "" };
+        let schedule = self.schedule.entries().filter(|_| extent == Extent::Whole);
+        let schedule =
+            schedule.map(|entries| format!("\n[[destination.schedule]]\n{}\n", lines(entries))).unwrap_or_default();
         format!(
             "# Where the files go, and where their rows come from. The ids never change; secrets are only named here.\n\n\
              [[destination]]\n{}\n\n{}\
-             [destination.rules]\n# A job with any other parameter is rejected.\nscope = {}\n",
+             [destination.rules]\n# A job with any other parameter is rejected.\nscope = {}\n{serial}{schedule}",
             lines(entry),
             query.unwrap_or_default(),
             Value::from(self.parameters().collect::<Vec<_>>())
@@ -142,12 +170,6 @@ pub(super) fn write_file(path: &Path, text: &str, mode: u32) -> anyhow::Result<(
         .with_context(|| format!("{} cannot be written", path.display()))
 }
 
-fn file_name(text: &str) -> Result<String, &'static str> {
-    if !text.contains("{key}") {
-        return Err("it needs {key}, so that each delivery has a name of its own");
-    }
-    if text.replace("{key}", "").replace("{date}", "").contains(['{', '}', '*', '/']) {
-        return Err("it can have only the placeholders {key} and {date}, and no folder: that belongs in --to");
-    }
-    Ok(text.to_owned())
+pub(super) fn cannot_write(partners: &Path) -> String {
+    format!("the partners directory {} cannot be written to", partners.display())
 }

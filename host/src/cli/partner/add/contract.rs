@@ -2,7 +2,7 @@
 
 use toml::Value;
 
-use super::prompt::{Prompt, yes_or_no};
+use super::prompt::{Prompt, any_text, yes_or_no};
 use crate::cli::arguments::UsageError;
 
 const PUBLISHES_WHOLE: &str = "Does a file under its final name always show complete, never half-written?";
@@ -38,6 +38,12 @@ pub(super) struct Answers {
     /// For a folder that shows nothing: where it is agreed that the server's yes counts as delivery.
     #[arg(long, value_name = "WHERE")]
     drop_box: Option<String>,
+    /// For a file name that does not change: the partner agreed that later files use it again.
+    #[arg(long)]
+    pub names_reused: bool,
+    /// For such a name: where it is agreed that a file may replace our previous one.
+    #[arg(long, value_name = "WHERE", requires = "names_reused")]
+    pub overwrites_last: Option<String>,
     /// The only way to give a file its name, for a partner who watches for one.
     #[arg(long, value_name = "METHOD", value_parser = ["link", "rename"])]
     publish_by: Option<String>,
@@ -64,7 +70,7 @@ impl Answers {
                     &format!(
                         "This server needs the partner's word that {fact}. Where is that agreed? (Enter if nowhere)"
                     ),
-                    |text| Ok(text.to_owned()),
+                    any_text,
                 )?;
                 open.extend(answer.is_none().then(|| format!("--{} WHERE", term.replace('_', "-"))));
             }
@@ -79,18 +85,20 @@ impl Answers {
             ("whole_at_close", &self.whole_at_close),
             ("drop_box", &self.drop_box),
             ("publish_by", &self.publish_by),
+            ("overwrites_last", &self.overwrites_last),
         ]
         .into_iter()
         .filter_map(|(key, answer)| Some((key, answer.clone()?.into())))
+        .chain(self.names_reused.then(|| ("names_reused", true.into())))
         .chain(self.wait_before_publish.map(|seconds| ("wait_before_publish_seconds", seconds.into())))
     }
 
     /// Asks what the options left open.
-    pub fn complete(mut self, prompt: Prompt) -> anyhow::Result<Self> {
+    pub fn complete(&mut self, prompt: Prompt) -> anyhow::Result<()> {
         prompt.say(
             "What has the partner agreed to? Press Enter if you do not know: Waybill then does not rely on it,\n\
              and more interrupted deliveries wait for a person.",
-        )?;
+        );
         for (answer, question) in [
             (&mut self.publishes_whole, PUBLISHES_WHOLE),
             (&mut self.one_name_space, ONE_NAME_SPACE),
@@ -107,9 +115,17 @@ impl Answers {
             )
             .into());
         }
-        prompt.fill(&mut self.done_file, DONE_FILE, done_file)?;
-        prompt.fill(&mut self.agreement, AGREEMENT, |text| Ok(text.to_owned()))?;
-        Ok(self)
+        prompt.fill(&mut self.agreement, AGREEMENT, any_text)
+    }
+
+    pub fn ask_for_done_file(&mut self, prompt: Prompt) -> anyhow::Result<()> {
+        prompt.fill(&mut self.done_file, DONE_FILE, done_file)
+    }
+
+    /// Forgets the answers that [`Self::complete`] and [`Self::propose`] ask for.
+    pub fn forget(&mut self) {
+        (self.publishes_whole, self.one_name_space, self.may_remove_temporaries, self.collects) = Default::default();
+        (self.keeps, self.agreement, self.sole_writer, self.whole_at_close, self.drop_box) = Default::default();
     }
 
     /// Each term with its question and its answer.

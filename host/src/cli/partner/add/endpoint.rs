@@ -5,19 +5,23 @@ use std::path::PathBuf;
 use anyhow::bail;
 use waybill_operations::{Message, OperationError};
 use waybill_remote::SessionLimits;
-use waybill_remote::sftp::host_key_fault;
+use waybill_remote::sftp::{KeyPair, KeyType, host_key_fault};
 
 use super::access::{AccessOptions, Entries, absolute};
 use super::address::Address;
-use super::prompt::{Prompt, yes_or_no};
+use super::prompt::{Prompt, any_text, existing_file, yes_or_no};
 use crate::cli::arguments::UsageError;
+
+/// The private file in the bundle for a key that this command makes.
+pub(super) const KEY_FILE: &str = "login.key";
 
 #[derive(Debug, clap::Args)]
 pub(super) struct EndpointOptions {
-    /// `sftp://USER@HOST[:PORT]/DIRECTORY` (`/~/DIRECTORY` for one below the login's own), `s3://BUCKET/PREFIX`, or the
-    /// path of a directory.
+    /// `sftp://USER@HOST[:PORT]/DIRECTORY`, `s3://BUCKET/PREFIX`, or a directory.
+    ///
+    /// Write `/~/DIRECTORY` for a directory below the login's own.
     #[arg(long, value_name = "ADDRESS")]
-    to: String,
+    to: Option<String>,
     /// SFTP: the server's key or its SHA256 fingerprint, as the partner confirmed it. Without it, the key is shown.
     #[arg(long, value_name = "KEY")]
     host_key: Option<String>,
@@ -27,6 +31,13 @@ pub(super) struct EndpointOptions {
     /// SFTP: the environment variable with our private key.
     #[arg(long, value_name = "NAME", group = "login")]
     key_env: Option<String>,
+    /// SFTP: make a key pair, and print the public key for the partner.
+    ///
+    /// Write --new-key=rsa for a server that does not know Ed25519. The server is not checked, because it cannot know the
+    /// key yet.
+    #[arg(long, value_name = "TYPE", group = "login", num_args = 0..=1, require_equals = true)]
+    #[arg(default_missing_value = "ed25519", value_parser = key_type)]
+    new_key: Option<KeyType>,
     /// SFTP: the file with our password.
     #[arg(long, value_name = "FILE", group = "password")]
     password_file: Option<PathBuf>,
@@ -50,38 +61,133 @@ pub(super) struct EndpointOptions {
     ca_file: Option<PathBuf>,
     #[command(flatten, next_help_heading = "If the server needs more")]
     access: AccessOptions,
+    /// The server that the host key belongs to.
+    #[arg(skip)]
+    server: Option<(String, u16)>,
 }
 
 impl EndpointOptions {
-    /// The destination's keys for `destinations.toml`. One that does not fit the address is refused when that is read.
-    pub async fn complete(mut self, prompt: Prompt, may_connect: bool) -> anyhow::Result<Entries> {
-        let mut entries: Entries = match Address::parse(&self.to).map_err(|why| UsageError(format!("--to: {why}")))? {
-            Address::Directory(path) => vec![("path", absolute(&path)?)],
-            Address::Sftp { user, host, port, directory } => {
-                self.ask_for_login(prompt)?;
-                match self.host_key.as_deref().map(host_key_fault) {
-                    Some(None) => {}
-                    Some(Some(why)) => bail!(UsageError(format!("--host-key {why}"))),
-                    None if self.access.known_hosts_file.is_some() => {}
-                    None if !self.access.is_plain() => bail!(UsageError(
-                        "with --proxy, --jump or --old-algorithms, give --host-key or --known-hosts-file".to_owned()
-                    )),
-                    None if may_connect => self.host_key = Some(confirmed_host_key(&host, port, prompt).await?),
-                    None => bail!(UsageError("--no-check needs --host-key".to_owned())),
-                }
-                vec![
-                    ("host", host.into()),
-                    ("port", i64::from(port).into()),
-                    ("user", user.into()),
-                    ("directory", directory.into()),
-                ]
+    /// Completes the address, and for SFTP the host key.
+    pub async fn ask_for_address(&mut self, prompt: Prompt, may_connect: bool) -> anyhow::Result<()> {
+        if self.to.is_none() {
+            let question = "Where do the files go? (sftp://USER@HOST/DIRECTORY, s3://BUCKET/PREFIX, or a directory)";
+            let parse = |text: &str| Address::parse(text).map(|_| text.to_owned());
+            self.to = Some(prompt.require(question, "there is no address; use --to", parse)?);
+            if !self.is_sftp() {
+                self.forget_login();
+                self.forget_host_key();
             }
-            Address::Bucket { bucket, prefix } => {
-                if self.region.is_none() && self.store.is_none() {
-                    self.region = Some(
-                        prompt.require("In which AWS region is the bucket?", "a bucket needs --region or --store")?,
-                    );
+        }
+        match self.address()? {
+            Address::Sftp { host, port, .. } => {
+                if !prompt.is_interactive() {
+                    // A missing option is reported before any server is contacted.
+                    self.ask_for_login(prompt)?;
                 }
+                if self.server.replace((host.clone(), port)).is_some_and(|before| before != (host.clone(), port)) {
+                    self.host_key = None;
+                }
+                self.ask_for_host_key(&host, port, prompt, may_connect).await?;
+            }
+            Address::Bucket { .. } if self.region.is_none() && self.store.is_none() => {
+                let missing = "a bucket needs --region or --store";
+                self.region = Some(prompt.require("In which AWS region is the bucket?", missing, any_text)?);
+            }
+            Address::Directory(_) | Address::Bucket { .. } => {}
+        }
+        Ok(())
+    }
+
+    async fn ask_for_host_key(
+        &mut self,
+        host: &str,
+        port: u16,
+        prompt: Prompt,
+        may_connect: bool,
+    ) -> anyhow::Result<()> {
+        if let Some(why) = self.host_key.as_deref().and_then(host_key_fault) {
+            self.host_key = None;
+            bail!(UsageError(format!("--host-key {why}")));
+        }
+        if self.host_key.is_some() || self.access.known_hosts_file.is_some() {
+            return Ok(());
+        }
+        self.host_key = Some(if may_connect && self.access.is_plain() {
+            confirmed_host_key(host, port, prompt).await?
+        } else {
+            let missing = if self.access.is_plain() {
+                "--no-check needs --host-key"
+            } else {
+                "with --proxy, --jump or --old-algorithms, give --host-key or --known-hosts-file"
+            };
+            let parse = |text: &str| host_key_fault(text).map_or(Ok(text.to_owned()), |why| Err(format!("this {why}")));
+            prompt.require("Which host key did the partner give you? (SHA256:…)", missing, parse)?
+        });
+        Ok(())
+    }
+
+    pub fn ask_for_login(&mut self, prompt: Prompt) -> anyhow::Result<()> {
+        let has_key = self.key_file.is_some() || self.key_env.is_some() || self.new_key.is_some();
+        if !self.is_sftp() || has_key || self.password_env.is_some() || self.password_file.is_some() {
+            return Ok(());
+        }
+        let question = "Which file has our private key? (`new` or `new rsa` makes a key pair; Enter for a password)";
+        let parse = |text: &str| match text {
+            "new" => Ok((None, Some(KeyType::Ed25519))),
+            "new rsa" => Ok((None, Some(KeyType::Rsa))),
+            file => Ok((Some(existing_file(file)?), None)),
+        };
+        if let Some(key) = prompt.ask(question, parse)? {
+            (self.key_file, self.new_key) = key;
+        } else {
+            self.password_file = prompt.ask("Which file has the password? (Enter for a key)", existing_file)?;
+        }
+        if !prompt.is_interactive() {
+            let missing =
+                "there is no way to log in; use --key-file, --key-env, --new-key, --password-file or --password-env";
+            bail!(UsageError(missing.to_owned()));
+        }
+        self.ask_for_login(prompt)
+    }
+
+    pub fn forget_address(&mut self) {
+        self.to = None;
+        self.region.take_if(|_| self.store.is_none());
+    }
+
+    pub fn forget_host_key(&mut self) {
+        self.host_key = None;
+    }
+
+    pub fn forget_login(&mut self) {
+        (self.key_file, self.key_env, self.new_key, self.password_file, self.password_env) = Default::default();
+    }
+
+    pub fn is_sftp(&self) -> bool {
+        matches!(self.address(), Ok(Address::Sftp { .. }))
+    }
+
+    /// The key pair, if one was asked for. One that was `made` before is kept.
+    pub fn key_pair(&self, made: Option<KeyPair>, partner: &str) -> anyhow::Result<Option<KeyPair>> {
+        let pair = |of| made.map_or_else(|| KeyPair::generate(of, &format!("waybill-{partner}")), Ok);
+        Ok(self.new_key.map(pair).transpose()?)
+    }
+
+    fn address(&self) -> Result<Address, UsageError> {
+        Address::parse(self.to.as_deref().unwrap_or_default()).map_err(|why| UsageError(format!("--to: {why}")))
+    }
+
+    /// The destination's keys for `destinations.toml`. One that does not fit the address is refused when that is read.
+    pub fn entries(&self) -> anyhow::Result<Entries> {
+        let mut entries: Entries = match self.address()? {
+            Address::Directory(path) => vec![("path", absolute(&path)?)],
+            Address::Sftp { user, host, port, directory } => vec![
+                ("host", host.into()),
+                ("port", i64::from(port).into()),
+                ("user", user.into()),
+                ("directory", directory.into()),
+            ],
+            Address::Bucket { bucket, prefix } => {
                 let mut entries = vec![("bucket", bucket.into()), ("prefix", prefix.into())];
                 if self.access_key_file.is_none() && self.access.role.is_none() {
                     entries.push(("access_key_env", "AWS_ACCESS_KEY_ID".into()));
@@ -90,53 +196,38 @@ impl EndpointOptions {
                 entries
             }
         };
-        entries.extend(self.host_key.map(|key| ("host_keys", vec![key].into())));
+        entries.extend(self.host_key.clone().map(|key| ("host_keys", vec![key].into())));
+        entries.extend(self.new_key.map(|_| ("key_file", KEY_FILE.into())));
         for (key, text) in [
-            ("key_env", self.key_env),
-            ("password_env", self.password_env),
-            ("region", self.region),
-            ("store", self.store),
+            ("key_env", &self.key_env),
+            ("password_env", &self.password_env),
+            ("region", &self.region),
+            ("store", &self.store),
         ] {
-            entries.extend(text.map(|text| (key, text.into())));
+            entries.extend(text.as_deref().map(|text| (key, text.into())));
         }
         for (key, file) in [
-            ("key_file", self.key_file),
-            ("password_file", self.password_file),
-            ("access_key_file", self.access_key_file),
-            ("secret_key_file", self.secret_key_file),
-            ("ca_file", self.ca_file),
+            ("key_file", &self.key_file),
+            ("password_file", &self.password_file),
+            ("access_key_file", &self.access_key_file),
+            ("secret_key_file", &self.secret_key_file),
+            ("ca_file", &self.ca_file),
         ] {
             if let Some(file) = file {
-                entries.push((key, absolute(&file)?));
+                entries.push((key, absolute(file)?));
             }
         }
-        entries.extend(self.access.entries()?);
+        entries.extend(self.access.clone().entries()?);
         Ok(entries)
-    }
-
-    fn ask_for_login(&mut self, prompt: Prompt) -> anyhow::Result<()> {
-        if self.key_env.is_some() || self.password_env.is_some() || self.password_file.is_some() {
-            return Ok(());
-        }
-        prompt.fill(
-            &mut self.key_file,
-            "Which file has our private key? (Enter if we log in with a password)",
-            existing_file,
-        )?;
-        if self.key_file.is_none() {
-            let missing = "there is no way to log in; use --key-file, --key-env, --password-file or --password-env";
-            let file = prompt.ask("Which file has the password?", existing_file)?;
-            self.password_file = Some(file.ok_or_else(|| UsageError(missing.to_owned()))?);
-        }
-        Ok(())
     }
 }
 
-/// Parses the name of an existing file that was typed at a prompt, where no shell expands it.
-fn existing_file(text: &str) -> Result<PathBuf, String> {
-    let path =
-        text.strip_prefix("~/").zip(std::env::home_dir()).map_or_else(|| text.into(), |(rest, home)| home.join(rest));
-    if path.is_file() { Ok(path) } else { Err("there is no such file".to_owned()) }
+fn key_type(text: &str) -> Result<KeyType, &'static str> {
+    match text {
+        "ed25519" => Ok(KeyType::Ed25519),
+        "rsa" => Ok(KeyType::Rsa),
+        _ => Err("write ed25519 or rsa"),
+    }
 }
 
 /// The key that the server presents, once a person has confirmed it. No credential is sent before that.
@@ -148,12 +239,16 @@ async fn confirmed_host_key(host: &str, port: u16, prompt: Prompt) -> anyhow::Re
         })?;
     let algorithm = line.split(' ').next().unwrap_or_default();
     let shown = format!("{host}:{port} presents the host key {fingerprint} ({algorithm}).");
-    prompt.say(&shown)?;
+    prompt.reply(&shown);
     if prompt.ask("Is this the key that the partner gave you? [yes/no]", yes_or_no)? == Some(true) {
         return Ok(line);
     }
-    let text =
-        format!("{shown} No bundle was written. Once the partner confirms it, repeat with --host-key {fingerprint}");
+    let text = if prompt.is_interactive() {
+        "Waybill talks only to a server whose key you have confirmed. Ask the partner for it, or correct the address."
+            .to_owned()
+    } else {
+        format!("{shown} No bundle was written. Once the partner confirms it, repeat with --host-key {fingerprint}")
+    };
     bail!(OperationError::conflict("HostKeyNotConfirmed", Message::new(text)).with("fingerprint", fingerprint))
 }
 

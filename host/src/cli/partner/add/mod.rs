@@ -8,8 +8,12 @@ mod address;
 mod bundle;
 mod contract;
 mod endpoint;
+mod file;
+mod interview;
 mod prompt;
 mod query;
+mod schedule;
+mod steps;
 mod tenant;
 mod test_case;
 
@@ -18,34 +22,47 @@ use std::path::Path;
 use anyhow::Context as _;
 use serde_json::json;
 use uuid::Uuid;
-use waybill_bundle::Manifest;
-use waybill_operations::server_check::{self, findings_text};
-use waybill_operations::{Message, OperationError, RefusalKind};
-use waybill_plugin::{Destination, examine, examine_all};
-use waybill_remote::Finding;
+use waybill_operations::{Message, OperationError};
+use waybill_plugin::examine_all;
 use waybill_service::config::Config;
 
-use self::bundle::{Draft, FileOptions};
+use self::bundle::{Draft, cannot_write};
+use self::interview::{Interview, Progress};
 use self::prompt::Prompt;
-use crate::cli::arguments::UsageError;
 use crate::cli::output::{Ended, Output};
+
+pub(super) const SHORT_HELP: &str =
+    "In a terminal, `waybill partner add NAME` asks for the rest. --help lists all options.";
 
 pub(super) const HELP: &str = "\
 Examples:
-  waybill partner add acme --to sftp://alder@sftp.acme.example/inbox          (asks for the rest)
+  waybill partner add acme          (asks for the rest)
   waybill partner add acme --to sftp://alder@sftp.acme.example/inbox --key-file acme.key --host-key SHA256:… \\
-      --from-env CRM_URL --sql-file orders.sql --may-remove-temporaries yes --keeps 7d --no-input
+      --from-env CRM_URL --sql-file orders.sql --schedule 06:00 --time-zone Europe/Berlin --no-input
 
-In a terminal, it asks for what the options leave open. A term of the contract that nobody answers is not promised. The \
-server is checked with scratch files, which are removed again; the query is prepared by its database, but not run.
+In a terminal, it asks for what the options leave open, checks each answer at once, and shows the first lines of the \
+file. Without a terminal, the query is prepared by its database, but not run. The server is checked with scratch files, \
+which are removed again. A term of the contract that nobody answers is not promised.
 
 Exit code 0: added; 2: an answer is missing or wrong; 4: the partner exists, the host key is not confirmed, or the server \
 or the query cannot be used as described; 5: the server or the database could not be reached. Unless it is 0, no bundle \
 is written.";
 
+/// Leaves only the options that most partners need in the short help, under one heading.
+pub(super) fn shorten_help(argument: clap::Arg) -> clap::Arg {
+    const USUAL: [&str; 9] = ["name", "to", "key_file", "new_key", "from", "sql", "format", "file_name", "schedule"];
+    if USUAL.contains(&argument.get_id().as_str()) {
+        argument.help_heading(None)
+    } else {
+        argument.hide_short_help(true)
+    }
+}
+
 #[derive(Debug, clap::Args)]
 pub(in crate::cli) struct Add {
-    /// The partner's name: a-z, 0-9 and `-`. Its bundle and its destination are called the same.
+    /// The partner's name: a-z, 0-9 and `-`.
+    ///
+    /// Its bundle and its destination are called the same.
     #[arg(value_parser = partner_name)]
     name: String,
     /// Whose data it gets: a name or an id. A new name makes a new tenant. Not needed while there is at most one.
@@ -62,7 +79,9 @@ pub(in crate::cli) struct Add {
     #[command(flatten, next_help_heading = "Where rows come from")]
     query: query::QueryOptions,
     #[command(flatten, next_help_heading = "The file")]
-    file: FileOptions,
+    file: file::FileOptions,
+    #[command(flatten, next_help_heading = "When files are sent")]
+    schedule: schedule::ScheduleOptions,
     #[command(flatten, next_help_heading = "What the partner agreed to")]
     contract: contract::Answers,
 }
@@ -70,53 +89,33 @@ pub(in crate::cli) struct Add {
 impl Add {
     pub async fn run(self, config: &Config, embedded: bool, output: Output) -> anyhow::Result<Ended> {
         let (partners, prompt) = (&config.directories.partners, Prompt::new(self.no_input || output.is_json()));
-        let cannot_write = || format!("the partners directory {} cannot be written to", partners.display());
-        std::fs::create_dir_all(partners).with_context(cannot_write)?;
-
+        std::fs::create_dir_all(partners).with_context(|| cannot_write(partners))?;
         refuse_existing(&self.name, config)?;
-        let mut draft = Draft {
+        let draft = Draft {
+            name: self.name,
             id: Uuid::new_v4(),
             tenant: tenant::choose(partners, self.tenant.as_deref())?,
-            endpoint: self.endpoint.complete(prompt, !self.no_check).await?,
-            query: (self.file.format != "file").then(|| self.query.complete(prompt, config)).transpose()?,
-            contract: self.contract.complete(prompt)?,
+            endpoint: Vec::new(),
+            new_key: None,
+            query: None,
             file: self.file,
-            name: self.name,
+            schedule: self.schedule,
+            contract: self.contract,
         };
-        let hidden = tempfile::Builder::new().prefix(".new-").tempdir_in(partners).with_context(cannot_write)?;
-        let staged = hidden.path().join(&draft.name);
-        draft.write(&staged)?;
-        let (mut manifest, destination) = read_back(&staged)?;
-        let (mut findings, mut columns) = (Vec::new(), None);
-        if !self.no_check {
-            output.say(&format!("Checking {} with scratch files.", destination.endpoint))?;
-            let mut report = server_check::check_unrecorded(&destination, &manifest).await;
-            let advice = report.findings.iter().find(|one| one.about == "publish").and_then(|one| one.next.clone());
-            let (before, open) = (draft.contract.toml(), draft.contract.propose(&advice.unwrap_or_default(), prompt)?);
-            if draft.contract.toml() != before {
-                std::fs::remove_dir_all(&staged).with_context(cannot_write)?;
-                draft.write(&staged)?;
-                manifest = read_back(&staged)?.0;
-                report = server_check::check_unrecorded(&destination, &manifest).await;
-            }
-            findings = agreeing(report, &open)?;
-            output.say(&findings_text(&findings))?;
-            if let Some(query) = &draft.query {
-                columns = query.columns(&destination).await?;
-            }
-        }
-        if columns.is_none() && draft.query.is_some() {
-            output.say("The query has not been checked, so the test case has sample columns.")?;
-        }
-        test_case::write(&staged, &draft, columns).await?;
+        let (endpoint, query, may_connect) = (self.endpoint, self.query, !self.no_check);
+        let mut interview =
+            Interview { draft, endpoint, query, config, prompt, output, may_connect, progress: Progress::default() };
+        let staged = interview.run().await?;
+        let (draft, findings) = (interview.draft, interview.progress.findings);
         let bundle = partners.join(&draft.name);
-        std::fs::rename(&staged, &bundle).with_context(cannot_write)?;
+        std::fs::rename(&staged.path, &bundle).with_context(|| cannot_write(partners))?;
         let document = json!({
             "outcome": "Added", "bundle": bundle, "partner": draft.name, "destination": draft.id,
-            "tenant": draft.tenant.id, "tenant_name": draft.tenant.name, "contract": manifest.contract,
-            "checked": !self.no_check, "findings": findings,
+            "tenant": draft.tenant.id, "tenant_name": draft.tenant.name, "contract": staged.manifest.contract,
+            "checked": findings.is_some(), "findings": findings.as_deref().unwrap_or_default(),
+            "public_key": draft.new_key.as_ref().map(|key| &key.public),
         });
-        output.answer(&document, || added(&draft, &bundle, embedded))?;
+        output.answer(&document, || added(&draft, &bundle, embedded, findings.is_some()))?;
         Ok(Ended::Done)
     }
 }
@@ -143,55 +142,52 @@ fn refuse_existing(name: &str, config: &Config) -> Result<(), OperationError> {
     Err(OperationError::conflict("Exists", Message::new(text)))
 }
 
-/// Reads the new bundle as a host would.
-fn read_back(bundle: &Path) -> anyhow::Result<(Manifest, Destination)> {
-    let mut examined = examine(bundle, true)?;
-    if let Some(problem) = examined.problems.first() {
-        return Err(UsageError(format!("a host would refuse the bundle that these answers make: {problem}")).into());
-    }
-    examined.manifest.zip(examined.destinations.pop()).context("the new bundle has no destination")
-}
-
-fn agreeing(report: server_check::CheckReport, proposed: &[String]) -> anyhow::Result<Vec<Finding>> {
-    let Some(kind) = report.refusal else { return Ok(report.findings) };
-    let why = match &report.problem {
-        Some(problem) => endpoint::in_terms_of_options(problem),
-        None => endpoint::in_terms_of_options(&format!(
-            "the server does not do what this bundle needs:\n{}",
-            findings_text(&report.findings)
-        )),
-    };
-    let next = if proposed.is_empty() {
-        "--no-check writes it without this check".to_owned()
-    } else {
-        format!("Once the partner agrees, repeat with {}", proposed.join(" "))
-    };
-    let message = Message::new(format!("{why}\nNo bundle was written. {next}."));
-    let refuse = if kind == RefusalKind::TryAgain { OperationError::try_again } else { OperationError::conflict };
-    Err(refuse(report.outcome, message).with("findings", json!(report.findings)).into())
-}
-
-fn added(draft: &Draft, bundle: &Path, embedded: bool) -> String {
-    let (name, tenant, bundle) = (&draft.name, &draft.tenant, bundle.display());
+fn added(draft: &Draft, bundle: &Path, embedded: bool, is_checked: bool) -> String {
+    let (name, tenant) = (&draft.name, &draft.tenant);
     let embedded =
         if embedded || draft.query.as_ref().is_some_and(|query| query.is_embedded) { " --embedded" } else { "" };
-    let mut create = format!("waybill job create{embedded} --destination {name}");
-    if !tenant.is_only {
-        create += &format!(" --tenant {}", tenant.typed());
+    let of_tenant = if tenant.is_only { String::new() } else { format!(" --tenant {}", tenant.typed()) };
+    let mut next = vec![format!("waybill serve{embedded}    # a host that is running picks it up by itself")];
+    if !is_checked {
+        let when = if draft.new_key.is_some() {
+            "once they have installed the key"
+        } else {
+            "the server has not been checked"
+        };
+        next.push(format!("waybill partner check{embedded} {name} --as YOU    # {when}"));
     }
-    if draft.query.is_none() {
-        create += " --file PATH";
+    if draft.schedule.is_set() {
+        if !is_checked {
+            next.push(format!(
+                "waybill destination resume{embedded} {name}{of_tenant} --as YOU    # if a run was refused before that"
+            ));
+        }
+        next.push(format!(
+            "waybill destination run{embedded} {name}{of_tenant} --as YOU    # sends a file ahead of the schedule"
+        ));
+    } else {
+        let file = if draft.query.is_none() { " --file PATH" } else { "" };
+        let scope =
+            draft.parameters().fold(String::new(), |scope, parameter| format!("{scope} --scope {parameter}=VALUE"));
+        next.push(format!("waybill job create{embedded} --destination {name}{of_tenant}{file}{scope} --as YOU --wait"));
     }
-    for parameter in draft.parameters() {
-        create += &format!(" --scope {parameter}=VALUE");
-    }
+    let key = draft.new_key.as_ref().map(|key| {
+        let file = bundle.join(endpoint::KEY_FILE);
+        format!(
+            "Send the partner this public key. The private key is {}, and stays with you.\n{}\n",
+            file.display(),
+            key.public
+        )
+    });
     format!(
-        "\nAdded: {bundle}\n  files     {}\n  tenant    {} ({}:tenant in queries is {})\n  promised  {}\n\
-         Next:\n  waybill serve{embedded}    # a host that is running picks it up by itself\n  {create} --as YOU --wait",
+        "\nAdded: {}\n  files     {}\n  tenant    {} ({}:tenant in queries is {})\n  promised  {}\n{}Next:\n  {}",
+        bundle.display(),
         draft.file_name(),
         tenant.typed(),
         if tenant.is_new { "new; " } else { "" },
         tenant.id,
-        draft.contract.summary()
+        draft.contract.summary(),
+        key.unwrap_or_default(),
+        next.join("\n  ")
     )
 }

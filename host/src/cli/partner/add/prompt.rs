@@ -1,10 +1,17 @@
 //! Questions to the person at the terminal. Without one, every question stays unanswered.
 
 use std::io::{IsTerminal as _, Write as _};
+use std::path::PathBuf;
 
-use anyhow::ensure;
+use waybill_operations::{OperationError, command_line};
 
 use crate::cli::arguments::UsageError;
+use crate::cli::output::Output;
+
+/// Nobody can answer any more, so asking again is pointless.
+#[derive(Debug, thiserror::Error)]
+#[error("the input ended; no bundle was written")]
+pub(super) struct InputEnded;
 
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Prompt {
@@ -16,29 +23,53 @@ impl Prompt {
         Self { interactive: !no_input && std::io::stdin().is_terminal() }
     }
 
+    pub const fn is_interactive(self) -> bool {
+        self.interactive
+    }
+
     /// Introduces the next questions.
-    pub fn say(self, text: &str) -> anyhow::Result<()> {
+    pub fn say(self, text: &str) {
         if self.interactive {
-            writeln!(std::io::stderr(), "\n{text}")?;
+            Output::new(false).notice(&format!("\n{text}"));
         }
-        Ok(())
+    }
+
+    /// Says what came of the last answer.
+    pub fn reply(self, text: &str) {
+        if self.interactive {
+            Output::new(false).notice(&format!("  {}", text.replace('\n', "\n  ")));
+        }
+    }
+
+    pub fn reply_with_error(self, error: &anyhow::Error) {
+        self.reply(&match error.downcast_ref() {
+            Some(OperationError::Refused(refusal)) => command_line::message(&refusal.message),
+            _ => format!("{error:#}"),
+        });
+    }
+
+    /// The words with which a refusal gives up. At a terminal there are none, because the dialogue goes on.
+    pub const fn giving_up(self, words: &str) -> &str {
+        if self.interactive { "" } else { words }
     }
 
     /// Asks until `parse` accepts the answer. An empty line is no answer.
-    pub fn ask<T>(self, question: &str, parse: fn(&str) -> Result<T, String>) -> anyhow::Result<Option<T>> {
+    pub fn ask<T>(self, question: &str, parse: impl Fn(&str) -> Result<T, String>) -> anyhow::Result<Option<T>> {
         if !self.interactive {
             return Ok(None);
         }
         loop {
-            write!(std::io::stderr(), "{question} ")?;
+            write!(std::io::stderr(), "{question} ").map_err(|_| InputEnded)?;
             let mut line = String::new();
-            ensure!(std::io::stdin().read_line(&mut line)? > 0, "the input ended; no bundle was written");
-            if line.trim().is_empty() {
-                return Ok(None);
-            }
-            match parse(line.trim()) {
+            let answer = match std::io::stdin().read_line(&mut line) {
+                Err(error) if error.kind() == std::io::ErrorKind::InvalidData => Err("this is not UTF-8".to_owned()),
+                Ok(0) | Err(_) => return Err(InputEnded.into()),
+                Ok(_) if line.trim().is_empty() => return Ok(None),
+                Ok(_) => parse(line.trim()),
+            };
+            match answer {
                 Ok(answer) => return Ok(Some(answer)),
-                Err(why) => writeln!(std::io::stderr(), "  {why}")?,
+                Err(why) => self.reply(&why),
             }
         }
     }
@@ -48,7 +79,7 @@ impl Prompt {
         self,
         answer: &mut Option<T>,
         question: &str,
-        parse: fn(&str) -> Result<T, String>,
+        parse: impl Fn(&str) -> Result<T, String>,
     ) -> anyhow::Result<()> {
         if answer.is_none() {
             *answer = self.ask(question, parse)?;
@@ -56,10 +87,28 @@ impl Prompt {
         Ok(())
     }
 
-    /// Asks for a text without which there is no bundle. `missing` says which options give it.
-    pub fn require(self, question: &str, missing: &str) -> anyhow::Result<String> {
-        self.ask(question, |text| Ok(text.to_owned()))?.ok_or_else(|| UsageError(missing.to_owned()).into())
+    /// Asks for something without which there is no bundle. `missing` says which options give it.
+    pub fn require<T>(
+        self,
+        question: &str,
+        missing: &str,
+        parse: impl Fn(&str) -> Result<T, String>,
+    ) -> anyhow::Result<T> {
+        if !self.interactive {
+            return Err(UsageError(missing.to_owned()).into());
+        }
+        loop {
+            match self.ask(question, &parse)? {
+                Some(answer) => return Ok(answer),
+                None => self.reply("this needs an answer; Ctrl-C ends without a bundle"),
+            }
+        }
     }
+}
+
+#[expect(clippy::unnecessary_wraps, reason = "it is a parser that accepts everything")]
+pub(super) fn any_text(text: &str) -> Result<String, String> {
+    Ok(text.to_owned())
 }
 
 pub(super) fn yes_or_no(text: &str) -> Result<bool, String> {
@@ -68,4 +117,11 @@ pub(super) fn yes_or_no(text: &str) -> Result<bool, String> {
         "n" | "no" | "false" => Ok(false),
         _ => Err("answer yes or no".to_owned()),
     }
+}
+
+/// Parses the name of an existing file that was typed at a prompt, where no shell expands it.
+pub(super) fn existing_file(text: &str) -> Result<PathBuf, String> {
+    let path =
+        text.strip_prefix("~/").zip(std::env::home_dir()).map_or_else(|| text.into(), |(rest, home)| home.join(rest));
+    if path.is_file() { Ok(path) } else { Err("there is no such file".to_owned()) }
 }

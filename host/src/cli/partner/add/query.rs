@@ -16,7 +16,7 @@ use waybill_service::config::Config;
 use waybill_source::{Column, SourceError, check_query};
 
 use super::access::absolute;
-use super::prompt::{Prompt, yes_or_no};
+use super::prompt::{Prompt, any_text, existing_file, yes_or_no};
 use crate::cli::arguments::UsageError;
 
 /// The private file in the bundle for an address that has a password.
@@ -27,8 +27,10 @@ const LONGEST_QUERY_BYTES: u64 = 512 << 10;
 
 #[derive(Debug, clap::Args)]
 pub(super) struct QueryOptions {
-    /// The database, as `postgres://USER@HOST/NAME`; one with a password is kept in a private file in the bundle. For a
-    /// trial, `embedded` is the private database of `serve --embedded`.
+    /// The database, as `postgres://USER@HOST/NAME`.
+    ///
+    /// An address with a password is kept in a private file in the bundle. For a trial, `embedded` is the private database
+    /// of `serve --embedded`.
     #[arg(long, value_name = "URL", group = "database")]
     from: Option<String>,
     /// The environment variable with that address, here and for the host.
@@ -37,7 +39,10 @@ pub(super) struct QueryOptions {
     /// The file with that address.
     #[arg(long, value_name = "FILE", group = "database")]
     from_file: Option<PathBuf>,
-    /// The query. `:tenant` is the tenant's id; any other `:name` comes from a job's --scope, as text.
+    /// The query.
+    ///
+    /// `:tenant` is the tenant's id; any other `:name` comes from a job's --scope, as text. A schedule gives
+    /// `:period_start` and `:period_end`.
     #[arg(long, value_name = "QUERY", group = "statement", allow_hyphen_values = true)]
     sql: Option<String>,
     /// The file with the query.
@@ -59,21 +64,25 @@ pub(super) struct Query {
 }
 
 impl QueryOptions {
-    pub fn complete(mut self, prompt: Prompt, config: &Config) -> anyhow::Result<Query> {
+    /// Returns a query that reads nothing, with which the database can be tried before the real one is known.
+    pub fn ask_for_database(&mut self, prompt: Prompt, config: &Config) -> anyhow::Result<Query> {
+        if self.from.is_none() && self.from_env.is_none() && self.from_file.is_none() {
+            let question =
+                "Which database has the rows? (postgres://USER@HOST/NAME, or $NAME for a variable with that)";
+            let parse = |text: &str| match text.strip_prefix('$') {
+                Some(variable) => Ok((None, Some(variable.to_owned()))),
+                None => Ok((Some(database_address(text)?), None)),
+            };
+            (self.from, self.from_env) =
+                prompt.require(question, "there is no database; use --from, --from-env or --from-file", parse)?;
+        }
         let (mut secret_address, mut is_embedded) = (None, false);
-        let database = match (self.from_env, self.from_file) {
-            (Some(variable), _) => ("url_env", variable.into()),
-            (None, Some(file)) => ("url_file", absolute(&file)?),
+        let database = match (&self.from_env, &self.from_file) {
+            (Some(variable), _) => ("url_env", variable.as_str().into()),
+            (None, Some(file)) => ("url_file", absolute(file)?),
             (None, None) => {
-                prompt.fill(
-                    &mut self.from,
-                    "Which database has the rows? (postgres://USER@HOST/NAME)",
-                    database_address,
-                )?;
-                let url = self.from.ok_or_else(|| {
-                    UsageError("there is no database; use --from, --from-env or --from-file".to_owned())
-                })?;
-                let url = database_address(&url).map_err(|why| UsageError(format!("--from: {why}")))?;
+                let url = database_address(self.from.as_deref().unwrap_or_default())
+                    .map_err(|why| UsageError(format!("--from: {why}")))?;
                 is_embedded = url == "embedded";
                 if carries_password(&url) {
                     secret_address = Some(url);
@@ -83,26 +92,59 @@ impl QueryOptions {
                 }
             }
         };
-        let sql = match (self.sql, self.sql_file) {
-            (Some(sql), _) => sql,
-            (None, Some(file)) => {
-                read_query(&file).map_err(|why| UsageError(format!("--sql-file {}: {why}", file.display())))?
+        Ok(Query { sql: "SELECT 1".to_owned(), all_rows: true, database, secret_address, is_embedded })
+    }
+
+    /// Puts the query into `query`. Returns false if the person wants to correct the database instead.
+    pub fn ask_for_sql(&mut self, query: &mut Query, prompt: Prompt) -> anyhow::Result<bool> {
+        if self.sql.is_none() && self.sql_file.is_none() {
+            prompt.say(
+                "A query can use :tenant, a job's own :parameters, and a schedule's :period_start and :period_end.",
+            );
+            let question = "Which query gives the rows? (one line, or a file's name; `back` for another database)";
+            let answer = prompt.require(question, "there is no query; use --sql or --sql-file", any_text)?;
+            match existing_file(&answer) {
+                Ok(file) => self.sql_file = Some(file),
+                Err(_) if answer == "back" => return Ok(false),
+                Err(why) if !answer.contains(' ') => bail!(UsageError(why)),
+                Err(_) => self.sql = Some(answer),
             }
-            (None, None) => {
-                prompt.require("Which query gives them? (in one line)", "there is no query; use --sql or --sql-file")?
+        }
+        let sql = match &self.sql_file {
+            Some(file) => {
+                read_query(file).map_err(|why| UsageError(format!("--sql-file {}: {why}", file.display())))?
             }
+            None => self.sql.clone().unwrap_or_default(),
         };
+        query.all_rows = match check_query(&sql) {
+            _ if sql.trim().is_empty() => bail!(UsageError("the query is empty".to_owned())),
+            Ok(()) => false,
+            Err(SourceError::NoTenant) => true,
+            Err(error) => bail!(UsageError(error.to_string())),
+        };
+        query.sql = sql;
+        Ok(true)
+    }
+
+    /// A query without `:tenant` needs a person's word that it reads no other tenant's rows.
+    pub fn confirm_all_rows(&mut self, query: &Query, prompt: Prompt) -> anyhow::Result<()> {
         let question = "The query does not use :tenant. Do all its rows belong to this one tenant? [yes/no]";
         let missing = "the query does not use :tenant; add a condition such as `tenant_id = :tenant::uuid`, or say with \
                        --all-rows that all its rows belong to this tenant";
-        let all_rows = match check_query(&sql) {
-            _ if sql.trim().is_empty() => bail!(UsageError("the query is empty".to_owned())),
-            Ok(()) => false,
-            Err(SourceError::NoTenant) if self.all_rows || prompt.ask(question, yes_or_no)? == Some(true) => true,
-            Err(SourceError::NoTenant) => bail!(UsageError(missing.to_owned())),
-            Err(error) => bail!(UsageError(error.to_string())),
-        };
-        Ok(Query { sql, all_rows, database, secret_address, is_embedded })
+        if query.all_rows && !self.all_rows && !prompt.require(question, missing, yes_or_no)? {
+            bail!(UsageError("then add a condition such as `tenant_id = :tenant::uuid`".to_owned()));
+        }
+        self.all_rows |= query.all_rows;
+        Ok(())
+    }
+
+    pub fn forget_database(&mut self) {
+        (self.from, self.from_env, self.from_file) = (None, None, None);
+    }
+
+    /// The word about all rows is forgotten too, because it was about that query.
+    pub fn forget_sql(&mut self) {
+        (self.sql, self.sql_file, self.all_rows) = (None, None, false);
     }
 }
 
@@ -113,12 +155,16 @@ impl Query {
     }
 
     /// The query's columns, as its database describes them. `None` if that is the private database and it is not running yet.
-    pub async fn columns(&self, destination: &Destination) -> Result<Option<Vec<Column>>, OperationError> {
+    pub async fn columns(
+        &self,
+        destination: &Destination,
+        prompt: Prompt,
+    ) -> Result<Option<Vec<Column>>, OperationError> {
         match destination.describe_queries(DESCRIBE_WITHIN).await.pop().map(|query| query.columns).transpose() {
             Ok(columns) => Ok(columns),
             Err(SourceError::Unreachable { .. }) if self.is_embedded => Ok(None),
             Err(error) => {
-                let message = Message::new(format!("{error}\nNo bundle was written."));
+                let message = Message::new(format!("{error}{}", prompt.giving_up("\nNo bundle was written.")));
                 Err(match error.remedy() {
                     None | Some(Remedy::Person) => OperationError::conflict("QueryRefused", message),
                     Some(Remedy::Reachable | Remedy::AnotherAttempt) => {

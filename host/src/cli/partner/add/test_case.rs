@@ -5,15 +5,28 @@ use std::path::Path;
 
 use serde_json::json;
 use toml::{Table, Value};
+use waybill_operations::partners::dated_name;
 use waybill_rehearsal::{Options, rehearse};
+use waybill_rules::zone::Zone;
 use waybill_source::Column;
+use waybill_store::Timestamp;
 
-use super::bundle::{Draft, SHARED, write_file};
+use super::bundle::{Draft, Extent, SHARED, write_file};
+use super::file::filled;
+use super::prompt::Prompt;
 use crate::cli::arguments::UsageError;
 use crate::cli::plugin::compiled_directory;
 
+const CREATED_AT: &str = "2026-03-02T08:15:00Z";
+
 /// Writes the case, and has it delivered once to a simulated server, which also makes its golden file.
-pub(super) async fn write(bundle: &Path, draft: &Draft, columns: Option<Vec<Column>>) -> anyhow::Result<()> {
+pub(super) async fn write(
+    bundle: &Path,
+    draft: &Draft,
+    extent: Extent,
+    columns: Option<Vec<Column>>,
+    prompt: Prompt,
+) -> anyhow::Result<()> {
     let columns = columns.unwrap_or_else(|| sample_columns(draft.file.option("columns").unwrap_or("number, name")));
     let (name, content) = if draft.query.is_some() {
         ("tests/rows/first.jsonl", rows(&columns))
@@ -21,12 +34,16 @@ pub(super) async fn write(bundle: &Path, draft: &Draft, columns: Option<Vec<Colu
         ("tests/first.txt", "a finished file\n".to_owned())
     };
     write_file(&bundle.join(name), &content, SHARED)?;
-    write_file(&bundle.join("tests/first.toml"), &case(draft), SHARED)?;
+    write_file(&bundle.join("tests/first.toml"), &case(draft, extent)?, SHARED)?;
     let options =
         Options { bless: true, fault: Some("plain".to_owned()), compiled: compiled_directory(), ..Options::default() };
     let report = match rehearse(bundle, &options).await {
         Err(waybill_rehearsal::RehearsalError::Bundle(refusal)) => {
-            anyhow::bail!(UsageError(format!("no bundle was written; check --option: {}", refusal.fault)))
+            anyhow::bail!(UsageError(format!(
+                "{}{}",
+                prompt.giving_up("no bundle was written; check --option: "),
+                refusal.fault
+            )))
         }
         report => report?,
     };
@@ -34,27 +51,40 @@ pub(super) async fn write(bundle: &Path, draft: &Draft, columns: Option<Vec<Colu
         return Ok(());
     }
     let wrong: Vec<String> = report.wrong().iter().map(ToString::to_string).collect();
-    Err(UsageError(format!(
-        "no bundle was written, because its first test fails; check --format and --option:\n  {}",
-        wrong.join("\n  ")
-    ))
+    Err(UsageError(match wrong.first().filter(|_| prompt.is_interactive()) {
+        Some(first) => plugins_own_words(first).unwrap_or_else(|| first.clone()),
+        None => format!(
+            "no bundle was written, because its first test fails; check --format and --option:\n  {}",
+            wrong.join("\n  ")
+        ),
+    })
     .into())
 }
 
-fn case(draft: &Draft) -> String {
-    let final_name = Value::from(draft.file_name().replace("{date}", "20260302").replace("{key}", "K-1"));
+/// Takes the plugin's message out of the report of a failed test, where it stands in quotes.
+fn plugins_own_words(report: &str) -> Option<String> {
+    serde_json::from_str(report.split_once("the plugin failed (invalid): ")?.1).ok()
+}
+
+fn case(draft: &Draft, extent: Extent) -> anyhow::Result<String> {
+    let created_at = Timestamp::try_from(CREATED_AT.to_owned()).map_err(anyhow::Error::msg)?;
+    let dated = dated_name(&draft.file_name_within(extent), created_at.0, &Zone::default());
+    let final_name = Value::from(filled(&dated, |placeholder| match placeholder.split_once(':') {
+        Some((_, digits)) => format!("{:0width$}", 1, width = digits.parse().unwrap_or(1)),
+        None => if placeholder == "key" { "K-1" } else { "1" }.to_owned(),
+    }));
     let expected = format!("golden = \"golden/first.{}\"", draft.file.ending());
     if draft.query.is_none() {
-        return format!(
-            "# For `waybill plugin test`: a finished file, and its name.\nkey = \"K-1\"\nfinal_name = {final_name}\nfile = \"first.txt\"\n"
-        );
+        return Ok(format!(
+            "# For `waybill plugin test`: a finished file, and its name.\nkey = \"K-1\"\ncreated_at = {CREATED_AT}\nfinal_name = {final_name}\nfile = \"first.txt\"\n"
+        ));
     }
     let scope: Table = draft.parameters().map(|name| (name.to_owned(), "sample".into())).collect();
-    format!(
+    Ok(format!(
         "# For `waybill plugin test`: the file that this job must make of these made-up rows, and its name.\n\
-         key = \"K-1\"\ncreated_at = 2026-03-02T08:15:00Z\nfinal_name = {final_name}\n{expected}\n\n\
+         key = \"K-1\"\ncreated_at = {CREATED_AT}\nfinal_name = {final_name}\n{expected}\n\n\
          [scope]\n{scope}\n[rows]\nrows = \"rows/first.jsonl\"\n"
-    )
+    ))
 }
 
 /// The columns that a builder's setting names, for a query whose own are not known.

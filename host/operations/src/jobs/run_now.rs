@@ -1,0 +1,206 @@
+//! "Run now": the job that a destination's schedule would create if it were due at this moment.
+//!
+//! Such a run ends the schedule's current period, and the next scheduled run starts where it ends. So each row of a
+//! query that uses the period is still in exactly one file. A destination without a schedule gets an ordinary job.
+
+use std::collections::BTreeMap;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use time::OffsetDateTime;
+use uuid::Uuid;
+use waybill_rules::policy::DestinationRules;
+use waybill_rules::schedule::PERIOD;
+use waybill_store::schedules::{self, EarlyRun, PeriodJob, ScheduleState};
+use waybill_store::{self as store, Pool, Timestamp};
+
+use super::create::{CreateRequest, check_key, create, key_taken, refusal_of_key, terms_of};
+use crate::action::{Action, Input};
+use crate::destinations;
+use crate::error::OperationError;
+use crate::message::Message;
+use crate::partners::dated_name;
+use crate::words::at;
+
+#[derive(Debug)]
+pub struct RunNowRequest {
+    /// A name or an id.
+    pub destination: String,
+    pub schedule: Option<String>,
+    pub scope: BTreeMap<String, String>,
+    pub delivery_key: Option<String>,
+    /// The start of the period that the person was shown.
+    pub period_start: Option<Timestamp>,
+    pub dry_run: bool,
+    pub by: String,
+}
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize, JsonSchema)]
+pub struct RunNowAnswer {
+    /// Null in a dry run.
+    pub job: Option<Uuid>,
+    pub delivery_key: Option<String>,
+    /// Null for a destination without a schedule, and so are the period's bounds.
+    pub schedule: Option<String>,
+    pub period_start: Option<Timestamp>,
+    pub period_end: Option<Timestamp>,
+    /// What is in the file, and what that means for the next scheduled one, in sentences.
+    pub contents: String,
+}
+
+pub async fn run_now(pool: &Pool, tenant: Uuid, request: RunNowRequest) -> Result<RunNowAnswer, OperationError> {
+    let destination = destinations::existing(pool, tenant, &request.destination).await?;
+    if let Some(key) = &request.delivery_key {
+        check_key(pool, tenant, &request.destination, key).await?;
+    }
+    let mut all = schedules::list(pool, Some(tenant)).await?;
+    all.retain(|state| state.destination == destination && !state.removed);
+    let names = all.iter().map(|state| state.schedule.name.as_str()).collect::<Vec<_>>().join(", ");
+    match (&request.schedule, all.as_slice()) {
+        (None, []) => unscheduled(pool, tenant, request).await,
+        (None, [only]) => scheduled(pool, tenant, only, request).await,
+        (None, _) => {
+            Err(OperationError::invalid(format!("the destination has the schedules {names}; name one of them")))
+        }
+        (Some(name), _) => {
+            let text = format!("The destination has no schedule {name:?}.");
+            let absent = || OperationError::not_found("NoSuchSchedule", Message::new(text));
+            let state = all.iter().find(|state| state.schedule.name == *name).ok_or_else(absent)?;
+            scheduled(pool, tenant, state, request).await
+        }
+    }
+}
+
+async fn unscheduled(pool: &Pool, tenant: Uuid, request: RunNowRequest) -> Result<RunNowAnswer, OperationError> {
+    let contents = "The file has all rows that the query returns now, also those that an earlier file had.".to_owned();
+    let answer = RunNowAnswer { contents, ..RunNowAnswer::default() };
+    if request.dry_run {
+        return Ok(answer);
+    }
+    let request = CreateRequest {
+        destination: request.destination,
+        scope: request.scope.into_iter().collect(),
+        delivery_key: request.delivery_key,
+        idempotency_key: None,
+        not_before: None,
+        priority: 0,
+        by: request.by,
+        from: store::CreationDetails::default(),
+    };
+    let made = create(pool, tenant, request).await?;
+    Ok(RunNowAnswer { job: Some(made.job), delivery_key: Some(made.delivery_key), ..answer })
+}
+
+async fn scheduled(
+    pool: &Pool,
+    tenant: Uuid,
+    state: &ScheduleState,
+    request: RunNowRequest,
+) -> Result<RunNowAnswer, OperationError> {
+    if !request.scope.is_empty() {
+        return Err(OperationError::invalid(
+            "a schedule's run has that schedule's parameters; for others, create a job",
+        ));
+    }
+    let (schedule, position) = (&state.schedule, state.position());
+    let (start, end) = (position.next_start(schedule), state.now.truncate_to_second());
+    let next = position.coming_runs(schedule).next();
+    if state.held {
+        return Err(held());
+    } else if let Some(due) = next.filter(|next| *next <= state.now) {
+        let text = format!("The scheduled run of {} is due, and has no job yet. It comes first.", at(due));
+        return Err(OperationError::try_again("RunIsDue", Message::new(text)));
+    } else if request.period_start.is_some_and(|shown| shown.0.unix_timestamp() != start.unix_timestamp()) {
+        return Err(moved());
+    }
+    let terms = store::registered_terms(pool, tenant, state.destination).await?.ok_or_else(moved)?;
+    let rules = DestinationRules::deserialize(&terms.rules)?;
+    let is_reused = terms.contract.get("names_reused") == Some(&true.into());
+    if let Some(setting) = terms.name_setting.as_ref().filter(|_| !is_reused) {
+        require_own_name(setting, &rules, end, [state.last, next])?;
+    }
+    let used = terms.required_parameters.as_ref().unwrap_or(&terms.parameters);
+    let answer = RunNowAnswer {
+        schedule: Some(schedule.name.clone()),
+        period_start: Some(start.into()),
+        period_end: Some(end.into()),
+        contents: contents(PERIOD.map(|bound| used.iter().any(|name| name == bound)), start, next),
+        ..RunNowAnswer::default()
+    };
+    if request.dry_run {
+        return Ok(answer);
+    } else if end <= start {
+        return Err(OperationError::try_again("JustRan", Message::new("The schedule had a run in this very second.")));
+    }
+
+    let key = request.delivery_key.clone().unwrap_or_else(|| schedule.default_key(state.destination, end));
+    let naming = terms_of(pool, tenant, &request.destination).await?;
+    refusal_of_key(&request.destination, request.delivery_key.as_deref(), &naming, &key)?.map_or(Ok(()), Err)?;
+    if next.and_then(|next| position.due(schedule, state.destination, next)).is_some_and(|run| run.key == key) {
+        let text =
+            format!("The next scheduled run needs the delivery key {key:?}; nothing was created. Set another with ");
+        return Err(OperationError::conflict("KeyTaken", Message::new(text).input(Input::DeliveryKey)));
+    }
+    let job =
+        PeriodJob { id: Uuid::now_v7(), key: &key, scope: schedule.scope_of_period(&schedule.scope, [start, end]) };
+    let run = schedules::run_now(pool, state, end, &request.by, &job).await;
+    match run.map_err(|error| OperationError::of_write(error, Action::ListJobs { tenant }))? {
+        EarlyRun::Created => Ok(RunNowAnswer { job: Some(job.id), delivery_key: Some(key.clone()), ..answer }),
+        EarlyRun::Moved => Err(moved()),
+        EarlyRun::Held => Err(held()),
+        EarlyRun::KeyTaken => Err(key_taken(pool, tenant, &key).await?),
+    }
+}
+
+/// `uses` says whether the queries use the period's start, and its end. The text has no time that moves with the clock.
+fn contents(uses: [bool; 2], start: OffsetDateTime, next: Option<OffsetDateTime>) -> String {
+    let next = |what: &str| next.map(|next| format!(" The scheduled run at {} {what}.", at(next))).unwrap_or_default();
+    let start = at(start);
+    let earlier = "Earlier periods are not in it, even if their file was not delivered.";
+    match uses {
+        [true, true] => {
+            format!(
+                "The file has the rows from {start} until now. {earlier}{}",
+                next("then has only the rows that come later")
+            )
+        }
+        [true, false] => format!(
+            "The file has the rows since {start}. {earlier}{} The query does not use the period's end, so rows that arrive before the file is built are in both files.",
+            next("then starts from now")
+        ),
+        [false, _] => format!(
+            "The file has all rows that the query returns now, also those that an earlier file had.{}",
+            next("still takes place, and may send the same rows again")
+        ),
+    }
+}
+
+/// Where names differ only by their date, an extra file must not take the name of the run before or after it.
+fn require_own_name(
+    setting: &str,
+    rules: &DestinationRules,
+    now: OffsetDateTime,
+    neighbours: [Option<OffsetDateTime>; 2],
+) -> Result<(), OperationError> {
+    if setting.contains("{key}") || setting.contains("{serial") {
+        return Ok(());
+    }
+    let name_at = |time| dated_name(setting, time, &rules.time_zone.clone().unwrap_or_default());
+    let name = name_at(now);
+    let Some(other) = neighbours.into_iter().flatten().find(|run| name_at(*run) == name) else { return Ok(()) };
+    let text = format!(
+        "A file that is sent now would be called {name}, and that name belongs to the run at {}. Each name is used only once. If that run's file was not delivered, replace its job.",
+        at(other)
+    );
+    Err(OperationError::conflict("NameTaken", Message::new(text)))
+}
+
+fn moved() -> OperationError {
+    let text = "The schedule has had another run or was changed in the meantime; nothing was created. Check whether you still need this one.";
+    OperationError::conflict("ScheduleMoved", Message::new(text))
+}
+
+fn held() -> OperationError {
+    let text = "The schedule waits after a restore, because its rows may have been sent in the time that was lost. Accept the restore and state the schedule's last run first.";
+    OperationError::conflict("Held", Message::new(text))
+}

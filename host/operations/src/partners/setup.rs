@@ -1,0 +1,163 @@
+//! What a destination's bundle says about its server, queries and keys. No secret is part of it.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use waybill_bundle::{DESTINATIONS_FILE, MANIFEST_FILE};
+use waybill_plugin::Destination;
+use waybill_remote::sftp::{host_key_fingerprint, login_key_fingerprint};
+use waybill_remote::{Endpoint, SecretRef};
+use waybill_store::Timestamp;
+
+use crate::error::OperationError;
+
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct DestinationSetup {
+    /// The account and its SFTP server, or the store and its bucket. Null for a directory.
+    pub server: Option<String>,
+    pub folder: String,
+    /// The setting that makes each file's name, if the bundle has one.
+    pub file_name: Option<String>,
+    pub keys: Vec<KeyFacts>,
+    /// The text of each query, by its name. Null without the role operator.
+    pub queries: Option<BTreeMap<String, String>>,
+    /// The file with the server, the keys, the queries and the schedules. Without the role operator, it lacks its folder.
+    pub destinations_file: String,
+    /// The file with the contract, the format and the files' names.
+    pub partner_file: String,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct KeyFacts {
+    pub purpose: KeyPurpose,
+    pub fingerprint: Option<String>,
+    pub expires_at: Option<Timestamp>,
+    /// Where the key or password is kept. Null without the role operator.
+    pub kept_in: Option<String>,
+    /// Why the key cannot be used.
+    pub problem: Option<String>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum KeyPurpose {
+    Host,
+    KnownHosts,
+    Login,
+    NextLogin,
+    Password,
+    Encryption,
+    Signing,
+    /// The keys for encryption and signing, if one of them cannot be used.
+    Openpgp,
+}
+
+impl KeyPurpose {
+    pub const fn label(self) -> &'static str {
+        match self {
+            Self::Host => "Their host key",
+            Self::KnownHosts => "Their host keys",
+            Self::Login => "Our login key",
+            Self::NextLogin => "Our next key",
+            Self::Password => "Our password",
+            Self::Encryption => "Encrypted to",
+            Self::Signing => "Signed with",
+            Self::Openpgp => "OpenPGP keys",
+        }
+    }
+}
+
+impl KeyFacts {
+    const fn new(purpose: KeyPurpose, fingerprint: Option<String>) -> Self {
+        Self { purpose, fingerprint, expires_at: None, kept_in: None, problem: None }
+    }
+}
+
+/// `bundle` is the bundle's directory. Only an operator sees the queries, and the paths on this host.
+pub async fn setup(
+    destination: &Destination,
+    bundle: &Path,
+    for_operator: bool,
+) -> Result<DestinationSetup, OperationError> {
+    let (server, folder) = match &destination.endpoint {
+        Endpoint::Sftp(sftp) => (Some(format!("{}@{}:{}", sftp.user, sftp.host, sftp.port)), sftp.directory.clone()),
+        Endpoint::Directory(directory) => (None, directory.path.display().to_string()),
+        Endpoint::Objects(objects) => (Some(destination.endpoint.server()), format!("{}/", objects.prefix)),
+    };
+    let mut keys = ssh_keys(destination).await;
+    let own = destination.clone();
+    keys.extend(tokio::task::spawn_blocking(move || openpgp_keys(&own)).await?);
+    for key in keys.iter_mut().filter(|_| !for_operator) {
+        key.kept_in = None;
+        key.problem = key.problem.as_ref().map(|_| "it cannot be used; an operator can see why".to_owned());
+    }
+    let bundle = std::path::absolute(bundle).unwrap_or_else(|_| bundle.to_owned());
+    let file = |name: &str| if for_operator { bundle.join(name).display().to_string() } else { name.to_owned() };
+    Ok(DestinationSetup {
+        server,
+        folder,
+        file_name: destination.settings.iter().find(|(name, _)| name == "name").map(|(_, value)| value.clone()),
+        keys,
+        queries: for_operator.then(|| destination.version().query_texts.clone()),
+        destinations_file: file(DESTINATIONS_FILE),
+        partner_file: file(MANIFEST_FILE),
+    })
+}
+
+async fn ssh_keys(destination: &Destination) -> Vec<KeyFacts> {
+    let (Endpoint::Sftp(endpoint), options) = (&destination.endpoint, &destination.access.ssh) else {
+        return Vec::new();
+    };
+    let pinned = endpoint.host_keys.iter().map(|line| KeyFacts::new(KeyPurpose::Host, host_key_fingerprint(line)));
+    let mut keys: Vec<_> = pinned.collect();
+    keys.extend(options.known_hosts.as_ref().map(|file| KeyFacts {
+        kept_in: Some(file.display().to_string()),
+        ..KeyFacts::new(KeyPurpose::KnownHosts, None)
+    }));
+    for (purpose, secret) in [
+        (KeyPurpose::Login, Some(&endpoint.secret)),
+        (KeyPurpose::NextLogin, options.next_key.as_ref()),
+        (KeyPurpose::Password, options.password.as_ref()),
+    ] {
+        let Some(secret) = secret else { continue };
+        let facts = if matches!(secret, SecretRef::KeyFile(_) | SecretRef::KeyEnv(_)) {
+            match login_key_fingerprint(secret, options).await {
+                Ok(fingerprint) => KeyFacts::new(purpose, Some(fingerprint)),
+                Err(error) => KeyFacts { problem: Some(error.to_string()), ..KeyFacts::new(purpose, None) },
+            }
+        } else {
+            KeyFacts::new(KeyPurpose::Password, None)
+        };
+        keys.push(KeyFacts { kept_in: Some(place(secret)), ..facts });
+    }
+    keys
+}
+
+fn place(secret: &SecretRef) -> String {
+    match secret {
+        SecretRef::KeyFile(path) | SecretRef::PasswordFile(path) | SecretRef::StoreKeyFile(path) => {
+            path.display().to_string()
+        }
+        SecretRef::KeyEnv(name) | SecretRef::PasswordEnv(name) | SecretRef::StoreKeyEnv(name) => format!("${name}"),
+    }
+}
+
+/// This blocks while it reads the keys.
+fn openpgp_keys(destination: &Destination) -> Vec<KeyFacts> {
+    let facts = |purpose, fingerprint: &String, expires: Option<time::OffsetDateTime>| KeyFacts {
+        expires_at: expires.map(Timestamp),
+        ..KeyFacts::new(purpose, Some(fingerprint.clone()))
+    };
+    match destination.envelope() {
+        Err(error) => vec![KeyFacts { problem: Some(error.why), ..KeyFacts::new(KeyPurpose::Openpgp, None) }],
+        Ok(envelope) => {
+            let readers =
+                envelope.recipients.iter().map(|one| facts(KeyPurpose::Encryption, &one.fingerprint, one.expires));
+            readers
+                .chain(envelope.signer.iter().map(|one| facts(KeyPurpose::Signing, &one.fingerprint, one.expires)))
+                .collect()
+        }
+    }
+}

@@ -1,0 +1,165 @@
+//! A new partner's file: its format, the builder's settings, and its name.
+
+use anyhow::bail;
+
+use super::contract::Answers;
+use super::prompt::{Prompt, any_text, yes_or_no};
+use crate::cli::arguments::{UsageError, pair};
+
+/// The built-in builders, each with the ending of its files.
+const FORMATS: [(&str, &str); 6] = [
+    ("csv", "csv"),
+    ("fixed-width", "txt"),
+    ("json-lines", "jsonl"),
+    ("xml", "xml"),
+    ("openpgp", "csv"),
+    ("file", "dat"),
+];
+
+#[derive(Debug, clap::Args)]
+pub(super) struct FileOptions {
+    /// csv (the default), fixed-width, json-lines, xml, openpgp, or file.
+    ///
+    /// With `file`, there is no query, and each job brings a finished file.
+    #[arg(long, value_parser = FORMATS.map(|(name, _)| name), hide_possible_values = true)]
+    format: Option<String>,
+    /// The file's name, with {key}, {date}, {time} or {serial} in it.
+    ///
+    /// {key} is the delivery key. {date:%d%m%y} has its own format, and {serial:6} has six digits. Each name is used only
+    /// once, unless you give --names-reused. The default is NAME-{date}-{key}.csv.
+    #[arg(long, value_name = "NAME", value_parser = file_name)]
+    file_name: Option<String>,
+    /// Its name during the upload, with {attempt} in it. It must be one that the partner ignores.
+    #[arg(long, value_name = "NAME", default_value = ".{attempt}.part")]
+    pub temporary_name: String,
+    /// A setting of the builder, such as `delimiter=;`. Repeat for several.
+    #[arg(long = "option", value_name = "NAME=VALUE", value_parser = pair)]
+    pub options: Vec<(String, String)>,
+}
+
+impl FileOptions {
+    pub fn format(&self) -> &str {
+        self.format.as_deref().unwrap_or("csv")
+    }
+
+    pub fn has_query(&self) -> bool {
+        self.format() != "file"
+    }
+
+    pub fn option(&self, name: &str) -> Option<&str> {
+        self.options.iter().rfind(|(its, _)| its == name).map(|(_, value)| value.as_str())
+    }
+
+    pub fn ending(&self) -> &'static str {
+        FORMATS.iter().find(|(name, _)| *name == self.format()).map_or("", |(_, ending)| ending)
+    }
+
+    /// The setting that makes each file's name.
+    pub fn name(&self, partner: &str) -> String {
+        let gzip = if self.option("compress") == Some("gzip") { ".gz" } else { "" };
+        let pgp = if self.option("recipients").is_some() { ".pgp" } else { "" };
+        self.file_name.clone().unwrap_or_else(|| format!("{partner}-{{date}}-{{key}}.{}{gzip}{pgp}", self.ending()))
+    }
+
+    pub fn ask_for_format(&mut self, prompt: Prompt) -> anyhow::Result<()> {
+        let question = "Which format? (csv, fixed-width, json-lines, xml, or `file` for finished files) [csv]";
+        let parse = |text: &str| match FORMATS.iter().find(|(name, _)| name.eq_ignore_ascii_case(text)) {
+            Some((name, _)) => Ok((*name).to_owned()),
+            None => Err("write one of those words".to_owned()),
+        };
+        prompt.fill(&mut self.format, question, parse)
+    }
+
+    /// Asks for the one setting that most partners of this format prescribe.
+    pub fn ask_for_main_setting(&mut self, prompt: Prompt) -> anyhow::Result<()> {
+        let (name, question) = match self.format() {
+            "csv" => ("delimiter", "Which character separates the fields? (such as ; or `tab`) [,]"),
+            "fixed-width" => ("columns", "How wide is each column? (such as id=8 right zero, name=30)"),
+            _ => return Ok(()),
+        };
+        if self.option(name).is_none() {
+            self.options.extend(prompt.ask(question, any_text)?.map(|value| (name.to_owned(), value)));
+        }
+        Ok(())
+    }
+
+    pub fn change_settings(&mut self, prompt: Prompt) -> anyhow::Result<()> {
+        let question =
+            "Which setting? (such as header=no or encoding=windows-1252; NAME= removes one; Enter when done)";
+        while let Some((name, value)) = prompt.ask(question, pair)? {
+            self.options.retain(|(its, _)| its != name.trim());
+            self.options.extend((!value.is_empty()).then(|| (name.trim().to_owned(), value.trim().to_owned())));
+        }
+        Ok(())
+    }
+
+    /// Asks for the name, and for the terms of the contract that a name without a key needs.
+    pub fn ask_for_name(&mut self, partner: &str, contract: &mut Answers, prompt: Prompt) -> anyhow::Result<()> {
+        if self.file_name.is_none() {
+            prompt
+                .say("A file's name can have {key} (the delivery key), {date}, {date:%d%m%y}, {time} and {serial:6}.");
+            self.file_name = prompt.ask(&format!("What is each file called? [{}]", self.name(partner)), file_name)?;
+        }
+        let name = self.name(partner);
+        if contract.names_reused || name.contains("{key}") || name.contains("{serial") {
+            return Ok(());
+        }
+        if name.contains('{') {
+            prompt.reply("Each name is used only once, so a second file that would get the same name is not sent.");
+            return Ok(());
+        }
+        prompt.reply("Every file then has this name, so the partner cannot tell from it which delivery a file is.");
+        let missing = "this --file-name is the same for every delivery. Put {key}, {date} or {serial} into it, or add \
+                       --names-reused if the partner agreed to that. A file is then sent only once they have taken the \
+                       previous one, unless you add --overwrites-last";
+        if !prompt.require("Has the partner agreed to that? [yes/no]", missing, yes_or_no)? {
+            bail!(UsageError("then put {key}, {date} or {serial} into the name".to_owned()));
+        }
+        contract.names_reused = true;
+        let question =
+            "Where is it agreed that a file may replace our previous one? (Enter if nowhere: its job then fails)";
+        prompt.fill(&mut contract.overwrites_last, question, any_text)
+    }
+
+    /// The settings are forgotten too, because each format has its own.
+    pub fn forget_format(&mut self) {
+        self.format = None;
+        self.options.clear();
+    }
+
+    pub fn forget_name(&mut self) {
+        self.file_name = None;
+    }
+}
+
+/// Replaces each placeholder of a name by what `fill` makes of the text between its braces.
+pub(super) fn filled(name: &str, fill: impl Fn(&str) -> String) -> String {
+    let mut pieces = name.split('{');
+    let start = pieces.next().unwrap_or_default().to_owned();
+    pieces.fold(start, |filled, piece| match piece.split_once('}') {
+        Some((placeholder, rest)) => filled + &fill(placeholder) + rest,
+        None => filled + "{" + piece,
+    })
+}
+
+fn file_name(text: &str) -> Result<String, String> {
+    let is_known = |placeholder: &str| match placeholder.split_once(':') {
+        None => ["key", "date", "time", "serial"].contains(&placeholder),
+        Some(("date", format)) => {
+            !format.contains('/')
+                && format.split('%').skip(1).all(|field| field.starts_with(['Y', 'y', 'm', 'd', 'j', 'H', 'M', 'S']))
+        }
+        Some(("serial", digits)) => digits.parse::<u8>().is_ok(),
+        Some(_) => false,
+    };
+    if filled(text, |placeholder| if is_known(placeholder) { "x" } else { "{" }.to_owned())
+        .contains(['{', '}', '*', '/'])
+    {
+        return Err(
+            "it can have the placeholders {key}, {date}, {time}, {serial}, {serial:6}, and {date:%Y%m%d} with %Y, %y, \
+                    %m, %d, %j, %H, %M or %S. A folder belongs in the address"
+                .to_owned(),
+        );
+    }
+    Ok(text.to_owned())
+}

@@ -1,0 +1,354 @@
+//! Takes the steps of `partner add`. At a terminal, each answer is checked at once, and a step that fails is taken again
+//! while all other answers stay. Without a terminal, the first failure ends the command.
+//!
+//! A login that the server has refused is repeated only if the person asks for that.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+
+use serde_json::json;
+use waybill_operations::partners::{self, PreviewOptions, Trial, TrialRequest};
+use waybill_operations::server_check::{self, CheckReport, findings_text};
+use waybill_operations::{Message, OperationError, RefusalKind};
+use waybill_remote::{ConnectError, Finding, Session, SessionLimits};
+use waybill_service::config::Config;
+use waybill_source::Column;
+
+use super::bundle::{Draft, Extent, Staged};
+use super::endpoint::{EndpointOptions, in_terms_of_options};
+use super::prompt::{InputEnded, Prompt, any_text};
+use super::query::QueryOptions;
+use super::steps::{Choice, Step};
+use super::{schedule, test_case};
+use crate::cli::output::Output;
+use crate::cli::plugin::compiled_directory;
+
+pub(super) struct Interview<'a> {
+    pub draft: Draft,
+    pub endpoint: EndpointOptions,
+    pub query: QueryOptions,
+    pub config: &'a Config,
+    pub prompt: Prompt,
+    pub output: Output,
+    pub may_connect: bool,
+    pub progress: Progress,
+}
+
+pub(super) struct Progress {
+    open: BTreeSet<Step>,
+    /// The steps whose checks the person has put off.
+    postponed: BTreeSet<Step>,
+    wants_other_settings: bool,
+    columns: Option<Vec<Column>>,
+    /// `None` unless the server was checked.
+    pub findings: Option<Vec<Finding>>,
+}
+
+impl Default for Progress {
+    fn default() -> Self {
+        Self {
+            open: Step::ALL.into(),
+            postponed: BTreeSet::new(),
+            wants_other_settings: false,
+            columns: None,
+            findings: None,
+        }
+    }
+}
+
+impl Interview<'_> {
+    /// Returns the finished bundle, still under its hidden name.
+    pub async fn run(&mut self) -> anyhow::Result<Staged> {
+        loop {
+            let step = self.progress.open.pop_first().unwrap_or(Step::Finish);
+            match Box::pin(self.take(step)).await {
+                Ok(Some(finished)) => return Ok(finished),
+                Ok(None) => {}
+                Err(error) if !self.prompt.is_interactive() || error.is::<InputEnded>() => return Err(error),
+                Err(error) => {
+                    self.prompt.reply_with_error(&error);
+                    self.recover(step)?;
+                }
+            }
+        }
+    }
+
+    async fn take(&mut self, step: Step) -> anyhow::Result<Option<Staged>> {
+        let (prompt, draft) = (self.prompt, &mut self.draft);
+        match step {
+            Step::Address => self.endpoint.ask_for_address(prompt, self.may_connect).await?,
+            Step::Login => self.login().await?,
+            Step::Format => draft.file.ask_for_format(prompt)?,
+            Step::Database | Step::Query | Step::Settings if !draft.file.has_query() => draft.query = None,
+            Step::Database => self.database().await?,
+            Step::Query => self.sql().await?,
+            Step::Settings => self.settings().await?,
+            Step::Name => {
+                draft.file.ask_for_name(&draft.name, &mut draft.contract, prompt)?;
+                self.check_names()?;
+            }
+            Step::Schedule => self.schedule()?,
+            Step::Agreement => draft.contract.complete(prompt)?,
+            Step::DoneFile => {
+                draft.contract.ask_for_done_file(prompt)?;
+                self.check_names()?;
+            }
+            Step::ServerCheck => self.check_server().await?,
+            Step::Finish => return self.finish().await,
+        }
+        Ok(None)
+    }
+
+    fn recover(&mut self, failed: Step) -> anyhow::Result<()> {
+        let mut choices = failed.choices();
+        choices.retain(|choice| *choice != Choice::Change(Step::Login) || self.endpoint.is_sftp());
+        let choice = if let [only] = choices[..] {
+            only
+        } else {
+            let question = format!("What do you want to change? ({})", Choice::menu(&choices));
+            self.prompt.require(&question, "", |text| Choice::parse(&choices, text))?
+        };
+        self.progress.open.insert(failed);
+        match choice {
+            Choice::Change(step) => self.forget(step),
+            Choice::Retry => {}
+            Choice::Later => drop(self.progress.postponed.insert(failed)),
+        }
+        Ok(())
+    }
+
+    /// Forgets one step's answers, so that its questions are asked again.
+    fn forget(&mut self, step: Step) {
+        let (draft, progress) = (&mut self.draft, &mut self.progress);
+        match step {
+            Step::Address => self.endpoint.forget_address(),
+            Step::Login => {
+                self.endpoint.forget_login();
+                draft.new_key = None;
+            }
+            Step::Format => draft.file.forget_format(),
+            Step::Database => self.query.forget_database(),
+            Step::Query => self.query.forget_sql(),
+            Step::Settings => progress.wants_other_settings = true,
+            Step::Name => {
+                draft.file.forget_name();
+                (draft.contract.names_reused, draft.contract.overwrites_last) = (false, None);
+            }
+            Step::Schedule => draft.schedule.forget(),
+            Step::Agreement => draft.contract.forget(),
+            Step::DoneFile => draft.contract.done_file = None,
+            Step::ServerCheck | Step::Finish => {}
+        }
+        progress.open.extend(step.dependents().iter().chain([&step]));
+        progress.postponed.remove(&step);
+        if matches!(step, Step::Address | Step::Login) {
+            progress.postponed.retain(|other| *other == Step::Database);
+        }
+    }
+
+    fn partners(&self) -> &Path {
+        &self.config.directories.partners
+    }
+
+    fn may_log_in(&self) -> bool {
+        self.may_connect && self.draft.new_key.is_none() && !self.progress.postponed.contains(&Step::Login)
+    }
+
+    fn may_query(&self) -> bool {
+        self.may_connect && !self.progress.postponed.contains(&Step::Database)
+    }
+
+    async fn login(&mut self) -> anyhow::Result<()> {
+        self.endpoint.ask_for_login(self.prompt)?;
+        self.draft.endpoint = self.endpoint.entries()?;
+        self.draft.new_key = self.endpoint.key_pair(self.draft.new_key.take(), &self.draft.name)?;
+        if self.draft.new_key.is_some() {
+            self.prompt.reply(
+                "The public key is printed at the end. The server is checked once the partner has installed it.",
+            );
+        }
+        if !self.prompt.is_interactive() || !self.may_log_in() {
+            return Ok(());
+        }
+        let staged = self.draft.stage(self.partners(), Extent::Content)?;
+        match Session::open(&staged.destination.account(), &SessionLimits::default()).await {
+            Ok(session) => {
+                self.prompt.reply(&format!("The folder {} can be reached.", session.server().directory));
+                session.close().await;
+                Ok(())
+            }
+            Err(error) => {
+                if matches!(error, ConnectError::HostKey { .. }) {
+                    self.endpoint.forget_host_key();
+                    self.progress.open.insert(Step::Address);
+                }
+                Err(anyhow::Error::msg(without_the_files(&error.to_string())))
+            }
+        }
+    }
+
+    async fn database(&mut self) -> anyhow::Result<()> {
+        self.draft.query = Some(self.query.ask_for_database(self.prompt, self.config)?);
+        if self.prompt.is_interactive() {
+            self.describe_query().await?;
+        }
+        Ok(())
+    }
+
+    async fn sql(&mut self) -> anyhow::Result<()> {
+        let Some(query) = &mut self.draft.query else { return Ok(()) };
+        if !self.query.ask_for_sql(query, self.prompt)? {
+            self.forget(Step::Database);
+            return Ok(());
+        }
+        if self.prompt.is_interactive() {
+            self.describe_query().await?;
+        }
+        if let Some(columns) = &self.progress.columns {
+            let names: Vec<_> = columns.iter().map(|column| column.name.as_str()).collect();
+            self.prompt.reply(&format!("Its columns are {}.", names.join(", ")));
+        }
+        self.draft.query.iter().try_for_each(|query| self.query.confirm_all_rows(query, self.prompt))
+    }
+
+    /// Has the database prepare the query, without running it.
+    async fn describe_query(&mut self) -> anyhow::Result<()> {
+        self.progress.columns = None;
+        if let Some(query) = self.draft.query.as_ref().filter(|_| self.may_query()) {
+            let staged = self.draft.stage(self.partners(), Extent::Content)?;
+            self.progress.columns = query.columns(&staged.destination, self.prompt).await?;
+        }
+        Ok(())
+    }
+
+    async fn settings(&mut self) -> anyhow::Result<()> {
+        if std::mem::take(&mut self.progress.wants_other_settings) {
+            self.draft.file.change_settings(self.prompt)?;
+        } else {
+            self.draft.file.ask_for_main_setting(self.prompt)?;
+        }
+        if self.prompt.is_interactive() {
+            let staged = self.draft.stage(self.partners(), Extent::Content)?;
+            test_case::write(&staged.path, &self.draft, Extent::Content, self.progress.columns.clone(), self.prompt)
+                .await?;
+        }
+        Ok(())
+    }
+
+    fn check_names(&self) -> anyhow::Result<()> {
+        if self.prompt.is_interactive() {
+            self.draft.stage(self.partners(), Extent::Names)?;
+        }
+        Ok(())
+    }
+
+    fn schedule(&mut self) -> anyhow::Result<()> {
+        let (name, draft) = (self.draft.file_name(), &mut self.draft);
+        draft.schedule.complete(draft.query.as_ref().map(|query| query.parameters()), &name, self.prompt)?;
+        if self.draft.schedule.is_set() {
+            let staged = self.draft.stage(self.partners(), Extent::Whole)?;
+            let runs = schedule::next_runs(&staged.destination, &name, self.draft.contract.names_reused)?;
+            self.prompt.reply(&runs.unwrap_or_default());
+        }
+        Ok(())
+    }
+
+    async fn check_server(&mut self) -> anyhow::Result<()> {
+        self.progress.findings = None;
+        if !self.may_log_in() || self.progress.postponed.contains(&Step::ServerCheck) {
+            return Ok(());
+        }
+        let mut report = self.server_report(true).await?;
+        let advice = report.findings.iter().find(|one| one.about == "publish").and_then(|one| one.next.clone());
+        let before = self.draft.contract.toml();
+        let proposed = self.draft.contract.propose(&advice.unwrap_or_default(), self.prompt)?;
+        if self.draft.contract.toml() != before {
+            report = self.server_report(false).await?;
+        }
+        let findings = agreeing(report, &proposed, self.prompt)?;
+        self.output.say(&findings_text(&findings))?;
+        self.progress.findings = Some(findings);
+        Ok(())
+    }
+
+    async fn server_report(&self, is_first: bool) -> anyhow::Result<CheckReport> {
+        let staged = self.draft.stage(self.partners(), Extent::Whole)?;
+        if is_first {
+            self.output.say(&format!("Checking {} with scratch files.", staged.destination.endpoint))?;
+        }
+        Ok(server_check::check_unrecorded(&staged.destination, &staged.manifest).await)
+    }
+
+    /// Returns `None` if the person wants to change an answer after seeing the file.
+    async fn finish(&mut self) -> anyhow::Result<Option<Staged>> {
+        if self.prompt.is_interactive() {
+            let mut choices = Step::Finish.choices();
+            choices.retain(|choice| *choice != Choice::Retry);
+            self.show_file().await?;
+            let question =
+                format!("Press Enter to add the partner, or say what to change: ({})", Choice::menu(&choices));
+            if let Some(Choice::Change(step)) = self.prompt.ask(&question, |text| Choice::parse(&choices, text))? {
+                self.forget(step);
+                return Ok(None);
+            }
+        } else {
+            self.describe_query().await?;
+        }
+        let (staged, columns) = (self.draft.stage(self.partners(), Extent::Whole)?, self.progress.columns.clone());
+        if columns.is_none() && self.draft.query.is_some() {
+            self.output.say("The query has not been checked, so the test case has sample columns.")?;
+        }
+        test_case::write(&staged.path, &self.draft, Extent::Whole, columns, self.prompt).await?;
+        Ok(Some(staged))
+    }
+
+    /// Builds the real file, as `destination preview` does. A failure is shown too, and the person decides what follows.
+    async fn show_file(&self) -> anyhow::Result<()> {
+        if self.draft.query.is_none() || self.progress.columns.is_none() {
+            self.prompt.say(&format!("The files will be called {}.", self.draft.file_name()));
+            return Ok(());
+        }
+        let mut request = TrialRequest::default();
+        for name in self.draft.parameters().filter(|_| !self.draft.schedule.is_set()) {
+            let value = self.prompt.ask(&format!("For a preview of the file, which value has :{name}?"), any_text)?;
+            request.scope.extend(value.map(|value| (name.to_owned(), value)));
+        }
+        let staged = self.draft.stage(self.partners(), Extent::Whole)?;
+        let preview = async {
+            let compiled = compiled_directory().unwrap_or_default();
+            let served = partners::load(&staged.path, &staged.manifest, self.draft.id, &compiled).await?;
+            let trial = Trial::new(&served.destination, &[], waybill_telemetry::wall_clock(), request)?;
+            partners::preview(&served, trial, PreviewOptions { lines: 5, with_content: false }).await
+        };
+        match preview.await {
+            Ok(preview) => self.prompt.say(&format!("{}\n", preview.in_words())),
+            Err(error) => {
+                self.prompt.say("There is no preview of the file:");
+                self.prompt.reply_with_error(&error.into());
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Leaves out a host's advice to edit `destinations.toml`, which does not exist yet.
+fn without_the_files(problem: &str) -> String {
+    let advice = problem.rfind("destinations.toml").and_then(|end| problem.get(..end));
+    let start = advice.and_then(|before| before.rfind("; ").max(before.rfind(". ")));
+    start.and_then(|start| problem.get(..start)).map_or_else(|| in_terms_of_options(problem), str::to_owned)
+}
+
+fn agreeing(report: CheckReport, proposed: &[String], prompt: Prompt) -> anyhow::Result<Vec<Finding>> {
+    let Some(kind) = report.refusal else { return Ok(report.findings) };
+    let why = in_terms_of_options(&report.problem.clone().unwrap_or_else(|| {
+        format!("the server does not do what this bundle needs:\n{}", findings_text(&report.findings))
+    }));
+    let next = if proposed.is_empty() {
+        "--no-check writes it without this check".to_owned()
+    } else {
+        format!("Once the partner agrees, repeat with {}", proposed.join(" "))
+    };
+    let message = Message::new(why + prompt.giving_up(&format!("\nNo bundle was written. {next}.")));
+    let refuse = if kind == RefusalKind::TryAgain { OperationError::try_again } else { OperationError::conflict };
+    Err(refuse(report.outcome, message).with("findings", json!(report.findings)).into())
+}

@@ -1,0 +1,62 @@
+//! `waybill destination preview`: builds a destination's file without sending it.
+
+use std::io::Write as _;
+use std::os::unix::fs::OpenOptionsExt as _;
+use std::path::PathBuf;
+
+use anyhow::Context as _;
+use waybill_api::requests::partners::PreviewFile;
+
+use crate::cli::arguments::{By, Tenant, pair};
+use crate::cli::backend::Backend;
+use crate::cli::output::{Ended, Output};
+
+#[derive(Debug, clap::Args)]
+pub(in crate::cli) struct Preview {
+    /// The destination's name or id.
+    destination: String,
+    /// A parameter of the query. It overrides the schedule's. Repeat for several.
+    #[arg(long, value_name = "NAME=VALUE", value_parser = pair)]
+    scope: Vec<(String, String)>,
+    /// The schedule whose next file to build [default: the one that runs next].
+    #[arg(long, value_name = "NAME")]
+    schedule: Option<String>,
+    /// The delivery key, for the file's name and content.
+    #[arg(long)]
+    key: Option<String>,
+    /// How many lines to show, up to 100.
+    #[arg(long, default_value_t = 10)]
+    lines: u8,
+    /// Save the content in this new file, as it is before compression and encryption. It can have up to 4 MiB.
+    #[arg(long, value_name = "FILE")]
+    output: Option<PathBuf>,
+    #[command(flatten)]
+    tenant: Tenant,
+    #[command(flatten)]
+    by: By,
+}
+
+impl Preview {
+    pub async fn run(self, backend: &Backend, output: Output) -> anyhow::Result<Ended> {
+        let request = PreviewFile {
+            destination: self.destination,
+            schedule: self.schedule,
+            scope: self.scope.into_iter().collect(),
+            delivery_key: self.key,
+            lines: Some(self.lines),
+            with_content: self.output.is_some(),
+        };
+        let mut preview = backend.ask(&self.tenant, Some(&self.by), request).await?;
+        let mut text = preview.in_words();
+        if let Some(path) = &self.output {
+            let content = preview.decoded_content().context("the host's answer lacks the file's content")?;
+            let file = std::fs::File::options().write(true).create_new(true).mode(0o600).open(path);
+            file.and_then(|mut file| file.write_all(&content))
+                .with_context(|| format!("{} cannot be created", path.display()))?;
+            preview.content = None;
+            text += &format!(" The content is in {}.", path.display());
+        }
+        output.answer(&preview, || text)?;
+        Ok(Ended::Done)
+    }
+}

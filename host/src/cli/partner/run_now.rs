@@ -1,0 +1,44 @@
+//! `waybill destination run`: sends a destination's file now, ahead of its schedule.
+
+use waybill_api::requests::periods::RunNow;
+
+use crate::cli::arguments::{By, Tenant, pair};
+use crate::cli::backend::Backend;
+use crate::cli::output::{Ended, Output};
+
+#[derive(Debug, clap::Args)]
+pub(in crate::cli) struct RunAhead {
+    /// The destination's name or id.
+    destination: String,
+    /// The schedule to run. Not needed if there is only one.
+    #[arg(long, value_name = "NAME")]
+    schedule: Option<String>,
+    /// A parameter of the query, for a destination without a schedule. Repeat for several.
+    #[arg(long, value_name = "NAME=VALUE", value_parser = pair)]
+    scope: Vec<(String, String)>,
+    /// The delivery key. Generated if absent.
+    #[arg(long)]
+    key: Option<String>,
+    /// Only say what would be in the file.
+    #[arg(long)]
+    dry_run: bool,
+    #[command(flatten)]
+    tenant: Tenant,
+    #[command(flatten)]
+    by: By,
+}
+
+impl RunAhead {
+    pub async fn run(self, backend: &Backend, output: Output) -> anyhow::Result<Ended> {
+        let request = RunNow {
+            destination: self.destination,
+            schedule: self.schedule,
+            scope: self.scope.into_iter().collect(),
+            delivery_key: self.key,
+            period_start: None,
+            dry_run: self.dry_run,
+        };
+        let run = backend.ask(&self.tenant, (!self.dry_run).then_some(&self.by), request).await?;
+        output.done(&run, "")
+    }
+}
