@@ -171,8 +171,11 @@ CREATE TABLE audit (
 );
 ALTER TABLE audit ALTER COLUMN id ADD GENERATED ALWAYS AS IDENTITY;
 ALTER TABLE audit ADD CONSTRAINT audit_pkey PRIMARY KEY (id);
+CREATE INDEX ix_audit_action ON audit USING btree (action, recorded_at, id) WHERE (origin IS NOT NULL);
+CREATE INDEX ix_audit_actor ON audit USING btree ("left"(actor, 200), recorded_at, id) WHERE (origin IS NOT NULL);
 CREATE INDEX ix_audit_target ON audit USING btree (target, id);
 CREATE INDEX ix_audit_tenant ON audit USING btree (tenant_id, id);
+CREATE INDEX ix_audit_time ON audit USING btree (recorded_at, id) WHERE (origin IS NOT NULL);
 GRANT INSERT (tenant_id, actor, action, target, detail, origin, outcome, request_id) ON audit TO waybill_api,
     waybill_corrector, waybill_worker;
 GRANT SELECT ON audit TO waybill_api, waybill_corrector, waybill_reader, waybill_worker;

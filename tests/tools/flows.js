@@ -227,6 +227,43 @@ export async function searches(page) {
   assert.notEqual(await background(), light);
 }
 
+/** Follows `searches`, whose jobs it selects. */
+export async function selections(page) {
+  await search(page, '005');
+  await sees(page, 'Jobs with “005” in their key');
+  await page.getByRole('checkbox', { name: 'Select all' }).focus();
+  for (const key of ['Space', 'ArrowDown', 'Space']) await page.keyboard.press(key);
+  await sees(page, '3 selected');
+  await queue(page, '005-new');
+  await sees(page, '005-new');
+  assert.equal(await page.locator('tbody :checked').count(), 3);
+  await accessible(page);
+  await post(page, '/jobs/0050/cancellations', {});
+  for (const key of ['Enter', 'Enter']) await page.keyboard.press(key);
+  await sees(page, '3 selected: 0051, 0050, 0005');
+  await confirm(page, { Reason: 'Wrong month' }, /0051\s+Canceled.*0050\s+Had been canceled.*0005\s+Canceled/s);
+  await page.locator('#selection').waitFor({ state: 'hidden' });
+  await search(page, '005 state:queued');
+  assert.deepEqual(await page.locator('tbody a').allInnerTexts(), ['005-new', '0052']);
+}
+
+export async function times(page) {
+  await page.goto('/new?destination=acme');
+  await page.getByText('Times', { exact: true }).first().click();
+  const start = page.locator('[name=not_before]').first();
+  await sees(page, 'In your time zone, Europe/Berlin');
+  for (const [time, said, isValid] of [
+    ['2999-01-04T11:36', /Friday,? 4 January 2999.*11:36/, true],
+    ['2020-01-04T11:36', 'the job starts at once', true],
+    ['2030-10-27T02:30', 'the first is meant', true],
+    ['2030-03-31T02:30', 'does not exist in Europe/Berlin', false],
+  ]) {
+    await start.fill(time);
+    await page.locator('[name=not_before] + small', { hasText: said }).waitFor();
+    assert.equal(await start.evaluate((input) => input.validity.valid), isValid);
+  }
+}
+
 export async function partners(page) {
   await follow(page, 'Partners');
   await follow(page, 'acme');

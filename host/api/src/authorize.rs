@@ -1,8 +1,9 @@
 //! Decides which tenant a request is about, and whether its caller may make it. No response shows whether another tenant exists.
 
+use serde_json::{Map, Value};
 use uuid::Uuid;
 use waybill_operations::tenants::{self, TenantError};
-use waybill_operations::{Input, Message, OperationError, RefusalKind};
+use waybill_operations::{Input, Message, OperationError, RefusalKind, ids};
 use waybill_rules::access::{AccessRole, Grants};
 use waybill_store::Pool;
 
@@ -30,6 +31,19 @@ pub(crate) async fn tenant(pool: &Pool, grants: &Grants, typed: Option<&str>) ->
         };
         OperationError::refused(RefusalKind::Invalid, "TenantUnclear", message)
     })
+}
+
+/// The tenant of the job that a request names by its whole id, if the caller may see several tenants and this one among them.
+/// Of a list of jobs, the first counts.
+pub(crate) async fn tenant_of_job(pool: &Pool, grants: &Grants, input: &Map<String, Value>) -> Result<Option<Uuid>> {
+    if grants.tenants(AccessRole::Reader).is_some_and(|tenants| tenants.len() < 2) {
+        return Ok(None);
+    }
+    let first_of = |list| input.get(list)?.get(0);
+    let typed = input.get("job").or_else(|| first_of("previewed")).or_else(|| first_of("jobs"));
+    let Some(id) = typed.and_then(Value::as_str).and_then(ids::whole) else { return Ok(None) };
+    let tenant = waybill_store::find_job(pool, id).await?.map(|job| job.tenant);
+    Ok(tenant.filter(|_| grants.allow(AccessRole::Reader, tenant)))
 }
 
 pub(crate) fn require_role(route: &Route, caller: &Caller, tenant: Option<Uuid>) -> Result<()> {

@@ -4,8 +4,8 @@ use waybill_operations::OperationError;
 
 use crate::operation::{Endpoint, Result};
 use crate::requests::{
-    access, bulk, database, decisions, destinations, holds, installation, job_changes, job_reads, outbox, overview,
-    partners, periods, replacements, schedules, serial,
+    access, audit, bulk, database, decisions, destinations, holds, installation, job_changes, job_reads, outbox,
+    overview, partners, periods, replacements, schedules, serial,
 };
 
 /// All operations, in the order in which the API's documentation lists them.
@@ -67,7 +67,9 @@ pub static ENDPOINTS: &[Endpoint] = &[
     Endpoint::of::<access::CreateToken>(),
     Endpoint::of::<access::ListTokens>(),
     Endpoint::of::<access::RevokeToken>(),
-    Endpoint::of::<access::ReadAudit>(),
+    Endpoint::of::<access::CreateSignInLink>(),
+    Endpoint::of::<audit::ReadAudit>(),
+    Endpoint::of::<audit::ExportAudit>(),
 ];
 
 pub(crate) fn find(name: &str) -> Result<&'static Endpoint> {

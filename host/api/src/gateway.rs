@@ -13,9 +13,9 @@ use waybill_store::audit::{self, NewEntry};
 use waybill_store::{self as store, Pool};
 use waybill_uploads::{Content, Uploads};
 
+use crate::audit_entry::Entry;
 use crate::authorize::{self, forbidden};
 use crate::operation::{Caller, Context, Endpoint, PartnersDirectory, Result};
-use crate::requests::fields::MOST_WORDS;
 use crate::route::{Route, Scope};
 use crate::{catalog, idempotency, relay};
 
@@ -47,6 +47,14 @@ pub struct Call {
     pub caller: Caller,
 }
 
+/// A request that its caller may make.
+struct Admission {
+    context: Context,
+    /// The refusal for a name that fits several jobs. It is given only after the idempotency key was looked up, because a
+    /// repeated request must get its first answer, even if it has itself added a job to the delivery key.
+    doubt: Option<OperationError>,
+}
+
 impl Gateway {
     /// A gateway for a command that logs in to the database itself, and so may do whatever that login may.
     pub fn direct(pool: Pool, partners: PartnersDirectory, uploads: Uploads) -> Self {
@@ -71,16 +79,20 @@ impl Gateway {
     pub fn perform_with(&self, mut call: Call, file: Option<Content>) -> BoxFuture<'_, Result<Value>> {
         Box::pin(async move {
             let endpoint = catalog::find(call.operation)?;
-            let writes = endpoint.route.writes() && call.input.get("dry_run") != Some(&Value::Bool(true));
-            let mut entry = entry(&endpoint.route, &call);
-            let result = match self.admit(&endpoint.route, &mut call, &mut entry).await {
-                Ok(context) if writes => {
+            let route = &endpoint.route;
+            let is_recorded =
+                route.audited || (route.writes() && call.input.get("dry_run") != Some(&Value::Bool(true)));
+            let mut entry = Entry::of(route, &call.caller, &call.input);
+            let result = match self.admit(route, &mut call, &mut entry.request).await {
+                Ok(Admission { context, doubt }) if is_recorded => {
                     let context = Context { file: file.map(|file| (file, self.uploads.clone())).into(), ..context };
-                    self.write(endpoint, &context, call.input.clone().into(), &entry).await
+                    self.write(endpoint, &context, call.input.clone().into(), &entry, doubt).await
                 }
-                Ok(context) => self.run(endpoint, &context, call.input.clone().into()).await,
-                Err(OperationError::Refused(refusal)) if writes || refusal.kind == RefusalKind::Forbidden => {
-                    audit::record(&self.pool, &entry, Some(&refusal.code)).await?;
+                Ok(Admission { context, doubt }) => {
+                    self.run(endpoint, &context, call.input.clone().into(), doubt).await
+                }
+                Err(OperationError::Refused(refusal)) if is_recorded || refusal.kind == RefusalKind::Forbidden => {
+                    entry.record(&self.pool, Some(&refusal.code)).await?;
                     Err(OperationError::Refused(refusal))
                 }
                 Err(error) => Err(error),
@@ -96,11 +108,9 @@ impl Gateway {
     /// Records in the audit a write request that could not be read completely, with as much as is known of it.
     pub async fn record_refusal(&self, route: &Route, mut call: Call, code: &str) -> Result<()> {
         call.input.retain(|_, value| value.as_str().is_some_and(|text| !text.contains('\0')));
-        let mut entry = entry(route, &call);
-        match self.admit(route, &mut call, &mut entry).await {
-            Ok(_) | Err(OperationError::Refused(_)) => {
-                Ok(audit::record(&self.pool, &entry, Some(code)).await.map(drop)?)
-            }
+        let mut entry = Entry::of(route, &call.caller, &call.input);
+        match self.admit(route, &mut call, &mut entry.request).await {
+            Ok(_) | Err(OperationError::Refused(_)) => Ok(entry.record(&self.pool, Some(code)).await.map(drop)?),
             Err(error) => Err(error),
         }
     }
@@ -118,10 +128,10 @@ impl Gateway {
     }
 
     /// Checks the caller, and completes the audit's entry with what the request turns out to be about.
-    async fn admit(&self, route: &Route, call: &mut Call, entry: &mut NewEntry) -> Result<Context> {
+    async fn admit(&self, route: &Route, call: &mut Call, entry: &mut NewEntry) -> Result<Admission> {
         let grants = &call.caller.grants;
         let tenant = match route.scope {
-            Scope::Tenant => Some(authorize::tenant(&self.pool, grants, call.tenant.as_deref()).await?),
+            Scope::Tenant => Some(self.tenant(call).await?),
             Scope::Granted | Scope::Installation => None,
         };
         entry.tenant = match (route.scope, grants.tenants(AccessRole::Reader).as_deref()) {
@@ -129,11 +139,14 @@ impl Gateway {
             _ => tenant.filter(|_| grants.allow(AccessRole::Reader, tenant)),
         };
         let pool = self.permit(route, &call.caller, tenant)?;
+        let mut doubt = None;
         if let (Some(tenant), Some(Value::String(job))) = (tenant, call.input.get_mut("job")) {
-            *job = jobs::resolve(&self.pool, tenant, job).await?.id.to_string();
+            let named = jobs::named(&self.pool, tenant, job).await?;
+            *job = if route.writes() { named.to_change } else { named.to_read }.id.to_string();
+            doubt = named.doubt.filter(|_| route.writes());
             entry.target.clone_from(job);
         }
-        Ok(Context {
+        let context = Context {
             pool: pool.clone(),
             caller: call.caller.clone(),
             tenant: tenant.unwrap_or_default(),
@@ -141,14 +154,33 @@ impl Gateway {
             partners: self.partners.clone(),
             registry: None,
             file: None.into(),
-        })
+        };
+        Ok(Admission { context, doubt })
     }
 
-    async fn write(&self, endpoint: &Endpoint, context: &Context, input: Value, entry: &NewEntry) -> Result<Value> {
+    async fn tenant(&self, call: &Call) -> Result<uuid::Uuid> {
+        let grants = &call.caller.grants;
+        if call.tenant.is_none()
+            && let Some(tenant) = authorize::tenant_of_job(&self.pool, grants, &call.input).await?
+        {
+            return Ok(tenant);
+        }
+        authorize::tenant(&self.pool, grants, call.tenant.as_deref()).await
+    }
+
+    async fn write(
+        &self,
+        endpoint: &Endpoint,
+        context: &Context,
+        input: Value,
+        entry: &Entry,
+        doubt: Option<OperationError>,
+    ) -> Result<Value> {
         let route = &endpoint.route;
-        let begun = if route.atomic { None } else { Some(audit::record(&self.pool, entry, None).await?) };
+        let begun = if route.atomic { None } else { Some(entry.record(&self.pool, None).await?) };
         let result =
-            idempotency::once(&self.pool, route, context, &input, self.run(endpoint, context, input.clone())).await;
+            idempotency::once(&self.pool, route, context, &input, self.run(endpoint, context, input.clone(), doubt))
+                .await;
         let outcome = match &result {
             Ok(answer) => answer.get("outcome").and_then(Value::as_str).unwrap_or("Done"),
             Err(error) if idempotency::may_have_happened(error) => "NotKnown",
@@ -157,11 +189,11 @@ impl Gateway {
         };
         let recorded = match begun {
             Some(begun) => audit::finish(&self.pool, begun, outcome).await,
-            None if result.is_err() => audit::record(&self.pool, entry, Some(outcome)).await.map(drop),
+            None if result.is_err() => entry.record(&self.pool, Some(outcome)).await.map(drop),
             None => Ok(()),
         };
         if let Err(error) = recorded {
-            tracing::warn!(action = route.name, actor = entry.actor, outcome, %error, "the audit lacks this outcome");
+            tracing::warn!(action = route.name, actor = entry.request.actor, outcome, %error, "the audit lacks this outcome");
         }
         if let Some(wrote) = &self.wrote {
             wrote.notify_one();
@@ -173,7 +205,16 @@ impl Gateway {
         result
     }
 
-    async fn run(&self, endpoint: &Endpoint, context: &Context, input: Value) -> Result<Value> {
+    async fn run(
+        &self,
+        endpoint: &Endpoint,
+        context: &Context,
+        input: Value,
+        doubt: Option<OperationError>,
+    ) -> Result<Value> {
+        if let Some(refusal) = doubt {
+            return Err(refusal);
+        }
         if !endpoint.route.at_worker {
             return (endpoint.run)(context, input).await;
         }
@@ -189,24 +230,5 @@ impl Gateway {
             Some(worker) => request.run(&worker.pool, &self.partners, worker.registry.clone()).await,
             None => request.pass_on(&self.pool).await,
         }
-    }
-}
-
-fn entry(route: &Route, call: &Call) -> NewEntry {
-    let text = |field: &str| call.input.get(field)?.as_str().filter(|text| !text.is_empty()).map(str::to_owned);
-    NewEntry {
-        tenant: None,
-        actor: call.caller.name.clone(),
-        action: route.name,
-        target: route
-            .path_fields()
-            .chain(["job", "destination", "name", "channel"])
-            .find_map(text)
-            .filter(|text| !crate::secret::is_token(text))
-            .unwrap_or_else(|| "all".to_owned()),
-        // A reason that is too long is refused later, and the refusal has an entry too.
-        reason: text("reason").or_else(|| text("lost")).map(|reason| reason.chars().take(MOST_WORDS).collect()),
-        origin: call.caller.origin.clone(),
-        request_id: call.caller.request_id.clone(),
     }
 }

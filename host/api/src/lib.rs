@@ -4,6 +4,7 @@
 //! the command line are all made from these, so they cannot differ. Every request passes the [`Gateway`], which checks
 //! the caller's role, keeps the audit, and answers a repeated request as it did the first time.
 
+mod audit_entry;
 mod authorize;
 mod catalog;
 mod gateway;

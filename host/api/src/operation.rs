@@ -64,6 +64,8 @@ impl Context {
         self.caller.name.clone()
     }
 
+    /// The job that a field names. The gateway has already made a whole id of the field `job`. Any other field is taken to name a
+    /// job that is to be changed.
     pub async fn job(&self, typed: &str) -> Result<JobRef> {
         jobs::resolve(&self.pool, self.tenant, typed).await
     }

@@ -27,6 +27,8 @@ pub struct Route {
     pub atomic: bool,
     /// True if the request's body is a file, and its fields are in the query string.
     pub takes_file: bool,
+    /// True of a read that is recorded in the audit, as every change is.
+    pub audited: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -58,6 +60,7 @@ impl Route {
             confidential: false,
             atomic: false,
             takes_file: false,
+            audited: false,
         }
     }
 

@@ -4,7 +4,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use uuid::Uuid;
-use waybill_store::tokens::{self, NewToken};
+use waybill_rules::access::Grants;
+use waybill_store::tokens::{self, NewToken, TokenKind};
 use waybill_store::{Pool, StoreError, Timestamp};
 
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
@@ -20,6 +21,13 @@ pub async fn issue(pool: &Pool, new: &NewToken<'_>) -> Result<IssuedToken, Store
     let token = format!("waybill_{}", random());
     let (id, expires_at) = tokens::create(pool, new, &digest(&token)).await?;
     Ok(IssuedToken { id, token, expires_at })
+}
+
+/// Issues a link that signs in once and within an hour. Returns its path at any host with the console, and when it ends.
+pub async fn issue_link(pool: &Pool, name: &str, grants: &Grants, by: &str) -> Result<(String, Timestamp), StoreError> {
+    let link = NewToken { name, kind: TokenKind::Link, grants, by, lasts: std::time::Duration::from_hours(1) };
+    let issued = issue(pool, &link).await?;
+    Ok((format!("/login/link?token={}", issued.token), issued.expires_at))
 }
 
 /// A random text of letters and digits.

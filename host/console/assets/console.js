@@ -1,5 +1,7 @@
 // Keeps a page fresh, and sends its forms. All markup comes from the host.
 import { enhanceSearch } from './search.js';
+import { clearSelection, putSelectionInto, showSelection } from './selection.js';
+import { explainTimes } from './times.js';
 
 const dialog = document.querySelector('dialog');
 const liveButton = document.getElementById('live');
@@ -52,6 +54,7 @@ async function refresh(isWanted = () => true) {
           },
         });
     }
+    showSelection();
     stale?.replaceChildren();
     withdrawIfGone();
   } catch {
@@ -111,6 +114,7 @@ function answered(form, request) {
       form,
       'No answer came, so it is not known whether this was done. You can send it again: it is done at most once.',
     );
+  if (form.querySelector('[data-selection]') && form.querySelector('[data-done]')) clearSelection();
   const next = form.querySelector('[data-follow], [data-direct] [data-done] a');
   if (next instanceof HTMLAnchorElement) location.assign(next.href);
   else if (liveButton) refresh();
@@ -124,6 +128,8 @@ async function clicked(button) {
     opener = button.id;
     dialog.replaceChildren(...(button.nextElementSibling?.cloneNode(true).childNodes ?? []));
     dialog.ariaLabel = button.textContent;
+    putSelectionInto(dialog);
+    explainTimes(dialog);
     dialog.showModal();
   } else if ('close' in button.dataset) {
     dialog?.close();
@@ -179,7 +185,7 @@ document.addEventListener('keydown', (event) => {
     event.ctrlKey ||
     event.metaKey ||
     event.altKey ||
-    document.activeElement?.matches('input, textarea, select')
+    document.activeElement?.matches('input:not([type=checkbox]), textarea, select')
   )
     return;
   /** @param {string} key */
@@ -209,3 +215,4 @@ else if (dialog && isNewZone) refresh();
 if (liveButton) keepFresh();
 showPause();
 enhanceSearch();
+explainTimes(document);

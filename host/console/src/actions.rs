@@ -14,7 +14,7 @@ use waybill_uploads::Content;
 use crate::shown;
 use crate::visit::{Result, Visit};
 use crate::widgets::table::{Cell, Table};
-use crate::widgets::text::{prose, refusal};
+use crate::widgets::text::{prose, refusal, spaced};
 use crate::widgets::{copyable, findings};
 
 /// Performs the action, and returns the result to show in the form. A refusal is shown like any other result.
@@ -90,6 +90,8 @@ fn answer(visit: &Visit<'_>, route: &Route, answer: &Value) -> Result<Markup> {
         html! { p.note.good { "Copy the token now. It is not shown again." } (copyable(field("token"))) }
     } else if route.name == bulk::CancelJobs::ROUTE.name {
         cancellations(visit, field("sentence"), &serde_json::from_value(answer.clone())?)
+    } else if let Some(answers) = answer.get("answers").and_then(Value::as_array) {
+        each_answer(visit, field("sentence"), answers)
     } else if route.name == partners::PreviewFile::ROUTE.name {
         preview(visit, &serde_json::from_value(answer.clone())?)
     } else if route.name == partners::CheckServer::ROUTE.name {
@@ -129,6 +131,23 @@ fn cancellations(visit: &Visit<'_>, sentence: &str, all: &bulk::Cancellations) -
     html! {
         p.note.good[is_clean].warn[!is_clean] { (sentence) }
         (Table::new(["Delivery key", "Result", "Answer"], rows).markup(""))
+    }
+}
+
+/// Lists the result for each job of any other bulk action. Each answer has `job`, `delivery_key`, `outcome` and `sentence`.
+fn each_answer(visit: &Visit<'_>, sentence: &str, answers: &[Value]) -> Markup {
+    let row = |one: &Value| {
+        let field = |name| one.get(name).and_then(Value::as_str);
+        let (job, sentence) = (field("job").unwrap_or_default(), field("sentence").unwrap_or_default());
+        [
+            Cell::link(field("delivery_key").unwrap_or(job), &visit.job_link(job)),
+            Cell::text(&spaced(field("outcome").unwrap_or_default())),
+            Cell::new(sentence, prose(visit, sentence)),
+        ]
+    };
+    html! {
+        p.note.idle { (sentence) }
+        (Table::new(["Delivery key", "Result", "Answer"], answers.iter().map(row)).markup(""))
     }
 }
 

@@ -1,7 +1,7 @@
 //! The frame of every page, and the files that it loads.
 
 use maud::{DOCTYPE, Markup, html};
-use waybill_api::requests::{access, installation, job_changes};
+use waybill_api::requests::{audit, installation, job_changes};
 
 use crate::shown;
 use crate::visit::Visit;
@@ -39,11 +39,14 @@ pub fn asset(name: &str) -> Option<(&'static str, &'static str)> {
                 include_str!("../assets/base.css"),
                 include_str!("../assets/widgets.css"),
                 include_str!("../assets/job.css"),
-                include_str!("../assets/partner.css")
+                include_str!("../assets/partner.css"),
+                include_str!("../assets/lists.css")
             ),
         ),
         "console.js" => ("text/javascript", include_str!("../assets/console.js")),
         "search.js" => ("text/javascript", include_str!("../assets/search.js")),
+        "selection.js" => ("text/javascript", include_str!("../assets/selection.js")),
+        "times.js" => ("text/javascript", include_str!("../assets/times.js")),
         "icon.svg" => ("image/svg+xml", include_str!("../assets/icon.svg")),
         "idiomorph.js" => ("text/javascript", include_str!("../vendor/idiomorph.min.js")),
         _ => return None,
@@ -60,7 +63,7 @@ pub(crate) fn framed(visit: &Visit<'_>, path: &str, page: &Page) -> String {
         ("/", "Overview", "o", true),
         ("/jobs", "Jobs", "j", true),
         ("/partners", "Partners", "p", true),
-        ("/audit", "Audit", "a", visit.may::<access::ReadAudit>()),
+        ("/audit", "Audit", "a", visit.may::<audit::ReadAudit>()),
         ("/system", "System", "s", visit.may::<installation::ListHosts>()),
         ("/new", "New job", "n", visit.may::<job_changes::CreateJob>()),
     ];

@@ -3,8 +3,9 @@
 use serde_json::{Map, Value, json};
 use uuid::Uuid;
 use waybill_api::requests::installation::{ListTenants, Tenant};
+use waybill_api::requests::job_reads::JobEvents;
 use waybill_api::{Call, Caller, Gateway, Operation, Route};
-use waybill_operations::{Message, OperationError};
+use waybill_operations::{JobRef, Message, OperationError, ids};
 use waybill_rules::zone::Zone;
 
 pub(crate) type Result<T> = std::result::Result<T, OperationError>;
@@ -46,6 +47,18 @@ impl<'a> Visit<'a> {
             ));
         }
         Ok(visit)
+    }
+
+    /// Lets a job's address do without `?tenant=`, if it has the job's whole id. If the job is not found, its page says so.
+    pub(crate) async fn turn_to_tenant_of(&mut self, job: &str) {
+        if self.tenants.len() < 2 || self.parameter("tenant").is_some() || ids::whole(job).is_none() {
+            return;
+        }
+        let input = Map::from_iter([("job".to_owned(), job.into())]);
+        let call = Call { tenant: None, ..self.call(JobEvents::ROUTE.name, input) };
+        if let Ok(progress) = self.gateway.perform(call).await {
+            self.tenant = serde_json::from_value::<JobRef>(progress).map(|job| job.tenant).ok().or(self.tenant);
+        }
     }
 
     /// A parameter of the request. `None` if it is missing or blank.

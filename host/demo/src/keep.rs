@@ -22,7 +22,7 @@ pub fn instructions(demo: &Installation, directory: &DemoDirectory) -> String {
     let mut commands = vec![
         format!("export WAYBILL_DATA={}", directory.data().display()),
         "waybill --embedded job list --tenant alder    # or birch".to_owned(),
-        "waybill --embedded job explain JOB --tenant alder".to_owned(),
+        "waybill --embedded job explain PO-4711 --tenant alder".to_owned(),
         "waybill --embedded job create --tenant alder --destination northwind --scope country=DK --as you".to_owned(),
         format!("psql -h {socket} -U {SUPERUSER} crm    # or postgres, for the host's own tables"),
     ];

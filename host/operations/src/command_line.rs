@@ -29,7 +29,8 @@ pub fn resume(destination: Uuid, tenant: Uuid) -> String {
 }
 
 fn known_part(action: &Action) -> String {
-    let on = |verb: &str, job: &JobRef| format!("job {verb} {} --tenant {}", job.id, job.tenant);
+    // A whole id needs no tenant, and means the same job even after its key has got a replacement.
+    let on = |verb: &str, job: &JobRef| format!("job {verb} {}", job.id);
     let named = |attempt: &Option<Uuid>| attempt.map_or_else(String::new, |id| format!(" --attempt {id}"));
     match action {
         Action::Show(job) => on("show", job),

@@ -64,6 +64,7 @@ pub struct Resumption {
     pub before: store::Resumed,
     /// How many jobs were woken. `None` if something else still blocks the destination.
     pub woken: Option<i64>,
+    pub is_disabled: bool,
 }
 
 /// Marks a destination, given by name or id, as no longer unreachable or in need of attention.
@@ -71,7 +72,10 @@ pub async fn resume(pool: &Pool, tenant: Uuid, typed: &str, by: &str) -> Result<
     let destination = resolve(pool, tenant, typed).await?.ok_or_else(|| not_found(tenant, typed))?;
     let before =
         store::resume_destination(pool, tenant, destination, by).await?.ok_or_else(|| not_found(tenant, typed))?;
-    Ok(Resumption { destination, before, woken: store::wake_waiting(pool, tenant, destination).await? })
+    let woken = store::wake_waiting(pool, tenant, destination).await?;
+    let is_disabled =
+        woken.is_none() && store::destination_state(pool, destination).await?.is_some_and(|state| !state.enabled);
+    Ok(Resumption { destination, before, woken, is_disabled })
 }
 
 #[derive(Debug)]
@@ -91,19 +95,24 @@ pub struct SwitchAnswer {
     pub woken: Option<i64>,
 }
 
-/// Enables a destination, if its server's last check agrees with its contract.
+/// Enables a destination, if its server's last check agrees with its contract. One that has never had a check is as new, and
+/// its first attempt makes the check.
 pub async fn enable(pool: &Pool, tenant: Uuid, request: &SwitchRequest) -> Result<SwitchAnswer, OperationError> {
     let switch = switch(pool, tenant, request).await?;
     let (destination, absent) = (switch.destination, || not_found(tenant, &request.destination));
     let about = |error: OperationError| error.with("destination", destination.to_string());
     let agreement = store::agreement_in_force(pool, tenant, destination).await?.ok_or_else(absent)?;
     let check = server_check::agreeing_check(pool, tenant, destination, &agreement).await.map_err(about)?;
-    match store::enable_destination(pool, &switch, &agreement.contract, check).await? {
+    match store::enable_destination(pool, &switch, &agreement.contract, check.unwrap_or(Uuid::nil())).await? {
         SwitchOutcome::Switched { before } => Ok(SwitchAnswer {
             destination,
             was_enabled: before,
             woken: store::wake_waiting(pool, tenant, destination).await?,
         }),
+        SwitchOutcome::Changed if check.is_none() => {
+            let message = Message::new("the server in destinations.toml has not been checked yet; run: ");
+            Err(about(OperationError::conflict("Refused", message.action(Action::CheckServer { tenant, destination }))))
+        }
         SwitchOutcome::Changed => {
             let text = "its contract or the last check changed in the meantime; nothing was changed, try again";
             Err(about(OperationError::try_again("Changed", Message::new(text))))

@@ -20,6 +20,12 @@ pub fn range(typed: &str) -> Result<RangeInclusive<Uuid>, OperationError> {
     }
 }
 
+/// The id, if all its digits were typed.
+pub fn whole(typed: &str) -> Option<Uuid> {
+    let (first, last) = range(typed).ok()?.into_inner();
+    (first == last).then_some(first)
+}
+
 /// Returns the one id that begins with the typed text, if there is one.
 pub fn choose(typed: &str, ids: impl IntoIterator<Item = Uuid>) -> Result<Option<Uuid>, OperationError> {
     let range = range(typed)?;

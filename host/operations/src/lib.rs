@@ -8,8 +8,10 @@
 //! can show a command where a page shows a button. [`command_line`] is the terminal's notation, [`http`] the API's.
 
 mod action;
+pub mod audit;
 pub mod bundles;
 pub mod command_line;
+pub mod csv;
 pub mod database;
 pub mod destination_profile;
 pub mod destinations;
@@ -24,6 +26,7 @@ pub mod partners;
 pub mod schedules;
 pub mod server_check;
 pub mod tenants;
+pub mod times;
 mod unserved;
 pub mod words;
 

@@ -18,7 +18,7 @@ use waybill_upkeep::{BundleChange, Duties, Registrar};
 use crate::assembly::Assembly;
 use crate::config::Config;
 use crate::database::report_database;
-pub use crate::database::{Embedded, connect, embedded_url, start_embedded};
+pub use crate::database::{Embedded, connect, embedded_url, has_embedded, start_embedded};
 
 /// The longest pause between the two scans of the partners directory at start.
 const LONGEST_GAP: Duration = Duration::from_secs(2);
@@ -69,8 +69,12 @@ impl Host {
         let pool = parts.any_pool()?;
         report_database(&pool).await?;
         let (registrar, served) = Box::pin(registrar(&mut parts)).await?.unzip();
-        Box::pin(parts.heartbeat(HostRole::ALL.into_iter().filter(|role| has(*role)).collect(), registrar.clone()))
-            .await?;
+        Box::pin(parts.heartbeat(
+            HostRole::ALL.into_iter().filter(|role| has(*role)).collect(),
+            registrar.clone(),
+            url.clone(),
+        ))
+        .await?;
         let offers = if has(HostRole::Api) {
             "the console; the API is described at /v1/docs"
         } else {

@@ -217,6 +217,7 @@ impl Assembly<'_> {
         &mut self,
         roles: Vec<HostRole>,
         registrar: Option<Arc<waybill_upkeep::Registrar>>,
+        listens_at: Option<String>,
     ) -> anyhow::Result<()> {
         let (config, drains) = (self.config, roles.contains(&HostRole::Upkeep));
         let mut certificates: BTreeSet<_> = config.http.certificate_file.iter().cloned().collect();
@@ -232,6 +233,9 @@ impl Assembly<'_> {
                 .then(|| if self.nats.is_some() { "nats" } else { "postgres" }.to_owned()),
             outbox_owner: drains.then(|| self.outbox_owner()),
             claim_leases_off: drains && !config.dispatcher.claim_leases,
+            console_url: listens_at
+                .filter(|_| roles.contains(&HostRole::Api))
+                .map(|own| config.http.public_url.as_ref().map_or(own, |url| url.trim_end_matches('/').to_owned())),
             ..HostReport::default()
         };
         let heartbeat = Heartbeat {

@@ -29,6 +29,11 @@ pub fn embedded_url(config: &Config) -> anyhow::Result<String> {
     Ok(postgres::address_of(&embedded_directory(&config.directories.data))?.url(SUPERUSER, EMBEDDED_DATABASE))
 }
 
+/// True if the data directory has a private database, whether it runs or not.
+pub fn has_embedded(config: &Config) -> bool {
+    embedded_directory(&config.directories.data).is_dir()
+}
+
 fn embedded_directory(data: &Path) -> std::path::PathBuf {
     data.join("postgres")
 }

@@ -1,5 +1,7 @@
 //! Arguments that several commands have, and how they are read.
 
+use waybill_rules::job::delivery_key::check_delivery_key;
+use waybill_rules::zone::Zone;
 use waybill_store::Timestamp;
 
 /// Arguments that turn out to be wrong only after they were parsed. The exit code is that of any wrong argument.
@@ -9,7 +11,7 @@ pub(super) struct UsageError(pub String);
 
 #[derive(Debug, Clone, clap::Args)]
 pub(super) struct Tenant {
-    /// The tenant's name or id. Not needed while there is only one.
+    /// The tenant's name or id. Not needed while there is only one, or with a job's whole id.
     #[arg(id = "tenant", long, env = "WAYBILL_TENANT", value_name = "TENANT")]
     pub typed: Option<String>,
 }
@@ -19,11 +21,30 @@ impl Tenant {
     pub const NONE: Self = Self { typed: None };
 }
 
+#[derive(Debug, Clone, clap::Args)]
+pub(super) struct TimeZone {
+    /// The zone in which days and times are read and listed, such as Europe/Berlin.
+    #[arg(id = "time_zone", long = "time-zone", env = "WAYBILL_TIME_ZONE", value_name = "ZONE", default_value = "UTC", value_parser = zone)]
+    pub zone: Zone,
+}
+
+impl TimeZone {
+    /// The field `time_zone` of a request.
+    pub fn field(&self) -> Option<String> {
+        (self.zone != Zone::default()).then(|| self.zone.name().to_owned())
+    }
+}
+
+fn zone(name: &str) -> Result<Zone, &'static str> {
+    Zone::try_from(name.trim().to_owned()).map_err(|_| "write UTC, or a name such as Europe/Berlin")
+}
+
 /// The job that a command is about.
 #[derive(Debug, clap::Args)]
 pub(super) struct OneJob {
-    /// The job's id, or enough of its beginning.
-    #[arg(value_parser = job_id)]
+    /// The job's delivery key, its id, or enough of the id's beginning. A key that has several jobs shows the latest, and changes
+    /// none.
+    #[arg(value_parser = job_name)]
     pub job: String,
     #[command(flatten)]
     pub tenant: Tenant,
@@ -55,10 +76,12 @@ pub(super) fn own(text: &str) -> Result<String, String> {
     Ok(text.to_owned())
 }
 
-pub(super) fn job_id(text: &str) -> Result<String, String> {
-    waybill_operations::ids::range(text).map(|_| text.trim().to_owned()).map_err(|_| {
-        "use the job's id (a UUID) or its beginning, not its key; `waybill job list` shows both".to_owned()
-    })
+pub(super) fn job_name(text: &str) -> Result<String, String> {
+    match check_delivery_key(text) {
+        Ok(()) => Ok(text.to_owned()),
+        Err(_) if waybill_operations::ids::range(text).is_ok() => Ok(text.trim().to_owned()),
+        Err(why) => Err(format!("it is no job's id, and no delivery key either, because it {why}")),
+    }
 }
 
 pub(super) fn pair(text: &str) -> Result<(String, String), String> {

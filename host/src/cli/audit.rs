@@ -1,23 +1,49 @@
 //! `waybill audit`.
 
-use waybill_api::requests::access;
+use waybill_api::requests::audit::ExportAudit;
 use waybill_api::requests::fields::Limit;
 use waybill_operations::words::bounded;
+use waybill_operations::{audit, csv};
 
-use crate::cli::arguments::Tenant;
+use crate::cli::arguments::{By, Tenant, TimeZone};
 use crate::cli::backend::Backend;
-use crate::cli::output::{Ended, Output};
+use crate::cli::output::{self, Ended, Output};
 
 /// The actions whose reason is a list of what changed in a bundle.
 const LISTS_CHANGES: [&str; 3] = ["destination.register", "destination.change", "destination.serve_other_version"];
 
 /// Show who asked for what, when, why and from where, newest first.
 #[derive(Debug, clap::Args)]
-#[command(after_help = "Example:\n  waybill audit --target acme --limit 10")]
+#[command(
+    after_help = "Examples:\n  waybill audit --target acme --limit 10\n  waybill audit --by ada@example.com --on tuesday\n  \
+waybill audit --action job.reconcile --since 2026-01-01 --csv --as ada@example.com > settlements.csv"
+)]
 pub(super) struct Audit {
-    /// Only entries about this: a job's whole id, or a destination as it was named.
+    /// Only entries about this: a delivery key, a job's whole id, or a destination.
     #[arg(long)]
     target: Option<String>,
+    /// Only entries of the person or token with exactly this name.
+    #[arg(long = "by", value_name = "WHO")]
+    actor: Option<String>,
+    /// Only entries of this action, such as job.reconcile.
+    #[arg(long)]
+    action: Option<String>,
+    /// Only entries of this day: today, tuesday or 2026-12-24.
+    #[arg(long, value_name = "DAY", conflicts_with_all = ["since", "before"])]
+    on: Option<String>,
+    /// Only entries from this time on: a day, 2h, or 2026-12-24T06:00.
+    #[arg(long, value_name = "TIME")]
+    since: Option<String>,
+    /// Only entries before this time.
+    #[arg(long, value_name = "TIME")]
+    before: Option<String>,
+    #[command(flatten)]
+    time_zone: TimeZone,
+    /// Export all entries that match, up to 20,000, as CSV. The export is recorded in the audit.
+    #[arg(long, conflicts_with_all = ["limit", "cursor", "json"])]
+    csv: bool,
+    #[command(flatten)]
+    by: By,
     /// How many, up to 500.
     #[arg(long, default_value_t = 50)]
     limit: u16,
@@ -28,13 +54,21 @@ pub(super) struct Audit {
 
 impl Audit {
     pub async fn run(self, backend: &Backend, output: Output) -> anyhow::Result<Ended> {
-        let page = backend
-            .ask(
-                &Tenant::NONE,
-                None,
-                access::ReadAudit { target: self.target, limit: Limit(self.limit), cursor: self.cursor },
-            )
-            .await?;
+        let (zone, time_zone) = (&self.time_zone.zone, self.time_zone.field());
+        let Self { target, actor, action, on, since, before, .. } = self;
+        let wanted = ExportAudit { target, actor, action, on, since, before, time_zone };
+        if self.csv {
+            let export = backend.ask(&Tenant::NONE, Some(&self.by), wanted).await?;
+            output.notice(export.understood.as_deref().unwrap_or("All entries."));
+            let rows =
+                export.items.iter().map(|entry| audit::row(entry, zone).iter().map(|text| csv::field(text)).collect());
+            output::file(&csv::document(&audit::COLUMNS, rows))?;
+            return Ok(Ended::Done);
+        }
+        let page = backend.ask(&Tenant::NONE, None, wanted.page(Limit(self.limit), self.cursor)).await?;
+        if let Some(understood) = &page.understood {
+            output.say(understood)?;
+        }
         let entries = page.items.iter().map(|entry| {
             let outcome = entry.outcome.as_deref().unwrap_or("under way, or interrupted");
             let reason = match &entry.reason {
@@ -45,10 +79,16 @@ impl Audit {
                 None => String::new(),
             };
             let (actor, target) = (bounded(&entry.actor, 200), bounded(&entry.target, 200));
-            format!(
-                "{}  {} {target}: {outcome}\n    by {actor} from {}{reason}\n",
-                entry.recorded_at, entry.action, entry.origin
-            )
+            let name = entry.target_name.as_ref().map(|name| format!("{}  ", bounded(name, 200))).unwrap_or_default();
+            let stated = audit::statements(entry)
+                .into_iter()
+                .map(|(label, words)| format!("    {label}: {}\n", bounded(words, 500)));
+            let time = zone.at(entry.recorded_at.0).strftime("%F %T %Z").to_string();
+            let head = format!(
+                "{time}  {name}{} {target}: {outcome}\n    by {actor} from {}{reason}\n",
+                entry.action, entry.origin
+            );
+            stated.fold(head, |text, line| text + &line)
         });
         let more = page.next.as_ref().map(|next| format!("There are more: --cursor {next}"));
         output.answer(&page, || {

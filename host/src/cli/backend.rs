@@ -4,7 +4,12 @@ use std::sync::OnceLock;
 
 use anyhow::Context;
 use futures::future::BoxFuture;
-use serde_json::Value;
+use serde_json::{Value, json};
+use waybill_api::requests::audit::{ExportAudit, ReadAudit};
+use waybill_api::requests::destinations::ListDestinations;
+use waybill_api::requests::installation::ListTenants;
+use waybill_api::requests::job_reads::DownloadHistory;
+use waybill_api::requests::partners::TryQuery;
 use waybill_api::{Call, Caller, Gateway, Operation, Route};
 use waybill_rules::access::Grants;
 use waybill_rules::job::status::Role;
@@ -14,11 +19,19 @@ use waybill_store::Pool;
 use waybill_web::client::Client;
 
 use super::arguments::{By, Tenant, UsageError};
+use super::names::{self, Names};
 use super::profiles::{self, Profile};
+
+/// The operations whose answers are records or rows, which are printed as they are stored.
+const RECORDS: [&str; 4] =
+    [DownloadHistory::ROUTE.name, ReadAudit::ROUTE.name, ExportAudit::ROUTE.name, TryQuery::ROUTE.name];
 
 pub(super) struct Backend {
     pub config: Config,
+    /// True if `--embedded` was given.
     pub embedded: bool,
+    /// True if the answers are printed for people, whose suggested commands get names in place of ids.
+    for_people: bool,
     profile: Option<String>,
     pool: OnceLock<Pool>,
 }
@@ -26,6 +39,7 @@ pub(super) struct Backend {
 pub(super) struct Session {
     channel: Channel,
     tenant: Option<String>,
+    for_people: bool,
 }
 
 enum Channel {
@@ -34,8 +48,8 @@ enum Channel {
 }
 
 impl Backend {
-    pub fn new(config: Config, embedded: bool, profile: Option<String>) -> Self {
-        Self { config, embedded, profile, pool: OnceLock::new() }
+    pub fn new(config: Config, embedded: bool, profile: Option<String>, for_people: bool) -> Self {
+        Self { config, embedded, for_people, profile, pool: OnceLock::new() }
     }
 
     /// Opens a session and sends one request.
@@ -47,20 +61,33 @@ impl Backend {
     pub async fn open(&self, login: Role, tenant: &Tenant, by: Option<&By>) -> anyhow::Result<Session> {
         if let Some(profile) = self.remote()? {
             let channel = Channel::Api(Client::new(&profile.server, &profile.token)?);
-            return Ok(Session { channel, tenant: tenant.typed.clone().or(profile.tenant) });
+            return Ok(Session {
+                channel,
+                tenant: tenant.typed.clone().or(profile.tenant),
+                for_people: self.for_people,
+            });
         }
         let name = by.map_or(Some(login.login().to_owned()), |by| by.name.clone());
         let name = name.ok_or_else(|| {
             UsageError("your name is needed for the record: add --as <WHO>, or set WAYBILL_AS".to_owned())
         })?;
-        anyhow::ensure!(self.has_database(), "{}; or work over the API with `waybill login`", ConfigError::NoDatabase);
-        let pool = Box::pin(app::connect(&self.config, self.embedded, login)).await?;
+        let embedded = self.uses_private_database()?;
+        anyhow::ensure!(
+            embedded || self.has_database(),
+            "{}; or work over the API with `waybill login`",
+            ConfigError::NoDatabase
+        );
+        let pool = Box::pin(app::connect(&self.config, embedded, login)).await?;
         self.pool.get_or_init(|| pool.clone());
         let origin = waybill_store::audit::own_origin(&pool).await?;
         let caller =
             Caller { name, grants: Grants::everything(), origin, request_id: uuid::Uuid::new_v4().to_string() };
         let gateway = Gateway::direct(pool, self.config.partners_directory(), self.config.uploads()?);
-        Ok(Session { channel: Channel::Database(Box::new(gateway), caller), tenant: tenant.typed.clone() })
+        Ok(Session {
+            channel: Channel::Database(Box::new(gateway), caller),
+            tenant: tenant.typed.clone(),
+            for_people: self.for_people,
+        })
     }
 
     /// Waits for writes under way.
@@ -68,6 +95,11 @@ impl Backend {
         if let Some(pool) = self.pool.get() {
             pool.close().await;
         }
+    }
+
+    /// True with `--embedded`, and if nothing else is configured and the data directory has a private database.
+    pub fn uses_private_database(&self) -> anyhow::Result<bool> {
+        Ok(self.embedded || (!self.has_database() && app::has_embedded(&self.config) && self.remote()?.is_none()))
     }
 
     fn has_database(&self) -> bool {
@@ -104,6 +136,14 @@ impl Backend {
 }
 
 impl Session {
+    /// The address of the host, if the requests go over the API.
+    pub fn server(&self) -> Option<String> {
+        match &self.channel {
+            Channel::Api(client) => Some(client.origin()),
+            Channel::Database(..) => None,
+        }
+    }
+
     pub async fn call<O: Operation>(&self, request: O) -> anyhow::Result<O::Answer> {
         self.call_once(request, None, None).await
     }
@@ -114,20 +154,50 @@ impl Session {
         idempotency_key: Option<String>,
         file: Option<waybill_uploads::Content>,
     ) -> anyhow::Result<O::Answer> {
-        let answer = self.send(O::ROUTE, serde_json::to_value(request)?, idempotency_key, file).await?;
-        serde_json::from_value(answer)
+        let mut result =
+            self.send(O::ROUTE, serde_json::to_value(request)?, self.tenant.clone(), idempotency_key, file).await;
+        if self.for_people && !RECORDS.contains(&O::ROUTE.name) {
+            self.put_in_names(&mut result).await;
+        }
+        serde_json::from_value(result?)
             .context("the request was done, but its answer cannot be read; use the host's version of this program")
+    }
+
+    /// If the names cannot be read, the commands keep their ids, with which they work just as well.
+    fn put_in_names<'a>(&'a self, result: &'a mut anyhow::Result<Value>) -> BoxFuture<'a, ()> {
+        Box::pin(async move {
+            let texts = names::texts_with_ids(result);
+            if texts.is_empty() {
+                return;
+            }
+            match self.read_names(&texts).await {
+                Ok(names) => texts.into_iter().for_each(|text| *text = names.put_into(text)),
+                Err(error) => tracing::debug!(%error, "the names of tenants and destinations could not be read"),
+            }
+        })
+    }
+
+    async fn read_names(&self, texts: &[&mut String]) -> anyhow::Result<Names> {
+        let ask = |route, tenant| self.send(route, json!({}), tenant, None, None);
+        let mut names =
+            Names { tenants: serde_json::from_value(ask(ListTenants::ROUTE, None).await?)?, destinations: Vec::new() };
+        for tenant in names.tenants_of_destinations(texts) {
+            let listed: Vec<_> = serde_json::from_value(ask(ListDestinations::ROUTE, Some(tenant.to_string())).await?)?;
+            names.destinations.extend(listed);
+        }
+        Ok(names)
     }
 
     fn send(
         &self,
         route: Route,
         input: Value,
+        tenant: Option<String>,
         idempotency_key: Option<String>,
         file: Option<waybill_uploads::Content>,
     ) -> BoxFuture<'_, anyhow::Result<Value>> {
         Box::pin(async move {
-            let (input, tenant) = (serde_json::from_value(input)?, self.tenant.clone());
+            let input = serde_json::from_value(input)?;
             Ok(match &self.channel {
                 Channel::Api(client) => client.call(&route, input, tenant.as_deref(), idempotency_key, file).await?,
                 Channel::Database(gateway, caller) => {

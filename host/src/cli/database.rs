@@ -1,6 +1,5 @@
 //! `waybill database`: after a restore or failover, which jobs are held back, and releasing them.
 
-use uuid::Uuid;
 use waybill_api::requests::database;
 use waybill_api::requests::fields::Words;
 use waybill_operations::database::Automation;
@@ -29,7 +28,7 @@ Run it after every restore, before a host connects: not every kind of restore ca
     },
     /// State what a restored or failed-over database lost, and release the jobs that are held back. This is final.
     #[command(after_help = "Examples:\n  \
-waybill database accept --job 018f… --lost 'nothing: the partner confirmed that the file never came' --fences-intact --as ada@example.com\n  \
+waybill database accept --job PO-4711 --lost 'nothing: the partner confirmed that the file never came' --fences-intact --as ada@example.com\n  \
 waybill database accept --all --lost 'at most 30 s before 14:05; partners were asked' --as ada@example.com\n  \
 waybill database accept --all --standing --fences-intact --lost 'nothing: the standby is synchronous' --as ada@example.com\n\n\
 Hosts then send the jobs that are queued or running, even if they were delivered in the time that was lost; --dry-run lists \
@@ -46,9 +45,9 @@ Exit code 0: recorded; 3: no such job; 4: the job is not held back. To see what 
 #[derive(Debug, clap::Args)]
 #[expect(clippy::struct_excessive_bools, reason = "flags of a command")]
 pub(super) struct Accept {
-    /// Release only this job.
+    /// Release only this job: its whole id or, while there is one tenant, its delivery key.
     #[arg(long, value_name = "UUID", conflicts_with = "all")]
-    job: Option<Uuid>,
+    job: Option<String>,
     /// Release all jobs that are held back.
     #[arg(long, required_unless_present = "job")]
     all: bool,

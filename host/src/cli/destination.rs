@@ -21,7 +21,7 @@ const BELOW: usize = 2_000;
 #[derive(Debug, clap::Subcommand)]
 pub(super) enum DestinationCommand {
     /// List a tenant's destinations, their status, and what needs your action.
-    #[command(after_help = "Example:\n  waybill destination list --tenant 6f1…")]
+    #[command(after_help = "Example:\n  waybill destination list")]
     List(List),
     /// Show a destination's server, folder, keys, query and schedules, and which files to edit.
     #[command(after_help = "Example:\n  waybill destination show acme")]
@@ -57,8 +57,8 @@ try again."
     /// Make a destination ready that needs attention or is unreachable, after you fixed the cause.
     ///
     /// Its jobs are tried at once. A disabled destination stays disabled until `waybill destination enable`.
-    #[command(after_help = "Example:\n  waybill destination resume 0b2… --tenant 6f1… --as ada@example.com\n\n\
-Exit code 0: its jobs are tried again; 3: no such destination; 4: something else still blocks it.")]
+    #[command(after_help = "Example:\n  waybill destination resume acme --as ada@example.com\n\n\
+Exit code 0: its jobs are tried again; 3: no such destination; 4: it is disabled, or something else still blocks it.")]
     Resume(Resume),
     /// Run a destination's query, and show its first rows. Nothing is sent.
     #[command(after_help = "Example:\n  waybill destination sample acme --scope region=emea --as ada@example.com")]

@@ -6,6 +6,7 @@
 mod arguments;
 mod audit;
 mod backend;
+mod console;
 mod database;
 pub mod demo;
 mod destination;
@@ -16,6 +17,7 @@ mod job;
 mod login;
 mod manual;
 mod migrate;
+mod names;
 mod outbox;
 mod output;
 mod partner;
@@ -75,7 +77,8 @@ struct Common {
     /// Write the log as JSON.
     #[arg(long, global = true)]
     log_json: bool,
-    /// Use a private PostgreSQL in the data directory instead of the configured database.
+    /// Use a private PostgreSQL in the data directory instead of the configured database. `serve` and `migrate` start it. The
+    /// other commands find it by themselves if nothing else is configured.
     #[arg(long, global = true, env = "WAYBILL_EMBEDDED", value_parser = clap::builder::FalseyValueParser::new())]
     embedded: bool,
     /// Work over the API with this profile of `waybill login`.
@@ -83,10 +86,28 @@ struct Common {
     profile: Option<String>,
 }
 
+// Help lists the commands in this order: those of every day, then those for running and setting up an installation.
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Create or upgrade the database schema and roles. Safe to run again.
-    Migrate(migrate::Migrate),
+    /// Create, follow, edit, cancel and settle jobs.
+    #[command(subcommand)]
+    Job(job::JobCommand),
+    Console(console::Console),
+    /// Check the installation, and say what to do about each finding.
+    #[command(
+        after_help = "Example:\n  waybill doctor --json\n\nExit code 0: healthy; 4: it found a problem; 1: it could not ask."
+    )]
+    Doctor,
+    /// List destinations; disable or enable one, or resume it after a fix.
+    #[command(subcommand)]
+    Destination(destination::DestinationCommand),
+    /// Show when jobs are created by themselves.
+    #[command(subcommand)]
+    Schedule(schedule::ScheduleCommand),
+    /// Add, list and check partners; enable or disable destinations.
+    #[command(subcommand)]
+    Partner(partner::PartnerCommand),
+    Audit(audit::Audit),
     /// Run a host: deliver jobs, recover interrupted ones, watch the partners directory.
     ///
     /// On SIGTERM or SIGINT, the host returns jobs that it is still preparing to the queue, and waits up to
@@ -100,22 +121,6 @@ Exit code 0: stopped by a signal; 1: it could not start, or its private PostgreS
         #[arg(long, env = "WAYBILL_ROLES", value_delimiter = ',', value_parser = arguments::word::<HostRole>)]
         roles: Vec<HostRole>,
     },
-    /// Check the installation, and say what to do about each finding.
-    #[command(
-        after_help = "Example:\n  waybill doctor --json\n\nExit code 0: healthy; 4: it found a problem; 1: it could not ask."
-    )]
-    Doctor,
-    /// List the hosts.
-    #[command(subcommand)]
-    Host(host::HostCommand),
-    /// Create, list and revoke tokens for the API.
-    #[command(subcommand)]
-    Token(token::TokenCommand),
-    /// List and replay wake-ups and webhooks that failed.
-    #[command(subcommand)]
-    Outbox(outbox::OutboxCommand),
-    Audit(audit::Audit),
-    Purge(purge::Purge),
     Login(login::Login),
     /// Forget a profile and its token.
     #[command(after_help = "Example:\n  waybill logout --profile staging")]
@@ -123,31 +128,31 @@ Exit code 0: stopped by a signal; 1: it could not start, or its private PostgreS
     /// List the profiles of `waybill login`.
     #[command(after_help = "Example:\n  waybill profiles")]
     Profiles,
-    #[command(flatten)]
-    Manual(manual::ManualCommand),
-    /// List destinations, and resume one after a fix.
+    /// Create, list and revoke tokens for the API.
     #[command(subcommand)]
-    Destination(destination::DestinationCommand),
-    /// Add, list and check partners; enable or disable destinations.
-    #[command(subcommand)]
-    Partner(partner::PartnerCommand),
-    /// Show when jobs are created by themselves.
-    #[command(subcommand)]
-    Schedule(schedule::ScheduleCommand),
+    Token(token::TokenCommand),
     /// List the tenants: the parties whose data is exported.
     #[command(subcommand)]
     Tenant(tenant::TenantCommand),
+    /// List the hosts.
+    #[command(subcommand)]
+    Host(host::HostCommand),
+    /// List and replay wake-ups and webhooks that failed.
+    #[command(subcommand)]
+    Outbox(outbox::OutboxCommand),
+    /// Create or upgrade the database schema and roles. Safe to run again.
+    Migrate(migrate::Migrate),
     /// After a restore or failover: see which jobs are held back, and release them.
     #[command(subcommand)]
     Database(database::DatabaseCommand),
-    /// Create, follow, edit, cancel and settle jobs.
-    #[command(subcommand)]
-    Job(job::JobCommand),
+    Purge(purge::Purge),
     /// Create, build, test and inspect a partner bundle. Needs no database.
     #[command(subcommand)]
     Plugin(plugin::PluginCommand),
     /// Run the demonstration: private PostgreSQL and OpenSSH, 16 jobs, a worker killed on purpose.
     Demo(demo::Demo),
+    #[command(flatten)]
+    Manual(manual::ManualCommand),
 }
 
 /// How long calls that are still blocked may take at the end.
@@ -180,7 +185,8 @@ pub fn main() -> ExitCode {
 async fn run(common: &Common, output: Output, command: Command) -> anyhow::Result<Ended> {
     let needs_config = !matches!(command, Command::Plugin(_) | Command::Demo(_) | Command::Manual(_));
     let config = if needs_config { Config::load(common.config.as_deref())? } else { Config::default() };
-    let (backend, profile) = (Backend::new(config, common.embedded, common.profile.clone()), common.profile.as_deref());
+    let (backend, profile) =
+        (Backend::new(config, common.embedded, common.profile.clone(), !common.json), common.profile.as_deref());
     let ended = match command {
         Command::Serve { roles } => Box::pin(serve::run(backend.config.clone(), roles, common.embedded, output)).await,
         Command::Migrate(command) => Box::pin(command.run(&backend.config, common.embedded, output)).await,
@@ -195,6 +201,7 @@ async fn run(common: &Common, output: Output, command: Command) -> anyhow::Resul
         Command::Outbox(command) => Box::pin(command.run(&backend, output)).await,
         Command::Audit(command) => Box::pin(command.run(&backend, output)).await,
         Command::Purge(command) => Box::pin(command.run(&backend, output)).await,
+        Command::Console(command) => Box::pin(command.run(&backend, output)).await,
         Command::Doctor => Box::pin(doctor::run(&backend, output)).await,
         Command::Login(command) => Box::pin(command.run(profile, output)).await,
         Command::Logout => login::logout(profile, output),

@@ -1,6 +1,6 @@
 //! What commands print: text for people, JSON for scripts, one shape for errors.
 
-use std::io::Write as _;
+use std::io::{IsTerminal as _, Write as _};
 
 use comfy_table::{ColumnConstraint, ContentArrangement, Table, presets};
 use serde::Serialize;
@@ -34,6 +34,14 @@ impl Output {
     /// Prints one line for people only.
     pub fn say(self, text: &str) -> anyhow::Result<()> {
         if self.json { Ok(()) } else { line(text) }
+    }
+
+    /// Prints a line beside the answer. Scripts get it on standard error, so that their answer keeps its form.
+    pub fn remark(self, text: &str) -> anyhow::Result<()> {
+        if self.json {
+            self.notice(text);
+        }
+        self.say(text)
     }
 
     /// Prints how a command ended: a code for scripts, and a sentence that says what to do next. `about`: what else scripts read.
@@ -90,6 +98,18 @@ pub(super) fn line(text: &str) -> anyhow::Result<()> {
 pub(super) fn exact_line(text: &str) -> anyhow::Result<()> {
     match written(&visible_json(text)) {
         // The reader has gone, as `head` does; there is nobody to tell.
+        Err(error) if error.kind() == std::io::ErrorKind::BrokenPipe => Ok(()),
+        other => Ok(other?),
+    }
+}
+
+/// Prints the content of a file exactly, unless it goes to a terminal.
+pub(super) fn file(content: &str) -> anyhow::Result<()> {
+    let mut out = std::io::stdout().lock();
+    if out.is_terminal() {
+        return line(content.trim_end());
+    }
+    match out.write_all(content.as_bytes()).and_then(|()| out.flush()) {
         Err(error) if error.kind() == std::io::ErrorKind::BrokenPipe => Ok(()),
         other => Ok(other?),
     }

@@ -49,7 +49,7 @@ impl Purge {
             output.outcome("Off", "everything is kept, because the configuration has no [retention].", json!({}))?;
             return Ok(Ended::Done);
         }
-        let url = if backend.embedded {
+        let url = if backend.embedded || (self.admin_url.is_none() && backend.uses_private_database()?) {
             Some(waybill_service::app::embedded_url(&backend.config)?)
         } else {
             self.admin_url.clone()

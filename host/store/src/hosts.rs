@@ -76,6 +76,8 @@ pub struct HostReport {
     pub expiries: Vec<Expiry>,
     /// A sentence for each.
     pub refused_bundles: Vec<String>,
+    /// Where browsers reach its console; null if it has none.
+    pub console_url: Option<String>,
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]

@@ -87,16 +87,19 @@ pub use destinations::upsert_destination::{
 };
 pub use destinations::versions;
 pub use history::attempt_on_record::attempt_on_record;
-pub use history::events_of::{AttemptEvent, RecordedCancellation, RecordedEdit, cancellations_of, edits_of, events_of};
+pub use history::events_of::{
+    AttemptEvent, RecordedCancellation, RecordedEdit, cancellations_of, edits_of, events_of, events_of_jobs,
+};
 pub use history::key_history::{FinalPlace, key_history, key_history_at};
 pub use history::known_keys::known_keys;
 pub use history::name_holder::name_holder;
+pub use jobs::circumstances::{Circumstances, circumstances_of};
 pub use jobs::create::{Creation, CreationDetails, NewJob, create};
 pub use jobs::create_once::{
     CreatedOnce, EarlierCreation, KeyedCreation, RecordedCreation, create_once, created_before, earlier_creation,
 };
 pub use jobs::edit_terms::{Edit, TermsEdit, edit_terms};
-pub use jobs::find_job::{find_job, find_tenant_job, job_ids_between};
+pub use jobs::find_job::{NamedJob, find_job, find_tenant_job, jobs_named};
 pub use jobs::list_jobs::{JobCursor, JobFilter, JobPage, JobSearch, LARGEST_PAGE, list_jobs, noteworthy_jobs};
 pub use jobs::request_cancellation::{Cancellation, CancellationRequest, request_cancellation};
 pub use looks::claim_look::{DueLook, Purpose, claim_look};

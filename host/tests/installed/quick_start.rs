@@ -25,13 +25,14 @@ async fn the_quick_start_delivers_the_file_that_it_shows() -> anyhow::Result<()>
     host.logs("/login/link").await?;
     let link = host.log().split_whitespace().find(|word| word.contains("/login/link")).context("no link")?.to_owned();
     let url = link.split("/login").next().context("no address")?;
-    let by_curl =
-        by_curl.replace("LINK", &link).replace("http://127.0.0.1:8470", url).replace("curl -N", "exec curl -N");
+    let by_curl = by_curl.replace("http://127.0.0.1:8470", url).replace("curl -N", "exec curl -N");
     installation.start(&format!("cd {place}\n{by_curl}"))?.logs("\"delivery_key\":\"by-curl\"").await?;
     let completed = format!("curl -s -b try/cookies '{url}/v1/jobs?status=Completed'");
     waybill_tests::wait::until("its delivery", async || Ok(installation.ok(&completed).stdout.find("by-curl"))).await?;
     assert_eq!(installation.ok("cat try/inbox/*by-curl*").stdout.replace('\r', "").trim_end(), *delivered);
-    installation.run(&format!("waybill login {link}")).says(1, &["used already"]);
+    // The link that the host printed is still good, once.
+    installation.ok(&format!("waybill login {link}"));
+    installation.run(&format!("waybill login {link}")).says(1, &["used already", "waybill console"]);
     host.stop();
     Ok(())
 }

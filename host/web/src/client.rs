@@ -57,9 +57,9 @@ impl Client {
             .headers()
             .get(header::SET_COOKIE)
             .and_then(|cookie| cookie.to_str().ok()?.split(['=', ';']).nth(1));
-        token
-            .map(|token| Some(token.to_owned()))
-            .ok_or_else(|| self.unavailable("the link was used already, or is over an hour old"))
+        token.map(|token| Some(token.to_owned())).ok_or_else(|| {
+            self.unavailable("the link was used already, or is over an hour old; `waybill console` prints a new one")
+        })
     }
 
     /// A request whose answer is lost is repeated with its key, so it is done once.

@@ -35,7 +35,9 @@ pub(crate) async fn page(
         uri.query().unwrap_or_default().as_bytes(),
     )
     .await?;
-    Ok(match waybill_console::show(&visit, uri.path()).await {
+    // A delivery key in the path can have any character.
+    let path = percent_encoding::percent_decode_str(uri.path()).decode_utf8_lossy();
+    Ok(match waybill_console::show(visit, &path).await {
         Reply::Html { status, text } => (StatusCode::from_u16(status).unwrap_or_default(), Html(text)).into_response(),
         Reply::Csv { name, text } => (
             [

@@ -1,4 +1,4 @@
-//! Signing in, by a provider of OpenID Connect, a token, or the link that an embedded host prints. A session is a token.
+//! Signing in, by a provider of OpenID Connect, a token, or a link. A session is a token.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,7 +22,6 @@ use crate::problem::Problem;
 use crate::site::{Site, Visit};
 
 const SESSION: Duration = Duration::from_hours(12);
-const LINK: Duration = Duration::from_hours(1);
 const AT_THE_PROVIDER: Duration = Duration::from_mins(10);
 const VERIFIER_COOKIE: &str = "waybill_sign_in";
 /// This suffix on the verifier marks a sign-in whose token goes to `waybill login`.
@@ -32,14 +31,8 @@ const FOREIGN_FORM: &str = "This form came from another site. Behind a proxy, se
 
 /// A link that signs in as an admin, once and within an hour.
 pub async fn sign_in_link(pool: &Pool, url: &str) -> Result<String, StoreError> {
-    let link = NewToken {
-        name: "admin",
-        kind: TokenKind::Link,
-        grants: &Grants::everything(),
-        by: "serve --embedded",
-        lasts: LINK,
-    };
-    Ok(format!("{url}/login/link?token={}", secret::issue(pool, &link).await?.token))
+    let (path, _) = secret::issue_link(pool, "admin", &Grants::everything(), "serve --embedded").await?;
+    Ok(format!("{url}{path}"))
 }
 
 /// The sign-in form, which replaces every page of the console for somebody who is not signed in.
@@ -51,7 +44,7 @@ pub(crate) fn form(site: &Site, message: &str) -> Html<String> {
             form.fields method="post" action="/login/token" {
                 label {
                     "Token" input type="password" name="token" required;
-                    small { "An admin makes one under System, Tokens, or with " code { "waybill token create" } "." }
+                    small { "An admin makes one under System, Tokens, or with " code { "waybill token create" } ". On the host's machine, " code { "waybill console" } " prints a link that signs in." }
                 }
                 button.primary[site.provider.is_none()] { "Sign in with the token" }
             }
@@ -106,7 +99,7 @@ pub(crate) async fn by_link(
                 &site,
                 &visit,
                 "unknown",
-                "This link was used already, or is over an hour old. The host prints a new one at each start.",
+                "This link was used already, or is over an hour old. The command `waybill console` prints a new one.",
             )
             .await
         }

@@ -1,4 +1,4 @@
-//! Tokens and the audit.
+//! Tokens and sign-in links.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -6,10 +6,10 @@ use uuid::Uuid;
 use waybill_operations::{Message, OperationError, ids};
 use waybill_rules::access::{AccessRole, Grants};
 use waybill_rules::job::status::Role;
-use waybill_store::audit::{self, AuditEntry};
 use waybill_store::tokens::{self, NewToken, Token, TokenKind};
+use waybill_store::{Timestamp, hosts};
 
-use super::fields::{Done, Limit, Page, Words};
+use super::fields::{Done, Words};
 use crate::operation::{Context, Operation, Result};
 use crate::route::{Route, Scope};
 use crate::secret::{self, IssuedToken};
@@ -145,28 +145,34 @@ impl Operation for RevokeToken {
     }
 }
 
-/// Read the audit, newest first: every change that was asked for, and every request that a role did not allow.
+/// Create a link that signs in to the console in your name, once and within an hour.
+///
+/// The session that it starts lasts 12 hours, whatever becomes of your token. So only those who may create tokens get a link.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-pub struct ReadAudit {
-    /// Only entries about this: a job's whole id, or a destination as it was named.
-    pub target: Option<String>,
-    #[serde(default)]
-    pub limit: Limit,
-    /// The `next` of the page before.
-    pub cursor: Option<i64>,
+pub struct CreateSignInLink {}
+
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct SignInLink {
+    /// The address of a running host's console.
+    pub console: String,
+    /// What follows that address in the link. It is a secret.
+    pub path: String,
+    pub expires_at: Timestamp,
 }
 
-impl Operation for ReadAudit {
-    type Answer = Page<AuditEntry>;
-    const ROUTE: Route =
-        Route { scope: Scope::Granted, role: AccessRole::Operator, ..Route::get("access.audit", "/audit") };
+impl Operation for CreateSignInLink {
+    type Answer = SignInLink;
+    const ROUTE: Route = Route { name: "access.create_link", path: "/sign-in-links", ..CreateToken::ROUTE };
 
     async fn run(self, context: &Context) -> Result<Self::Answer> {
-        let tenants = context.caller.grants.tenants(Self::ROUTE.role);
-        let entries =
-            audit::list(&context.pool, tenants.as_deref(), self.target.as_deref(), self.cursor, self.limit.0 + 1)
-                .await?;
-        Ok(Page::of(entries, &self.limit, |entry| entry.id.to_string()))
+        let mut running = hosts::list(&context.pool).await?.into_iter().filter(|host| host.running);
+        let console = running.find_map(|host| host.report.0.console_url).ok_or_else(|| {
+            let text = "No running host serves the console. Start one with `waybill serve`, and set `[http] listen` unless it is embedded.";
+            OperationError::conflict("NoConsole", Message::new(text))
+        })?;
+        let caller = &context.caller;
+        let (path, expires_at) = secret::issue_link(&context.pool, &caller.name, &caller.grants, &caller.name).await?;
+        Ok(SignInLink { console, path, expires_at })
     }
 }

@@ -26,8 +26,8 @@ pub struct CancelJobs {
     pub search: Option<String>,
     pub time_zone: Option<String>,
     pub reason: Words,
-    /// The ids of the jobs to cancel.
-    pub previewed: Option<Vec<Uuid>>,
+    /// The jobs to cancel, each by its id or its delivery key. If a key fits no job or several, none is canceled.
+    pub previewed: Option<Vec<String>>,
     /// Only list the jobs.
     #[serde(default)]
     pub dry_run: bool,
@@ -44,6 +44,9 @@ pub struct Cancellations {
     pub answers: Vec<OneCancellation>,
     /// More than these match.
     pub more: bool,
+    /// What the search was taken to mean.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub understood: Option<String>,
 }
 
 /// What canceling this job alone would have answered.
@@ -74,7 +77,7 @@ impl Operation for CancelJobs {
 
     async fn run(self, context: &Context) -> Result<Self::Answer> {
         let (mut about, missing) = match (self.previewed, self.search) {
-            (Some(ids), _) => named(context, ids).await?,
+            (Some(names), _) => named(context, &names).await?,
             (None, Some(search)) => (matching(context, search, self.time_zone).await?, Vec::new()),
             (None, None) => return Err(OperationError::invalid("give the jobs' ids as previewed, or a search")),
         };
@@ -115,16 +118,23 @@ impl OneCancellation {
     }
 }
 
-/// Returns the jobs with these ids, and the ids that name no job of the tenant.
-async fn named(context: &Context, mut ids: Vec<Uuid>) -> Result<(Cancellations, Vec<Uuid>)> {
+/// Returns the jobs with these names, and the whole ids that name no job of the tenant.
+async fn named(context: &Context, names: &[String]) -> Result<(Cancellations, Vec<Uuid>)> {
     let mut seen = BTreeSet::new();
-    ids.retain(|id| seen.insert(*id));
-    if ids.len() > LARGEST_PAGE.into() {
+    let names: Vec<_> = names.iter().filter(|name| seen.insert(*name)).collect();
+    if names.len() > LARGEST_PAGE.into() {
         return Err(OperationError::invalid("one request cancels at most 500 jobs; send the others in another one"));
+    }
+    let mut ids = Vec::new();
+    for name in names {
+        let id = context.job(name).await?.id;
+        if !ids.contains(&id) {
+            ids.push(id);
+        }
     }
     let jobs = jobs::list_by_id(&context.pool, context.tenant, &ids).await?;
     ids.retain(|id| jobs.iter().all(|job| job.job != *id));
-    Ok((Cancellations { jobs, outcomes: BTreeMap::new(), answers: Vec::new(), more: false }, ids))
+    Ok((Cancellations { jobs, outcomes: BTreeMap::new(), answers: Vec::new(), more: false, understood: None }, ids))
 }
 
 /// The jobs that match and can still lead to a file.
@@ -149,7 +159,7 @@ async fn matching(context: &Context, search: String, time_zone: Option<String>) 
     }
     let more = open.next.is_some() || jobs.len() > LARGEST_PAGE.into();
     jobs.truncate(LARGEST_PAGE.into());
-    Ok(Cancellations { jobs, outcomes: BTreeMap::new(), answers: Vec::new(), more })
+    Ok(Cancellations { jobs, outcomes: BTreeMap::new(), answers: Vec::new(), more, understood: open.understood })
 }
 
 async fn cancel(context: &Context, job: &jobs::JobSummary, reason: &Words) -> OneCancellation {

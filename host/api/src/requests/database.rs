@@ -94,8 +94,8 @@ impl Operation for DeclareRestore {
 #[serde(deny_unknown_fields)]
 #[expect(clippy::struct_excessive_bools, reason = "flags of a request")]
 pub struct AcceptLoss {
-    /// Release only this job.
-    pub job: Option<Uuid>,
+    /// Release only this job: its whole id or, while there is one tenant, its delivery key.
+    pub job: Option<String>,
     /// Release all.
     #[serde(default)]
     pub all: bool,
@@ -127,7 +127,11 @@ impl Operation for AcceptLoss {
     };
 
     async fn run(self, context: &Context) -> Result<Self::Answer> {
-        let of = match (self.job, self.all, self.standing) {
+        let job = match &self.job {
+            Some(typed) => Some(job_of_any_tenant(context, typed).await?),
+            None => None,
+        };
+        let of = match (job, self.all, self.standing) {
             (Some(job), false, false) => LossOf::Job(job),
             (None, true, standing) => LossOf::All { standing },
             _ => return Err(OperationError::invalid("give either job or all; standing goes only with all")),
@@ -154,6 +158,14 @@ impl Operation for AcceptLoss {
             }
         };
         let sentence = format!("{recorded} {sent} {will} be sent.{undelivered}{}", effect.automation.summary());
-        Ok(Done::new(outcome, sentence, Acceptance { job: self.job, effect }))
+        Ok(Done::new(outcome, sentence, Acceptance { job, effect }))
     }
+}
+
+async fn job_of_any_tenant(context: &Context, typed: &str) -> Result<Uuid> {
+    if let [only] = store::list_tenants(&context.pool).await?.as_slice() {
+        return Ok(waybill_operations::jobs::resolve(&context.pool, only.id, typed).await?.id);
+    }
+    waybill_operations::ids::whole(typed)
+        .ok_or_else(|| OperationError::invalid("there are several tenants, so name the job by its whole id"))
 }

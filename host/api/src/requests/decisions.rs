@@ -17,7 +17,7 @@ use crate::route::Route;
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ReconcileJob {
-    /// The job's id, or its beginning.
+    /// The job's delivery key, its id, or the beginning of that.
     pub job: String,
     pub outcome: Outcome,
     /// The attempt that you decide about; the current one by default.
@@ -60,7 +60,7 @@ impl Operation for ReconcileJob {
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct CorrectJob {
-    /// The job's id, or its beginning.
+    /// The job's delivery key, its id, or the beginning of that.
     pub job: String,
     /// The job's `ETag`, which has the outcome that is recorded.
     pub if_match: String,

@@ -4,7 +4,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 use waybill_operations::destinations::{DestinationSummary, SwitchRequest};
-use waybill_operations::{destination_profile, destinations};
+use waybill_operations::{Action, command_line, destination_profile, destinations};
 use waybill_rules::access::AccessRole;
 
 use super::fields::{Done, Words};
@@ -55,7 +55,7 @@ impl Operation for PauseDestination {
     }
 }
 
-/// Enable a destination that a person disabled. Its server must have passed a check.
+/// Enable a destination that a person disabled. If its server was ever checked, the last check must agree.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct EnableDestination {
@@ -99,6 +99,9 @@ pub struct Resumption {
     pub was_paused: bool,
     /// How many jobs are tried now; null while something still blocks it.
     pub woken: Option<i64>,
+    /// It is disabled, and stays so until it is enabled.
+    #[serde(default)]
+    pub disabled: bool,
 }
 
 impl Operation for ResumeDestination {
@@ -106,7 +109,7 @@ impl Operation for ResumeDestination {
     const ROUTE: Route = Route::post("destination.resume", "/destinations/{destination}/resume", AccessRole::Operator);
 
     async fn run(self, context: &Context) -> Result<Self::Answer> {
-        let destinations::Resumption { destination, before, mut woken } =
+        let destinations::Resumption { destination, before, mut woken, is_disabled } =
             destinations::resume(&context.pool, context.tenant, &self.destination, &context.by()).await?;
         let enables = woken.is_none() && !self.keep_disabled;
         let mut was_disabled = false;
@@ -116,7 +119,13 @@ impl Operation for ResumeDestination {
             let enabled = destinations::enable(&context.pool, context.tenant, &request).await?;
             (woken, was_disabled) = (enabled.woken, !enabled.was_enabled);
         }
-        let (tried, was_paused) = (jobs_tried(woken), before.was_paused || enables);
+        let (disabled, was_paused) = (is_disabled && !enables, before.was_paused || enables);
+        let tried = if disabled {
+            let enable = command_line::command(&Action::EnableDestination { tenant: context.tenant, destination });
+            format!("The destination is disabled, so its jobs keep waiting. To enable it, run: {enable}")
+        } else {
+            jobs_tried(woken)
+        };
         let (outcome, sentence) = match (&before.attention_why, was_paused) {
             (Some(why), _) => ("Resumed", format!("Resumed. It had needed attention: {why}\n{tried}")),
             (None, true) if was_disabled => ("Resumed", format!("Resumed. It had been disabled. {tried}")),
@@ -127,7 +136,7 @@ impl Operation for ResumeDestination {
         Ok(Done::new(
             outcome,
             sentence,
-            Resumption { destination, attention_why: before.attention_why, was_paused, woken },
+            Resumption { destination, attention_why: before.attention_why, was_paused, woken, disabled },
         ))
     }
 }

@@ -61,6 +61,9 @@ pub struct Page<T> {
     pub items: Vec<T>,
     /// The `cursor` of the next page; null after the last.
     pub next: Option<String>,
+    /// What the search or the filter was taken to mean, in a sentence.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub understood: Option<String>,
 }
 
 impl<T> Page<T> {
@@ -68,7 +71,7 @@ impl<T> Page<T> {
     pub(crate) fn of(mut items: Vec<T>, limit: &Limit, cursor: impl Fn(&T) -> String) -> Self {
         let has_more = items.len() > limit.0.into();
         items.truncate(limit.0.into());
-        Self { next: items.last().filter(|_| has_more).map(cursor), items }
+        Self { next: items.last().filter(|_| has_more).map(cursor), items, understood: None }
     }
 }
 

@@ -17,7 +17,7 @@ use crate::route::Route;
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ApproveJob {
-    /// The job's id, or its beginning.
+    /// The job's delivery key, its id, or the beginning of that.
     pub job: String,
     pub reason: Words,
 }
@@ -51,7 +51,7 @@ impl Operation for ApproveJob {
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ReleaseTurn {
-    /// The job's id, or its beginning.
+    /// The job's delivery key, its id, or the beginning of that.
     pub job: String,
     pub reason: Words,
 }

@@ -137,7 +137,7 @@ impl Operation for SendFile {
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct EditJob {
-    /// The job's id, or its beginning.
+    /// The job's delivery key, its id, or the beginning of that.
     pub job: String,
     /// The job's `ETag`.
     pub if_match: String,
@@ -158,6 +158,8 @@ pub struct Terms {
     pub job: Uuid,
     pub version: i32,
     pub destination: Uuid,
+    #[serde(default)]
+    pub destination_name: String,
     pub scope: Value,
     pub not_before: Option<Timestamp>,
     /// Also the `ETag` header.
@@ -190,8 +192,18 @@ impl Operation for EditJob {
         };
         let (edit, version) = jobs::edit(&context.pool, context.job(&self.job).await?, request).await?;
         let (not_before, etag) = (edit.not_before.map(Timestamp), job_tag(version, Status::Queued.as_str()));
-        let terms =
-            Terms { job: edit.job, version, destination: edit.destination, scope: edit.scope, not_before, etag };
+        // The edit is done, so it is answered even if the name cannot be read.
+        let state = store::destination_state(&context.pool, edit.destination).await.ok().flatten();
+        let destination_name = state.map_or_else(|| edit.destination.to_string(), |state| state.name);
+        let terms = Terms {
+            job: edit.job,
+            version,
+            destination: edit.destination,
+            destination_name,
+            scope: edit.scope,
+            not_before,
+            etag,
+        };
         Ok(Done::new("Changed", format!("version {version} applies now."), terms))
     }
 }
@@ -203,7 +215,7 @@ impl Operation for EditJob {
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct CancelJob {
-    /// The job's id, or its beginning.
+    /// The job's delivery key, its id, or the beginning of that.
     pub job: String,
     pub reason: Option<String>,
     /// The id under which the request is recorded. By default it is derived from the idempotency key.
@@ -257,7 +269,7 @@ pub(super) fn cancel_request(context: &Context, id: Uuid, reason: Option<String>
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RequestLook {
-    /// The job's id, or its beginning.
+    /// The job's delivery key, its id, or the beginning of that.
     pub job: String,
 }
 

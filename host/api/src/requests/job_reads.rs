@@ -20,7 +20,7 @@ use crate::route::Route;
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ListJobs {
-    /// As in the console: `partner:acme state:unknown since:monday`, a key, or a file's name.
+    /// As in the console: `partner:acme state:unknown on:tuesday`, a key, or a file's name.
     pub search: Option<String>,
     /// Of the days and times in the search; UTC by default.
     pub time_zone: Option<String>,
@@ -61,7 +61,7 @@ impl Operation for ListJobs {
         };
         let list = jobs::list(&context.pool, context.tenant, query).await?;
         let next = list.next.map(|last| format!("{}.{}", last.created_at.unix_timestamp_nanos(), last.job.simple()));
-        Ok(Page { items: list.jobs, next })
+        Ok(Page { items: list.jobs, next, understood: list.understood })
     }
 }
 
@@ -77,7 +77,7 @@ fn read_cursor(cursor: &str) -> Option<store::JobCursor> {
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ShowJob {
-    /// The job's id, or its beginning.
+    /// The job's delivery key, its id, or the beginning of that.
     pub job: String,
 }
 
@@ -103,7 +103,7 @@ impl Operation for ShowJob {
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ExplainJob {
-    /// The job's id, or its beginning.
+    /// The job's delivery key, its id, or the beginning of that.
     pub job: String,
 }
 
@@ -139,7 +139,7 @@ impl Operation for ShowReceipt {
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct JobEvents {
-    /// The job's id, or its beginning.
+    /// The job's delivery key, its id, or the beginning of that.
     pub job: String,
 }
 
@@ -159,6 +159,13 @@ pub struct JobProgress {
     pub delivery: Delivery,
     /// No later look can settle it.
     pub waits_for_a_person: bool,
+    /// What a queued job waits for, besides a free host.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub wait: Option<jobs::Wait>,
+    /// Nothing more happens to it until a person acts: it needs an approval, is held back, its destination needs attention, or
+    /// its outcome is unknown and no look is planned.
+    #[serde(default)]
+    pub needs_a_person: bool,
     /// It is held back after a restore or failover.
     pub held: bool,
     /// A look at the partner's server is due or under way.
@@ -173,7 +180,13 @@ impl Operation for JobEvents {
     async fn run(self, context: &Context) -> Result<Self::Answer> {
         let job = context.job(&self.job).await?;
         let record = jobs::record(&context.pool, job).await?;
-        let status = record.job.status;
+        let (status, wait) = (record.job.status, jobs::wait_of(&context.pool, &record.job).await?);
+        let looks_have_ended = record.later_looks().is_some_and(|looks| looks.next == store::ComingLook::Never);
+        let needs_a_person = record.waits_for_a_person()
+            || record.held
+            || record.key_in_doubt()
+            || wait.as_ref().is_some_and(|wait| wait.needs_a_person)
+            || (status == Status::OutcomeUnknown && looks_have_ended);
         Ok(JobProgress {
             job,
             destination: record.job.destination,
@@ -182,6 +195,8 @@ impl Operation for JobEvents {
             settled: status.is_terminal() && status != Status::OutcomeUnknown,
             delivery: record.delivery(),
             waits_for_a_person: record.waits_for_a_person(),
+            wait,
+            needs_a_person,
             held: record.held || record.key_in_doubt(),
             looking: record
                 .later_looks()
@@ -195,7 +210,7 @@ impl Operation for JobEvents {
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct DownloadHistory {
-    /// The job's id, or its beginning.
+    /// The job's delivery key, its id, or the beginning of that.
     pub job: String,
 }
 
@@ -251,11 +266,16 @@ impl Operation for DownloadHistory {
             outcome,
             recorded_at,
         };
+        let about_the_job = store::audit::AuditFilter {
+            tenants: Some(vec![job.tenant]),
+            target: Some(job.id.to_string()),
+            ..store::audit::AuditFilter::default()
+        };
         Ok(JobHistory {
             job: jobs::show(pool, job).await?,
             told: jobs::record(pool, job).await?.timeline(),
             events: store::events_of(pool, job.id).await?.into_iter().map(event).collect(),
-            requests: store::audit::list(pool, Some(&[job.tenant]), Some(&job.id.to_string()), None, 500)
+            requests: store::audit::list(pool, &about_the_job, None, 500)
                 .await?
                 .into_iter()
                 .rev()

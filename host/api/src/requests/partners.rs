@@ -225,7 +225,7 @@ impl Operation for ShowSetup {
 pub struct SearchDestination {
     /// The destination's name or id.
     pub destination: String,
-    /// The job's id, or its beginning.
+    /// The job's delivery key, its id, or the beginning of that.
     pub job: String,
 }
 

@@ -17,7 +17,7 @@ use crate::route::Route;
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ReplaceJob {
-    /// The job's id, or its beginning.
+    /// The job's delivery key, its id, or the beginning of that.
     pub job: String,
     /// Also why a second copy does no harm.
     pub reason: String,
@@ -85,7 +85,7 @@ impl Operation for ReplaceJob {
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct AdoptFile {
-    /// The id of a job that failed as `FinalNameOccupied`, or its beginning.
+    /// The delivery key or the id of a job that failed as `FinalNameOccupied`.
     pub job: String,
     /// Whose file it is, and why it may be overwritten.
     pub reason: Words,

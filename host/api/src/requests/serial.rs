@@ -61,7 +61,7 @@ pub struct StateSerial {
     /// The destination's name or id.
     pub destination: String,
     pub last: u32,
-    /// What becomes of each open job that got a number up to `last` before a restore, by the job's id or its beginning.
+    /// What becomes of each open job that got a number up to `last` before a restore, by the job's delivery key or id.
     #[serde(default)]
     pub jobs: BTreeMap<String, NumberDecision>,
     pub reason: Words,

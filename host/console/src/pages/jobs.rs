@@ -9,21 +9,36 @@ use waybill_api::requests::job_reads::ListJobs;
 use waybill_operations::OperationError;
 use waybill_operations::destinations::DestinationSummary;
 use waybill_operations::jobs::{JobSummary, search};
+use waybill_operations::words::bounded;
 
 use crate::layout::Page;
 use crate::visit::{Result, Visit};
 use crate::widgets::form::Form;
-use crate::widgets::table::{Cell, Table, pager, pages};
+use crate::widgets::selection::{self, BulkAction};
+use crate::widgets::table::{Cell, Table, name, pager, pages};
 use crate::widgets::text::{prose, refusal};
 use crate::widgets::{badge, card};
+
+/// The job's page has the whole reason.
+const MOST_OF_A_REASON: usize = 160;
 
 const VIEWS: [(&str, &str); 5] = [
     ("All", ""),
     ("Unknown", "state:unknown"),
     ("Failed", "state:failed"),
     ("Under way", "state:queued,running,delivering"),
-    ("Today", "since:today"),
+    ("Today", "on:today"),
 ];
+
+/// What can be done with the selected jobs. An action whose answer has `answers` is shown with a row for each job.
+fn bulk_actions() -> Vec<BulkAction> {
+    vec![BulkAction {
+        form: Form::new::<CancelJobs>("Cancel the jobs", json!({}))
+            .means("A queued job is canceled, and a running one is asked to stop. Each job gets its own answer.")
+            .reason(),
+        field: "previewed",
+    }]
+}
 
 pub(super) async fn list(visit: &Visit<'_>) -> Result<Page> {
     let (search, destinations) = (visit.parameter("q").unwrap_or_default(), visit.ask(ListDestinations {}).await?);
@@ -44,15 +59,18 @@ pub(super) async fn list(visit: &Visit<'_>) -> Result<Page> {
                     .items
                     .iter()
                     .any(|job| job.awaits_standing_order || ["Queued", "Running"].contains(&job.status.as_str()));
-            let table = table(visit, &page.items, &destinations);
+            let mut table = table(visit, &page.items, &destinations);
+            if visit.may::<CancelJobs>() {
+                table = table.selectable(page.items.iter().map(|job| (job.job, job.delivery_key.clone())));
+            }
             let none = if search.is_empty() {
                 "No jobs yet."
             } else {
                 "No job of this tenant matches. A part of a key or file name is found only in the newest 5,000 jobs."
             };
             (
-                html! { div.card { (table.markup(none)) @if page.items.is_empty() { (elsewhere(visit, &search, &destinations)) } } (pager(visit, page.next.as_deref())) },
-                Some(table),
+                html! { @if let Some(understood) = &page.understood { p.faint { (understood) } } div.card.jobs { (table.markup(none)) @if page.items.is_empty() { (elsewhere(visit, &search, &destinations)) } } (pager(visit, page.next.as_deref())) },
+                Some(download(visit, &page.items)),
             )
         }
         Err(error @ OperationError::Refused(_)) => (refusal(visit, error), None),
@@ -71,6 +89,7 @@ pub(super) async fn list(visit: &Visit<'_>) -> Result<Page> {
             }
         }
         div #jobs.stack data-live { (results) }
+        (selection::bar(visit, bulk_actions()))
     };
     Ok(Page { table, ..Page::new("Jobs", body).live(3) })
 }
@@ -96,6 +115,7 @@ pub(super) async fn cancel(visit: &Visit<'_>) -> Result<Page> {
             h1 { @if search.is_empty() { "Cancel all jobs of this tenant" } @else { "Cancel the jobs of " code { (search) } } }
             a href=(visit.search_link(&search)) { "Back to the list" }
         }
+        @if let Some(understood) = &preview.about.understood { p.faint { (understood) } }
         @if !jobs.is_empty() { div.card { (form.inline(visit)) } }
         div.preview { (card("As they were when this page was opened", &table(visit, jobs, &destinations).markup("All that match have ended, so there is nothing to cancel."))) }
     };
@@ -106,29 +126,62 @@ pub(super) fn table(visit: &Visit<'_>, jobs: &[JobSummary], destinations: &[Dest
     let row = |job: &JobSummary| {
         let destination =
             destinations.iter().find(|one| one.destination == job.destination).map_or("", |one| &one.name);
-        let remark =
-            job.alert.clone().or(job.answer.as_ref().map(|answer| format!("Partner: {}", answer.in_few_words())));
-        let remark = remark.or(job.awaits_standing_order.then(|| "It awaits a standing order.".to_owned()));
-        let state = html! { (badge(&job.state)) @if let Some(remark) = &remark { small { (prose(visit, remark)) } } };
+        let link = html! { a id={ "job-" (job.job) } href=(visit.job_link(job.job)) { b { (job.delivery_key) } } };
+        // If the partner has answered, the reason is that answer, which the remark has too.
+        let remarks = job
+            .reason
+            .iter()
+            .filter(|_| job.answer.is_none())
+            .map(|reason| bounded(reason, MOST_OF_A_REASON))
+            .chain(remark(job));
         [
             Cell::new(
                 &job.delivery_key,
-                html! { a id={ "job-" (job.job) } href=(visit.job_link(job.job)) { b { (job.delivery_key) } } @if job.replaces.is_some() { small { "replacement" } } },
+                html! { (name(&job.delivery_key, &link)) @if job.replaces.is_some() { small { "replacement" } } },
             ),
-            Cell::new(remark.map_or(job.state.clone(), |remark| format!("{}. {remark}", job.state)), state),
-            Cell::text(destination),
+            Cell::new(
+                &job.state,
+                html! { (badge(&job.state)) @for remark in remarks { small { (prose(visit, &remark)) } } },
+            ),
+            Cell::name(destination),
+            Cell::name(job.file.as_deref().unwrap_or_default()),
+            Cell::recent(visit, job.created_at),
+            Cell::recent(visit, job.delivered_at),
+        ]
+    };
+    Table::new(["Delivery key", "State", "Destination", "File", "Created", "Delivered"], jobs.iter().map(row))
+}
+
+/// The table for the CSV, which has more columns than fit on a page.
+fn download(visit: &Visit<'_>, jobs: &[JobSummary]) -> Table {
+    let row = |job: &JobSummary| {
+        [
+            Cell::text(&job.delivery_key),
+            Cell::text(&remark(job).map_or(job.state.clone(), |remark| format!("{}. {remark}", job.state))),
+            Cell::text(&job.destination_name),
             Cell::text(job.file.as_deref().unwrap_or_default()),
             Cell::number(job.bytes),
             Cell::time(visit, job.created_at),
+            Cell::time(visit, job.delivered_at),
+            Cell::text(job.reason.as_deref().unwrap_or_default()),
         ]
     };
-    Table::new(["Delivery key", "State", "Destination", "File", "Bytes", "Created"], jobs.iter().map(row))
+    Table::new(
+        ["Delivery key", "State", "Destination", "File", "Bytes", "Created", "Delivered", "Reason"],
+        jobs.iter().map(row),
+    )
+}
+
+/// What a person should know before relying on the job's state.
+fn remark(job: &JobSummary) -> Option<String> {
+    let answer = job.answer.as_ref().map(|answer| format!("Partner: {}", answer.in_few_words()));
+    job.alert.clone().or(answer).or(job.awaits_standing_order.then(|| "It awaits a standing order.".to_owned()))
 }
 
 pub(super) fn search_box(visit: &Visit<'_>, destinations: &[DestinationSummary]) -> Markup {
     html! {
         form.search role="search" action="/jobs" {
-            input #search name="q" value=[visit.parameter("q")] aria-label="Search jobs" placeholder="A key or file name, or partner:acme state:unknown since:monday"
+            input #search name="q" value=[visit.parameter("q")] aria-label="Search jobs" placeholder="A key or file name, or partner:acme state:failed on:tuesday"
                 autocomplete="off" autocapitalize="off" spellcheck="false" role="combobox" aria-autocomplete="list" aria-expanded="false" aria-controls="completions"
                 data-terms=(json!(search::completions(destinations)));
             input type="hidden" name="tenant" value=[visit.tenant];
@@ -143,8 +196,8 @@ fn elsewhere(visit: &Visit<'_>, search: &str, destinations: &[DestinationSummary
     let encoded: String = url::form_urlencoded::byte_serialize(search.as_bytes()).collect();
     html! {
         div.buttons {
-            @if destinations.iter().any(|one| one.partner.eq_ignore_ascii_case(search)) {
-                a.button href=(visit.search_link(&format!("partner:{search}"))) { "Jobs of the partner " (search) }
+            @if let Some(meant) = search::suggestion(search, destinations) {
+                a href=(visit.search_link(&meant)) { "Search for " code { (meant) } }
             }
             @for other in visit.tenants.iter().map(|one| one.tenant).filter(|id| Some(*id) != visit.tenant).take(8) {
                 a.button href={ "/jobs?q=" (encoded) "&tenant=" (other) } { "Search in " (visit.tenant_name(other)) }

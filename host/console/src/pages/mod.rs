@@ -42,7 +42,11 @@ pub enum Reply {
     Csv { name: String, text: String },
 }
 
-pub async fn show(visit: &Visit<'_>, path: &str) -> Reply {
+pub async fn show(mut visit: Visit<'_>, path: &str) -> Reply {
+    if let Some(job) = path.strip_prefix("/jobs/") {
+        visit.turn_to_tenant_of(job).await;
+    }
+    let visit = &visit;
     let (status, page) = match find(visit, path).await {
         Ok(Page { title, table: Some(table), .. }) if visit.parameter("format").is_some() => {
             return Reply::Csv { name: title.to_lowercase().replace(' ', "-"), text: table.csv() };

@@ -22,12 +22,12 @@ pub(super) async fn hosts(visit: &Visit<'_>) -> Result<Page> {
     let rows = hosts.iter().map(|host| {
         let state = if host.running { "running" } else { host.stopped_at.map_or("silent", |_| "stopped") };
         [
-            Cell::text(&host.id),
+            Cell::name(&host.id),
             Cell::new(state, badge(state)),
             Cell::text(&host.roles.join(", ")),
             Cell::text(&host.version),
             Cell::number(Some(host.serves.len() as u64)),
-            Cell::time(visit, host.seen_at),
+            Cell::recent(visit, host.seen_at),
         ]
     });
     let table = Table::new(["Host", "State", "Roles", "Version", "Destinations", "Last seen"], rows);
@@ -68,7 +68,7 @@ pub(super) async fn dead_letters(visit: &Visit<'_>) -> Result<Page> {
             Cell::text(&one.message.to_string()),
             Cell::text(&one.channel),
             Cell::text(why),
-            Cell::time(visit, one.dead_lettered_at),
+            Cell::recent(visit, one.dead_lettered_at),
             Cell::new("", replay("Replay", json!({ "message": one.message }))),
         ]
     });
@@ -105,7 +105,7 @@ pub(super) async fn tokens(visit: &Visit<'_>) -> Result<Page> {
                 html! { (token.name) @if matches!(token.kind, TokenKind::Session) { small { "a sign-in" } } },
             ),
             Cell::text(&grants.join(", ")),
-            Cell::time(visit, token.last_used_at),
+            Cell::recent(visit, token.last_used_at),
             Cell::time(visit, token.expires_at),
             if token.revoked_at.is_some() { Cell::text("revoked") } else { Cell::new("", revoke.button(visit)) },
         ]

@@ -3,6 +3,7 @@
 mod advice;
 pub mod chart;
 pub mod form;
+pub mod selection;
 pub mod table;
 pub mod text;
 

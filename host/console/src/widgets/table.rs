@@ -1,8 +1,10 @@
 //! A table that is shown, or downloaded.
 
 use maud::{Markup, html};
+use uuid::Uuid;
 use waybill_api::requests::fields::{Limit, Page};
-use waybill_operations::OperationError;
+use waybill_operations::{OperationError, csv};
+use waybill_rules::shown::{shown, visible};
 use waybill_store::Timestamp;
 
 use super::text;
@@ -11,6 +13,8 @@ use crate::visit::{Result, Visit};
 pub struct Table {
     headers: Vec<&'static str>,
     rows: Vec<Vec<Cell>>,
+    /// The id and the name of each row, if rows can be selected.
+    choices: Vec<(Uuid, String)>,
 }
 
 pub struct Cell {
@@ -28,8 +32,20 @@ impl Cell {
         Self::new(text, html! { (text) })
     }
 
+    /// A name, a key or a file's name, which does not wrap.
+    pub fn name(text: &str) -> Self {
+        Self::new(
+            text,
+            if text.is_empty() {
+                html! {}
+            } else {
+                name(text, &html! { (text) })
+            },
+        )
+    }
+
     pub fn link(text: &str, to: &str) -> Self {
-        Self::new(text, html! { a href=(to) { (text) } })
+        Self::new(text, name(text, &html! { a href=(to) { (text) } }))
     }
 
     pub fn number(number: Option<u64>) -> Self {
@@ -43,54 +59,87 @@ impl Cell {
         at.into().map_or(Self::text(""), |at| Self::new(visit.preferences.zone.rfc_3339(at.0), text::time(visit, at)))
     }
 
-    /// The cell as a CSV field. A spreadsheet would run `=…`, and turn `007` into 7, so an apostrophe in front keeps both as text.
+    /// A time in few words, such as "5 min ago" or "Tue 06:02". Its tooltip and the CSV have the exact time.
+    pub fn recent(visit: &Visit<'_>, at: impl Into<Option<Timestamp>>) -> Self {
+        let Some(Timestamp(at)) = at.into() else { return Self::text("") };
+        let (zone, now) = (&visit.preferences.zone, waybill_telemetry::wall_clock());
+        let (local, today) = (zone.at(at), zone.at(now).date());
+        let words = match ((now - at).whole_minutes(), local.date().duration_until(today).as_hours() / 24) {
+            (0, _) => "just now".to_owned(),
+            (minutes @ 1..60, _) => format!("{minutes} min ago"),
+            (_, 0) => local.strftime("today %R").to_string(),
+            (_, 1) => local.strftime("yesterday %R").to_string(),
+            (_, 2..7) => local.strftime("%a %R").to_string(),
+            _ if local.year() == today.year() => local.strftime("%-d %b %R").to_string(),
+            _ => local.strftime("%-d %b %Y").to_string(),
+        };
+        let exact = zone.rfc_3339(at);
+        Self::new(&exact, html! { time datetime=(exact) title=(local.strftime("%A %-d %B %Y, %T %Z")) { (words) } })
+    }
+
     fn field(&self) -> String {
-        let text = &self.text;
-        let is_plain_number = text.parse::<i64>().is_ok_and(|number| number.to_string() == *text && text.len() < 12);
-        let looks_numeric = text.starts_with(|c: char| c.is_ascii_digit())
-            && text.chars().all(|c| c.is_ascii_digit() || ".,-/:eE%".contains(c));
-        let is_formula = text.trim_start().starts_with(['=', '+', '-', '@']) || text.starts_with(['\t', '\r']);
-        match (self.is_number || is_plain_number, looks_numeric || is_formula) {
-            (true, _) => text.clone(),
-            (false, guarded) => format!("\"{}{}\"", if guarded { "'" } else { "" }, text.replace('"', "\"\"")),
-        }
+        if self.is_number { self.text.clone() } else { csv::field(&self.text) }
     }
 }
 
 impl Table {
     pub fn new<const N: usize>(headers: [&'static str; N], rows: impl IntoIterator<Item = [Cell; N]>) -> Self {
-        Self { headers: headers.into(), rows: rows.into_iter().map(Vec::from).collect() }
+        Self { headers: headers.into(), rows: rows.into_iter().map(Vec::from).collect(), choices: Vec::new() }
+    }
+
+    /// Gives each row a checkbox, for the actions of [`super::selection::bar`]. `choices` has each row's id and name.
+    pub fn selectable(self, choices: impl IntoIterator<Item = (Uuid, String)>) -> Self {
+        Self { choices: choices.into_iter().collect(), ..self }
     }
 
     /// On a phone, each row is a card.
     pub fn markup(&self, if_empty: &str) -> Markup {
         html! {
             @if let Some(first) = self.rows.first() {
-                table.stacks {
-                    thead { tr { @for (name, cell) in self.headers.iter().zip(first) { th.number[cell.is_number] { (name) } } } }
-                    tbody { @for row in &self.rows { tr { @for (name, cell) in self.headers.iter().zip(row) {
-                        td.number[cell.is_number] data-label=(name) { @if !cell.markup.0.is_empty() { div { (cell.markup) } } }
-                    } } } }
+                table.stacks.selectable[!self.choices.is_empty()] {
+                    thead { tr {
+                        @if !self.choices.is_empty() { th.choice { label { input #select-all type="checkbox" autocomplete="off"; span { "Select all" } } } }
+                        @for (name, cell) in self.headers.iter().zip(first) { th.number[cell.is_number] { (name) } }
+                    } }
+                    tbody { @for (index, row) in self.rows.iter().enumerate() {
+                        @let choice = self.choices.get(index);
+                        tr id=[choice.map(|(id, _)| format!("row-{id}"))] {
+                            @if let Some((id, name)) = choice {
+                                td.choice { label { input id={ "select-" (id) } type="checkbox" autocomplete="off" value=(id) data-choice=(visible(name)) aria-label={ "Select " (visible(name)) }; } }
+                            }
+                            @for (name, cell) in self.headers.iter().zip(row) {
+                                td.number[cell.is_number] data-label=(name) { @if !cell.markup.0.is_empty() { div { (cell.markup) } } }
+                            }
+                        }
+                    } }
                 }
             } @else { p.empty { (if_empty) } }
         }
     }
 
-    /// The table as CSV, with the byte order mark by which spreadsheets recognize UTF-8.
     pub fn csv(&self) -> String {
-        let lines = self.rows.iter().map(|row| row.iter().map(Cell::field).collect::<Vec<_>>().join(","));
-        lines.fold(format!("\u{feff}{}\r\n", self.headers.join(",")), |text, line| text + &line + "\r\n")
+        csv::document(&self.headers, self.rows.iter().map(|row| row.iter().map(Cell::field).collect()))
     }
+}
+
+/// A name on one line. If the column has no room for all of it, its tooltip has the rest.
+pub fn name(text: &str, markup: &Markup) -> Markup {
+    const ALWAYS_FITS: usize = 16;
+    html! { span.name title=[(text.len() > ALWAYS_FITS).then(|| shown(text))] { (markup) } }
 }
 
 /// The links below a table. They keep the page's filter.
 pub fn pager(visit: &Visit<'_>, next: Option<&str>) -> Markup {
-    let search = visit.parameter("q").unwrap_or_default();
+    let link = |more: Option<(&str, &str)>| {
+        let given = visit.parameters.iter().map(|(name, value)| (name.as_str(), value.as_str()));
+        let filter = given.filter(|(name, _)| !["tenant", "cursor", "format"].contains(name));
+        visit.link("", &filter.chain(more).collect::<Vec<_>>())
+    };
     html! {
         div.pager {
-            a href=(visit.link("", &[("q", &search), ("format", "csv")])) { "Download as CSV" }
-            @if visit.parameter("cursor").is_some() { a.button href=(visit.link("", &[("q", &search)])) { "First page" } }
-            @if let Some(next) = next { a.button rel="next" href=(visit.link("", &[("q", &search), ("cursor", next)])) { "Next page" } }
+            a href=(link(Some(("format", "csv")))) { "Download as CSV" }
+            @if visit.parameter("cursor").is_some() { a.button href=(link(None)) { "First page" } }
+            @if let Some(next) = next { a.button rel="next" href=(link(Some(("cursor", next)))) { "Next page" } }
         }
     }
 }

@@ -118,7 +118,11 @@ async fn matching(
     let (pattern, key, final_name) = (pattern.clone(), key.to_owned(), final_name.to_owned());
     let fits = move |name: &str| pattern.matches(name, Parts { key: &key, final_name: &final_name, attempt: "" });
     match session.list(&folder, "", MOST, fits).await {
-        Ok(entries) => Ok(entries.into_iter().map(|entry| entry.name).collect()),
+        Ok(entries) => {
+            let mut names: Vec<_> = entries.into_iter().map(|entry| entry.name).collect();
+            names.sort_unstable();
+            Ok(names)
+        }
         Err(error) if error.says_absent() => Ok(Vec::new()),
         Err(error) => Err(error),
     }

@@ -5,24 +5,30 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 use waybill_rules::job::model::Job;
 use waybill_rules::job::status::Status;
-use waybill_rules::zone::Zone;
-use waybill_store::{self as store, JobFilter, Pool, Timestamp};
+use waybill_store::{self as store, AttemptEvent, JobFilter, Pool, Timestamp};
 
 use super::search;
+use super::waiting::{Waits, wait_of};
 use crate::action::{Action, JobRef};
 use crate::error::OperationError;
 use crate::explain::alert::Alert;
 use crate::message::Message;
-use crate::{destinations, explain, ids, words};
+use crate::{destinations, explain, times, words};
 
 /// A job's current state and terms.
 pub async fn show(pool: &Pool, job: JobRef) -> Result<JobSummary, OperationError> {
     let job = find(pool, job).await?;
     let family = explain::Family::read(pool, &job).await?;
+    let own = JobSummary::of(&job, family.events(job.id));
     let summary = JobSummary {
+        destination_name: store::destination_state(pool, job.destination)
+            .await?
+            .map(|state| state.name)
+            .unwrap_or_default(),
+        reason: wait_of(pool, &job).await?.map(|wait| wait.sentence).or(own.reason),
         awaits_standing_order: family.pending_order().is_some() && family.latest() == Some(job.id),
         delivery: Some(explain::Delivery::of(&job, &family)),
-        ..JobSummary::of(&job)
+        ..own
     };
     if let Some(at) = store::retention::purged_at(pool, job.id).await? {
         return Ok(JobSummary { alert: Some(explain::purged::status(at)), ..summary });
@@ -67,15 +73,24 @@ pub struct JobQuery {
 pub struct JobList {
     pub jobs: Vec<JobSummary>,
     pub next: Option<store::JobCursor>,
+    /// How the search was read, in a sentence.
+    pub understood: Option<String>,
 }
 
 /// A tenant's jobs, newest first.
 pub async fn list(pool: &Pool, tenant: Uuid, query: JobQuery) -> Result<JobList, OperationError> {
-    let Some(search) = conditions(pool, tenant, &query).await? else {
-        return Ok(JobList { jobs: Vec::new(), next: None });
+    let (mut search, mut understood) = (store::JobSearch::default(), None);
+    if let Some(text) = query.search.as_ref().filter(|text| !text.trim().is_empty()) {
+        let zone = times::zone(query.time_zone.clone())?;
+        let (all, now) = (store::destinations_of(pool, tenant).await?, store::clock(pool).await?);
+        search = search::parse(text, &all, &zone, now).map_err(OperationError::invalid)?;
+        understood = Some(search::in_words(&search, &all, &zone));
+    }
+    let Some(search) = narrowed(pool, tenant, search, &query).await? else {
+        return Ok(JobList { jobs: Vec::new(), next: None, understood });
     };
     let page = store::list_jobs(pool, tenant, &search, query.after, query.limit).await?;
-    Ok(JobList { jobs: summaries(pool, &page.jobs).await?, next: page.next })
+    Ok(JobList { jobs: summaries(pool, &page.jobs).await?, next: page.next, understood })
 }
 
 /// The tenant's jobs with these ids, in their order, as a list shows them.
@@ -88,46 +103,53 @@ pub async fn list_by_id(pool: &Pool, tenant: Uuid, ids: &[Uuid]) -> Result<Vec<J
 }
 
 async fn summaries(pool: &Pool, found: &[Job]) -> Result<Vec<JobSummary>, OperationError> {
-    let noteworthy = store::noteworthy_jobs(pool, &found.iter().map(|job| job.id).collect::<Vec<_>>()).await?;
-    let failed: Vec<_> = found.iter().filter(|job| job.status == Status::Failed).map(|job| job.id).collect();
+    let ids =
+        |wanted: &dyn Fn(&Job) -> bool| found.iter().filter(|job| wanted(job)).map(|job| job.id).collect::<Vec<_>>();
+    let (all, failed) = (ids(&|_| true), ids(&|job| job.status == Status::Failed));
+    let noteworthy = store::noteworthy_jobs(pool, &all).await?;
     let awaiting = if failed.is_empty() { failed } else { store::awaiting_standing_order(pool, &failed).await? };
-    let mut jobs = Vec::new();
+    // Only a job that reached the publish fence can have an acknowledgment.
+    let may_have_answer = |job: &Job| job.publish_intended_at.is_some() && noteworthy.contains(&job.id);
+    let events = store::events_of_jobs(
+        pool,
+        &ids(&|job| matches!(job.status, Status::Failed | Status::OutcomeUnknown) || may_have_answer(job)),
+    )
+    .await?;
+    let circumstances = store::circumstances_of(pool, &all).await?;
+    let (mut jobs, mut waits) = (Vec::new(), Waits::default());
     for job in found {
-        let summary = JobSummary { awaits_standing_order: awaiting.contains(&job.id), ..JobSummary::of(job) };
-        if !noteworthy.contains(&job.id) {
-            jobs.push(summary);
-            continue;
+        let events = events.get(&job.id).map_or(&[][..], Vec::as_slice);
+        let mut summary =
+            JobSummary { awaits_standing_order: awaiting.contains(&job.id), ..JobSummary::of(job, events) };
+        if let Some(around) = circumstances.iter().find(|around| around.job == job.id) {
+            summary.destination_name.clone_from(&around.destination_name);
+            summary.reason = waits.of(pool, job, around).await?.map(|wait| wait.sentence).or(summary.reason);
         }
-        // Only a job that reached the publish fence can have an acknowledgment.
-        let events = if job.publish_intended_at.is_some() { store::events_of(pool, job.id).await? } else { Vec::new() };
-        let answer = explain::PartnerAnswer::of(job, &events);
-        let alert = Alert::of(job, &events, Some(false)).filter(|_| answer.is_none() && job.status != Status::Failed);
-        let alert = held(pool, job).await?.or(alert.as_ref().map(Alert::sentence));
-        jobs.push(JobSummary { answer, alert, ..summary });
+        if noteworthy.contains(&job.id) {
+            let events = if may_have_answer(job) { events } else { &[] };
+            summary.answer = explain::PartnerAnswer::of(job, events);
+            let alert = Alert::of(job, events, Some(false))
+                .filter(|_| summary.answer.is_none() && job.status != Status::Failed);
+            summary.alert = held(pool, job).await?.or(alert.as_ref().map(Alert::sentence));
+        }
+        jobs.push(summary);
     }
     Ok(jobs)
 }
 
 /// Combines the query's fields with its search. `None` if they exclude each other.
-async fn conditions(pool: &Pool, tenant: Uuid, query: &JobQuery) -> Result<Option<store::JobSearch>, OperationError> {
-    let mut search = store::JobSearch::default();
-    if let Some(text) = query.search.as_ref().filter(|text| !text.is_empty()) {
-        let zone = query
-            .time_zone
-            .clone()
-            .map(Zone::try_from)
-            .transpose()
-            .map_err(OperationError::invalid)?
-            .unwrap_or_default();
-        let (all, now) = (store::destinations_of(pool, tenant).await?, store::clock(pool).await?);
-        search = search::parse(text, &all, &zone, now).map_err(OperationError::invalid)?;
-    }
+async fn narrowed(
+    pool: &Pool,
+    tenant: Uuid,
+    search: store::JobSearch,
+    query: &JobQuery,
+) -> Result<Option<store::JobSearch>, OperationError> {
     let mut destination = None;
     if let Some(typed) = &query.destination {
         let missing = || OperationError::not_found("NoSuchDestination", destinations::missing(tenant, typed));
         destination = Some(destinations::resolve(pool, tenant, typed).await?.ok_or_else(missing)?);
     }
-    let narrowed = || {
+    let combined = || {
         let filter = JobFilter {
             statuses: both(&search.filter.statuses, &query.statuses)?,
             delivery_key: both(search.filter.delivery_key.as_slice(), query.delivery_key.as_slice())?.pop(),
@@ -136,7 +158,7 @@ async fn conditions(pool: &Pool, tenant: Uuid, query: &JobQuery) -> Result<Optio
         };
         Some(store::JobSearch { filter, destinations: both(&search.destinations, destination.as_slice())?, ..search })
     };
-    Ok(narrowed())
+    Ok(combined())
 }
 
 /// Intersects two filters, of which an empty one allows everything. `None` if nothing is left.
@@ -150,17 +172,6 @@ fn both<T: Clone + PartialEq>(one: &[T], other: &[T]) -> Option<Vec<T>> {
 
 async fn held(pool: &Pool, job: &Job) -> Result<Option<String>, OperationError> {
     Ok(explain::held::is_held(pool, job).await?.then(|| explain::held::STATUS.to_owned()))
-}
-
-/// Resolves a job's id or its beginning. A complete id is returned without checking that it exists.
-pub async fn resolve(pool: &Pool, tenant: Uuid, typed: &str) -> Result<JobRef, OperationError> {
-    let (first, last) = ids::range(typed)?.into_inner();
-    let id = if first == last {
-        Some(first)
-    } else {
-        ids::choose(typed, store::job_ids_between(pool, tenant, first, last).await?)?
-    };
-    id.map(|id| JobRef { tenant, id }).ok_or_else(|| no_such(tenant, typed))
 }
 
 /// Refuses a job whose history was purged, because nothing can be decided without it.
@@ -178,8 +189,9 @@ pub(super) fn not_found(JobRef { tenant, id }: JobRef) -> OperationError {
     no_such(tenant, &id.to_string())
 }
 
-fn no_such(tenant: Uuid, id: &str) -> OperationError {
-    let message = Message::new(format!("the tenant {tenant} has no job {id}; `")).action(Action::ListJobs { tenant });
+pub(super) fn no_such(tenant: Uuid, id: &str) -> OperationError {
+    let message = Message::new(format!("the tenant {tenant} has no job with the id or key {id}; `"))
+        .action(Action::ListJobs { tenant });
     OperationError::not_found("NotFound", message.text("` shows its jobs"))
 }
 
@@ -193,6 +205,12 @@ pub struct JobSummary {
     pub failure_reason: Option<String>,
     pub delivery_key: String,
     pub destination: Uuid,
+    #[serde(default)]
+    pub destination_name: String,
+    /// When the file got its final name. Null unless the job is Completed, or if a restore has lost that time.
+    pub delivered_at: Option<Timestamp>,
+    /// Why it failed, was rejected or has an unknown outcome, or what it waits for besides a free host, in a sentence.
+    pub reason: Option<String>,
     /// What it exports: the parameters.
     pub scope: serde_json::Value,
     pub version: i32,
@@ -234,7 +252,8 @@ pub struct JobSummary {
 }
 
 impl JobSummary {
-    fn of(job: &Job) -> Self {
+    /// `events` are needed only of a job that has failed, or whose outcome is unknown.
+    fn of(job: &Job, events: &[AttemptEvent]) -> Self {
         Self {
             job: job.id,
             state: words::state(job.status, job.failure_reason),
@@ -242,6 +261,10 @@ impl JobSummary {
             failure_reason: job.failure_reason.map(|reason| reason.to_string()),
             delivery_key: job.delivery_key.clone(),
             destination: job.destination,
+            destination_name: String::new(),
+            delivered_at: job.publish_intended_at.filter(|_| job.status == Status::Completed).map(Timestamp),
+            // The partner's answer to a delivered file has a field of its own.
+            reason: explain::cause(job, events).filter(|_| job.status != Status::Completed),
             scope: job.scope.clone(),
             version: job.version,
             not_before: job.not_before.map(Timestamp),

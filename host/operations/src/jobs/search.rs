@@ -2,18 +2,19 @@
 
 use std::collections::BTreeSet;
 
-use jiff::ToSpan as _;
 use time::OffsetDateTime;
 use waybill_rules::job::status::Status;
-use waybill_rules::zone::{Zone, instant};
-use waybill_store::{DestinationState, JobSearch, Timestamp};
+use waybill_rules::zone::Zone;
+use waybill_store::{DestinationState, JobSearch};
 
 use crate::destinations::DestinationSummary;
+use crate::times::{self, TimeRange, TypedRange};
 use crate::{ids, words};
 
-const QUALIFIERS: [&str; 7] = ["partner:", "destination:", "state:", "since:", "before:", "key:", "by:"];
-const WEEKDAYS: [&str; 7] = ["monday", "tuesday", "wednesday", "thursday", "friday", "saturday", "sunday"];
+const QUALIFIERS: [&str; 8] = ["partner:", "destination:", "state:", "on:", "since:", "before:", "key:", "by:"];
 const MOST_BYTES: usize = 1000;
+/// The most destinations or states that are said back by name. There are no more states than that.
+const MOST_NAMED: usize = 9;
 
 /// A job must match every kind of qualifier. Among several states, and among several partners and destinations, one match
 /// is enough.
@@ -23,7 +24,7 @@ pub fn parse(
     zone: &Zone,
     now: OffsetDateTime,
 ) -> Result<JobSearch, String> {
-    let (mut search, mut plain) = (JobSearch::default(), Vec::new());
+    let (mut search, mut range, mut plain) = (JobSearch::default(), TypedRange::default(), Vec::new());
     for (qualifier, value) in terms(text)? {
         let is_first = match qualifier.to_lowercase().as_str() {
             "" => {
@@ -46,8 +47,9 @@ pub fn parse(
                 search.destinations.extend(meant);
                 continue;
             }
-            "since" => search.since.replace(moment(&value, zone, now)?).is_none(),
-            "before" => search.before.replace(moment(&value, zone, now)?).is_none(),
+            "on" => range.on.replace(value).is_none(),
+            "since" => range.since.replace(value).is_none(),
+            "before" => range.before.replace(value).is_none(),
             "key" => search.filter.delivery_key.replace(value).is_none(),
             "by" => search.filter.created_by.replace(value).is_none(),
             _ => {
@@ -61,9 +63,49 @@ pub fn parse(
             return Err(format!("`{qualifier}:` can be given only once"));
         }
     }
+    TimeRange { since: search.since, before: search.before } = range.read(zone, now)?;
     search.text = Some(plain.join(" ")).filter(|text| !text.is_empty());
     search.ids = search.text.as_ref().filter(|text| text.len() >= 8).and_then(|text| ids::range(text).ok());
     Ok(search)
+}
+
+/// Says back what a search was taken to mean.
+pub fn in_words(search: &JobSearch, destinations: &[DestinationState], zone: &Zone) -> String {
+    let any_of = |names: Vec<&str>| match names.as_slice() {
+        [] => None,
+        [first @ .., last] if first.len() < MOST_NAMED => {
+            Some(if first.is_empty() { (*last).to_owned() } else { format!("{} or {last}", first.join(", ")) })
+        }
+        many => Some(format!("any of {} destinations", many.len())),
+    };
+    let places = destinations.iter().filter(|one| search.destinations.contains(&one.id)).map(|one| one.name.as_str());
+    let states =
+        Status::ALL.iter().filter(|status| search.filter.statuses.contains(status)).map(|status| status.as_str());
+    let clauses = [
+        any_of(places.collect()).map(|names| format!("for {names}")),
+        any_of(states.collect()).map(|names| format!("in the state {names}")),
+        search.filter.delivery_key.as_ref().map(|key| format!("with the delivery key “{key}”")),
+        search.text.as_ref().map(|text| format!("with “{text}” in their key, file name or id")),
+        search.filter.created_by.as_ref().map(|who| format!("created by {who}")),
+        TimeRange { since: search.since, before: search.before }.in_words(zone).map(|range| format!("created {range}")),
+    ];
+    let clauses: Vec<_> = clauses.into_iter().flatten().collect();
+    if clauses.is_empty() { "All jobs.".to_owned() } else { format!("Jobs {}.", clauses.join(", ")) }
+}
+
+/// The search that was probably meant, if plain words name a partner or a day: `partner:acme on:tuesday` for `acme tuesday`.
+pub fn suggestion(text: &str, destinations: &[DestinationSummary]) -> Option<String> {
+    let qualified = |word: &str| {
+        if destinations.iter().any(|one| one.partner.eq_ignore_ascii_case(word)) {
+            format!("partner:{word}")
+        } else if times::is_day(word) {
+            format!("on:{word}")
+        } else {
+            word.to_owned()
+        }
+    };
+    let words: Vec<_> = text.split_whitespace().map(qualified).collect();
+    (!text.split_whitespace().eq(words.iter().map(String::as_str))).then(|| words.join(" "))
 }
 
 /// The terms that a search field can offer.
@@ -78,7 +120,9 @@ pub fn completions(destinations: &[DestinationSummary]) -> Vec<String> {
     let times = ["today", "yesterday", "monday", "1h", "7d"]
         .into_iter()
         .flat_map(|time| [term("since", time), term("before", time)]);
-    QUALIFIERS.map(str::to_owned).into_iter().chain(states).chain(places).chain(times).collect()
+    let days = ["today", "yesterday", "monday", "tuesday", "wednesday", "thursday", "friday", "saturday", "sunday"];
+    let days = days.map(|day| term("on", day));
+    QUALIFIERS.map(str::to_owned).into_iter().chain(states).chain(places).chain(days).chain(times).collect()
 }
 
 /// Each word with its qualifier, which is empty if it has none. Quotes, also typographic ones, keep blanks and colons.
@@ -97,27 +141,6 @@ fn terms(text: &str) -> Result<Vec<(String, String)>, String> {
     }
     all.retain(|(qualifier, value)| !qualifier.is_empty() || !value.is_empty());
     if is_quoted { Err("a quote is not closed".to_owned()) } else { Ok(all) }
-}
-
-fn moment(text: &str, zone: &Zone, now: OffsetDateTime) -> Result<OffsetDateTime, String> {
-    let (local, word) = (zone.at(now), text.to_lowercase());
-    let days_ago = |days: i8| local.checked_sub(days.days()).and_then(|day| day.start_of_day()).ok();
-    let day =
-        match (word.as_str(), WEEKDAYS.iter().zip(0..).find(|(name, _)| word.len() >= 3 && name.starts_with(&word))) {
-            ("today", _) => days_ago(0),
-            ("yesterday", _) => days_ago(1),
-            (_, Some((_, index))) => days_ago((local.weekday().to_monday_zero_offset() + 7 - index) % 7),
-            _ => text
-                .parse::<jiff::civil::DateTime>()
-                .and_then(|time| time.to_zoned_datetime(local.time_zone().clone()))
-                .ok(),
-        };
-    let exact = Timestamp::try_from(text.to_owned()).ok().map(|time| time.0);
-    let ago = || now.checked_sub(humantime::parse_duration(&word).ok()?.try_into().ok()?);
-    let found = exact.or(day.as_ref().map(instant)).or_else(ago).filter(|time| time.year() > 0);
-    found.ok_or_else(|| {
-        format!("{text:?} is no time; write today, yesterday, monday, 2h, 7d, 2026-12-01 or 2026-12-01T06:00")
-    })
 }
 
 #[cfg(test)]

@@ -110,13 +110,14 @@ pub fn findings_text(findings: &[Finding]) -> String {
     lines.join("\n")
 }
 
-/// The id of the destination's last check, or a refusal unless that check agrees with the contract in force.
+/// The id of the last check of the destination's current server, if there is one. It refuses a check that does not agree with
+/// the contract in force.
 pub async fn agreeing_check(
     pool: &Pool,
     tenant: Uuid,
     destination: Uuid,
     agreement: &store::AgreementInForce,
-) -> Result<Uuid, OperationError> {
+) -> Result<Option<Uuid>, OperationError> {
     let contract: Contract = serde_json::from_value(agreement.contract.clone())?;
     let names: NamePatterns = serde_json::from_value(agreement.manifest.get("names").cloned().unwrap_or_default())?;
     let check_first = |text: &str| {
@@ -126,7 +127,7 @@ pub async fn agreeing_check(
         Some(checked) => store::latest_check(pool, destination, checked).await?,
         None => None,
     };
-    let check = latest.ok_or_else(|| check_first("the server in destinations.toml has not been checked yet; run: "))?;
+    let Some(check) = latest else { return Ok(None) };
     let found = summarize(&check, &contract, &names, &limits_of(&agreement.manifest)?);
     if let Some(problem) = &found.problem {
         return Err(check_first(&format!(
@@ -136,7 +137,7 @@ pub async fn agreeing_check(
     }
     let against: Vec<_> = found.contradictions().cloned().collect();
     if against.is_empty() {
-        return Ok(check.id);
+        return Ok(Some(check.id));
     }
     let text = format!(
         "the contract promises more than the server does ({}):\n{}",

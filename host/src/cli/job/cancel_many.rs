@@ -2,24 +2,25 @@
 
 use std::io::IsTerminal as _;
 
-use uuid::Uuid;
 use waybill_api::requests::bulk::{CancelEffect, CancelJobs};
 use waybill_api::requests::fields::Words;
 use waybill_rules::job::status::Role;
 
 use super::list::listed;
-use crate::cli::arguments::{By, Tenant, UsageError, words};
+use crate::cli::arguments::{By, Tenant, TimeZone, UsageError, job_name, words};
 use crate::cli::backend::Backend;
 use crate::cli::output::{Ended, Output};
 
 #[derive(Debug, clap::Args)]
 pub(in crate::cli) struct CancelMany {
-    /// The whole ids of the jobs, at most 500.
-    #[arg(value_name = "JOB", required_unless_present = "search", conflicts_with = "search")]
-    jobs: Vec<Uuid>,
+    /// The jobs, each by its delivery key or its id; at most 500.
+    #[arg(value_name = "JOB", required_unless_present = "search", conflicts_with = "search", value_parser = job_name)]
+    jobs: Vec<String>,
     /// Show the open jobs that match, as in `job list --search`, and ask before canceling them.
     #[arg(long)]
     search: Option<String>,
+    #[command(flatten)]
+    time_zone: TimeZone,
     /// Cancel what the search finds without asking.
     #[arg(long, requires = "search")]
     yes: bool,
@@ -39,14 +40,13 @@ impl CancelMany {
     pub async fn run(self, backend: &Backend, output: Output) -> anyhow::Result<Ended> {
         let must_ask = self.search.is_some() && !self.yes && !self.dry_run;
         if must_ask && (output.is_json() || !std::io::stdin().is_terminal()) {
-            let advice =
-                "there is no terminal to confirm at; list the jobs with --dry-run and name their ids, or add --yes";
+            let advice = "there is no terminal to confirm at; list the jobs with --dry-run and name them, or add --yes";
             return Err(UsageError(advice.to_owned()).into());
         }
         let session = backend.open(Role::Api, &self.tenant, Some(&self.by)).await?;
         let request = |previewed, dry_run| CancelJobs {
             search: self.search.clone(),
-            time_zone: None,
+            time_zone: self.time_zone.field(),
             reason: Words(self.reason.clone()),
             previewed,
             dry_run,
@@ -55,8 +55,11 @@ impl CancelMany {
         if must_ask || self.dry_run {
             let preview = session.call(request(chosen, true)).await?;
             let jobs = &preview.about.jobs;
+            if let Some(understood) = &preview.about.understood {
+                output.say(understood)?;
+            }
             if !jobs.is_empty() {
-                output.say(&listed(jobs, false))?;
+                output.say(&listed(jobs, &self.time_zone.zone, false))?;
             }
             if self.dry_run || jobs.is_empty() {
                 return output.done(&preview, "");
@@ -68,7 +71,7 @@ impl CancelMany {
                 output.say("Nothing was canceled.")?;
                 return Ok(Ended::Refused);
             }
-            chosen = Some(jobs.iter().map(|job| job.job).collect());
+            chosen = Some(jobs.iter().map(|job| job.job.to_string()).collect());
         }
         let done = session.call(request(chosen, false)).await?;
         for one in &done.about.answers {

@@ -7,7 +7,7 @@ use waybill_rules::job::delivery_key::check_delivery_key;
 use waybill_rules::job::status::Role;
 use waybill_store::Timestamp;
 
-use crate::cli::arguments::{By, Tenant, pair, timestamp};
+use crate::cli::arguments::{By, Tenant, duration, pair, timestamp};
 use crate::cli::backend::Backend;
 use crate::cli::output::{Ended, Output};
 
@@ -43,9 +43,12 @@ pub(in crate::cli) struct Create {
     /// Jobs with a higher priority start first.
     #[arg(long, default_value_t = 0, allow_negative_numbers = true)]
     priority: i16,
-    /// Follow the job and its replacements to the end, as `job watch` does, and succeed only if the file was delivered.
+    /// Wait for the job and its replacements, and succeed only if the file was delivered. It ends early if a person is needed.
     #[arg(long)]
     wait: bool,
+    /// Stop waiting after this time, such as 10min. The job goes on.
+    #[arg(long, value_name = "TIME", requires = "wait", value_parser = duration)]
+    timeout: Option<std::time::Duration>,
     #[command(flatten)]
     by: By,
 }
@@ -81,13 +84,21 @@ impl Create {
             };
             session.call_once(request, self.idempotency_key, None).await?
         };
-        let text = format!("created job {}\ndelivery key  {}", created.job.id, created.delivery_key);
+        warn_of_past_start(not_before, output);
+        let text = format!("created job {} with the delivery key {}", created.job.id, created.delivery_key);
         if self.wait {
             output.follow(&created, || text)?;
-            return super::watch::until_delivered(&session, created.job.id.to_string(), output).await;
+            return super::watch::until_delivered(&session, created.job.id.to_string(), self.timeout, output).await;
         }
         output.answer(&created, || format!("{text}\nfollow it with: {}", command(&Action::Watch(created.job))))?;
         Ok(Ended::Done)
+    }
+}
+
+/// Tells a person that a start time has passed, which is usually a slip in the date.
+pub(super) fn warn_of_past_start(not_before: Option<Timestamp>, output: Output) {
+    if let Some(time) = not_before.filter(|time| time.0 < waybill_telemetry::wall_clock() && !output.is_json()) {
+        output.notice(&format!("warning: the start time {time} has passed, so the job does not wait for it"));
     }
 }
 

@@ -49,12 +49,13 @@ impl Edit {
             reason: self.reason,
         };
         let changed = session.call(request).await?;
+        super::create::warn_of_past_start(self.not_before, output);
         output.done(&changed, &terms(&changed.about))
     }
 }
 
 fn terms(terms: &job_changes::Terms) -> String {
-    let mut text = format!("\n  destination  {}", terms.destination);
+    let mut text = format!("\n  destination  {}", terms.destination_name);
     for (name, value) in terms.scope.as_object().into_iter().flatten() {
         text += &format!("\n  scope        {name}={}", value.as_str().map_or_else(|| value.to_string(), str::to_owned));
     }

@@ -1,14 +1,20 @@
 //! `waybill job list`: a tenant's jobs, newest first.
 
 use waybill_api::requests::fields::Limit;
-use waybill_api::requests::job_reads;
-use waybill_operations::jobs::JobSummary;
-use waybill_operations::words::status;
+use waybill_api::requests::{destinations, job_reads};
+use waybill_operations::jobs::{JobSummary, search};
+use waybill_operations::words::{bounded, status};
 use waybill_rules::job::status::{Role, Status};
+use waybill_rules::zone::Zone;
+use waybill_store::Timestamp;
 
-use crate::cli::arguments::Tenant;
+use crate::cli::arguments::{Tenant, TimeZone};
 use crate::cli::backend::Backend;
 use crate::cli::output::{Ended, Output, table};
+
+/// The most characters of a key and of a reason, without `--wide`.
+const KEY: usize = 40;
+const REASON: usize = 200;
 
 #[derive(Debug, clap::Args)]
 pub(in crate::cli) struct List {
@@ -23,16 +29,18 @@ pub(in crate::cli) struct List {
     /// Only jobs with this delivery key: the original and its replacements.
     #[arg(long)]
     key: Option<String>,
-    /// As in the console, with times in UTC: `partner:acme since:monday`, a key, or a file's name.
+    /// As in the console: `partner:acme on:tuesday`, `state:failed since:2h`, a key, or a file's name.
     #[arg(long)]
     search: Option<String>,
+    #[command(flatten)]
+    time_zone: TimeZone,
     /// Maximum number of jobs to list.
     #[arg(long, default_value_t = 50)]
     limit: u16,
     /// Only jobs that were created under this name.
     #[arg(long, value_name = "WHO")]
     created_by: Option<String>,
-    /// Also show files, sizes and creators, in lines of any length.
+    /// Also show ids, files, sizes and creators, with one line of any length for each job.
     #[arg(long)]
     wide: bool,
 }
@@ -41,6 +49,7 @@ impl List {
     pub async fn run(self, backend: &Backend, output: Output) -> anyhow::Result<Ended> {
         let session = backend.open(Role::Reader, &self.tenant, None).await?;
         let (mut jobs, mut cursor, mut left) = (Vec::new(), None, self.limit.max(1));
+        let mut understood = None;
         while left > 0 {
             let limit = Limit(left.min(waybill_store::LARGEST_PAGE));
             left -= limit.0;
@@ -48,7 +57,7 @@ impl List {
             let page = session
                 .call(job_reads::ListJobs {
                     search: self.search.clone(),
-                    time_zone: None,
+                    time_zone: self.time_zone.field(),
                     status,
                     destination: self.destination.clone(),
                     delivery_key: self.key.clone(),
@@ -57,43 +66,87 @@ impl List {
                     cursor,
                 })
                 .await?;
-            cursor = page.next;
+            (cursor, understood) = (page.next, page.understood);
             jobs.extend(page.items);
             if cursor.is_none() {
                 break;
             }
         }
+        if let Some(understood) = &understood {
+            output.remark(understood)?;
+        }
         let more = if cursor.is_some() { "\nThere are more; raise --limit to see them." } else { "" };
         output.answer(&jobs, || {
-            if jobs.is_empty() { "no jobs found".to_owned() } else { listed(&jobs, self.wide) + more }
+            if jobs.is_empty() {
+                "no jobs found".to_owned()
+            } else {
+                listed(&jobs, &self.time_zone.zone, self.wide) + more
+            }
         })?;
+        if let Some(text) = self.search.as_ref().filter(|_| jobs.is_empty() && !output.is_json())
+            && let Some(meant) = search::suggestion(text, &session.call(destinations::ListDestinations {}).await?)
+        {
+            output.say(&format!("Did you mean this search? {meant}"))?;
+        }
         Ok(Ended::Done)
     }
 }
 
-pub(super) fn listed(jobs: &[JobSummary], wide: bool) -> String {
+/// A table in which nothing wraps. Without `wide`, a job's reason stands below its row, and so does its id if the key alone
+/// does not name it.
+pub(super) fn listed(jobs: &[JobSummary], zone: &Zone, wide: bool) -> String {
+    let (created, time) =
+        (format!("created ({})", zone.name()), |at: Timestamp| zone.at(at.0).strftime("%F %R").to_string());
+    if wide {
+        let row = |job: &JobSummary| {
+            [
+                job.job.to_string(),
+                job.delivery_key.clone(),
+                state(job),
+                time(job.created_at),
+                job.delivered_at.map(time).unwrap_or_default(),
+                job.destination_name.clone(),
+                job.file.clone().unwrap_or_default(),
+                job.bytes.map(|bytes| bytes.to_string()).unwrap_or_default(),
+                job.created_by.clone(),
+                job.reason.clone().unwrap_or_default(),
+            ]
+        };
+        let header = ["job", "key", "state", &created, "delivered", "destination", "file", "bytes", "by", "reason"];
+        return table(header, jobs.iter().map(row)).set_width(u16::MAX).trim_fmt();
+    }
     let row = |job: &JobSummary| {
-        let answer = job.answer.as_ref().map(|answer| format!(", {}", answer.kind.verb())).unwrap_or_default();
-        let order = if job.awaits_standing_order { ", awaits a standing order" } else { "" };
-        let state = format!("{}{answer}{order}{}", job.state, if job.alert.is_some() { " (ALERT)" } else { "" });
-        let bytes = job.bytes.map(|bytes| bytes.to_string()).unwrap_or_default();
+        let is_same_day = |at: Timestamp| zone.at(at.0).date() == zone.at(job.created_at.0).date();
+        let delivered = job
+            .delivered_at
+            .map(|at| if is_same_day(at) { zone.at(at.0).strftime("%R").to_string() } else { time(at) });
         [
-            job.job.to_string(),
-            job.delivery_key.clone(),
-            state,
-            format!("{:.16}", job.created_at.to_string()),
-            job.file.clone().unwrap_or_default(),
-            bytes,
-            job.created_by.clone(),
+            bounded(&job.delivery_key, KEY),
+            bounded(&job.destination_name, KEY),
+            state(job),
+            time(job.created_at),
+            delivered.unwrap_or_default(),
         ]
     };
-    if wide {
-        let mut table = table(["job", "key", "state", "created (UTC)", "file", "bytes", "by"], jobs.iter().map(row));
-        return table.set_width(u16::MAX).to_string();
+    let table = table(["key", "destination", "state", &created, "delivered"], jobs.iter().map(row))
+        .set_width(u16::MAX)
+        .trim_fmt();
+    let below = jobs.iter().map(|job| {
+        let shares_key = job.replaces.is_some() || jobs.iter().any(|other| other.replaces == Some(job.job));
+        let role = if job.replaces.is_some() { "replacement" } else { "job" };
+        let id = (shares_key || job.delivery_key.chars().count() > KEY).then(|| format!("{role} {}", job.job));
+        id.into_iter().chain(job.reason.as_ref().map(|reason| bounded(reason, REASON))).collect()
+    });
+    let mut lines = Vec::new();
+    for (row, notes) in table.lines().zip(std::iter::once(Vec::new()).chain(below)) {
+        lines.push(row.to_owned());
+        lines.extend(notes.iter().map(|note| format!("    {note}")));
     }
-    table(
-        ["job", "key", "state", "created (UTC)"],
-        jobs.iter().map(row).map(|[id, key, state, created, ..]| [id, key, state, created]),
-    )
-    .to_string()
+    lines.join("\n")
+}
+
+fn state(job: &JobSummary) -> String {
+    let answer = job.answer.as_ref().map(|answer| format!(", {}", answer.kind.verb())).unwrap_or_default();
+    let order = if job.awaits_standing_order { ", awaits a standing order" } else { "" };
+    format!("{}{answer}{order}{}", job.state, if job.alert.is_some() { " (ALERT)" } else { "" })
 }

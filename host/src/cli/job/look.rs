@@ -26,9 +26,10 @@ pub(in crate::cli) struct Look {
 impl Look {
     pub async fn run(self, backend: &Backend, output: Output) -> anyhow::Result<Ended> {
         let session = backend.open(Role::Corrector, &self.target.tenant, Some(&self.by)).await?;
-        let read = || session.call(job_reads::JobEvents { job: self.target.job.clone() });
-        let before = read().await?;
+        let before = session.call(job_reads::JobEvents { job: self.target.job }).await?;
         let (job, explain) = (before.job.id.to_string(), Action::Explain(before.job));
+        // By its id, because the key may get another job in the meantime.
+        let read = || session.call(job_reads::JobEvents { job: before.job.id.to_string() });
         if before.held {
             let found =
                 session.call(partners::SearchDestination { destination: before.destination.to_string(), job }).await?;

@@ -25,25 +25,26 @@ use crate::cli::output::{Ended, Output};
 pub(super) enum JobCommand {
     /// Create a job, which delivers one export as one file.
     #[command(
-        after_help = "Example:\n  waybill job create --tenant 6f1… --destination 0b2… --scope region=emea --as ada@example.com\n  \
-waybill job create --tenant 6f1… --destination 0b2… --scope region=emea --as ada@example.com --idempotency-key order-4711\n\n\
+        after_help = "Example:\n  waybill job create --destination acme --scope region=emea --as ada@example.com\n  \
+waybill job create --destination acme --scope region=emea --as ada@example.com --idempotency-key order-4711\n\n\
 With --idempotency-key, you can safely repeat the command: it creates one job and prints the same answer.\n\n\
 Exit code 0: created; 3: no such destination; 4: the delivery key is taken (the answer names the job that has it) or not \
 one that the partner accepts, or the idempotency key was used for a different request; 5: another request with the same key is still in progress, try again. \
-With --wait, 0 means delivered; 4 also that it ended otherwise or needs a person; 5 also that waiting was interrupted."
+With --wait, 0 means delivered; 4 also that it ended otherwise or needs a person; 5 also that waiting was interrupted or \
+timed out. A job that is still open goes on in both cases, so do not create it again under another key."
     )]
     Create(create::Create),
     /// List a tenant's jobs, newest first.
-    #[command(after_help = "Example:\n  waybill job list --tenant 6f1… --status OutcomeUnknown --status Failed\n  \
-waybill job list --tenant 6f1… --key spring-4711\n\n\
+    #[command(after_help = "Example:\n  waybill job list --status OutcomeUnknown --status Failed\n  \
+waybill job list --key PO-4711\n  waybill job list --search 'partner:acme on:tuesday' --time-zone Europe/Berlin\n\n\
 Exit code 0: listed, even if there are none; 3: no such destination.")]
     List(list::List),
     /// Show a job's current state and terms.
-    #[command(after_help = "Example:\n  waybill job show 018f… --tenant 6f1…\n\n\
+    #[command(after_help = "Example:\n  waybill job show PO-4711\n\n\
 Exit code 0: shown; 3: no such job.")]
     Show(OneJob),
     /// Say what has become of a job, and what to do next.
-    #[command(after_help = "Example:\n  waybill job explain 018f… --tenant 6f1…\n\n\
+    #[command(after_help = "Example:\n  waybill job explain PO-4711\n\n\
 Exit code 0: explained; 3: no such job.")]
     Explain(show::Explain),
     /// Print the receipt of a delivered file: when it went where, and what proves that.
@@ -51,22 +52,22 @@ Exit code 0: explained; 3: no such job.")]
 Exit code 0: printed; 3: no such job; 4: no delivery is recorded.")]
     Receipt(OneJob),
     /// Print all that is recorded about a job, with its evidence, as JSON.
-    #[command(after_help = "Example:\n  waybill job history 018f… > history.json")]
+    #[command(after_help = "Example:\n  waybill job history PO-4711 > history.json")]
     History(OneJob),
     /// Follow a job until the outcome of its delivery is settled.
     ///
     /// Prints each event as it happens, and goes on with a replacement, also one that a standing order is about to create.
     /// If the outcome is unknown, it continues until evidence settles it, or until only a person can,
     /// because the partner refused the file.
-    #[command(after_help = "Example:\n  waybill job watch 018f… --tenant 6f1…\n\n\
+    #[command(after_help = "Example:\n  waybill job watch PO-4711\n\n\
 With --json, each event is one line, and the last line has the job's status.\n\
-Exit code 0: settled; 3: no such job; 4: only a person can settle it; 5: interrupted before that.")]
-    Watch(OneJob),
+Exit code 0: settled; 3: no such job; 4: only a person can settle it; 5: interrupted or timed out before that.")]
+    Watch(watch::Watch),
     /// Have a host check the partner's server for a job now, and show what it found.
     ///
     /// Use this when the partner says that they do not have the file, when they have removed one that was in the way, or when they
     /// have answered. The check is made by a running host that serves the destination. It can be repeated, and sends nothing.
-    #[command(after_help = "Example:\n  waybill job look 018f… --tenant 6f1… --as ada@example.com\n\n\
+    #[command(after_help = "Example:\n  waybill job look PO-4711 --as ada@example.com\n\n\
 Exit code 0: checked (or asked for, with --wait 0); 3: no such job; 4: nothing to look for, with the reason; 5: no host has \
 finished the check yet, or one is under way.")]
     Look(look::Look),
@@ -76,35 +77,33 @@ finished the check yet, or one is under way.")]
     /// nothing is changed.
     #[command(
         disable_version_flag = true,
-        after_help = "Example:\n  waybill job edit 018f… --tenant 6f1… --version 1 --scope region=apac --no-not-before --as ada@example.com\n\n\
+        after_help = "Example:\n  waybill job edit PO-4711 --version 1 --scope region=apac --no-not-before --as ada@example.com\n\n\
 Exit code 0: changed; 3: no such job; 4: not changed, with the reason; 5: result unknown, check before you try again."
     )]
     Edit(edit::Edit),
     /// Cancel a job if that is still possible; the answer says what happened.
     ///
     /// No standing order replaces the delivery afterwards, even if it is too late or the job has already failed.
-    #[command(
-        after_help = "Example:\n  waybill job cancel 018f… --tenant 6f1… --as ada@example.com --reason 'wrong region'\n\n\
+    #[command(after_help = "Example:\n  waybill job cancel PO-4711 --as ada@example.com --reason 'wrong region'\n\n\
 Exit code 0: canceled, or asked to stop; 3: no such job; 4: too late, or it had already ended; 5: result unknown, repeat \
-with the same --request-id."
-    )]
+with the same --request-id.")]
     Cancel(cancel::Cancel),
     /// Cancel several jobs: those that you name, or those that a search shows you. Each gets its own answer.
     #[command(
         after_help = "Example:\n  waybill job cancel-many --search 'partner:acme since:today' --reason 'wrong prices' --as ada@example.com\n  \
-waybill job cancel-many 018f… 0190… --reason 'wrong prices' --as ada@example.com\n\n\
+waybill job cancel-many PO-4711 PO-4712 --reason 'wrong prices' --as ada@example.com\n\n\
 Exit code 0: none of them is sent; 4: at least one may be sent or was not found, or you did not confirm; 5: at least one has no result, \
 repeat the command."
     )]
     CancelMany(cancel_many::CancelMany),
     /// Let a job go on that waits because its export is unusually small, or because its schedule's query has changed.
     #[command(
-        after_help = "Example:\n  waybill job approve 018f… --reason 'no orders on a holiday' --as ada@example.com\n\nExit code 0: approved; 3: no such job; 4: it does not wait for that."
+        after_help = "Example:\n  waybill job approve PO-4711 --reason 'no orders on a holiday' --as ada@example.com\n\nExit code 0: approved; 3: no such job; 4: it does not wait for that."
     )]
     Approve(super::holds::WaitingJob),
     /// Let later jobs of an ordered destination pass a failed one, which can then no longer be replaced.
     #[command(
-        after_help = "Example:\n  waybill job release 018f… --reason 'paid by hand' --as ada@example.com\n\nIts serial number goes to the next job, unless a file with it may have arrived.\nExit code 0: released; 3: no such job; 4: it holds nothing up."
+        after_help = "Example:\n  waybill job release PO-4711 --reason 'paid by hand' --as ada@example.com\n\nIts serial number goes to the next job, unless a file with it may have arrived.\nExit code 0: released; 3: no such job; 4: it holds nothing up."
     )]
     Release(super::holds::WaitingJob),
     /// Deliver a job's file again, with a replacement job.
@@ -112,9 +111,10 @@ repeat the command."
     /// Use this for a job that is `OutcomeUnknown`, or Failed with `BuildFailed`, `AttemptsExhausted` or `NotDelivered`, after
     /// trying to settle its outcome, and only if a second copy does no harm at the partner. The replacement has the same
     /// delivery key, scope and destination. It checks the partner's server before it sends, and never overwrites a file without
-    /// an agreement. If the job is itself a replacement, its original is replaced.
+    /// an agreement. If the job is itself a replacement, its original is replaced. Once a key has a replacement, name the job by
+    /// its id.
     #[command(
-        after_help = "Example:\n  waybill job replace 018f… --tenant 6f1… --reason 'the partner lost its inbox' --as ada@example.com\n\n\
+        after_help = "Example:\n  waybill job replace PO-4711 --reason 'the partner lost its inbox' --as ada@example.com\n\n\
 Exit code 0: created; 3: no such job; 4: refused, with the reason; 5: result unknown, or the original changed in the \
 meantime: check, then try again."
     )]
@@ -125,7 +125,7 @@ meantime: check, then try again."
     /// `overwrites_last` in the contract, covers only the very file that the job saw, and sends nothing. Jobs that failed on
     /// that file can then be replaced.
     #[command(
-        after_help = "Example:\n  waybill job adopt 018f… --reason 'the last file of our old tool' --as ada@example.com\n\n\
+        after_help = "Example:\n  waybill job adopt PO-4711 --reason 'the last file of our old tool' --as ada@example.com\n\n\
 Exit code 0: adopted; 3: no such job; 4: refused, with the reason."
     )]
     Adopt(super::holds::WaitingJob),
@@ -137,7 +137,7 @@ Exit code 0: replaced, even if there were none; 3: no such destination; 5: resul
     ReplaceUnsent(replace_unsent::ReplaceUnsent),
     /// Settle an unknown outcome, or close a job that is held back as delivered, after asking the partner. This is final.
     #[command(
-        after_help = "Example:\n  waybill job reconcile 018f… --tenant 6f1… --outcome completed --reason 'their import log names the file' \
+        after_help = "Example:\n  waybill job reconcile PO-4711 --outcome completed --reason 'their import log names the file' \
 --evidence 'ticket 4711' --as ada@example.com\n\n\
 Exit code 0: recorded (or shown, with --dry-run); 3: no such job; 4: refused, with the reason; 5: result unknown, check \
 before you try again."
@@ -147,7 +147,7 @@ before you try again."
     ///
     /// It changes only the record: no file is moved, and no work is started.
     #[command(
-        after_help = "Example:\n  waybill job correct 018f… --tenant 6f1… --from failed --to completed --reason 'found in their archive' \
+        after_help = "Example:\n  waybill job correct PO-4711 --from failed --to completed --reason 'found in their archive' \
 --evidence 'ticket 4711' --as ada@example.com\n\n\
 Exit code 0: recorded (or shown, with --dry-run); 3: no such job; 4: refused, with the reason; 5: result unknown, check \
 before you try again."
@@ -175,7 +175,7 @@ impl JobCommand {
             Self::Explain(command) => show::explain(backend, command, output).await,
             Self::Receipt(target) => show::receipt(backend, target, output).await,
             Self::History(target) => show::history(backend, target).await,
-            Self::Watch(target) => watch::watch(backend, target, output).await,
+            Self::Watch(command) => command.run(backend, output).await,
         }
     }
 }

@@ -13,12 +13,13 @@ pub(super) async fn show(backend: &Backend, target: OneJob, output: Output) -> a
             format!("job           {}", shown.job),
             format!("state         {}", shown.state),
             format!("delivery key  {}", shown.delivery_key),
-            format!("destination   {}", shown.destination),
+            format!("destination   {}", shown.destination_name),
             format!("scope         {}", shown.scope),
             format!("version       {}", shown.version),
             format!("attempts      {}", shown.attempts),
             format!("created       {} by {}", shown.created_at, shown.created_by),
         ];
+        lines.extend(shown.delivered_at.map(|time| format!("delivered     {time}")));
         if let Some(not_before) = &shown.not_before {
             lines.push(format!("not before    {not_before}"));
         }

@@ -1,4 +1,4 @@
-//! `waybill job watch`: a job's history as it happens, until the outcome of its delivery is settled.
+//! `waybill job watch` and `job create --wait`: a job's history as it happens, until the outcome of its delivery is settled.
 //!
 //! It reads the same records as `explain`, at short intervals, so that it misses no event. When another job of the key
 //! takes over, it goes on with that one.
@@ -7,28 +7,46 @@ use std::collections::HashSet;
 use std::time::Duration;
 
 use serde_json::json;
-use tokio::time::{MissedTickBehavior, interval};
-use waybill_api::requests::job_reads;
+use tokio::time::{Instant, MissedTickBehavior, interval};
+use uuid::Uuid;
+use waybill_api::requests::job_reads::{JobEvents, JobProgress};
 use waybill_operations::Action;
 use waybill_operations::command_line::command;
 use waybill_operations::explain::DeliveryState;
 use waybill_rules::job::status::{Role, Status};
 
-use crate::cli::arguments::OneJob;
+use crate::cli::arguments::{OneJob, duration};
 use crate::cli::backend::{Backend, Session};
 use crate::cli::output::{Ended, Output};
 
 /// How often the records are read: often enough to seem immediate.
 pub(super) const EVERY: Duration = Duration::from_millis(500);
 
-pub(super) async fn watch(backend: &Backend, target: OneJob, output: Output) -> anyhow::Result<Ended> {
-    follow(&backend.open(Role::Reader, &target.tenant, None).await?, target.job, output).await
+#[derive(Debug, clap::Args)]
+pub(in crate::cli) struct Watch {
+    #[command(flatten)]
+    target: OneJob,
+    /// Stop watching after this time, such as 10min.
+    #[arg(long, value_name = "TIME", value_parser = duration)]
+    timeout: Option<Duration>,
 }
 
-/// Follows a job, and succeeds only if it or a replacement delivered the file.
-pub(super) async fn until_delivered(session: &Session, job: String, output: Output) -> anyhow::Result<Ended> {
-    let ended = follow(session, job.clone(), output).await?;
-    let state = session.call(job_reads::JobEvents { job }).await?.delivery.state;
+impl Watch {
+    pub async fn run(self, backend: &Backend, output: Output) -> anyhow::Result<Ended> {
+        let session = backend.open(Role::Reader, &self.target.tenant, None).await?;
+        Follower::new(output, false).follow(&session, self.target.job, self.timeout).await
+    }
+}
+
+/// Waits for a job, and succeeds only if it or a replacement delivered the file.
+pub(super) async fn until_delivered(
+    session: &Session,
+    job: String,
+    timeout: Option<Duration>,
+    output: Output,
+) -> anyhow::Result<Ended> {
+    let ended = Follower::new(output, true).follow(session, job.clone(), timeout).await?;
+    let state = session.call(JobEvents { job }).await?.delivery.state;
     Ok(if state == DeliveryState::Delivered {
         Ended::Done
     } else if state.is_settled() || ended == Ended::Refused {
@@ -38,56 +56,94 @@ pub(super) async fn until_delivered(session: &Session, job: String, output: Outp
     })
 }
 
-async fn follow(session: &Session, mut followed: String, output: Output) -> anyhow::Result<Ended> {
-    // One future for the whole watch: an interrupt while the records are read must not be missed.
-    let mut interrupted = std::pin::pin!(tokio::signal::ctrl_c());
-    let mut ticks = interval(EVERY);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut printed = HashSet::new();
-    let mut last_status = String::new();
-    loop {
-        tokio::select! {
-            caught = &mut interrupted => {
-                caught?;
+/// Prints what is new about a delivery.
+struct Follower {
+    output: Output,
+    /// True for `--wait`, which tells people no events, and ends as soon as a person is needed.
+    only_waits: bool,
+    printed: HashSet<(Uuid, String)>,
+    last_status: String,
+}
+
+impl Follower {
+    fn new(output: Output, only_waits: bool) -> Self {
+        Self { output, only_waits, printed: HashSet::new(), last_status: String::new() }
+    }
+
+    async fn follow(
+        mut self,
+        session: &Session,
+        mut followed: String,
+        timeout: Option<Duration>,
+    ) -> anyhow::Result<Ended> {
+        // One future for the whole watch: an interrupt while the records are read must not be missed.
+        let mut interrupted = std::pin::pin!(tokio::signal::ctrl_c());
+        let (began, mut ticks) = (Instant::now(), interval(EVERY));
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        loop {
+            tokio::select! {
+                caught = &mut interrupted => {
+                    caught?;
+                    return Ok(Ended::TryAgain);
+                }
+                _ = ticks.tick() => {}
+            }
+            let progress = session.call(JobEvents { job: followed }).await?;
+            let JobProgress { job, delivery, .. } = &progress;
+            let is_over = progress.settled && delivery.state.is_settled() && delivery.job == job.id;
+            if !self.print_news(&progress, is_over)? || is_over {
+                return Ok(Ended::Done);
+            }
+            followed = delivery.job.to_string();
+            if delivery.job != job.id {
+                self.last_status.clear();
+                let text = format!("Following job {followed}, which has the same delivery key.");
+                if !self.output.follow(&json!({ "kind": "Follows", "job": followed, "text": text }), || text.clone())? {
+                    return Ok(Ended::Done);
+                }
+            } else if self.only_waits && progress.needs_a_person {
+                let explain = command(&Action::Explain(*job));
+                self.output.remark(&format!("The delivery stays open until a person acts: {explain}"))?;
+                return Ok(Ended::Refused);
+            } else if progress.waits_for_a_person {
+                self.output.say(&format!("Only a person can settle it now: {}", command(&Action::Explain(*job))))?;
+                return Ok(Ended::Refused);
+            } else if timeout.is_some_and(|timeout| began.elapsed() >= timeout) {
+                let text = format!(
+                    "The time is up. The job is {}, and its delivery goes on: {}",
+                    progress.state,
+                    command(&Action::Watch(*job))
+                );
+                self.output.remark(&text)?;
                 return Ok(Ended::TryAgain);
             }
-            _ = ticks.tick() => {}
         }
-        let job_reads::JobProgress {
-            job, state, stands: status, settled, waits_for_a_person, events, delivery, ..
-        } = session.call(job_reads::JobEvents { job: followed.clone() }).await?;
-        let is_over = settled && delivery.state.is_settled() && delivery.job == job.id;
-        for line in events {
-            if printed.insert((job.id, line.key.clone())) && !output.follow(&line, || line.to_string())? {
-                return Ok(Ended::Done);
+    }
+
+    /// Returns false once the reader has gone.
+    fn print_news(&mut self, progress: &JobProgress, is_over: bool) -> anyhow::Result<bool> {
+        let JobProgress { job, state, stands: status, .. } = progress;
+        let is_quiet = self.only_waits && !self.output.is_json();
+        for line in progress.events.iter().filter(|_| !is_quiet) {
+            if self.printed.insert((job.id, line.key.clone())) && !self.output.follow(line, || line.to_string())? {
+                return Ok(false);
             }
         }
-
         // No event says what a queued job waits for, and a settled job's outcome is summed up in one sentence.
-        if (settled || matches!(state.parse(), Ok(Status::Queued | Status::OutcomeUnknown)))
-            && (is_over || without_digits(&status) != without_digits(&last_status))
+        let is_worth_saying = match state.parse() {
+            Ok(Status::Queued) => !is_quiet || progress.wait.is_some(),
+            Ok(Status::OutcomeUnknown) => true,
+            _ => progress.settled,
+        };
+        if (is_worth_saying || progress.needs_a_person)
+            && (is_over || without_digits(status) != without_digits(&self.last_status))
         {
+            self.last_status.clone_from(status);
             let document =
                 json!({ "kind": "Stands", "state": state, "settled": is_over, "text": status, "job": job.id });
-            if !output.follow(&document, || format!("{state}: {status}"))? {
-                return Ok(Ended::Done);
-            }
-            last_status = status;
+            return self.output.follow(&document, || format!("{state}: {status}"));
         }
-        if is_over {
-            return Ok(Ended::Done);
-        }
-        if delivery.job != job.id {
-            followed = delivery.job.to_string();
-            last_status.clear();
-            let text = format!("Following job {followed}, which has the same delivery key.");
-            if !output.follow(&json!({ "kind": "Follows", "job": followed, "text": text }), || text.clone())? {
-                return Ok(Ended::Done);
-            }
-        } else if waits_for_a_person {
-            output.say(&format!("Only a person can settle it now: {}", command(&Action::Explain(job))))?;
-            return Ok(Ended::Refused);
-        }
+        Ok(true)
     }
 }
 

@@ -32,19 +32,19 @@ Exit code 0: shown; 3: no such bundle; 4: shown, but hosts refuse it.")]
     /// is recorded and counts until the server's banner or extensions, the endpoint or the names change. Queries are prepared by
     /// their databases but not run. Plugin settings, and which queries and columns the plugins read, are not checked: use
     /// `waybill plugin test` for those.
-    #[command(after_help = "Example:\n  waybill partner check 0b2… --as ada@example.com\n\n\
+    #[command(after_help = "Example:\n  waybill partner check acme --as ada@example.com\n\n\
 Exit code 0: nothing contradicts the contract; 3: no such destination; 4: something does, the server or a query cannot be used, \
 or hosts refuse the bundle; 5: the server or a query's database could not be reached, try again.")]
     Check(check::Check),
-    /// Enable a disabled destination. Its server must have passed the server check.
+    /// Enable a disabled destination. If its server was ever checked, the last check must agree with the contract.
     #[command(
-        after_help = "Example:\n  waybill partner enable 0b2… --tenant 6f1… --reason 'checked, and their desk confirmed' --as ada@example.com\n\n\
+        after_help = "Example:\n  waybill partner enable acme --reason 'checked, and their desk confirmed' --as ada@example.com\n\n\
 Exit code 0: enabled; 3: no such destination; 4: refused, with what contradicts the contract; 5: it changed in the meantime, try again."
     )]
     Enable(switch::Switch),
     /// Disable a destination: its jobs wait until it is enabled. Deliveries in progress finish.
     #[command(
-        after_help = "Example:\n  waybill partner disable 0b2… --tenant 6f1… --reason 'they move their server' --as ada@example.com\n\n\
+        after_help = "Example:\n  waybill partner disable acme --reason 'they move their server' --as ada@example.com\n\n\
 Exit code 0: disabled; 3: no such destination."
     )]
     Disable(switch::Switch),

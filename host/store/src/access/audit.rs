@@ -1,7 +1,11 @@
 //! The audit of requests. An entry is written before the work, so that a crash cannot hide an action.
 
+use std::collections::BTreeMap;
+
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use sqlx::types::Json;
+use time::OffsetDateTime;
 use uuid::Uuid;
 
 use crate::database::error::StoreError;
@@ -32,6 +36,10 @@ pub struct AuditEntry {
     /// The delivery key or the destination's name, if the target is the id of one.
     pub target_name: Option<String>,
     pub reason: Option<String>,
+    /// What else the person stated, by the request's fields: the evidence of a settlement, a serial number, a period.
+    #[serde(default)]
+    #[schemars(with = "BTreeMap<String, String>")]
+    pub stated: Json<BTreeMap<String, String>>,
     /// The client's address and token, or the database login and its address.
     pub origin: String,
     /// `Done`, or the answer's code. Null while the request is under way, or if it was interrupted.
@@ -41,10 +49,21 @@ pub struct AuditEntry {
 
 /// Records a request, with its outcome if that is known already.
 pub async fn record(pool: &Pool, entry: &NewEntry, outcome: Option<&str>) -> Result<i64, StoreError> {
+    record_with_statements(pool, entry, &BTreeMap::new(), outcome).await
+}
+
+/// Records a request like [`record`], with what the person stated besides the reason.
+pub async fn record_with_statements(
+    pool: &Pool,
+    entry: &NewEntry,
+    stated: &BTreeMap<String, String>,
+    outcome: Option<&str>,
+) -> Result<i64, StoreError> {
+    let stated: BTreeMap<_, _> = stated.iter().map(|(field, words)| (field, storable::text(words))).collect();
     let query = sqlx::query_scalar!(
         "-- store::record_audit
         INSERT INTO audit (tenant_id, actor, action, target, detail, origin, request_id, outcome)
-        VALUES ($1, $2, $3, left($4, 200), jsonb_build_object('reason', $5::text), $6, $7, $8)
+        VALUES ($1, $2, $3, left($4, 200), jsonb_build_object('reason', $5::text, 'stated', $9::jsonb), $6, $7, $8)
         RETURNING id",
         entry.tenant,
         entry.actor,
@@ -53,7 +72,8 @@ pub async fn record(pool: &Pool, entry: &NewEntry, outcome: Option<&str>) -> Res
         entry.reason.as_deref().map(storable::text),
         entry.origin,
         entry.request_id,
-        outcome
+        outcome,
+        Json(stated) as _
     );
     run!(pool, "record_audit", query.fetch_one)
 }
@@ -77,36 +97,36 @@ pub async fn own_origin(pool: &Pool) -> Result<String, StoreError> {
     run!(pool, "own_origin", query.fetch_one)
 }
 
-/// Newest first. `tenants`: only theirs.
+/// Which entries to list. What is absent does not restrict.
+#[derive(Debug, Default)]
+pub struct AuditFilter {
+    pub tenants: Option<Vec<Uuid>>,
+    /// What an entry is about as it was recorded, or the delivery key or destination's name that belongs to it.
+    pub target: Option<String>,
+    pub actor: Option<String>,
+    pub action: Option<String>,
+    pub since: Option<OffsetDateTime>,
+    pub before: Option<OffsetDateTime>,
+}
+
+/// Lists entries, newest first. `after` is the id of the last entry of the previous page.
 pub async fn list(
     pool: &Pool,
-    tenants: Option<&[Uuid]>,
-    target: Option<&str>,
-    before: Option<i64>,
+    filter: &AuditFilter,
+    after: Option<i64>,
     most: u16,
 ) -> Result<Vec<AuditEntry>, StoreError> {
-    let query = sqlx::query_as!(
+    let query = sqlx::query_file_as!(
         AuditEntry,
-        r#"-- store::list_audit
-        SELECT id, recorded_at, tenant_id AS tenant, actor, action, target, detail ->> 'reason' AS reason,
-               origin AS "origin!", outcome, request_id,
-                  CASE WHEN target ~ '^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$' THEN coalesce(
-                      (SELECT delivery_key FROM export_jobs WHERE id = target::uuid AND tenant_id = audit.tenant_id),
-                      (SELECT name FROM destinations WHERE id = target::uuid AND tenant_id = audit.tenant_id)) END AS target_name
-        FROM audit
-        WHERE origin IS NOT NULL AND id < $3
-          AND ($1::uuid[] IS NULL OR tenant_id = ANY ($1))
-          AND ($2::text IS NULL OR target = ANY ($2 || ARRAY(
-                 SELECT id::text FROM destinations WHERE name = $2 AND coalesce(tenant_id = ANY ($1), true)
-                 UNION ALL
-                 SELECT id::text FROM export_jobs
-                 WHERE delivery_key = $2 AND tenant_id = ANY (coalesce($1, ARRAY(SELECT tenant_id FROM destinations))))))
-        ORDER BY id DESC
-        LIMIT $4"#,
-        tenants,
-        target,
-        before.unwrap_or(i64::MAX),
-        i64::from(most)
+        "src/access/list_audit.sql",
+        filter.tenants.as_deref(),
+        filter.target,
+        after,
+        i64::from(most),
+        filter.actor,
+        filter.action,
+        filter.since,
+        filter.before
     );
     run!(pool, "list_audit", query.fetch_all)
 }

@@ -28,7 +28,8 @@ pub enum SwitchOutcome {
     Absent,
 }
 
-/// Switches a destination on, if this is the contract in force and this the latest check of its server.
+/// Switches a destination on, if this is the contract in force and this the latest check of its server. The nil id
+/// stands for a destination that has never had a check.
 pub async fn enable_destination(
     pool: &Pool,
     switch: &Switch,

@@ -1,5 +1,7 @@
 //! A job's history: the events of its attempts, the cancellations that were asked for, and the edits of its terms.
 
+use std::collections::HashMap;
+
 use time::OffsetDateTime;
 use uuid::Uuid;
 use waybill_rules::job::status::{CancellationOutcome, EventKind, Status};
@@ -47,6 +49,35 @@ pub async fn events_of(pool: &Pool, job: Uuid) -> Result<Vec<AttemptEvent>, Stor
         })
     })
     .collect()
+}
+
+/// The events of several jobs, by job. The caller has looked the jobs up in their tenant before.
+pub async fn events_of_jobs(pool: &Pool, jobs: &[Uuid]) -> Result<HashMap<Uuid, Vec<AttemptEvent>>, StoreError> {
+    const ACT: &str = "events_of_jobs";
+    let mut connection = pool.acquire(ACT).await?;
+    let rows = sqlx::query!(
+        "-- store::events_of_jobs
+         SELECT job_id, id, attempt_id, kind, version, worker_id, observed_by, detail, recorded_at
+         FROM export_attempt_events WHERE job_id = ANY ($1) ORDER BY job_id, id",
+        jobs
+    )
+    .fetch_all(&mut *connection)
+    .await
+    .map_err(|error| StoreError::sort(ACT, error))?;
+    let mut events = HashMap::<_, Vec<_>>::new();
+    for row in rows {
+        events.entry(row.job_id).or_default().push(AttemptEvent {
+            id: row.id,
+            attempt: row.attempt_id,
+            kind: stored(ACT, &row.kind)?,
+            version: row.version,
+            worker: row.worker_id,
+            observed_by: row.observed_by,
+            detail: row.detail,
+            recorded_at: row.recorded_at,
+        });
+    }
+    Ok(events)
 }
 
 /// A cancellation request as it was recorded.

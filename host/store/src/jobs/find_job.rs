@@ -1,5 +1,7 @@
 //! One job, as its row tells it.
 
+use std::ops::RangeInclusive;
+
 use uuid::Uuid;
 use waybill_rules::job::model::Job;
 
@@ -30,14 +32,35 @@ async fn read(pool: &Pool, job: Uuid, tenant: Option<Uuid>) -> Result<Option<Job
         .transpose()
 }
 
-/// The first few ids of a tenant's jobs in a range, for an id that was shortened.
-pub async fn job_ids_between(pool: &Pool, tenant: Uuid, first: Uuid, last: Uuid) -> Result<Vec<Uuid>, StoreError> {
-    let query = sqlx::query_scalar!(
-        "-- store::job_ids_between
-        SELECT id FROM export_jobs WHERE tenant_id = $1 AND id BETWEEN $2 AND $3 ORDER BY id LIMIT 3",
+/// A job that a person may mean by what they typed.
+#[derive(Debug)]
+pub struct NamedJob {
+    pub id: Uuid,
+    /// True if it was found by its delivery key, and false if by its id.
+    pub by_key: bool,
+    pub is_original: bool,
+}
+
+/// The first few of a tenant's jobs whose ids are in the range, and all with the delivery key, each group oldest first.
+pub async fn jobs_named(
+    pool: &Pool,
+    tenant: Uuid,
+    ids: Option<&RangeInclusive<Uuid>>,
+    delivery_key: &str,
+) -> Result<Vec<NamedJob>, StoreError> {
+    let query = sqlx::query_as!(
+        NamedJob,
+        r#"-- store::jobs_named
+        SELECT id AS "id!", by_key AS "by_key!", replaces_job_id IS NULL AS "is_original!"
+        FROM ((SELECT id, false AS by_key, replaces_job_id, created_at FROM export_jobs
+               WHERE tenant_id = $1 AND id BETWEEN $2 AND $3 ORDER BY id LIMIT 3)
+              UNION ALL
+              SELECT id, true, replaces_job_id, created_at FROM export_jobs WHERE tenant_id = $1 AND delivery_key = $4) AS named
+        ORDER BY created_at, id"#,
         tenant,
-        first,
-        last
+        ids.map(|ids| *ids.start()),
+        ids.map(|ids| *ids.end()),
+        delivery_key
     );
-    run!(pool, "job_ids_between", query.fetch_all)
+    run!(pool, "jobs_named", query.fetch_all)
 }

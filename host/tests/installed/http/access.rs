@@ -21,12 +21,12 @@ const NEEDS: [(&str, &str); 8] = [
     ("creator", "job.create job.send_file destination.run_now"),
     (
         "operator",
-        "job.cancel_many job.approve job.release destination.state_serial schedule.resume schedule.send_period schedule.skip_period schedule.approve_query job.edit job.cancel job.look destination.pause destination.enable destination.resume destination.check destination.try_query destination.preview destination.search access.audit",
+        "job.cancel_many job.approve job.release destination.state_serial schedule.resume schedule.send_period schedule.skip_period schedule.approve_query job.edit job.cancel job.look destination.pause destination.enable destination.resume destination.check destination.try_query destination.preview destination.search access.audit access.export_audit",
     ),
     ("operator*", "outbox.replay"),
     ("replacer", "job.replace job.adopt destination.replace_unsent destination.give_standing_order"),
     ("reconciler", "job.reconcile job.correct"),
-    ("admin*", "token.create token.list token.revoke database.restored database.accept"),
+    ("admin*", "token.create token.list token.revoke access.create_link database.restored database.accept"),
 ];
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
@@ -113,7 +113,7 @@ async fn api_02_another_tenants_job_takes_the_same_statements_as_a_missing_one()
     };
     let foreign = statements(&api_host.delivered("a").await?);
     assert!(
-        foreign.last().unwrap().contains("find_job") && foreign == statements(&Uuid::new_v4().to_string()),
+        foreign.iter().any(|statement| statement.contains("find_job")) && foreign == statements(&Uuid::new_v4().to_string()),
         "{foreign:?}"
     );
     Ok(())

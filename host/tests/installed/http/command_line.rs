@@ -36,7 +36,8 @@ async fn cli_01_commands_print_the_same_over_the_api() -> anyhow::Result<()> {
         assert!(direct.code != Some(1) && !direct.said.contains("Usage"), "{command}: {}", direct.said);
     }
     let remote = |command: &str| api_host.run(&format!("{} waybill {command}", api_host.admin.environment()));
-    remote("job create --destination acme --key c --wait --as mallory").says(0, &["rosa created the job", "Completed"]);
+    remote("job create --destination acme --key c --wait --as mallory").says(0, &["Completed"]);
+    remote("job watch c").says(0, &["rosa created the job"]);
     remote(&format!("job edit {queued} --version 1 --scope a=b")).says(0, &["version 2"]);
     remote(&format!("job replace {failed} --reason again")).says(0, &["Created"]);
     remote(&format!("job correct {done} --from completed --to failed {DECIDED}")).says(0, &["Corrected"]);
@@ -76,7 +77,7 @@ async fn cli_01_times_states_and_ids_are_taken_as_people_type_them() -> anyhow::
     let job = acme.create(&"k".repeat(150));
     acme.run(&format!("waybill job cancel {}", &job[..4])).says(2, &["ambiguous"]);
     acme.ok(&format!("waybill job cancel '{{{job}}}'"));
-    let list = acme.run("waybill job list --status cancelled --status outcome-unknown").says(0, &[&job[..18]]).stdout;
+    let list = acme.run("waybill job list --status cancelled --status outcome-unknown").says(0, &[&job]).stdout;
     assert!(!list.contains("Queued") && list.lines().all(|line| line.chars().count() <= 100), "{list}");
     acme.run("waybill job list --status lost").says(2, &["the states are"]);
     Ok(())

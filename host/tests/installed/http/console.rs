@@ -69,7 +69,7 @@ async fn con_01_a_job_is_replaced_and_another_corrected() -> anyhow::Result<()> 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn con_01_jobs_are_searched_by_keyboard_paged_downloaded_and_live() -> anyhow::Result<()> {
     let api_host = ApiHost::start().await?;
-    as_admin(&api_host, "searches");
+    as_admin(&api_host, "searches selections times");
     api_host.run("waybill job list --search 'partner:acme LIVE'").says(0, &["arrives-live"]);
     api_host.admin.get("/v1/jobs?search=state:queued&status=Failed").is(200, &["\"items\":[]"]);
     Ok(())

@@ -92,7 +92,7 @@ async fn cli_01_a_rejected_job_is_advised_only_what_works() -> anyhow::Result<()
     let rejected = store::reject(&db.worker, job, 1, rejection(db.tenant)?).await?;
     anyhow::ensure!(rejected.is_written(), "the rejection was refused");
     let told = db.explain(job)?;
-    let create = format!("waybill job create --tenant {} --destination {}", db.tenant, db.destination);
+    let create = format!("waybill job create --destination {}", db.destination);
     told.says(
         0,
         &[
@@ -124,7 +124,7 @@ async fn cli_01_a_taken_key_is_named_with_the_job_that_has_it() -> anyhow::Resul
     let (key, destination) = (format!("key-{job}"), db.destination.to_string());
     let create =
         |more: &[&str]| db.waybill(&[&["create", "--destination", &destination, "--key", &key], more].concat());
-    let look = format!("waybill job show {job} --tenant {}", db.tenant);
+    let look = format!("waybill job show {job}");
     for more in [&[][..], &["--idempotency-key", "order-4711"]] {
         create(more)?.says(4, &["KeyTaken", &key, "Delivering", &look]);
         let json = create(&[more, &["--json"]].concat())?.only_json()?;
@@ -134,7 +134,7 @@ async fn cli_01_a_taken_key_is_named_with_the_job_that_has_it() -> anyhow::Resul
     assert_eq!(listed.as_array().map(Vec::len), Some(1), "{listed}");
     assert_eq!(listed[0]["job"], json!(job));
     db.waybill(&["list", "--key", "nobodys"])?.says(0, &["no jobs found"]);
-    db.waybill(&["list", "--help"])?.says(0, &["waybill job list --tenant 6f1… --key "]);
+    db.waybill(&["list", "--help"])?.says(0, &["waybill job list --key "]);
     Ok(())
 }
 
@@ -215,7 +215,7 @@ async fn rpl_01_a_file_that_could_not_be_built_is_not_built_by_the_same_scope() 
         "waybill job replace",
         "To use a different scope",
         "a new key",
-        "waybill job create --tenant",
+        "waybill job create --destination",
         "--scope NAME=VALUE",
     ];
     in_order(&told, &parts);

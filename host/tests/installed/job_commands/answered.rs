@@ -50,7 +50,7 @@ async fn cor_01_a_refusal_of_what_is_completed_comes_first_and_its_steps_work_in
     let db = SeededDatabase::new().await?;
     let of = db.ended(DeliveryOutcome::Completed).await?;
     seen(&db, of, Some("refused"), of.job, ours(of.job)).await?;
-    let (id, tenant) = (of.job.to_string(), db.tenant);
+    let id = of.job.to_string();
     let told = db.explain(of.job)?.says(
         0,
         &[
@@ -60,11 +60,8 @@ async fn cor_01_a_refusal_of_what_is_completed_comes_first_and_its_steps_work_in
             "our file was under its name",
             "create a new job, which gets its own key",
             "have the partner remove the file first",
-            &format!(
-                "waybill job correct {id} --tenant {tenant} --attempt {} --from completed --to failed",
-                of.attempt
-            ),
-            &format!("waybill job replace {id} --tenant {tenant} --file-removed"),
+            &format!("waybill job correct {id} --attempt {} --from completed --to failed", of.attempt),
+            &format!("waybill job replace {id} --file-removed"),
         ],
     );
     told.omits(&["the job is done", "was delivered"]);
@@ -187,11 +184,11 @@ async fn cli_01_attention_names_the_command_that_ends_it() -> anyhow::Result<()>
     .bind(destination)
     .execute(&db.database.pool(Role::Worker.login()).await?)
     .await?;
-    let command = format!("waybill destination resume {destination} --tenant {} --as YOU", db.tenant);
+    let command = format!("waybill destination resume {destination} --as YOU");
     db.explain(job)?.says(0, &["our key was refused", &command]);
     db.program("destination", &["list"])?.says(0, &["needs attention", &command]);
     let listed: Value = db.program("destination", &["list", "--json"])?.only_json()?;
-    assert_eq!(listed[0]["next"], command.as_str());
+    assert_eq!(listed[0]["next"], command.replace("--as", &format!("--tenant {} --as", db.tenant)));
     db.program("destination", &["resume", &destination.to_string()])?.says(0, &["Resumed"]);
     let told = db.explain(job)?.says(0, &["It is waiting for a free host that serves"]);
     told.omits(&["destination resume"]);
@@ -209,22 +206,12 @@ async fn cli_01_one_failure_is_one_time() -> anyhow::Result<()> {
 }
 
 #[tokio::test]
-async fn cli_01_a_key_in_place_of_an_id_is_told_apart() -> anyhow::Result<()> {
-    let db = SeededDatabase::new().await?;
-    for command in [&["cancel", "R-CANCEL"][..], &["explain", "R-CANCEL"], &["show", "R-CANCEL"]] {
-        db.waybill(command)?
-            .says(2, &["the job's id (a UUID) or its beginning, not its key; `waybill job list` shows both"]);
-    }
-    Ok(())
-}
-
-#[tokio::test]
 async fn cli_01_a_watch_ends_when_only_a_person_can_settle_the_outcome() -> anyhow::Result<()> {
     let db = SeededDatabase::new().await?;
     let of = db.unknown(true).await?;
     seen(&db, of, Some("refused"), of.job, ours(of.job)).await?;
-    let (id, tenant) = (of.job.to_string(), db.tenant);
-    let next = format!("Only a person can settle it now: waybill job explain {id} --tenant {tenant}");
+    let id = of.job.to_string();
+    let next = format!("Only a person can settle it now: waybill job explain {id}");
     db.waybill(&["watch", &id])?.says(4, &["The partner refused it", &next]);
     let script = db.waybill(&["watch", &id, "--json"])?;
     script.says(4, &[]);

@@ -6,7 +6,7 @@ use std::process::{Command, Stdio};
 
 use anyhow::Context as _;
 use uuid::Uuid;
-use waybill_tests::in_process_host::{DESTINATION, TENANT, plugins};
+use waybill_tests::in_process_host::{DESTINATION, plugins};
 use waybill_tests::{InProcessHost, Plan, Sshd, wait};
 
 use super::partners::waybill;
@@ -154,7 +154,7 @@ async fn plg_01_an_older_revision_put_back_is_told_with_what_the_database_has() 
 async fn plg_01_a_long_reason_is_shortened_in_the_list_and_whole_in_the_bundles_own_view() -> anyhow::Result<()> {
     let server = Sshd::start().await?;
     let host = InProcessHost::openssh(&server, Plan::default()).await?;
-    let command = format!("waybill destination resume {DESTINATION} --tenant {TENANT} --as YOU");
+    let command = "waybill destination resume acme --as YOU".to_owned();
     let why =
         format!("{}its end. Fix it, then run: {command}", "the partner's server refused with status 2. ".repeat(12));
     sqlx::query("UPDATE destinations SET attention_since = clock_timestamp(), attention_why = $1")

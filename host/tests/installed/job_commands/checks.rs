@@ -1,7 +1,7 @@
 //! `waybill partner check`: what a server hides, replaces or lies about against what a contract counts on, and each query before
 //! its database.
 
-use waybill_tests::in_process_host::{DESTINATION, TENANT};
+use waybill_tests::in_process_host::DESTINATION;
 use waybill_tests::sftp_server::{Action, Behaviour, Fault, HardLink, Listing, RenameOver, When};
 use waybill_tests::{InProcessHost, Plan, SftpServer, Sshd};
 
@@ -199,7 +199,7 @@ async fn del_05_a_missing_folder_is_named_and_answers_in_a_folder_of_the_final_n
     )
     .execute(&host.admin)
     .await?;
-    let command = format!("waybill destination resume {DESTINATION} --tenant {TENANT} --as YOU");
+    let command = "waybill destination resume acme --as YOU".to_owned();
     check(&host).await?.says(
         0,
         &["Agrees", "The destination still counts as unreachable, and is tried again automatically in 3", &command],

@@ -23,7 +23,7 @@ async fn cre_03_the_same_command_sent_twice_prints_the_same_job_and_another_one_
     let again = create("region=emea")?;
     assert_eq!((again.code, again.only_json()?), (Some(0), first.only_json()?));
     create("region=apac")?.says(4, &["OtherContent", "rosa", "order-4711"]);
-    db.waybill(&["list"])?.says(0, &[first.only_json()?["job"].as_str().unwrap_or("no id")]);
+    db.waybill(&["list", "--wide"])?.says(0, &[first.only_json()?["job"].as_str().unwrap_or("no id")]);
     let jobs: i64 =
         sqlx::query_scalar("SELECT count(*) FROM export_jobs").fetch_one(&db.database.admin().await?).await?;
     assert_eq!(jobs, 1);

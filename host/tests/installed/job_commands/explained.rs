@@ -42,7 +42,7 @@ async fn can_08_an_unknown_outcome_is_neither_delivered_nor_not() -> anyhow::Res
         &[
             "lease expired during the delivery. Recovery recorded OutcomeUnknown. Nothing was seen.",
             "may have reached you. Please check whether you have it, and do not delete it",
-            &format!("waybill job reconcile {id} --tenant {} --attempt {} --outcome completed", db.tenant, of.attempt),
+            &format!("waybill job reconcile {id} --attempt {} --outcome completed", of.attempt),
             "--outcome not-delivered",
             "waybill job replace",
         ],

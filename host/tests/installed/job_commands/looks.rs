@@ -45,7 +45,7 @@ async fn rec_02_a_person_has_a_host_look_now_and_is_told_what_it_found() -> anyh
     let db = SeededDatabase::new().await?;
     let of = db.unknown(true).await?;
     let id = of.job.to_string();
-    let command = format!("waybill job look {id} --tenant {} --as YOU", db.tenant);
+    let command = format!("waybill job look {id} --as YOU");
     db.waybill(&["explain", &id, "--full"])?.says(0, &["A host checks the partner's server again at ", &command]);
     assert_eq!(looks(&db, of.job)?["next"], "at");
     assert!(taken(&db).await?.is_none(), "it is not due yet");

@@ -9,6 +9,7 @@ mod corrections;
 mod creations;
 mod edits;
 mod explained;
+mod habits;
 mod help;
 mod in_short;
 mod looks;

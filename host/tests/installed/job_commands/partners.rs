@@ -44,7 +44,8 @@ pub fn against(report: &Value) -> Vec<String> {
 async fn plg_01_a_partner_is_checked_shown_and_enabled() -> anyhow::Result<()> {
     let server = Sshd::start().await?;
     let host = InProcessHost::openssh(&server, Plan::default()).await?;
-    enable(&host).await?.says(4, &["Refused", "has not been checked yet", "waybill partner check"]);
+    waybill(&host, &["partner", "disable", "acme", "--reason", "not yet"]).await?.says(0, &[]);
+    enable(&host).await?.says(0, &["Enabled"]);
     waybill(&host, &["partner", "list"])
         .await?
         .says(0, &["acme", &DESTINATION.to_string(), "ready", "not since its last change"]);
@@ -192,9 +193,9 @@ async fn plg_01_the_switch_is_recorded_with_who_and_why_and_holds_jobs() -> anyh
     for list in ["partner", "destination"] {
         waybill(&host, &[list, "list"]).await?.says(0, &["disabled", "by rosa at ", "they move their server"]);
     }
-    waybill(&host, &["destination", "resume", &id]).await?.says(4, &["Still blocked"]);
-    let whole = format!("waybill partner enable {id} --tenant {TENANT} --reason WHY --as YOU");
-    check(&host).await?.says(0, &["Agrees", &whole]);
+    let whole = "waybill partner enable acme --reason WHY --as YOU";
+    waybill(&host, &["destination", "resume", &id]).await?.says(4, &["is disabled", whole]);
+    check(&host).await?.says(0, &["Agrees", whole]);
     enable(&host).await?.says(0, &["Enabled: its jobs can start again"]);
     waybill(&host, &["partner", "list"]).await?.says(0, &["ready"]);
     let rows: Vec<(String, String, String, Value)> =
@@ -225,7 +226,7 @@ async fn cli_01_what_needs_attention_is_told_with_the_command_that_ends_it() -> 
     sqlx::query("UPDATE destinations SET attention_since = clock_timestamp(), attention_why = 'our key was refused'")
         .execute(&host.admin)
         .await?;
-    let command = format!("waybill destination resume {DESTINATION} --tenant {TENANT} --as YOU");
+    let command = "waybill destination resume acme --as YOU".to_owned();
     check(&host).await?.says(0, &["Agrees", "still needs attention", &command]);
     waybill(&host, &["partner", "list"]).await?.says(0, &["our key was refused", &command]);
     waybill(&host, &["partner", "show", "acme"]).await?.says(0, &[&command]);
@@ -251,7 +252,7 @@ async fn plg_01_a_destination_is_named_by_its_id_or_by_its_name() -> anyhow::Res
     waybill(&host, &["job", "create", "--destination", "nobody's"])
         .await?
         .says(3, &["NoSuchDestination", "nobody's", "waybill destination list", "start a host that has it first"]);
-    waybill(&host, &["job", "list", "--destination", name]).await?.says(0, &[&job]);
+    waybill(&host, &["job", "list", "--wide", "--destination", name]).await?.says(0, &[&job]);
     waybill(&host, &["job", "list", "--destination", "nobody's"]).await?.says(3, &["NoSuchDestination", "nobody's"]);
     waybill(&host, &["destination", "resume", name, "--as", " "])
         .await?
@@ -386,7 +387,7 @@ async fn clm_06_a_job_that_waits_at_a_disabled_destination_runs_once_that_is_ena
     })
     .await?;
     let resumed = waybill(&host, &["destination", "resume", &id]).await?;
-    resumed.says(4, &["Still blocked", "`waybill destination list`"]);
+    resumed.says(4, &["is disabled"]);
     enable(&host).await?.says(0, &["Enabled: its jobs can start again. 1 waiting job is tried now."]);
     assert_eq!(host.until_ended(job).await?.status, Status::Completed);
     Ok(())

@@ -1,5 +1,6 @@
 //! Tenants by name, and the only one without any.
 
+use waybill_tests::api_host::listen;
 use waybill_tests::installation::ROWS;
 use waybill_tests::{Database, Installation};
 
@@ -21,7 +22,22 @@ async fn cli_01_one_tenant_is_never_typed_and_one_of_two_is_never_guessed() -> a
     installation.run("waybill job create --destination first").says(2, &["alder", "birch", "--tenant"]);
     installation.run("waybill job list --tenant cedar").says(2, &["no tenant named \"cedar\"", "alder"]);
     installation.ok(&format!("waybill job show {job} --tenant alder; waybill job show {job} --tenant {alder}"));
-    installation.run(&format!("waybill job show {job} --tenant birch")).says(3, &["NotFound"]);
+    installation
+        .run(&format!("waybill job show {job} --tenant birch"))
+        .says(3, &["the tenant birch has no job", "`waybill job list --tenant birch`"]);
+    installation.run(&format!("waybill job show {job}")).says(0, &["destination   first"]);
+    installation.run(&format!("waybill job cancel-many {job} --reason r --dry-run")).says(0, &["1 job"]);
+    installation.run("waybill destination disable third --tenant birch --reason r; waybill destination resume third --tenant birch")
+        .says(4, &["waybill partner enable third --tenant birch --reason WHY"]);
+    // The console's first tenant is one of these two, and each job's address works without naming one.
+    let other = installation.ok("waybill job create --destination third --tenant birch --json").json()["job"].clone();
+    installation.ok(": >waybill.toml");
+    let api = listen(&installation, "api.toml", "")?;
+    let console = installation.start("exec waybill serve --config api.toml --roles api")?;
+    console.logs("listening on").await?;
+    for (job, tenant) in [(&job, "Tenant: alder"), (&other, "Tenant: birch")] {
+        api.get(&format!("/jobs/{}", job.as_str().unwrap())).is(200, &[tenant]);
+    }
 
     installation.ok("sed -i s/birch/cedar/ partners/third/destinations.toml");
     host.logs("the changed bundle is served").await?;

@@ -1,0 +1,67 @@
+//! What the audit records of a request.
+
+use std::collections::BTreeMap;
+
+use serde_json::{Map, Value};
+use waybill_store::audit::{self, NewEntry};
+use waybill_store::{Pool, StoreError};
+
+use crate::operation::Caller;
+use crate::requests::fields::MOST_WORDS;
+use crate::route::Route;
+
+/// The fields in which a person states something besides the reason, by operation. None of them holds a tenant's data.
+const STATEMENTS: [(&str, &[&str]); 10] = [
+    ("job.reconcile", &["outcome", "evidence"]),
+    ("job.correct", &["to", "evidence"]),
+    ("job.replace", &["cannot_upload", "overwrite_agreement", "file_removed"]),
+    ("destination.state_serial", &["last", "jobs"]),
+    ("destination.give_standing_order", &["times"]),
+    ("schedule.resume", &["schedule", "last", "exactly"]),
+    ("schedule.send_period", &["schedule", "start"]),
+    ("schedule.skip_period", &["schedule", "start"]),
+    ("schedule.approve_query", &["schedule"]),
+    ("access.export_audit", &["target", "actor", "action", "on", "since", "before"]),
+];
+
+pub(crate) struct Entry {
+    pub request: NewEntry,
+    stated: BTreeMap<String, String>,
+}
+
+impl Entry {
+    pub fn of(route: &Route, caller: &Caller, input: &Map<String, Value>) -> Self {
+        let text = |field: &str| input.get(field)?.as_str().filter(|text| !text.is_empty()).map(str::to_owned);
+        // Words that are too long are refused later, and the refusal has an entry too.
+        let bounded = |words: String| words.chars().take(MOST_WORDS).collect::<String>();
+        let statement = |field: &&str| {
+            let words = match input.get(*field)? {
+                Value::Null | Value::Bool(false) => return None,
+                Value::Object(members) if members.is_empty() => return None,
+                Value::String(words) => words.clone(),
+                other => other.to_string(),
+            };
+            Some(((*field).to_owned(), bounded(words)))
+        };
+        let fields = STATEMENTS.iter().filter(|(name, _)| *name == route.name).flat_map(|(_, fields)| *fields);
+        let request = NewEntry {
+            tenant: None,
+            actor: caller.name.clone(),
+            action: route.name,
+            target: route
+                .path_fields()
+                .chain(["job", "destination", "name", "channel"])
+                .find_map(text)
+                .filter(|text| !crate::secret::is_token(text))
+                .unwrap_or_else(|| "all".to_owned()),
+            reason: text("reason").or_else(|| text("lost")).map(bounded),
+            origin: caller.origin.clone(),
+            request_id: caller.request_id.clone(),
+        };
+        Self { request, stated: fields.filter_map(statement).collect() }
+    }
+
+    pub async fn record(&self, pool: &Pool, outcome: Option<&str>) -> Result<i64, StoreError> {
+        audit::record_with_statements(pool, &self.request, &self.stated, outcome).await
+    }
+}

@@ -1,0 +1,24 @@
+//! The bar of actions for the selected rows of a table. `assets/selection.js` keeps the selection, and puts it into the form.
+
+use maud::{Markup, html};
+
+use super::form::Form;
+use crate::visit::Visit;
+
+/// An action on the selected jobs.
+pub struct BulkAction {
+    pub form: Form,
+    /// The request's field that takes the jobs' ids.
+    pub field: &'static str,
+}
+
+/// The bar appears once a row is selected. It must stand outside the page's live parts.
+pub fn bar(visit: &Visit<'_>, actions: Vec<BulkAction>) -> Markup {
+    html! {
+        div #selection role="region" aria-label="Selected jobs" hidden {
+            b #selection-count role="status" {}
+            @for BulkAction { form, field } in actions { (form.with(html! { p.faint data-selection=(field) {} }).button(visit)) }
+            button #selection-clear.quiet type="button" { "Clear the selection" }
+        }
+    }
+}

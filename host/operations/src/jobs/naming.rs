@@ -1,0 +1,74 @@
+//! Which job a person means: by its id, by the beginning of its id, or by its delivery key.
+//!
+//! For reading, a key names its latest job. For a change it must leave no doubt, so it counts only while it has one job and
+//! is not also the beginning of another job's id. A repeated `job replace KEY` therefore never replaces the replacement.
+
+use uuid::Uuid;
+use waybill_store::{self as store, Pool};
+
+use super::read::{list_by_id, no_such};
+use crate::action::JobRef;
+use crate::error::OperationError;
+use crate::ids;
+use crate::message::Message;
+
+/// The most jobs that a refusal lists.
+const MOST_LISTED: usize = 10;
+
+/// What a person's text names.
+#[derive(Debug)]
+pub struct Named {
+    /// The job to show.
+    pub to_read: JobRef,
+    /// The job to change. For a key it is the original, so that a repeated request is about the same job as the first.
+    pub to_change: JobRef,
+    /// The refusal that a change gets, because another job could be meant.
+    pub doubt: Option<OperationError>,
+}
+
+/// Resolves the name of a job that is to be changed. A whole id is returned even if no job has it.
+pub async fn resolve(pool: &Pool, tenant: Uuid, typed: &str) -> Result<JobRef, OperationError> {
+    let Named { to_change, doubt, .. } = named(pool, tenant, typed).await?;
+    doubt.map_or(Ok(to_change), Err)
+}
+
+/// Finds what the text names. A whole id is returned even if no job has it.
+pub async fn named(pool: &Pool, tenant: Uuid, typed: &str) -> Result<Named, OperationError> {
+    if typed.contains('\0') {
+        return Err(OperationError::invalid("neither an id nor a delivery key has the character NUL"));
+    }
+    let (range, job) = (ids::range(typed).ok(), |id| JobRef { tenant, id });
+    let (by_key, by_id): (Vec<_>, Vec<_>) =
+        store::jobs_named(pool, tenant, range.as_ref(), typed).await?.into_iter().partition(|found| found.by_key);
+    let plainly = |id| Ok(Named { to_read: job(id), to_change: job(id), doubt: None });
+    if let Some(id) = ids::whole(typed).filter(|_| !by_id.is_empty() || by_key.is_empty()) {
+        return plainly(id);
+    }
+    let Some(latest) = by_key.last() else {
+        let id = if range.is_some() { ids::choose(typed, by_id.iter().map(|found| found.id))? } else { None };
+        return plainly(id.ok_or_else(|| no_such(tenant, typed))?);
+    };
+    let mut candidates: Vec<_> = by_key.iter().rev().take(MOST_LISTED).rev().map(|found| found.id).collect();
+    candidates
+        .extend(by_id.iter().filter(|found| by_key.iter().all(|other| other.id != found.id)).map(|found| found.id));
+    let why = if by_id.is_empty() {
+        format!("The delivery key {typed} has {} jobs", by_key.len())
+    } else {
+        format!("{typed} is both a delivery key and the beginning of an id")
+    };
+    Ok(Named {
+        to_read: job(if let [only] = by_id.as_slice() { only.id } else { latest.id }),
+        to_change: job(by_key.iter().find(|found| found.is_original).unwrap_or(latest).id),
+        doubt: if candidates.len() > 1 { Some(several(pool, tenant, &why, &candidates).await?) } else { None },
+    })
+}
+
+async fn several(pool: &Pool, tenant: Uuid, why: &str, candidates: &[Uuid]) -> Result<OperationError, OperationError> {
+    let mut lines = vec![format!("{why}, so nothing was done. Name the job that you mean by its id:")];
+    for job in list_by_id(pool, tenant, candidates).await? {
+        let role = if job.replaces.is_some() { "a replacement" } else { "the original" };
+        lines.push(format!("  job {} is {role} of {}, and is {}.", job.job, job.delivery_key, job.state));
+    }
+    let refusal = OperationError::conflict("SeveralJobs", Message::new(lines.join("\n")));
+    Ok(refusal.with("jobs", serde_json::to_value(candidates)?))
+}

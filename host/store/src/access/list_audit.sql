@@ -1,0 +1,47 @@
+-- store::list_audit
+-- One branch runs, each by an index of its own: a target, a person, an action, or the newest entries.
+WITH previous AS (
+    SELECT recorded_at, id FROM audit WHERE id >= $3 ORDER BY id LIMIT 1),
+matching AS NOT MATERIALIZED (
+    SELECT id, recorded_at, target, actor, action FROM audit
+    WHERE origin IS NOT NULL
+      AND ($1::uuid[] IS NULL OR tenant_id = ANY ($1))
+      AND ($5::text IS NULL OR actor = $5)
+      AND ($6::text IS NULL OR action = $6)
+      AND recorded_at >= coalesce($7::timestamptz, '-infinity')
+      AND recorded_at < coalesce($8::timestamptz, 'infinity')
+      AND (recorded_at, id) < (coalesce((SELECT recorded_at FROM previous), 'infinity'), coalesce($3, 0))),
+page AS (
+    SELECT id FROM matching
+    WHERE $2::text IS NOT NULL AND target = ANY ($2 || ARRAY(
+        SELECT id::text FROM destinations WHERE name = $2 AND coalesce(tenant_id = ANY ($1), true)
+        UNION ALL
+        SELECT id::text FROM export_jobs
+        WHERE delivery_key = $2 AND tenant_id = ANY (coalesce($1, ARRAY(SELECT tenant_id FROM destinations)))))
+    UNION ALL
+    (SELECT id FROM matching WHERE $2 IS NULL AND $5 IS NOT NULL AND left(actor, 200) = ANY (ARRAY[left($5, 200)])
+     -- As a list, so that only this index has the order.
+     ORDER BY left(actor, 200) DESC, recorded_at DESC, id DESC LIMIT $4)
+    UNION ALL
+    (SELECT id FROM matching WHERE coalesce($2, $5) IS NULL AND $6 IS NOT NULL AND action = ANY (ARRAY[$6])
+     ORDER BY action DESC, recorded_at DESC, id DESC LIMIT $4)
+    UNION ALL
+    (SELECT id FROM matching WHERE coalesce($2, $5, $6) IS NULL ORDER BY recorded_at DESC, id DESC LIMIT $4)),
+shown AS (
+    SELECT *, CASE WHEN target ~ '^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$' THEN target::uuid END AS target_id
+    FROM audit WHERE id = ANY (ARRAY(TABLE page))
+    ORDER BY recorded_at DESC, id DESC LIMIT $4)
+SELECT id AS "id!", recorded_at AS "recorded_at!", tenant_id AS tenant, actor AS "actor!", action AS "action!", target AS "target!",
+       detail ->> 'reason' AS reason, origin AS "origin!", outcome, request_id,
+       coalesce((SELECT delivery_key FROM export_jobs WHERE id = target_id AND tenant_id = shown.tenant_id),
+                (SELECT name FROM destinations WHERE id = target_id AND tenant_id = shown.tenant_id)) AS target_name,
+       -- Entries that earlier versions wrote lack the evidence, which the job's history has until it is purged.
+       coalesce(detail -> 'stated',
+                CASE WHEN outcome IN ('Reconciled', 'Corrected') THEN (
+                    SELECT jsonb_build_object('evidence', event.detail -> 'evidence_ref') FROM export_attempt_events AS event
+                    WHERE event.job_id = target_id AND event.kind = outcome AND event.detail ? 'evidence_ref'
+                      AND event.recorded_at >= shown.recorded_at
+                    ORDER BY event.id LIMIT 1) END,
+                '{}') AS "stated!: Json<BTreeMap<String, String>>"
+FROM shown
+ORDER BY recorded_at DESC, id DESC
