@@ -14,7 +14,7 @@ use crate::route::Route;
 const STATEMENTS: [(&str, &[&str]); 10] = [
     ("job.reconcile", &["outcome", "evidence"]),
     ("job.correct", &["to", "evidence"]),
-    ("job.replace", &["cannot_upload", "overwrite_agreement", "file_removed"]),
+    ("job.replace", &["cannot_upload", "overwrite_agreement", "file_removed", "only_if_unsent"]),
     ("destination.state_serial", &["last", "jobs"]),
     ("destination.give_standing_order", &["times"]),
     ("schedule.resume", &["schedule", "last", "exactly"]),

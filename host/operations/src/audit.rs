@@ -30,6 +30,7 @@ pub fn statements(entry: &AuditEntry) -> Vec<(&str, &str)> {
         (_, "cannot_upload") => "why no earlier attempt can upload",
         (_, "overwrite_agreement") => "agreement to overwrite",
         (_, "file_removed") => "file removed",
+        (_, "only_if_unsent") => "only if unsent",
         _ => field,
     };
     entry.stated.iter().map(|(field, words)| (label(field.as_str()), words.as_str())).collect()

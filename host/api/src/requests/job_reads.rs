@@ -122,7 +122,7 @@ impl Operation for ExplainJob {
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ShowReceipt {
-    /// The job's id, or its beginning.
+    /// The job's delivery key, its id, or the beginning of that.
     pub job: String,
 }
 
@@ -159,6 +159,9 @@ pub struct JobProgress {
     pub delivery: Delivery,
     /// No later look can settle it.
     pub waits_for_a_person: bool,
+    /// The receipt's sentence with its warnings, once the file is delivered.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub receipt: Option<String>,
     /// What a queued job waits for, besides a free host.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub wait: Option<jobs::Wait>,
@@ -195,6 +198,8 @@ impl Operation for JobEvents {
             settled: status.is_terminal() && status != Status::OutcomeUnknown,
             delivery: record.delivery(),
             waits_for_a_person: record.waits_for_a_person(),
+            receipt: DeliveryReceipt::of(&record)
+                .map(|receipt| [vec![receipt.sentence], receipt.warnings].concat().join(" ")),
             wait,
             needs_a_person,
             held: record.held || record.key_in_doubt(),

@@ -265,6 +265,11 @@ impl Record {
     }
 }
 
+/// When a Completed job delivered its file, as its receipt says.
+pub(crate) fn delivered_at(job: &Job, events: &[AttemptEvent]) -> Option<OffsetDateTime> {
+    (job.status == Status::Completed).then(|| Sending::of(job, events)).flatten().map(|sending| sending.at)
+}
+
 async fn zone(pool: &Pool, job: &Job) -> Result<Zone, StoreError> {
     let terms = store::registered_terms(pool, job.tenant, job.destination).await?;
     let zone = terms.and_then(|terms| Zone::deserialize(terms.rules.get("time_zone")?).ok());

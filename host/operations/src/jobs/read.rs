@@ -108,13 +108,11 @@ async fn summaries(pool: &Pool, found: &[Job]) -> Result<Vec<JobSummary>, Operat
     let (all, failed) = (ids(&|_| true), ids(&|job| job.status == Status::Failed));
     let noteworthy = store::noteworthy_jobs(pool, &all).await?;
     let awaiting = if failed.is_empty() { failed } else { store::awaiting_standing_order(pool, &failed).await? };
-    // Only a job that reached the publish fence can have an acknowledgment.
-    let may_have_answer = |job: &Job| job.publish_intended_at.is_some() && noteworthy.contains(&job.id);
-    let events = store::events_of_jobs(
-        pool,
-        &ids(&|job| matches!(job.status, Status::Failed | Status::OutcomeUnknown) || may_have_answer(job)),
-    )
-    .await?;
+    let concluded = ids(&|job| {
+        matches!(job.status, Status::Completed | Status::Failed | Status::OutcomeUnknown)
+            || noteworthy.contains(&job.id)
+    });
+    let events = store::events_of_jobs(pool, &concluded).await?;
     let circumstances = store::circumstances_of(pool, &all).await?;
     let (mut jobs, mut waits) = (Vec::new(), Waits::default());
     for job in found {
@@ -126,7 +124,8 @@ async fn summaries(pool: &Pool, found: &[Job]) -> Result<Vec<JobSummary>, Operat
             summary.reason = waits.of(pool, job, around).await?.map(|wait| wait.sentence).or(summary.reason);
         }
         if noteworthy.contains(&job.id) {
-            let events = if may_have_answer(job) { events } else { &[] };
+            // Only a job that reached the publish fence can have an acknowledgment.
+            let events = if job.publish_intended_at.is_some() { events } else { &[] };
             summary.answer = explain::PartnerAnswer::of(job, events);
             let alert = Alert::of(job, events, Some(false))
                 .filter(|_| summary.answer.is_none() && job.status != Status::Failed);
@@ -207,7 +206,7 @@ pub struct JobSummary {
     pub destination: Uuid,
     #[serde(default)]
     pub destination_name: String,
-    /// When the file got its final name. Null unless the job is Completed, or if a restore has lost that time.
+    /// When the file was delivered, as on its receipt. Null unless the job is Completed, or if a restore has lost that time.
     pub delivered_at: Option<Timestamp>,
     /// Why it failed, was rejected or has an unknown outcome, or what it waits for besides a free host, in a sentence.
     pub reason: Option<String>,
@@ -252,7 +251,7 @@ pub struct JobSummary {
 }
 
 impl JobSummary {
-    /// `events` are needed only of a job that has failed, or whose outcome is unknown.
+    /// `events` are needed only of a job that is Completed or Failed, or whose outcome is unknown.
     fn of(job: &Job, events: &[AttemptEvent]) -> Self {
         Self {
             job: job.id,
@@ -262,7 +261,7 @@ impl JobSummary {
             delivery_key: job.delivery_key.clone(),
             destination: job.destination,
             destination_name: String::new(),
-            delivered_at: job.publish_intended_at.filter(|_| job.status == Status::Completed).map(Timestamp),
+            delivered_at: explain::delivered_at(job, events).map(Timestamp),
             // The partner's answer to a delivered file has a field of its own.
             reason: explain::cause(job, events).filter(|_| job.status != Status::Completed),
             scope: job.scope.clone(),

@@ -141,7 +141,8 @@ impl Follower {
             self.last_status.clone_from(status);
             let document =
                 json!({ "kind": "Stands", "state": state, "settled": is_over, "text": status, "job": job.id });
-            return self.output.follow(&document, || format!("{state}: {status}"));
+            let receipt = progress.receipt.as_ref().filter(|_| is_quiet && is_over);
+            return self.output.follow(&document, || format!("{state}: {}", receipt.unwrap_or(status)));
         }
         Ok(true)
     }

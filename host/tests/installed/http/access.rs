@@ -113,7 +113,8 @@ async fn api_02_another_tenants_job_takes_the_same_statements_as_a_missing_one()
     };
     let foreign = statements(&api_host.delivered("a").await?);
     assert!(
-        foreign.iter().any(|statement| statement.contains("find_job")) && foreign == statements(&Uuid::new_v4().to_string()),
+        foreign.iter().any(|statement| statement.contains("find_job"))
+            && foreign == statements(&Uuid::new_v4().to_string()),
         "{foreign:?}"
     );
     Ok(())

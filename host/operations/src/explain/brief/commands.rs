@@ -27,7 +27,7 @@ pub(super) fn with_names(record: &Record, action: &Action, missing: Option<Strin
     // A key is unique only within its tenant, and it would not say which of several jobs is meant.
     if record.family.jobs().len() == 1 && is_name(&job.delivery_key) && tenant != by_id {
         let named = format!("{}{tenant}", job.delivery_key);
-        command = command.replace(&format!("{}{by_id}", job.id), &named).replace(&job.id.to_string(), &named);
+        command = command.replace(&job.id.to_string(), &named);
     }
     command = command.replace(&by_id, &tenant);
     let rejected_for = job.rejection.as_ref().and_then(|rejection| rejection.get("code")?.as_str());
