@@ -72,7 +72,7 @@ fn filters(visit: &Visit<'_>) -> Markup {
                 @for action in actions { option value=(action) selected[chosen.as_deref() == Some(action)] { (action_in_words(action)) } }
             } }
             (field("since", "Since", "monday, 2h"))
-            (field("before", "Before", "2026-12-24"))
+            (field("before", "Before", "today, 2026-12-24"))
             input type="hidden" name="tenant" value=[visit.tenant];
             button { "Filter" }
         }

@@ -18,7 +18,7 @@ pub fn bar(visit: &Visit<'_>, actions: Vec<BulkAction>) -> Markup {
         div #selection role="region" aria-label="Selected jobs" hidden {
             b #selection-count role="status" {}
             @for BulkAction { form, field } in actions { (form.with(html! { p.faint data-selection=(field) {} }).button(visit)) }
-            button #selection-clear.quiet type="button" { "Clear the selection" }
+            button #selection-clear.quiet type="button" { "Clear" }
         }
     }
 }
