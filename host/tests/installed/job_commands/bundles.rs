@@ -6,7 +6,7 @@ use std::process::{Command, Stdio};
 
 use anyhow::Context as _;
 use uuid::Uuid;
-use waybill_tests::in_process_host::{DESTINATION, plugins};
+use waybill_tests::in_process_host::{DESTINATION, TENANT, plugins};
 use waybill_tests::{InProcessHost, Plan, Sshd, wait};
 
 use super::partners::waybill;
@@ -116,7 +116,7 @@ async fn plg_02_what_hosts_refuse_is_neither_shown_nor_checked_as_if_it_were_in_
         waybill(&host, &["partner", "show", "acme"]).await?.says(4, &["REFUSED", problem, goes_on]);
         for asked in [DESTINATION.to_string(), "acme".to_owned()] {
             let checked = waybill(&host, &["partner", "check", &asked]).await?;
-            let again = format!("then run: waybill partner check {DESTINATION} --as YOU");
+            let again = "then run: waybill partner check acme --as YOU".to_owned();
             checked
                 .says(4, &["Refused: hosts refuse the bundle acme", problem, goes_on, "nothing was recorded", &again]);
             assert!(!checked.said.contains("Agrees") && !checked.said.contains("NotFound"), "{}", checked.said);
@@ -154,22 +154,23 @@ async fn plg_01_an_older_revision_put_back_is_told_with_what_the_database_has() 
 async fn plg_01_a_long_reason_is_shortened_in_the_list_and_whole_in_the_bundles_own_view() -> anyhow::Result<()> {
     let server = Sshd::start().await?;
     let host = InProcessHost::openssh(&server, Plan::default()).await?;
-    let command = "waybill destination resume acme --as YOU".to_owned();
+    let command = "waybill destination resume acme --as YOU";
+    let stored = format!("waybill destination resume {DESTINATION} --tenant {TENANT} --as YOU");
     let why =
-        format!("{}its end. Fix it, then run: {command}", "the partner's server refused with status 2. ".repeat(12));
+        format!("{}its end. Fix it, then run: {stored}", "the partner's server refused with status 2. ".repeat(12));
     sqlx::query("UPDATE destinations SET attention_since = clock_timestamp(), attention_why = $1")
         .bind(&why)
         .execute(&host.admin)
         .await?;
     let listed = waybill(&host, &["partner", "list"]).await?;
-    listed.says(0, &["needs attention", " …", "`waybill partner show BUNDLE`", &command]);
+    listed.says(0, &["needs attention", " …", "`waybill partner show BUNDLE`", command]);
     let longest = listed.said.lines().map(|line| line.chars().count()).max();
     assert!(longest.is_some_and(|longest| longest < 260), "{longest:?}: {}", listed.said);
     let shown = waybill(&host, &["partner", "show", "acme"]).await?;
-    shown.says(0, &["its end. Fix it, then run: ", &command]);
+    shown.says(0, &["its end. Fix it, then run: ", command]);
     let times = |said: &str| said.matches("waybill destination resume").count();
     assert_eq!((times(&listed.said), times(&shown.said)), (1, 1), "{}\n{}", listed.said, shown.said);
-    assert!(stands(&host, "acme").await?.1.contains(&command));
+    assert!(stands(&host, "acme").await?.1.contains(&stored));
     Ok(())
 }
 

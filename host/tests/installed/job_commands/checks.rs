@@ -1,7 +1,7 @@
 //! `waybill partner check`: what a server hides, replaces or lies about against what a contract counts on, and each query before
 //! its database.
 
-use waybill_tests::in_process_host::DESTINATION;
+use waybill_tests::in_process_host::{DESTINATION, TENANT};
 use waybill_tests::sftp_server::{Action, Behaviour, Fault, HardLink, Listing, RenameOver, When};
 use waybill_tests::{InProcessHost, Plan, SftpServer, Sshd};
 
@@ -167,7 +167,7 @@ async fn plg_01_each_query_is_prepared_by_its_database_and_none_is_run() -> anyh
     let away = query("away", "url = 'postgres://nobody@127.0.0.1:1/none'", "select :tenant::uuid");
     std::fs::write(&entry, format!("{first}{away}"))?;
     let checked = check(&host).await?;
-    let again = format!("then check again: waybill partner check {DESTINATION} --as YOU");
+    let again = "then check again: waybill partner check acme --as YOU".to_owned();
     checked.says(5, &["the database of query away of acme could not be reached", "return to the queue", &again]);
     assert!(!checked.said.contains("Agrees:") && !checked.said.contains("fails before"), "{}", checked.said);
     std::fs::write(&entry, first.replace(":tenant::uuid", "id::text::uuid"))?;
@@ -205,6 +205,6 @@ async fn del_05_a_missing_folder_is_named_and_answers_in_a_folder_of_the_final_n
         &["Agrees", "The destination still counts as unreachable, and is tried again automatically in 3", &command],
     );
     let json = waybill(&host, &["partner", "check", "acme", "--json"]).await?.only_json()?;
-    assert_eq!(json["next"], command.as_str());
+    assert_eq!(json["next"], format!("waybill destination resume {DESTINATION} --tenant {TENANT} --as YOU"));
     Ok(())
 }

@@ -259,7 +259,7 @@ async fn plg_01_a_destination_is_named_by_its_id_or_by_its_name() -> anyhow::Res
         .says(2, &["must not be empty; it is recorded"]);
     let edit = async |to: &str| waybill(&host, &["job", "edit", &job, "--version", "1", "--destination", to]).await;
     edit("nobody's").await?.says(4, &["NoSuchDestination", "nobody's", "Nothing was changed"]);
-    edit(name).await?.says(0, &["Changed", &DESTINATION.to_string()]);
+    edit(name).await?.says(0, &["Changed", "destination  acme"]);
     Ok(())
 }
 
