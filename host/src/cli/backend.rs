@@ -9,7 +9,7 @@ use waybill_api::requests::audit::{ExportAudit, ReadAudit};
 use waybill_api::requests::destinations::ListDestinations;
 use waybill_api::requests::installation::ListTenants;
 use waybill_api::requests::job_reads::DownloadHistory;
-use waybill_api::requests::partners::TryQuery;
+use waybill_api::requests::partners::{PreviewFile, TryQuery};
 use waybill_api::{Call, Caller, Gateway, Operation, Route};
 use waybill_rules::access::Grants;
 use waybill_rules::job::status::Role;
@@ -23,8 +23,13 @@ use super::names::{self, Names};
 use super::profiles::{self, Profile};
 
 /// The operations whose answers are records or rows, which are printed as they are stored.
-const RECORDS: [&str; 4] =
-    [DownloadHistory::ROUTE.name, ReadAudit::ROUTE.name, ExportAudit::ROUTE.name, TryQuery::ROUTE.name];
+const RECORDS: [&str; 5] = [
+    DownloadHistory::ROUTE.name,
+    ReadAudit::ROUTE.name,
+    ExportAudit::ROUTE.name,
+    TryQuery::ROUTE.name,
+    PreviewFile::ROUTE.name,
+];
 
 pub(super) struct Backend {
     pub config: Config,
