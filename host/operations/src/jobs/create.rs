@@ -10,10 +10,10 @@ use waybill_rules::job::names::{NamePattern, Parts};
 use waybill_rules::job::portable_name;
 use waybill_store::{self as store, CreatedOnce, Creation, JobFilter, KeyedCreation, NewJob, Pool};
 
-use super::parameters::require_parameters;
 use crate::action::{Action, Input};
 use crate::error::OperationError;
 use crate::explain::{Delivery, DeliveryState, Family};
+use crate::job_parameters::require_parameters;
 use crate::message::Message;
 use crate::{destinations, words};
 

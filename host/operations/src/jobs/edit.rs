@@ -7,11 +7,11 @@ use waybill_rules::job::status::Status;
 use waybill_rules::policy::FileTerms;
 use waybill_store::{self as store, Edit, Pool, TermsEdit, Write};
 
-use super::parameters::require_parameters;
 use super::read::{find, not_found};
 use crate::action::{Action, JobRef};
 use crate::destinations;
 use crate::error::OperationError;
+use crate::job_parameters::require_parameters;
 use crate::message::Message;
 
 /// A field that is absent keeps its value.

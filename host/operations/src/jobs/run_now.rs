@@ -16,11 +16,13 @@ use waybill_store::{self as store, Pool, Timestamp};
 
 use super::create::{CreateRequest, check_key, create, key_taken, refusal_of_key, terms_of};
 use crate::action::{Action, Input};
+use crate::dated_name::dated_name;
 use crate::destinations;
 use crate::error::OperationError;
 use crate::message::Message;
-use crate::partners::dated_name;
 use crate::words::at;
+
+const ALL_ROWS: &str = "The file has all rows that the query returns now, also those that an earlier file had.";
 
 #[derive(Debug)]
 pub struct RunNowRequest {
@@ -72,8 +74,11 @@ pub async fn run_now(pool: &Pool, tenant: Uuid, request: RunNowRequest) -> Resul
 }
 
 async fn unscheduled(pool: &Pool, tenant: Uuid, request: RunNowRequest) -> Result<RunNowAnswer, OperationError> {
-    let contents = "The file has all rows that the query returns now, also those that an earlier file had.".to_owned();
-    let answer = RunNowAnswer { contents, ..RunNowAnswer::default() };
+    if terms_of(pool, tenant, &request.destination).await?.needs_file {
+        let text = "This destination gets only finished files, so there is nothing to run. Create a job with a file.";
+        return Err(OperationError::conflict("NothingToBuild", Message::new(text)));
+    }
+    let answer = RunNowAnswer { contents: ALL_ROWS.to_owned(), ..RunNowAnswer::default() };
     if request.dry_run {
         return Ok(answer);
     }
@@ -168,10 +173,7 @@ fn contents(uses: [bool; 2], start: OffsetDateTime, next: Option<OffsetDateTime>
             "The file has the rows since {start}. {earlier}{} The query does not use the period's end, so rows that arrive before the file is built are in both files.",
             next("then starts from now")
         ),
-        [false, _] => format!(
-            "The file has all rows that the query returns now, also those that an earlier file had.{}",
-            next("still takes place, and may send the same rows again")
-        ),
+        [false, _] => format!("{ALL_ROWS}{}", next("still takes place, and may send the same rows again")),
     }
 }
 

@@ -1,6 +1,5 @@
 //! The bundles of a partners directory: listed, described, and their queries and files tried.
 
-mod dated_name;
 mod described;
 mod find;
 mod list;
@@ -10,7 +9,6 @@ mod setup;
 mod show;
 mod trial;
 
-pub use dated_name::dated_name;
 pub(crate) use described::contract_in_words;
 pub use described::{Described, describe};
 pub use find::{find, load};

@@ -12,7 +12,7 @@ use waybill_store::Timestamp;
 
 use super::trial::{Trial, bounded};
 use crate::error::{OperationError, RefusalKind};
-use crate::jobs::require_parameters;
+use crate::job_parameters::require_parameters;
 use crate::message::Message;
 use crate::words::grouped;
 

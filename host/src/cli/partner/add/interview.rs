@@ -79,7 +79,7 @@ impl Interview<'_> {
             Step::Address => self.endpoint.ask_for_address(prompt, self.may_connect).await?,
             Step::Login => self.login().await?,
             Step::Format => draft.file.ask_for_format(prompt)?,
-            Step::Database | Step::Query | Step::Settings if !draft.file.has_query() => draft.query = None,
+            Step::Database | Step::Query if !draft.file.has_query() => draft.query = None,
             Step::Database => self.database().await?,
             Step::Query => self.sql().await?,
             Step::Settings => self.settings().await?,
@@ -99,9 +99,19 @@ impl Interview<'_> {
         Ok(None)
     }
 
-    fn recover(&mut self, failed: Step) -> anyhow::Result<()> {
+    /// Leaves out the steps that have no question for this partner.
+    fn choices(&self, failed: Step) -> Vec<Choice> {
         let mut choices = failed.choices();
-        choices.retain(|choice| *choice != Choice::Change(Step::Login) || self.endpoint.is_sftp());
+        choices.retain(|choice| match choice {
+            Choice::Change(Step::Login) => self.endpoint.is_sftp(),
+            Choice::Change(Step::Database | Step::Query) => self.draft.file.has_query(),
+            _ => true,
+        });
+        choices
+    }
+
+    fn recover(&mut self, failed: Step) -> anyhow::Result<()> {
+        let choices = self.choices(failed);
         let choice = if let [only] = choices[..] {
             only
         } else {
@@ -282,7 +292,7 @@ impl Interview<'_> {
     /// Returns `None` if the person wants to change an answer after seeing the file.
     async fn finish(&mut self) -> anyhow::Result<Option<Staged>> {
         if self.prompt.is_interactive() {
-            let mut choices = Step::Finish.choices();
+            let mut choices = self.choices(Step::Finish);
             choices.retain(|choice| *choice != Choice::Retry);
             self.show_file().await?;
             let question =

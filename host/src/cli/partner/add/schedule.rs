@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::bail;
 use toml::Value;
 use uuid::Uuid;
-use waybill_operations::partners::dated_name;
+use waybill_operations::dated_name;
 use waybill_plugin::Destination;
 use waybill_rules::schedule::{Missed, PERIOD, Schedule};
 use waybill_rules::zone::Zone;

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use serde_json::json;
 use toml::{Table, Value};
-use waybill_operations::partners::dated_name;
+use waybill_operations::dated_name;
 use waybill_rehearsal::{Options, rehearse};
 use waybill_rules::zone::Zone;
 use waybill_source::Column;
