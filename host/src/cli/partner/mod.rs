@@ -16,8 +16,8 @@ use crate::cli::output::{Ended, Output};
 
 #[derive(Debug, clap::Subcommand)]
 pub(super) enum PartnerCommand {
-    /// Add a partner: write a working bundle, after checking the server and asking what was agreed.
-    #[command(after_help = add::SHORT_HELP, after_long_help = add::HELP, mut_args = add::shorten_help)]
+    /// Add a partner. In a terminal, it asks for whatever the options leave open.
+    #[command(after_long_help = add::HELP, mut_args = add::shorten_help)]
     Add(Box<add::Add>),
     /// List the bundles in the partners directory, with their destinations and any problems.
     #[command(after_help = "Example:\n  waybill partner list")]

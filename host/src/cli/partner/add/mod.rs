@@ -31,9 +31,6 @@ use self::interview::{Interview, Progress};
 use self::prompt::Prompt;
 use crate::cli::output::{Ended, Output};
 
-pub(super) const SHORT_HELP: &str =
-    "In a terminal, `waybill partner add NAME` asks for the rest. --help lists all options.";
-
 pub(super) const HELP: &str = "\
 Examples:
   waybill partner add acme          (asks for the rest)
