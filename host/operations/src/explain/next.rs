@@ -343,7 +343,7 @@ mod tests {
         let original = job(Status::OutcomeUnknown, None, true, true);
         let failed = replacement(7, Status::Failed, Some(FailureReason::NotDelivered));
         let holder = replacement(8, Status::Queued, None);
-        let explain = format!("waybill job explain {} ", holder.id);
+        let explain = format!("waybill job explain {}", holder.id);
         for job in [&failed, &original] {
             let offered = commands(job, &[&holder, &failed, &original]);
             assert!(offered.iter().any(|command| command.starts_with(&explain)), "{offered:?}");

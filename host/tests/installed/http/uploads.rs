@@ -76,7 +76,7 @@ async fn a_file_can_be_the_builders_input_without_its_empty_rows() -> anyhow::Re
     let _host = acme.serve(&["acme", "plain"]).await?;
     acme.delivered("a --file good").await?;
     assert_eq!(acme.server.read("/a.csv").unwrap(), b"{\"id\":7,\"name\":\"Ann\"}\n");
-    acme.run("waybill job create --destination acme --file bad --wait").says(4, &["record 3", "not UTF-8"]);
+    acme.run("waybill job create --destination acme --file bad --wait").says(4, &["Record 3", "not UTF-8"]);
     acme.run("waybill job create --destination acme --file text --wait").says(4, &["or leave the field empty"]);
     acme.run("waybill job create --destination plain").says(2, &["only finished files"]);
     acme.run("waybill job create --destination plain --key b --file bad --wait; /usr/bin/cmp bad out/b.txt")
