@@ -50,7 +50,7 @@ impl Entry {
             action: route.name,
             target: route
                 .path_fields()
-                .chain(["job", "destination", "name", "channel"])
+                .chain(["job", "destination", "name", "channel", "check"])
                 .find_map(text)
                 .filter(|text| !crate::secret::is_token(text))
                 .unwrap_or_else(|| "all".to_owned()),

@@ -5,7 +5,7 @@ use waybill_operations::OperationError;
 use crate::operation::{Endpoint, Result};
 use crate::requests::{
     access, audit, bulk, database, decisions, destinations, holds, installation, job_changes, job_reads, outbox,
-    overview, partners, periods, replacements, schedules, serial,
+    overview, owed, notifications, partners, periods, replacements, schedules, serial,
 };
 
 /// All operations, in the order in which the API's documentation lists them.
@@ -17,6 +17,7 @@ pub static ENDPOINTS: &[Endpoint] = &[
     Endpoint::of::<holds::ReleaseTurn>(),
     Endpoint::of::<job_changes::CancelJob>(),
     Endpoint::of::<bulk::CancelJobs>(),
+    Endpoint::of::<owed::DismissJobs>(),
     Endpoint::of::<job_changes::RequestLook>(),
     Endpoint::of::<job_reads::ListJobs>(),
     Endpoint::of::<job_reads::ShowJob>(),
@@ -55,11 +56,17 @@ pub static ENDPOINTS: &[Endpoint] = &[
     Endpoint::of::<outbox::ListDeadLetters>(),
     Endpoint::of::<outbox::ShowDeadLetter>(),
     Endpoint::of::<outbox::ReplayDeadLetters>(),
+    Endpoint::of::<notifications::ListChannels>(),
+    Endpoint::of::<notifications::TestChannel>(),
+    Endpoint::of::<owed::ShowDay>(),
+    Endpoint::of::<owed::ShowLastDays>(),
+    Endpoint::of::<owed::ShowAttention>(),
     Endpoint::of::<overview::ListConcerns>(),
     Endpoint::of::<overview::ShowStatistics>(),
     Endpoint::of::<installation::ListTenants>(),
     Endpoint::of::<installation::ListHosts>(),
     Endpoint::of::<installation::Diagnose>(),
+    Endpoint::of::<installation::AcknowledgeFindings>(),
     Endpoint::of::<database::ShowDatabase>(),
     Endpoint::of::<database::DeclareRestore>(),
     Endpoint::of::<database::AcceptLoss>(),

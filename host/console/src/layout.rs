@@ -38,6 +38,7 @@ pub fn asset(name: &str) -> Option<(&'static str, &'static str)> {
             concat!(
                 include_str!("../assets/base.css"),
                 include_str!("../assets/widgets.css"),
+                include_str!("../assets/day.css"),
                 include_str!("../assets/job.css"),
                 include_str!("../assets/partner.css"),
                 include_str!("../assets/lists.css")
@@ -60,9 +61,10 @@ pub fn plain_page(title: &str, body: &Markup) -> String {
 
 pub(crate) fn framed(visit: &Visit<'_>, path: &str, page: &Page) -> String {
     let sections = [
-        ("/", "Overview", "o", true),
+        ("/", "Today", "t", true),
         ("/jobs", "Jobs", "j", true),
         ("/partners", "Partners", "p", true),
+        ("/charts", "Charts", "c", true),
         ("/audit", "Audit", "a", visit.may::<audit::ReadAudit>()),
         ("/system", "System", "s", visit.may::<installation::ListHosts>()),
         ("/new", "New job", "n", visit.may::<job_changes::CreateJob>()),

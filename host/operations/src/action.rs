@@ -36,6 +36,8 @@ pub enum Action {
     Watch(JobRef),
     Look(JobRef),
     Cancel(JobRef),
+    /// Says that nobody needs to act on a file that was not delivered.
+    Dismiss(JobRef),
     /// Lets a small export leave, or a scheduled job use a changed query.
     Approve(JobRef),
     /// Lets later jobs pass.
@@ -134,6 +136,7 @@ impl Action {
             }
             Self::Edit { .. } => vec![Input::Scope, Input::Actor],
             Self::Cancel(_)
+            | Self::Dismiss(_)
             | Self::Approve(_)
             | Self::ReleaseTurn(_)
             | Self::Adopt(_)

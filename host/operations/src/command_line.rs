@@ -37,6 +37,7 @@ fn known_part(action: &Action) -> String {
         Action::Explain(job) => on("explain", job),
         Action::Watch(job) => on("watch", job),
         Action::Look(job) => on("look", job),
+        Action::Dismiss(job) => on("dismiss", job),
         Action::Approve(job) => on("approve", job),
         Action::ReleaseTurn(job) => on("release", job),
         Action::Adopt(job) => on("adopt", job),

@@ -1,55 +1,57 @@
 //! What is wrong with an installation, what that means, and what to do. The metrics count the same findings.
 
+pub mod acknowledge;
+mod diagnosis;
 mod schedules;
 
 use std::collections::BTreeSet;
 
-use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
 use time::{Duration, OffsetDateTime};
 use waybill_store::health::{self, ChannelHealth, DestinationHealth, Health};
 use waybill_store::hosts::{self, Host, HostRole};
-use waybill_store::{Pool, StoreError};
+use waybill_store::Pool;
+use waybill_store::owed::findings::{self, Acknowledgment, RecordedFinding};
+use waybill_store::owed::problems::{self, Problems};
 
+pub use self::diagnosis::{AcknowledgedFinding, Diagnosis};
+use self::diagnosis::{note, problem};
 use self::schedules::SchedulesAndVersions;
+use crate::error::OperationError;
+use crate::owed::attention;
 
 const QUEUED_TOO_LONG_SECONDS: u32 = 3600;
 const UNDRAINED_TOO_LONG_SECONDS: u32 = 300;
+const UNSENT_TOO_LONG_SECONDS: u32 = 900;
+/// The most files of one state that a check names.
+const MOST_FILES: u16 = 50;
 /// This many reclaimed outbox entries in an hour are more than two pages of the default size.
 const FREQUENT_RECLAIMS: u32 = 25;
 const CLOCK_TOLERANCE_SECONDS: f64 = 5.0;
 const LEAST_FREE_MIB: u32 = 1024;
 const EXPIRY_NOTICE: Duration = Duration::days(14);
 
-/// One check, and what it found.
-#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
-pub struct Diagnosis {
-    /// Stable.
-    pub check: String,
-    /// Empty if all is well.
-    pub findings: Vec<String>,
-    /// False: what it finds is worth knowing, and may be intended.
-    pub serious: bool,
-    /// What a finding means, and what to do.
-    pub advice: String,
-}
-
 pub struct Examination {
     pub health: Health,
     /// The hosts that are running.
     pub hosts: Vec<Host>,
     pub concerns: Vec<health::Concern>,
+    pub problems: Problems,
     pub now: OffsetDateTime,
+    acknowledgments: Vec<Acknowledgment>,
     schedules: SchedulesAndVersions,
 }
 
 impl Examination {
-    pub async fn read(pool: &Pool) -> Result<Self, StoreError> {
+    pub async fn read(pool: &Pool) -> Result<Self, OperationError> {
+        let mut problems = problems::list(pool, None, None, MOST_FILES).await?;
+        attention::fill_in_causes(pool, &mut problems.listed).await?;
         let hosts = hosts::list(pool).await?.into_iter().filter(|host| host.running).collect();
         Ok(Self {
             health: health::read(pool).await?,
             hosts,
-            concerns: health::concerns(pool, None).await?,
+            concerns: [attention::as_concerns(&problems.listed), health::concerns(pool, None).await?].concat(),
+            problems,
+            acknowledgments: findings::acknowledgments(pool).await?,
             now: waybill_store::clock(pool).await?,
             schedules: SchedulesAndVersions::read(pool).await?,
         })
@@ -65,6 +67,17 @@ impl Examination {
             self.of_hosts(),
         ]
         .concat()
+        .into_iter()
+        .map(|diagnosis| diagnosis.apart_from(&self.acknowledgments))
+        .collect()
+    }
+
+    /// The findings that mail and chat tell of. Those about single files are left out, because their problems are told.
+    pub(crate) fn findings_to_announce(&self) -> Vec<RecordedFinding> {
+        let follows_from_a_problem = |check: &str| ["unknown_outcomes", "order_blocked", "unknown_file"].contains(&check);
+        let mut diagnoses = self.diagnoses();
+        diagnoses.retain(|one| one.serious && one.can_be_acknowledged() && !follows_from_a_problem(&one.check));
+        diagnoses.iter().flat_map(Diagnosis::recorded).collect()
     }
 
     fn of_database(&self) -> Vec<Diagnosis> {
@@ -101,8 +114,11 @@ impl Examination {
             ),
             problem(
                 "needs_attention",
-                each(&|one| (one.enabled && one.needs_attention).then(|| format!("{} queued", one.queued))),
-                "Its jobs wait for a person. `waybill destination list` says what to fix.",
+                each(&|one| {
+                    let why = one.attention_why.as_ref().filter(|_| one.enabled)?;
+                    Some(format!("{}; waiting: {} queued", crate::words::bounded(why.trim_end_matches('.'), 600), one.queued))
+                }),
+                "Its jobs wait for a person. Fix the cause, then run `waybill destination resume`.",
             ),
             problem(
                 "unserved",
@@ -133,18 +149,27 @@ impl Examination {
             problem(
                 kind,
                 own.map(|one| {
-                    format!(
-                        "{}: {}{}",
-                        one.destination_name,
-                        one.subject,
-                        one.job.map(|job| format!(" (job {job})")).unwrap_or_default()
-                    )
+                    let job = one.job.map(|job| format!(" (job {job})")).unwrap_or_default();
+                    let why = one.why.as_ref().map(|why| format!(": {why}")).unwrap_or_default();
+                    format!("{}: {}{job}{why}", one.destination_name, one.subject)
                 }),
                 advice,
             )
         };
         [
-            ("deadline_missed", "These files should be there by now. `waybill job explain` says why they are not."),
+            (
+                "undelivered",
+                "The partner does not have these files. `waybill job explain` says how to deliver one. If it is no longer needed, use `waybill job dismiss`.",
+            ),
+            (
+                "contradiction",
+                "Read `waybill job explain`, and ask the partner. Then correct the record, or use `waybill job dismiss` if it is right.",
+            ),
+            (
+                "missing_file",
+                "Check the program that creates these jobs. `waybill status` shows how to dismiss a file that will not come.",
+            ),
+            ("deadline_missed", "These files should be there by now. Deliver them, or use `waybill job dismiss`."),
             (
                 "small_export",
                 "These exports are empty or much smaller than expected. `waybill job approve` or cancel them.",
@@ -195,7 +220,15 @@ impl Examination {
             problem(
                 "undrained",
                 each(|one| some(one.ready, "ready").filter(|_| one.oldest_ready_seconds > UNDRAINED_TOO_LONG_SECONDS)),
-                "Entries have been ready for over five minutes. Run a host with the role upkeep, and with this webhook in its configuration.",
+                "Entries have been ready for over five minutes. Run a host with the role upkeep, and with this channel in its configuration.",
+            ),
+            problem(
+                "unsent_events",
+                each(|one| {
+                    (one.oldest_unsent_seconds > UNSENT_TOO_LONG_SECONDS)
+                        .then(|| format!("{} minutes", one.oldest_unsent_seconds / 60))
+                }),
+                "An event or a message has not been sent for over 15 minutes. Its receiver fails, or keeps asking to wait. The host's log says which.",
             ),
             problem(
                 "expired_claims",
@@ -288,15 +321,6 @@ fn some(count: u32, what: &str) -> Option<String> {
     (count > 0).then(|| format!("{count} {what}"))
 }
 
-fn problem(check: &str, findings: impl IntoIterator<Item = String>, advice: &str) -> Diagnosis {
-    let findings = BTreeSet::from_iter(findings).into_iter().collect();
-    Diagnosis { check: check.to_owned(), findings, serious: true, advice: advice.to_owned() }
-}
-
-fn note(check: &str, findings: impl IntoIterator<Item = String>, advice: &str) -> Diagnosis {
-    Diagnosis { serious: false, ..problem(check, findings, advice) }
-}
-
 #[cfg(test)]
 mod tests {
     use serde_json::{Value, json};
@@ -310,6 +334,8 @@ mod tests {
         let examination = Examination {
             health,
             concerns: Vec::new(),
+            problems: Problems::default(),
+            acknowledgments: Vec::new(),
             hosts: vec![serde_json::from_value(host).unwrap()],
             now: OffsetDateTime::UNIX_EPOCH,
             schedules: SchedulesAndVersions::default(),
@@ -325,6 +351,7 @@ mod tests {
             let channel = ChannelHealth {
                 ready: 1,
                 oldest_ready_seconds: 300 + beyond,
+                oldest_unsent_seconds: 900 + beyond,
                 expired: beyond,
                 reclaimed: 24 + beyond,
                 ..Default::default()
@@ -336,7 +363,7 @@ mod tests {
         assert_eq!(at(0), [""; 0]);
         assert_eq!(
             at(1),
-            ["oldest_queued", "undrained", "expired_claims", "frequent_reclaims", "clock", "disk", "expiry"]
+            ["oldest_queued", "undrained", "unsent_events", "expired_claims", "frequent_reclaims", "clock", "disk", "expiry"]
         );
     }
 }

@@ -22,6 +22,7 @@ pub fn request(action: &Action) -> String {
         Action::Explain(job) => on("GET", job, "/explanation"),
         Action::Watch(job) => on("GET", job, "/events"),
         Action::Look(job) => on("POST", job, "/looks"),
+        Action::Dismiss(job) => format!("POST /v1/dismissals?tenant={}", job.tenant),
         Action::Approve(job) => on("POST", job, "/approvals"),
         Action::ReleaseTurn(job) => on("POST", job, "/releases"),
         Action::Adopt(job) => on("POST", job, "/adoptions"),

@@ -24,6 +24,7 @@ pub mod ids;
 mod job_parameters;
 pub mod jobs;
 mod message;
+pub mod owed;
 pub mod partners;
 pub mod schedules;
 pub mod server_check;

@@ -76,15 +76,15 @@ impl Schedule {
     }
 
     pub fn after(&self, time: OffsetDateTime) -> impl Iterator<Item = OffsetDateTime> {
-        let mut from = Some(time);
+        let (patterns, mut from) = (self.parsed().unwrap_or_default(), Some(time));
         std::iter::from_fn(move || {
-            from = self.neighbour(from?, true);
+            from = self.neighbour(&patterns, from?, true);
             from
         })
     }
 
     pub fn latest_through(&self, time: OffsetDateTime) -> Option<OffsetDateTime> {
-        self.neighbour(time.saturating_add(Duration::SECOND), false)
+        self.neighbour(&self.parsed().ok()?, time.saturating_add(Duration::SECOND), false)
     }
 
     /// The job to create now, if one is due. Its period begins at `last`, so that periods have no gaps.
@@ -152,8 +152,7 @@ impl Schedule {
     }
 
     /// The nearest occurrence of any pattern after or before a time.
-    fn neighbour(&self, time: OffsetDateTime, later: bool) -> Option<OffsetDateTime> {
-        let patterns = self.parsed().ok()?;
+    fn neighbour(&self, patterns: &[Cron], time: OffsetDateTime, later: bool) -> Option<OffsetDateTime> {
         let nearest = patterns.iter().filter_map(|cron| self.neighbour_by(cron, time, later));
         if later { nearest.min() } else { nearest.max() }
     }
@@ -249,7 +248,7 @@ impl Position {
     }
 }
 
-fn one_pattern_or_a_list<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<String, D::Error> {
+pub(crate) fn one_pattern_or_a_list<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<String, D::Error> {
     #[derive(Deserialize)]
     #[serde(untagged, expecting = "write `cron` as one pattern in quotes, or as a list of such patterns")]
     enum Written {
@@ -262,7 +261,7 @@ fn one_pattern_or_a_list<'de, D: serde::Deserializer<'de>>(deserializer: D) -> R
     })
 }
 
-fn duration(text: &str) -> Option<Duration> {
+pub(crate) fn duration(text: &str) -> Option<Duration> {
     Duration::try_from(humantime::parse_duration(text).ok()?)
         .ok()
         .filter(|duration| duration.is_positive() && duration.whole_days() <= 366)

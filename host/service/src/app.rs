@@ -14,6 +14,7 @@ use waybill_rules::job::status::Role;
 use waybill_store::Pool;
 use waybill_store::hosts::{self, HostRole};
 use waybill_upkeep::{BundleChange, Duties, Registrar};
+use waybill_web::links::ConsoleAddress;
 
 use crate::assembly::Assembly;
 use crate::config::Config;
@@ -60,12 +61,15 @@ impl Host {
             nats,
             duties,
             pools: Vec::new(),
+            console: ConsoleAddress::default(),
         };
+        parts.console.offer(config.http.public_url.as_deref());
         let worker = if has(HostRole::Worker) { Some(Box::pin(parts.worker()).await?) } else { None };
         if has(HostRole::Upkeep) {
             Box::pin(parts.upkeep()).await?;
         }
         let url = Box::pin(parts.http(has(HostRole::Api))).await?;
+        parts.console.offer(url.as_deref().filter(|_| has(HostRole::Api)));
         let pool = parts.any_pool()?;
         report_database(&pool).await?;
         let (registrar, served) = Box::pin(registrar(&mut parts)).await?.unzip();

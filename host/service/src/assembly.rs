@@ -13,6 +13,7 @@ use waybill_api::{Gateway, LocalWorker};
 use waybill_attempt::SharedResources;
 use waybill_broker::{Nats, Publisher, Receiver};
 use waybill_delivery::{RetrySettings, Worker, WorkerParts};
+use waybill_operations::owed::watcher::Watcher;
 use waybill_outbox::{DispatcherSettings, DrainPolicy};
 use waybill_plugin::Registry;
 use waybill_remote::{SessionCache, SessionLimits};
@@ -23,7 +24,8 @@ use waybill_store::{self as store, Pool};
 use waybill_upkeep::{
     self as upkeep, Duties, Reconciler, ReconcilerSettings, Recovery, RecoverySettings, StreamKeeper,
 };
-use waybill_web::{Server, webhooks};
+use waybill_web::links::ConsoleAddress;
+use waybill_web::{Server, notify, webhooks};
 
 use crate::config::Config;
 use crate::expiries::Expiries;
@@ -45,6 +47,7 @@ pub(crate) struct Assembly<'a> {
     pub nats: Option<Nats>,
     pub duties: Duties,
     pub pools: Vec<Pool>,
+    pub console: ConsoleAddress,
 }
 
 impl Assembly<'_> {
@@ -136,6 +139,14 @@ impl Assembly<'_> {
         self.duties.every("sweeper", seconds(config.sweeper.every_seconds), sweeper, |duty| Box::pin(duty.run_once()));
         let scheduler = upkeep::Scheduler { pool: pool.clone(), registry: self.registry.clone() };
         self.duties.every("scheduler", POLL, scheduler, |duty| Box::pin(duty.run_once()));
+        let settings = &config.watcher;
+        let watcher = Watcher {
+            pool: pool.clone(),
+            quiet: seconds(settings.quiet_seconds.into()),
+            unknown_for: seconds(settings.unknown_seconds.into()),
+        };
+        self.duties.every("watcher", seconds(settings.every_seconds.into()), watcher.clone(), |duty| Box::pin(duty.run_once()));
+        self.duties.every("checks", seconds(settings.checks_every_seconds.into()), watcher, |duty| Box::pin(duty.examine()));
         self.duties.every(
             "uploads",
             seconds(config.recovery.every_seconds),
@@ -149,7 +160,7 @@ impl Assembly<'_> {
         Ok(())
     }
 
-    /// The dispatcher, and a drain for each webhook.
+    /// The dispatcher, and a drain for each webhook and each channel of mail or chat.
     async fn drains(&mut self) -> anyhow::Result<()> {
         let (given, owner, pool) =
             (&self.config.dispatcher, self.outbox_owner(), self.open(Role::Dispatcher, 3).await?);
@@ -174,9 +185,16 @@ impl Assembly<'_> {
         let wake = self.duties.every("dispatcher", every, dispatcher, |duty| Box::pin(duty.run_once()));
         self.duties.add_endless(upkeep::relay_outbox_hints(pool.clone(), wake));
         for webhook in &self.config.webhook {
-            let drain = webhooks::drain(webhook, pool.clone(), &owner, policy, self.stop.clone())?.checked()?;
-            store::events::subscribe(&pool, &webhook.name, &webhook.events, webhook.tenant).await?;
+            let drain = webhooks::drain(webhook, pool.clone(), &owner, policy, self.console.clone(), self.stop.clone())?.checked()?;
+            store::events::subscribe(&pool, &drain.channel, &webhook.events, webhook.tenant).await?;
             self.duties.every("webhook", every, drain, |duty| Box::pin(duty.run_once()));
+        }
+        for settings in &self.config.notify {
+            let channel = notify::Channel::new(settings, self.console.clone())?;
+            let drain = channel.drain(pool.clone(), &owner, policy, self.stop.clone()).checked()?;
+            let events: Vec<_> = notify::EVENTS.into_iter().filter(|_| settings.enabled).map(str::to_owned).collect();
+            store::events::subscribe(&pool, &drain.channel, &events, None).await?;
+            self.duties.every("notify", every, drain, |duty| Box::pin(duty.run_once()));
         }
         Ok(())
     }

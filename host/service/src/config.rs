@@ -8,10 +8,11 @@ use std::path::{Path, PathBuf};
 
 use serde::Deserialize;
 use waybill_rules::job::status::Role;
+use waybill_web::notify::Notify;
 use waybill_web::settings::{Http, Webhook};
 
 pub use crate::tables::{
-    Broker, Database, Directories, Dispatcher, Host, Plugins, Reconciler, Recovery, Retention, Sweeper, Worker,
+    Broker, Database, Directories, Dispatcher, Host, Plugins, Reconciler, Recovery, Retention, Sweeper, Watcher, Worker,
 };
 
 /// Everything that `waybill serve` needs to know.
@@ -29,6 +30,8 @@ pub struct Config {
     pub host: Host,
     pub http: Http,
     pub webhook: Vec<Webhook>,
+    pub notify: Vec<Notify>,
+    pub watcher: Watcher,
     pub broker: Broker,
     pub retention: Retention,
     pub uploads: waybill_uploads::UploadSettings,
@@ -121,13 +124,16 @@ impl Config {
         }
         self.uploads()?;
         let mut names = std::collections::BTreeSet::new();
-        if !self.webhook.iter().all(|webhook| (1..=100).contains(&webhook.name.len()) && names.insert(&webhook.name)) {
-            return wrong("each [[webhook]] needs a name of its own, of at most 100 bytes");
+        let mut channels = self.webhook.iter().map(|one| &one.name).chain(self.notify.iter().map(|one| &one.name));
+        if !channels.all(|name| (1..=100).contains(&name.len()) && names.insert(name)) {
+            return wrong("each [[webhook]] and each [[notify]] needs a name of its own, of at most 100 bytes");
         }
         let seconds = [
             ("[dispatcher] max_claims", self.dispatcher.max_claims.into()),
             ("[dispatcher] max_failures", self.dispatcher.max_failures.into()),
             ("[plugins] every_seconds", self.plugins.every_seconds),
+            ("[watcher] every_seconds", self.watcher.every_seconds.into()),
+            ("[watcher] checks_every_seconds", self.watcher.checks_every_seconds.into()),
             ("[sweeper] every_seconds", self.sweeper.every_seconds),
             ("[recovery] every_seconds", self.recovery.every_seconds),
             ("[reconciler] every_seconds", reconciler.every_seconds),

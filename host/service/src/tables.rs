@@ -157,6 +157,28 @@ impl Default for Reconciler {
     }
 }
 
+/// `[watcher]`
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields, default)]
+#[expect(clippy::struct_field_names, reason = "a key names its unit")]
+pub struct Watcher {
+    /// How often the watcher checks for expected files that have no job, and announces problems and their ends.
+    pub every_seconds: u32,
+    /// How often the watcher runs the doctor's checks, for messages and for the console's first page.
+    pub checks_every_seconds: u32,
+    /// A message is sent once no further file has failed from the same cause for this long, and at the latest after four times
+    /// as long. A finding of the doctor must last for four times as long.
+    pub quiet_seconds: u32,
+    /// An unknown outcome is announced once it has lasted for this long, or has missed its deadline.
+    pub unknown_seconds: u32,
+}
+
+impl Default for Watcher {
+    fn default() -> Self {
+        Self { every_seconds: 5, checks_every_seconds: 30, quiet_seconds: 30, unknown_seconds: 1800 }
+    }
+}
+
 /// `[sweeper]`
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]

@@ -149,6 +149,16 @@ impl Session {
         }
     }
 
+    /// The tenant that the command or its profile names.
+    pub fn tenant(&self) -> Option<&str> {
+        self.tenant.as_deref()
+    }
+
+    /// Makes the following requests about this tenant.
+    pub fn choose_tenant(&mut self, tenant: uuid::Uuid) {
+        self.tenant = Some(tenant.to_string());
+    }
+
     pub async fn call<O: Operation>(&self, request: O) -> anyhow::Result<O::Answer> {
         self.call_once(request, None, None).await
     }

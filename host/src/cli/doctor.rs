@@ -1,24 +1,76 @@
-//! `waybill doctor`.
+//! `waybill doctor`, and acknowledging what it finds.
 
-use waybill_api::requests::installation;
+use std::time::Duration;
 
-use crate::cli::arguments::Tenant;
+use waybill_api::requests::fields::Words;
+use waybill_api::requests::installation::{AcknowledgeFindings, Diagnose};
+
+use crate::cli::arguments::{By, Tenant, duration, words};
 use crate::cli::backend::Backend;
 use crate::cli::output::{Ended, Output};
 
-pub(super) async fn run(backend: &Backend, output: Output) -> anyhow::Result<Ended> {
-    let report = backend.ask(&Tenant::NONE, None, installation::Diagnose {}).await?;
-    let (good, found): (Vec<_>, Vec<_>) = report.checks.iter().partition(|check| check.findings.is_empty());
-    let paragraphs = found.iter().map(|check| {
-        format!(
-            "{} {}\n  {}\n  → {}\n\n",
-            if check.serious { "PROBLEM" } else { "NOTE" },
-            check.check,
-            check.findings.join("\n  "),
-            check.advice
-        )
-    });
-    let summary = format!("{} of {} checks found nothing.", good.len(), report.checks.len());
-    output.answer(&report, || paragraphs.chain([summary]).collect())?;
+/// Check the installation, and say what to do about each finding.
+#[derive(Debug, clap::Args)]
+#[command(
+    after_help = "Example:\n  waybill doctor --json\n\nExit code 0: healthy; 4: it found a problem; 1: it could not ask."
+)]
+pub(super) struct Doctor {
+    #[command(subcommand)]
+    command: Option<DoctorCommand>,
+}
+
+#[derive(Debug, clap::Subcommand)]
+enum DoctorCommand {
+    /// Keep what a check finds now from raising alerts and sending messages, for a time.
+    #[command(
+        after_help = "Example:\n  waybill doctor acknowledge database_settings --for 90d --reason 'our provider turns fsync off' --as ada@example.com\n\n\
+Exit code 0: acknowledged; 3: no such check; 4: the check finds nothing, or is about files, which `waybill job dismiss` takes."
+    )]
+    Acknowledge {
+        /// The check's name, which the doctor prints above its findings.
+        check: String,
+        /// For how long, such as 4h or 30d, and at most a year.
+        #[arg(long = "for", value_name = "DURATION", value_parser = duration, required_unless_present = "withdraw")]
+        time: Option<Duration>,
+        /// Let acknowledged findings count again.
+        #[arg(long, conflicts_with = "time")]
+        withdraw: bool,
+        /// Only the findings that contain this text.
+        #[arg(long, value_name = "TEXT")]
+        matching: Option<String>,
+        /// The reason, for the record.
+        #[arg(long, value_name = "WORDS", value_parser = words)]
+        reason: String,
+        #[command(flatten)]
+        by: By,
+    },
+}
+
+impl Doctor {
+    pub async fn run(self, backend: &Backend, output: Output) -> anyhow::Result<Ended> {
+        let Some(DoctorCommand::Acknowledge { check, time, matching, reason, by, .. }) = self.command else {
+            return diagnose(backend, output).await;
+        };
+        let expires_in_seconds = u32::try_from(time.unwrap_or_default().as_secs()).unwrap_or(u32::MAX);
+        let request = AcknowledgeFindings { check, matching, expires_in_seconds, reason: Words(reason) };
+        let done = backend.ask(&Tenant::NONE, Some(&by), request).await?;
+        output.done(&done, &format!("\n  {}", done.about.findings.join("\n  ")))
+    }
+}
+
+async fn diagnose(backend: &Backend, output: Output) -> anyhow::Result<Ended> {
+    let report = backend.ask(&Tenant::NONE, None, Diagnose {}).await?;
+    let mut text = String::new();
+    for check in report.checks.iter().filter(|check| !check.findings.is_empty()) {
+        let kind = if check.serious { "PROBLEM" } else { "NOTE" };
+        text += &format!("{kind} {}\n  {}\n  → {}\n\n", check.check, check.findings.join("\n  "), check.advice);
+    }
+    for check in &report.checks {
+        for one in &check.acknowledged {
+            text += &format!("ACKNOWLEDGED {}\n  {}\n  by {}, until {}: {}\n\n", check.check, one.finding, one.by, one.until, one.reason);
+        }
+    }
+    let good = report.checks.iter().filter(|check| check.findings.is_empty() && check.acknowledged.is_empty()).count();
+    output.answer(&report, || format!("{text}{good} of {} checks found nothing.", report.checks.len()))?;
     Ok(if report.healthy { Ended::Done } else { Ended::Refused })
 }

@@ -18,6 +18,7 @@ mod login;
 mod manual;
 mod migrate;
 mod names;
+mod notify;
 mod outbox;
 mod output;
 mod partner;
@@ -28,6 +29,7 @@ mod purge;
 mod schedule;
 mod serve;
 mod standing_order;
+mod status;
 mod tenant;
 mod token;
 
@@ -89,15 +91,12 @@ struct Common {
 // Help lists the commands in this order: those of every day, then those for running and setting up an installation.
 #[derive(Debug, Subcommand)]
 enum Command {
+    Status(status::Status),
     /// Create, follow, edit, cancel and settle jobs.
     #[command(subcommand)]
     Job(job::JobCommand),
     Console(console::Console),
-    /// Check the installation, and say what to do about each finding.
-    #[command(
-        after_help = "Example:\n  waybill doctor --json\n\nExit code 0: healthy; 4: it found a problem; 1: it could not ask."
-    )]
-    Doctor,
+    Doctor(doctor::Doctor),
     /// List destinations; disable or enable one, or resume it after a fix.
     #[command(subcommand)]
     Destination(destination::DestinationCommand),
@@ -137,7 +136,10 @@ Exit code 0: stopped by a signal; 1: it could not start, or its private PostgreS
     /// List the hosts.
     #[command(subcommand)]
     Host(host::HostCommand),
-    /// List and replay wake-ups and webhooks that failed.
+    /// List and test the channels of mail and chat.
+    #[command(subcommand)]
+    Notify(notify::NotifyCommand),
+    /// List and replay wake-ups, webhooks and messages that failed.
     #[command(subcommand)]
     Outbox(outbox::OutboxCommand),
     /// Create or upgrade the database schema and roles. Safe to run again.
@@ -202,7 +204,9 @@ async fn run(common: &Common, output: Output, command: Command) -> anyhow::Resul
         Command::Audit(command) => Box::pin(command.run(&backend, output)).await,
         Command::Purge(command) => Box::pin(command.run(&backend, output)).await,
         Command::Console(command) => Box::pin(command.run(&backend, output)).await,
-        Command::Doctor => Box::pin(doctor::run(&backend, output)).await,
+        Command::Doctor(command) => Box::pin(command.run(&backend, output)).await,
+        Command::Status(command) => Box::pin(command.run(&backend, output)).await,
+        Command::Notify(command) => Box::pin(command.run(&backend, output)).await,
         Command::Login(command) => Box::pin(command.run(profile, output)).await,
         Command::Logout => login::logout(profile, output),
         Command::Profiles => login::list(output),

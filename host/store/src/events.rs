@@ -9,12 +9,15 @@ use crate::database::error::StoreError;
 use crate::database::pools::Pool;
 use crate::database::statement::run;
 use crate::database::timestamp::Timestamp;
+use crate::owed::incidents::Incident;
+use crate::owed::problems::FileState;
 
 /// A change of a job or destination: the body of a webhook, and the data of a server-sent event.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 pub struct Event {
     /// `job.queued`, `job.running`, `job.delivering`, `job.ended`, `job.outcome_unknown`, `job.contradicted`,
-    /// `job.deadline_missed`, `destination.needs_attention` or `schedule.period_open`.
+    /// `job.deadline_missed`, `destination.needs_attention`, `schedule.period_open`, `problem.opened`, `problem.closed`,
+    /// `incident.opened` or `incident.closed`.
     #[serde(rename = "type")]
     pub kind: String,
     pub timestamp: Timestamp,
@@ -37,6 +40,20 @@ pub struct EventData {
     pub awaits_standing_order: Option<i64>,
     /// What contradicts the record, or what needs attention.
     pub why: Option<String>,
+    pub destination_name: Option<String>,
+    /// The name of the job's file, if it has one by the time when the event is read.
+    pub file: Option<String>,
+    /// The page of the console that the event is about. Only webhooks have it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub link: Option<String>,
+    /// The id of the problem that was opened or closed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub problem: Option<Uuid>,
+    /// How the file of that problem stands.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub state: Option<FileState>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub incident: Option<Incident>,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -63,9 +80,8 @@ pub async fn between(pool: &Pool, tenant: Uuid, after: i64, through: i64) -> Res
     let query = sqlx::query_as!(
         Event,
         r#"-- store::events_between
-        SELECT type AS kind, recorded_at AS timestamp, position AS "position!",
-               detail || jsonb_build_object('tenant', tenant_id, 'destination', destination_id, 'job', job_id) AS "data!: _"
-        FROM events WHERE tenant_id = $1 AND position > $2 AND position <= $3 ORDER BY position"#,
+        SELECT type AS "kind!", recorded_at AS "timestamp!: _", position AS "position!", data AS "data!: _"
+        FROM event_data WHERE tenant_id = $1 AND position > $2 AND position <= $3 ORDER BY position"#,
         tenant,
         after,
         through
@@ -73,14 +89,13 @@ pub async fn between(pool: &Pool, tenant: Uuid, after: i64, through: i64) -> Res
     run!(pool, "events_between", query.fetch_all)
 }
 
-/// The event that an outbox row carries to a webhook.
+/// The event that an outbox row carries to a webhook, or to mail or chat.
 pub async fn of_message(pool: &Pool, message: Uuid) -> Result<Event, StoreError> {
     let query = sqlx::query_as!(
         Event,
         r#"-- store::event_of_message
-        SELECT type AS kind, recorded_at AS timestamp, coalesce(position, 0) AS "position!",
-               detail || jsonb_build_object('tenant', tenant_id, 'destination', destination_id, 'job', job_id) AS "data!: _"
-        FROM events WHERE id = (SELECT event_id FROM outbox WHERE message_id = $1)"#,
+        SELECT type AS "kind!", recorded_at AS "timestamp!: _", coalesce(position, 0) AS "position!", data AS "data!: _"
+        FROM event_data WHERE id = (SELECT event_id FROM outbox WHERE message_id = $1)"#,
         message
     );
     run!(pool, "event_of_message", query.fetch_one)
@@ -96,15 +111,17 @@ pub async fn announce_contradiction(pool: &Pool, job: Uuid, why: &str) -> Result
     run!(pool, "announce_contradiction", query.fetch_one).map(drop)
 }
 
-/// From now on, events of these types are kept for this webhook.
-pub async fn subscribe(pool: &Pool, webhook: &str, types: &[String], tenant: Option<Uuid>) -> Result<(), StoreError> {
+/// From now on, events of these types are kept for this channel of the outbox, such as `webhook:erp`.
+pub async fn subscribe(pool: &Pool, channel: &str, types: &[String], tenant: Option<Uuid>) -> Result<(), StoreError> {
+    let (kind, name) = channel.split_once(':').unwrap_or_default();
     let query = sqlx::query!(
         "-- store::subscribe_webhook
-        INSERT INTO webhooks (name, types, tenant_id) VALUES ($1, $2, $3)
-        ON CONFLICT (name) DO UPDATE SET types = $2, tenant_id = $3",
-        webhook,
+        INSERT INTO webhooks (name, types, tenant_id, kind) VALUES ($1, $2, $3, $4)
+        ON CONFLICT (name) DO UPDATE SET types = $2, tenant_id = $3, kind = $4",
+        name,
         types,
-        tenant
+        tenant,
+        kind
     );
     run!(pool, "subscribe_webhook", query.execute).map(drop)
 }

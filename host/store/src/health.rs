@@ -21,14 +21,14 @@ pub struct Health {
 }
 
 #[derive(Debug, Default, Deserialize)]
-#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub struct DestinationHealth {
     pub id: Uuid,
     pub name: String,
     /// Its name, or its id if it has none.
     pub tenant: String,
     pub enabled: bool,
-    pub needs_attention: bool,
+    /// What a person has to fix, if the destination needs attention.
+    pub attention_why: Option<String>,
     pub paused: bool,
     pub has_windows: bool,
     pub queued: u32,
@@ -53,6 +53,8 @@ pub struct ChannelHealth {
     pub reclaimed: u32,
     pub dead: u32,
     pub oldest_ready_seconds: u32,
+    /// The age of its oldest event that is neither sent nor given up. It is 0 for the broker.
+    pub oldest_unsent_seconds: u32,
 }
 
 pub async fn read(pool: &Pool) -> Result<Health, StoreError> {
@@ -73,6 +75,8 @@ pub struct Concern {
     pub job: Option<Uuid>,
     /// A delivery key, or the name of what waits.
     pub subject: String,
+    /// The cause, where one is recorded.
+    pub why: Option<String>,
 }
 
 /// At most 50 of each kind.
@@ -80,7 +84,8 @@ pub async fn concerns(pool: &Pool, tenants: Option<&[Uuid]>) -> Result<Vec<Conce
     let query = sqlx::query_as!(
         Concern,
         r#"-- store::concerns
-           SELECT kind AS "kind!", tenant_id AS tenant, id AS destination, name AS destination_name, job_id AS job, subject AS "subject!"
+           SELECT kind AS "kind!", tenant_id AS tenant, id AS destination, name AS destination_name, job_id AS job, subject AS "subject!",
+                  CASE WHEN kind = 'needs_attention' THEN attention_why END AS why
            FROM (SELECT *, row_number() OVER (PARTITION BY kind ORDER BY job_id DESC) AS place
                  FROM (TABLE concerns UNION ALL TABLE awaited_statements) AS concern JOIN destinations ON id = destination_id
                  WHERE coalesce(tenant_id = ANY ($1), true)
@@ -101,7 +106,8 @@ async fn unclear_answers(pool: &Pool, tenants: Option<&[Uuid]>) -> Result<Vec<Co
     let query = sqlx::query_as!(
         Concern,
         r#"-- store::unclear_answers
-           SELECT kind AS "kind!", tenant_id AS tenant, id AS destination, name AS destination_name, job_id AS job, subject AS "subject!"
+           SELECT kind AS "kind!", tenant_id AS tenant, id AS destination, name AS destination_name, job_id AS job, subject AS "subject!",
+                  NULL::text AS why
            FROM unclear_answers JOIN destinations ON id = destination_id
            WHERE coalesce(tenant_id = ANY ($1), true)
            ORDER BY job_id DESC LIMIT 50"#,

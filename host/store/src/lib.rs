@@ -27,6 +27,7 @@ mod looks;
 pub mod order;
 mod outbox;
 mod outcomes;
+pub mod owed;
 mod recovery;
 mod replacements;
 mod restores;

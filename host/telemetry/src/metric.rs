@@ -27,9 +27,11 @@ metrics! {
     describe_gauge DATABASE_UP = "waybill_database_up", "1 if the database answered this scrape; otherwise the other gauges are stale.";
     describe_gauge TASKS = "waybill_tasks", "Tasks that are alive in this host.";
     describe_gauge JOBS = "waybill_jobs", "Jobs of the installation that are not settled, by state.";
+    describe_gauge UNDELIVERED = "waybill_undelivered_files", "Files that failed, were rejected, are disputed or are overdue, and that nobody has dismissed.";
     describe_gauge OLDEST_QUEUED = "waybill_oldest_queued_seconds", "How long the oldest queued job has been due.";
     describe_gauge SWEPT_OFTEN = "waybill_jobs_swept_often", "Queued jobs that the sweeper had to wake three times or more.";
     describe_gauge OUTBOX = "waybill_outbox_entries", "Outbox entries that are ready, retrying, expired, reclaimed or dead.";
+    describe_gauge OLDEST_UNSENT = "waybill_oldest_unsent_event_seconds", "The age of the oldest event or message that a channel has still to send.";
     describe_gauge HOSTS = "waybill_hosts", "Running hosts, by role.";
     describe_gauge CHECK = "waybill_doctor_findings", "What each check of waybill doctor finds; 0 is good.";
 }

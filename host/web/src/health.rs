@@ -1,5 +1,6 @@
 //! `/readyz` and `/metrics`.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,6 +10,7 @@ use axum::http::{HeaderMap, header};
 use axum::response::IntoResponse;
 use metrics::gauge;
 use waybill_operations::doctor::Examination;
+use waybill_operations::owed::states::FileState;
 use waybill_rules::access::AccessRole;
 use waybill_store::hosts::HostRole;
 use waybill_telemetry::metric;
@@ -48,8 +50,14 @@ pub(crate) async fn metrics(
 
 fn set_gauges(examination: &Examination) {
     let number = |count: usize| u32::try_from(count).unwrap_or(u32::MAX);
+    let mut undelivered = HashMap::<_, u32>::new();
+    // Unknown outcomes have a gauge of their own, since most of them settle by themselves.
+    for one in examination.problems.counts.iter().filter(|one| one.state != FileState::Unknown) {
+        *undelivered.entry(one.destination).or_default() += one.count;
+    }
     for one in &examination.health.destinations {
         let labels = [("tenant", one.tenant.clone()), ("destination", one.name.clone())];
+        gauge!(metric::UNDELIVERED, &labels).set(undelivered.get(&one.id).copied().unwrap_or_default());
         gauge!(metric::OLDEST_QUEUED, &labels).set(one.oldest_queued_seconds);
         gauge!(metric::SWEPT_OFTEN, &labels).set(one.swept_often);
         for (state, count) in [
@@ -62,6 +70,7 @@ fn set_gauges(examination: &Examination) {
         }
     }
     for one in &examination.health.channels {
+        gauge!(metric::OLDEST_UNSENT, "channel" => one.name.clone()).set(one.oldest_unsent_seconds);
         for (state, count) in [
             ("ready", one.ready),
             ("retrying", one.retrying),

@@ -1,4 +1,4 @@
-//! HTTP: the server around `waybill_api`, its client, sign-in, and webhooks.
+//! HTTP: the server around `waybill_api`, its client, sign-in, webhooks, mail and chat.
 //!
 //! Nothing here decides about a job. The server finds out who asks, turns the request into a call of the gateway, and
 //! turns its answer or refusal into a response.
@@ -31,6 +31,8 @@ mod site;
 
 // Requests that we send.
 pub mod client;
+pub mod links;
+pub mod notify;
 pub mod webhooks;
 
 pub use listener::Server;

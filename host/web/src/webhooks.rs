@@ -19,6 +19,7 @@ use waybill_store::{ClaimedEntry, Pool, events};
 use waybill_telemetry::log::error_chain;
 
 use crate::client::http_client;
+use crate::links::ConsoleAddress;
 use crate::settings::{SettingError, Webhook, default_events, secret};
 
 const ANSWER_WITHIN_SECONDS: u64 = 15;
@@ -29,6 +30,7 @@ pub fn drain(
     pool: Pool,
     owner: &str,
     policy: DrainPolicy,
+    console: ConsoleAddress,
     stop: CancellationToken,
 ) -> Result<Drain, SettingError> {
     let table = format!("[[webhook]] {}:", webhook.name);
@@ -36,6 +38,7 @@ pub fn drain(
     let known = [
         default_events(),
         ["job.queued", "job.running", "job.delivering", "schedule.period_open"].map(str::to_owned).into(),
+        ["problem.opened", "problem.closed", "incident.opened", "incident.closed"].map(str::to_owned).into(),
     ]
     .concat();
     if let Some(unknown) = webhook.events.iter().find(|event| !known.contains(event)) {
@@ -66,7 +69,7 @@ pub fn drain(
     };
     Ok(Drain {
         pool: pool.clone(),
-        emitter: Arc::new(Sender { pool, url, keys, client: http_client(ANSWER_WITHIN_SECONDS)? }),
+        emitter: Arc::new(Sender { pool, url, keys, console, client: http_client(ANSWER_WITHIN_SECONDS)? }),
         policy: DrainPolicy { max_failures: policy.max_failures.and(Some(webhook.max_failures.into())), ..policy },
         channel,
         settings,
@@ -79,6 +82,7 @@ struct Sender {
     url: Url,
     /// The signing keys. There are several while a secret is being replaced.
     keys: Vec<hmac::Key>,
+    console: ConsoleAddress,
     client: reqwest::Client,
 }
 
@@ -92,7 +96,10 @@ impl Emitter for Sender {
 impl Sender {
     async fn send(&self, id: Uuid) -> Emission {
         let body = match events::of_message(&self.pool, id).await {
-            Ok(event) => json!(event).to_string(),
+            Ok(mut event) => {
+                event.data.link = self.console.about(event.data.tenant, event.data.destination, event.data.job);
+                json!(event).to_string()
+            }
             Err(error) => return Emission::Failed { code: "event_unreadable", why: error_chain(&error) },
         };
         let time = waybill_telemetry::wall_clock().unix_timestamp();
@@ -105,25 +112,30 @@ impl Sender {
             .header("webhook-id", id.to_string())
             .header("webhook-timestamp", time)
             .header("webhook-signature", self.keys.iter().map(sign).collect::<Vec<_>>().join(" "));
-        let response = match request.body(body).send().await {
-            Ok(response) => response,
-            Err(error) => {
-                let code = if error.is_timeout() { "receiver_timeout" } else { "receiver_unreachable" };
-                // The address may have a secret in it.
-                return Emission::Failed { code, why: error_chain(&error.without_url()) };
-            }
-        };
-        let wait =
-            response.headers().get(header::RETRY_AFTER).and_then(|seconds| seconds.to_str().ok()?.parse::<u64>().ok());
-        match (response.status(), wait) {
-            (status, _) if status.is_success() => Emission::Published(Published::Accepted),
-            (StatusCode::TOO_MANY_REQUESTS, Some(seconds)) => {
-                Emission::Deferred { code: "receiver_busy", after: Duration::from_secs(seconds.clamp(1, 3600)) }
-            }
-            (status, _) => Emission::Failed {
-                code: if status.is_server_error() { "receiver_failed" } else { "receiver_refused" },
-                why: format!("it answered {status}"),
-            },
+        post(request.body(body)).await
+    }
+}
+
+/// Sends a request to a receiver, and says what its answer means for the entry of the outbox.
+pub(crate) async fn post(request: reqwest::RequestBuilder) -> Emission {
+    let response = match request.send().await {
+        Ok(response) => response,
+        Err(error) => {
+            let code = if error.is_timeout() { "receiver_timeout" } else { "receiver_unreachable" };
+            // The address may have a secret in it.
+            return Emission::Failed { code, why: error_chain(&error.without_url()) };
         }
+    };
+    let wait = response.headers().get(header::RETRY_AFTER).and_then(|seconds| seconds.to_str().ok()?.parse::<u64>().ok());
+    match (response.status(), wait) {
+        (status, _) if status.is_success() => Emission::Published(Published::Accepted),
+        // The receiver has said when it can take the entry, so this try does not count against the entry.
+        (StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE, Some(seconds)) => {
+            Emission::Deferred { code: "receiver_busy", after: Duration::from_secs(seconds.clamp(1, 3600)) }
+        }
+        (status, _) => Emission::Failed {
+            code: if status.is_server_error() { "receiver_failed" } else { "receiver_refused" },
+            why: format!("it answered {status}"),
+        },
     }
 }

@@ -1,13 +1,18 @@
 //! Tenants, hosts, and the health of the whole.
 
+use std::time::Duration;
+
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
+use waybill_operations::doctor::acknowledge::{Acknowledging, acknowledge};
 use waybill_operations::doctor::{Diagnosis, Examination};
+use waybill_operations::words::counted;
 use waybill_rules::access::AccessRole;
 use waybill_store::hosts::{self, Host};
 use waybill_store::{self as store};
 
+use super::fields::{Done, Words};
 use crate::operation::{Context, Operation, Result};
 use crate::route::{Route, Scope};
 
@@ -66,5 +71,51 @@ impl Operation for Diagnose {
     async fn run(self, context: &Context) -> Result<Self::Answer> {
         let checks = Examination::read(&context.pool).await?.diagnoses();
         Ok(Diagnoses { healthy: checks.iter().all(|check| !check.serious || check.findings.is_empty()), checks })
+    }
+}
+
+/// Acknowledge what one of the doctor's checks finds now. For a time, those findings raise no alert and send no message.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct AcknowledgeFindings {
+    /// The check's name, such as `database_settings`.
+    pub check: String,
+    /// Only the findings that contain this text.
+    pub matching: Option<String>,
+    /// For how long, up to a year. 0 withdraws an acknowledgment.
+    pub expires_in_seconds: u32,
+    pub reason: Words,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct AcknowledgedFindings {
+    pub findings: Vec<String>,
+}
+
+impl Operation for AcknowledgeFindings {
+    type Answer = Done<AcknowledgedFindings>;
+    const ROUTE: Route = Route {
+        scope: Scope::Installation,
+        ..Route::post("installation.acknowledge", "/doctor/acknowledgments", AccessRole::Operator)
+    };
+
+    async fn run(self, context: &Context) -> Result<Self::Answer> {
+        let request = Acknowledging {
+            check: &self.check,
+            matching: self.matching.as_deref(),
+            time: Duration::from_secs(self.expires_in_seconds.into()),
+            person: &context.caller.name,
+            reason: &self.reason.0,
+        };
+        let diagnoses = Examination::read(&context.pool).await?.diagnoses();
+        let findings = acknowledge(&context.pool, &diagnoses, &request).await?;
+        let which = counted(findings.len() as u64, "finding");
+        let (outcome, sentence) = if request.time.is_zero() {
+            ("Withdrawn", format!("The acknowledgment of {which} is withdrawn."))
+        } else {
+            let until = store::Timestamp(store::clock(&context.pool).await? + request.time);
+            ("Acknowledged", format!("You acknowledged {which} until {until}. New findings of this check still count."))
+        };
+        Ok(Done::new(outcome, sentence, AcknowledgedFindings { findings }))
     }
 }

@@ -2,6 +2,7 @@
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use waybill_operations::owed::attention;
 use waybill_rules::access::AccessRole;
 use waybill_store::{self as store};
 
@@ -18,7 +19,7 @@ impl Operation for ListConcerns {
     const ROUTE: Route = Route { scope: Scope::Granted, ..Route::get("installation.concerns", "/concerns") };
 
     async fn run(self, context: &Context) -> Result<Self::Answer> {
-        Ok(store::health::concerns(&context.pool, context.caller.grants.tenants(AccessRole::Reader).as_deref()).await?)
+        attention::all_concerns(&context.pool, context.caller.grants.tenants(AccessRole::Reader).as_deref()).await
     }
 }
 

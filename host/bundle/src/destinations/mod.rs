@@ -135,7 +135,7 @@ fn refuse_lists(document: &Document<'_>) -> Result<(), DocumentError> {
     let count = destinations.and_then(|(_, list)| list.get_ref().as_array()).map_or(0, |list| list.len());
     for index in 0..count {
         let index = index.to_string();
-        for table in ["settings", "queries", "rules"] {
+        for table in ["settings", "queries", "rules", "expected"] {
             document.is_one_table(&["destination", &index, table], "")?;
         }
     }
@@ -162,6 +162,7 @@ fn destination(
     }
     let (signing_key, rules) =
         (one.signing(at, shared.directory)?, one.all_rules(at, shared.manifest.names.key.as_ref())?);
+    let expected_files = one.expected_files(at)?;
     let time_zone = one.time_zone.clone().map(String::from);
     let endpoint = endpoint::endpoint(&one, at, shared.directory)?;
     let access = access::access(&one, at, shared.directory)?;
@@ -201,7 +202,7 @@ fn destination(
     let version = DestinationVersion::of(shared, entry, &settings, &queries)
         .map_err(|error| at.fault(&[], format!("its digest could not be computed: {error}")))?;
     Ok(DestinationEntry {
-        version,
+        version: DestinationVersion { expected_files, ..version },
         id: one.id,
         name: one.name,
         tenant: one.tenant,

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use serde_json::Value;
+use waybill_rules::expected::ExpectedFiles;
 use waybill_rules::job::facts::Sha256;
 use waybill_source::Query;
 
@@ -36,6 +37,8 @@ pub struct DestinationVersion {
     pub query_texts: BTreeMap<String, String>,
     /// Each key of both files, such as `schedule.daily.cron`, with its value.
     pub description: BTreeMap<String, String>,
+    /// The files that are expected while this version is in force.
+    pub expected_files: Option<ExpectedFiles>,
 }
 
 /// What all destinations of a bundle share.
@@ -93,6 +96,7 @@ impl DestinationVersion {
             query_digest: canonical_digest(&(&texts, settings.get("query"), settings.get("parameters")))?,
             parameters: parameters.into_iter().map(str::to_owned).collect(),
             description,
+            expected_files: None,
         })
     }
 }

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use serde::Deserialize;
 use uuid::Uuid;
 use waybill_remote::{PasswordMethod, SecretRef};
+use waybill_rules::expected::ExpectedFiles;
 use waybill_rules::job::delivery_key::KeyPattern;
 use waybill_rules::policy::DestinationRules;
 use waybill_rules::schedule::Schedule;
@@ -23,6 +24,7 @@ pub(crate) struct WrittenDestination {
     pub time_zone: Option<Zone>,
     #[serde(default)]
     pub schedule: Vec<Schedule>,
+    pub expected: Option<ExpectedFiles>,
     pub signing_key_file: Option<PathBuf>,
     pub signing_key_env: Option<String>,
     pub signing_passphrase_file: Option<PathBuf>,
@@ -201,6 +203,14 @@ impl WrittenDestination {
             return Err(at.fault(&[], "there is a passphrase for signing, but no signing_key_file or signing_key_env"));
         }
         Ok(key.map(|key| SigningKey { key, passphrase }))
+    }
+
+    /// The files that the destination expects, in its own time zone unless they name another.
+    pub fn expected_files(&self, at: &Position<'_>) -> Result<Option<ExpectedFiles>, DocumentError> {
+        let Some(written) = self.expected.clone() else { return Ok(None) };
+        let expected = ExpectedFiles { time_zone: written.time_zone.or(self.time_zone.clone()), ..written };
+        expected.check().map_err(|(key, what)| at.fault(&["expected", key], what))?;
+        Ok(Some(expected))
     }
 
     /// The rules including the time zone and the schedules, as the database stores them for all hosts.

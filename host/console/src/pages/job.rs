@@ -85,6 +85,7 @@ fn verdict(visit: &Visit<'_>, story: &Story, actions: &Actions<'_>) -> Markup {
                 p { a href=(visit.link(&format!("/jobs/{}/receipt", receipt.job), &[])) { "Print the receipt" } }
             }
             (actions.recommended())
+            (actions.dismissal())
         }
     }
 }

@@ -46,6 +46,11 @@ impl Actions<'_> {
         }
     }
 
+    /// The way out for a file that is no longer needed.
+    pub fn dismissal(&self) -> Markup {
+        html! { @if self.story.dismissal.is_some() { div.buttons { span.faint { "Is it no longer needed?" } (super::attention::dismiss(self.job.job).button(self.visit)) } } }
+    }
+
     /// Every possible step but the recommended one.
     pub fn others(&self) -> Markup {
         let recommended = self.story.recommended.as_ref().and_then(|recommended| recommended.action.as_ref());
@@ -104,6 +109,7 @@ fn form(shown: &JobSummary, action: &Action, is_held: bool, all: &[DestinationSu
         Action::Look(job) if is_held => Form::new::<partners::SearchDestination>("Look at the partner", json!({ "job": job.id, "destination": shown.destination })),
         Action::Look(job) => Form::new::<job_changes::RequestLook>("Look at the partner", json!({ "job": job.id })),
         Action::Cancel(job) => Form::new::<job_changes::CancelJob>(match shown.status.as_str() { "Queued" => "Cancel the job", "Running" => "Request cancellation", _ => "Cancel the delivery" }, json!({ "job": job.id })).reason(),
+        Action::Dismiss(job) => super::attention::dismiss(job.id),
         Action::Approve(job) => Form::new::<holds::ApproveJob>("Approve", json!({ "job": job.id })).reason(),
         Action::ReleaseTurn(job) => Form::new::<holds::ReleaseTurn>("Let later jobs pass", json!({ "job": job.id })).reason(),
         Action::Adopt(job) => Form::new::<replacements::AdoptFile>("Adopt the file", json!({ "job": job.id })).reason(),

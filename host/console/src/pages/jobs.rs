@@ -37,7 +37,7 @@ fn bulk_actions() -> Vec<BulkAction> {
             .means("A queued job is canceled, and a running one is asked to stop. Each job gets its own answer.")
             .reason(),
         field: "previewed",
-    }]
+    }, BulkAction { form: super::attention::dismiss_all("Dismiss", json!({})), field: "jobs" }]
 }
 
 pub(super) async fn list(visit: &Visit<'_>) -> Result<Page> {

@@ -1,12 +1,15 @@
 //! Which page an address stands for.
 
+mod attention;
 mod audit;
+mod charts;
+mod day;
 mod evidence;
+mod health;
 mod job;
 mod job_actions;
 mod jobs;
 mod new_job;
-mod overview;
 mod parameters;
 mod partner;
 mod partner_actions;
@@ -24,7 +27,7 @@ use crate::layout::{Page, framed};
 use crate::visit::{Result, Visit};
 use crate::widgets::text::refusal;
 
-pub const PATHS: [&str; 10] = [
+pub const PATHS: [&str; 11] = [
     "/",
     "/jobs",
     "/jobs/{job}",
@@ -32,6 +35,7 @@ pub const PATHS: [&str; 10] = [
     "/new",
     "/partners",
     "/partners/{destination}",
+    "/charts",
     "/audit",
     "/system",
     "/system/{part}",
@@ -81,7 +85,8 @@ fn find<'a>(visit: &'a Visit<'a>, path: &'a str) -> BoxFuture<'a, Result<Page>> 
         ["system", "database"] => system::database(visit).boxed(),
         ["partners"] => partners::list(visit).boxed(),
         _ if visit.tenant.is_none() => partners::list(visit).boxed(),
-        [""] => overview::page(visit).boxed(),
+        [""] => day::page(visit).boxed(),
+        ["charts"] => charts::page(visit).boxed(),
         ["jobs"] => jobs::list(visit).boxed(),
         ["jobs", "cancel"] => jobs::cancel(visit).boxed(),
         ["jobs", job] => job::page(visit, job).boxed(),

@@ -5,10 +5,12 @@ use serde_json::json;
 use waybill_api::requests::access::{CreateToken, ListTokens, RevokeToken};
 use waybill_api::requests::database::{AcceptLoss, ShowDatabase};
 use waybill_api::requests::installation::{Diagnose, ListHosts};
+use waybill_api::requests::notifications::ListChannels;
 use waybill_api::requests::outbox::{ListDeadLetters, ReplayDeadLetters};
 use waybill_rules::access::AccessRole;
 use waybill_store::tokens::TokenKind;
 
+use super::health;
 use crate::layout::Page;
 use crate::visit::{Result, Visit};
 use crate::widgets::form::Form;
@@ -17,8 +19,8 @@ use crate::widgets::text::prose;
 use crate::widgets::{badge, card};
 
 pub(super) async fn hosts(visit: &Visit<'_>) -> Result<Page> {
-    let (hosts, mut checks) = (visit.ask(ListHosts {}).await?, visit.ask(Diagnose {}).await?.checks);
-    checks.retain(|check| !check.findings.is_empty());
+    let (hosts, checks) = (visit.ask(ListHosts {}).await?, visit.ask(Diagnose {}).await?.checks);
+    let channels = visit.ask(ListChannels {}).await?;
     let rows = hosts.iter().map(|host| {
         let state = if host.running { "running" } else { host.stopped_at.map_or("silent", |_| "stopped") };
         [
@@ -32,13 +34,8 @@ pub(super) async fn hosts(visit: &Visit<'_>) -> Result<Page> {
     });
     let table = Table::new(["Host", "State", "Roles", "Version", "Destinations", "Last seen"], rows);
     let body = html! {
-        (card("Health", &html! {
-            @if checks.is_empty() { p.note.good { "All checks pass." } }
-            ul.rows { @for check in &checks { li {
-                span.badge.(if check.serious { "bad" } else { "idle" }) { (check.check.replace('_', " ")) }
-                div { (check.findings.join("; ")) small { (prose(visit, &check.advice)) } }
-            } } }
-        }))
+        (health::findings(visit, &checks))
+        (health::channels(visit, &channels))
         div.card { (table.markup("No host has reported.")) } (pager(visit, None))
     };
     Ok(tab(visit, "Hosts", &body).with(table))
@@ -74,7 +71,7 @@ pub(super) async fn dead_letters(visit: &Visit<'_>) -> Result<Page> {
     });
     let table = Table::new(["Message", "Channel", "Last error", "Given up", "Action"], rows);
     let body = html! {
-        div.heading { p.faint { "Wake-ups and webhooks that were given up after repeated failures." } @if page.items.len() > 1 { (replay("Replay up to 500", json!({ "limit": 500 }))) } }
+        div.heading { p.faint { "Wake-ups, webhooks and messages that were given up after repeated failures." } @if page.items.len() > 1 { (replay("Replay up to 500", json!({ "limit": 500 }))) } }
         div.card { (table.markup("There are no dead letters.")) } (pager(visit, page.next.as_deref()))
     };
     Ok(tab(visit, "Dead letters", &body).with(table))

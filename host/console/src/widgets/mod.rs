@@ -2,6 +2,7 @@
 
 mod advice;
 pub mod chart;
+pub mod days;
 pub mod form;
 pub mod selection;
 pub mod table;

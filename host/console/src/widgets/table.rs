@@ -59,22 +59,8 @@ impl Cell {
         at.into().map_or(Self::text(""), |at| Self::new(visit.preferences.zone.rfc_3339(at.0), text::time(visit, at)))
     }
 
-    /// A time in few words, such as "5 min ago" or "Tue 06:02". Its tooltip and the CSV have the exact time.
     pub fn recent(visit: &Visit<'_>, at: impl Into<Option<Timestamp>>) -> Self {
-        let Some(Timestamp(at)) = at.into() else { return Self::text("") };
-        let (zone, now) = (&visit.preferences.zone, waybill_telemetry::wall_clock());
-        let (local, today) = (zone.at(at), zone.at(now).date());
-        let words = match ((now - at).whole_minutes(), local.date().duration_until(today).as_hours() / 24) {
-            (0, _) => "just now".to_owned(),
-            (minutes @ 1..60, _) => format!("{minutes} min ago"),
-            (_, 0) => local.strftime("today %R").to_string(),
-            (_, 1) => local.strftime("yesterday %R").to_string(),
-            (_, 2..7) => local.strftime("%a %R").to_string(),
-            _ if local.year() == today.year() => local.strftime("%-d %b %R").to_string(),
-            _ => local.strftime("%-d %b %Y").to_string(),
-        };
-        let exact = zone.rfc_3339(at);
-        Self::new(&exact, html! { time datetime=(exact) title=(local.strftime("%A %-d %B %Y, %T %Z")) { (words) } })
+        at.into().map_or(Self::text(""), |at| Self::new(visit.preferences.zone.rfc_3339(at.0), text::recent(visit, at)))
     }
 
     fn field(&self) -> String {

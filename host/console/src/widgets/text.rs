@@ -39,6 +39,23 @@ pub fn time(visit: &Visit<'_>, at: Timestamp) -> Markup {
     html! { time datetime=(zone.rfc_3339(at.0)) { (zone.at(at.0).strftime("%-d %b %Y, %T %Z")) } }
 }
 
+/// A time in few words, such as "5 min ago" or "Tue 06:02". Its tooltip has the exact time.
+pub fn recent(visit: &Visit<'_>, Timestamp(at): Timestamp) -> Markup {
+    let (zone, now) = (&visit.preferences.zone, waybill_telemetry::wall_clock());
+    let (local, today) = (zone.at(at), zone.at(now).date());
+    let words = match ((now - at).whole_minutes(), local.date().duration_until(today).as_hours() / 24) {
+        (0, _) => "just now".to_owned(),
+        (minutes @ 1..60, _) => format!("{minutes} min ago"),
+        (_, 0) => local.strftime("today %R").to_string(),
+        (_, 1) => local.strftime("yesterday %R").to_string(),
+        (_, -1) => local.strftime("tomorrow %R").to_string(),
+        (_, 2..7) => local.strftime("%a %R").to_string(),
+        _ if local.year() == today.year() => local.strftime("%a %-d %b %R").to_string(),
+        _ => local.strftime("%-d %b %Y").to_string(),
+    };
+    html! { time datetime=(zone.rfc_3339(at)) title=(local.strftime("%A %-d %B %Y, %T %Z")) { (words) } }
+}
+
 /// Shows a time, and beside it the partner's local time if that differs.
 pub fn times(visit: &Visit<'_>, at: Timestamp, partner: Option<&Zone>) -> Markup {
     let theirs =
@@ -98,6 +115,7 @@ pub fn place_of(visit: &Visit<'_>, action: &Action) -> (String, &'static str) {
         | Action::Watch(job)
         | Action::Look(job)
         | Action::Cancel(job)
+        | Action::Dismiss(job)
         | Action::Approve(job)
         | Action::ReleaseTurn(job)
         | Action::Adopt(job)

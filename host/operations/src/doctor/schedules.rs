@@ -7,7 +7,7 @@ use waybill_store::schedules::ScheduleState;
 use waybill_store::versions::{self, Disagreement};
 use waybill_store::{Pool, StoreError};
 
-use super::{Diagnosis, note, problem};
+use super::diagnosis::{Diagnosis, note, problem};
 use crate::schedules::{self, Cause};
 
 #[derive(Default)]

@@ -58,6 +58,7 @@ pub use timeline::Line;
 use waybill_rules::job::model::Job;
 use waybill_rules::job::status::Status;
 use waybill_rules::zone::Zone;
+use waybill_store::owed::problems::{self, ProblemOfDelivery};
 use waybill_store::{
     self as store, AttemptEvent, DestinationState, LaterLooks, Pool, RecordedCancellation, RecordedEdit, StoreError,
 };
@@ -87,6 +88,9 @@ pub struct Story {
     /// Absent if nothing needs to be done.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub recommended: Option<Recommendation>,
+    /// The command that dismisses the job. Present while it needs a person until it is delivered or dismissed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub dismissal: Option<String>,
     /// Present if this job, or another one with its key, delivered the file.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub receipt: Option<DeliveryReceipt>,
@@ -134,6 +138,7 @@ pub struct Record {
     changed_query: Option<changed_query::ChangedQuery>,
     /// What a person has to weigh before replacing the job.
     risk_of_replacing: Option<&'static str>,
+    problem: Option<ProblemOfDelivery>,
     family: Family,
     partner: PartnerSide,
 }
@@ -168,6 +173,7 @@ impl Record {
             },
             changed_query,
             risk_of_replacing: family.risk_of_replacing(pool, &job).await?,
+            problem: problem_of(pool, &job).await?,
             family,
             job,
         })
@@ -270,6 +276,11 @@ pub(crate) fn delivered_at(job: &Job, events: &[AttemptEvent]) -> Option<OffsetD
     (job.status == Status::Completed).then(|| Sending::of(job, events)).flatten().map(|sending| sending.at)
 }
 
+async fn problem_of(pool: &Pool, job: &Job) -> Result<Option<ProblemOfDelivery>, StoreError> {
+    let problem = problems::of_delivery(pool, job.tenant, &job.delivery_key).await?;
+    Ok(problem.filter(|problem| problem.job == Some(job.id)))
+}
+
 async fn zone(pool: &Pool, job: &Job) -> Result<Zone, StoreError> {
     let terms = store::registered_terms(pool, job.tenant, job.destination).await?;
     let zone = terms.and_then(|terms| Zone::deserialize(terms.rules.get("time_zone")?).ok());
@@ -368,6 +379,7 @@ impl Story {
             notes,
             time_zone: record.zone.name().to_owned(),
             recommended: Recommendation::of(record, &next),
+            dismissal: brief::dismissal(record),
             receipt,
             state: state(job.status, job.failure_reason),
             timeline: record.timeline(),

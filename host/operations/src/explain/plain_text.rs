@@ -28,6 +28,7 @@ impl Story {
             lines.push(format!("\nNext: {}", recommended.advice));
             lines.extend(recommended.command.iter().map(|command| format!("  {command}")));
         }
+        lines.extend(self.dismissal.iter().map(|command| format!("If it is no longer needed:\n  {command}")));
         lines.push("\nAdd --full for the timeline, the evidence and all possible steps.".to_owned());
         lines.join("\n")
     }
@@ -46,6 +47,7 @@ impl Story {
             lines.push(format!("  - {}", step.means));
             lines.extend(step.command.iter().map(|command| format!("      {command}")));
         }
+        lines.extend(self.dismissal.iter().map(|command| format!("  - If nobody needs to act on it, dismiss it.\n      {command}")));
         lines.push("\nTimeline:".to_owned());
         lines.extend(self.timeline.iter().map(|line| format!("  {line}")));
         lines.join("\n")

@@ -7,6 +7,7 @@ mod cancel_many;
 mod correct;
 mod create;
 mod decide;
+mod dismiss;
 mod edit;
 mod file;
 mod list;
@@ -96,6 +97,16 @@ Exit code 0: none of them is sent; 4: at least one may be sent or was not found,
 repeat the command."
     )]
     CancelMany(cancel_many::CancelMany),
+    /// Say that nobody needs to act on files that failed, were rejected or refused, or are overdue.
+    ///
+    /// Such a file needs a person until it is delivered or dismissed. Dismissing sends nothing and cancels nothing, and the job
+    /// can still be replaced afterwards.
+    #[command(
+        after_help = "Examples:\n  waybill job dismiss PO-4711 --reason 'sent by mail instead' --as ada@example.com\n  \
+waybill job dismiss --destination acme --reason 'test runs' --as ada@example.com\n\n\
+Exit code 0: none of them needs a person any more; 3: no such job; 4: one cannot be dismissed, such as an unknown outcome."
+    )]
+    Dismiss(dismiss::Dismiss),
     /// Let a job go on that waits because its export is unusually small, or because its schedule's query has changed.
     #[command(
         after_help = "Example:\n  waybill job approve PO-4711 --reason 'no orders on a holiday' --as ada@example.com\n\nExit code 0: approved; 3: no such job; 4: it does not wait for that."
@@ -164,6 +175,7 @@ impl JobCommand {
             Self::Edit(command) => Box::pin(command.run(backend, output)).await,
             Self::Cancel(command) => Box::pin(command.run(backend, output)).await,
             Self::CancelMany(command) => Box::pin(command.run(backend, output)).await,
+            Self::Dismiss(command) => Box::pin(command.run(backend, output)).await,
             Self::Replace(command) => Box::pin(command.run(backend, output)).await,
             Self::ReplaceUnsent(command) => Box::pin(command.run(backend, output)).await,
             Self::Reconcile(command) => Box::pin(command.run(backend, output)).await,

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 use sqlx::types::Json;
 use uuid::Uuid;
+use waybill_rules::expected::ExpectedFiles;
 use waybill_rules::schedule::Schedule;
 
 use crate::database::connection::Connection;
@@ -60,6 +61,8 @@ pub struct ServedVersion<'a> {
     pub description: &'a BTreeMap<String, String>,
     pub schedules: &'a [Schedule],
     #[serde(skip)]
+    pub expected_files: Option<&'a ExpectedFiles>,
+    #[serde(skip)]
     pub occasion: Occasion,
 }
 
@@ -98,11 +101,13 @@ pub(super) async fn put_in_force(
 ) -> sqlx::Result<Change> {
     let row = sqlx::query!(
         r#"-- store::put_version_in_force
-           SELECT changes, removed AS "removed!" FROM put_version_in_force($1, $2, $3, $4)"#,
+           SELECT changes, removed AS "removed!" FROM put_version_in_force($1, $2, $3, $4), follow_expected_files($5, $6)"#,
         host.id,
         host.directory,
         version.occasion.as_str(),
-        Json(version) as _
+        Json(version) as _,
+        version.destination_id,
+        version.expected_files.map(Json) as _
     )
     .fetch_one(connection)
     .await?;

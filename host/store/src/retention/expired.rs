@@ -29,7 +29,7 @@ pub async fn purge_expired(
                 SELECT id, position FROM events
                 WHERE recorded_at < clock_timestamp() - make_interval(secs => $1) AND type <> 'job.contradicted'
                   AND NOT EXISTS (SELECT FROM outbox JOIN outbox_claims USING (message_id)
-                                  JOIN webhooks ON channel = 'webhook:' || name AND types <> '{}'
+                                  JOIN webhooks ON channel = webhooks.kind || ':' || name AND types <> '{}'
                                   WHERE event_id = events.id AND published_at IS NULL)
                   -- Nobody gives out positions meanwhile.
                   AND (SELECT only_row FROM event_stream FOR UPDATE)

@@ -7,6 +7,9 @@ WITH settled AS (
         SELECT clock_timestamp() - make_interval(secs => greatest($2, max((rate ->> 'seconds')::float8))) AS since
         FROM destination_limits WHERE destination_id = original.destination_id) AS recent
     WHERE original.id = ANY ($1) AND original.purged_at IS NULL AND NOT installation_is_held()
+      -- A purged delivery can no longer be explained or replaced.
+      AND NOT EXISTS (SELECT FROM open_problems
+                      WHERE tenant_id = original.tenant_id AND delivery_key = original.delivery_key AND needs_person)
       -- The next delivery under a reused name asks what became of the last one.
       AND NOT EXISTS (SELECT FROM final_names AS held
                       WHERE held.tenant_id = original.tenant_id AND held.delivery_key = original.delivery_key AND held.reused)

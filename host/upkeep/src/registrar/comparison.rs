@@ -156,6 +156,7 @@ pub(super) fn served_version<'a>(
         typed_parameters: &version.typed_parameters,
         description: &version.description,
         schedules: &destination.rules.schedules,
+        expected_files: version.expected_files.as_ref(),
         occasion,
     }
 }

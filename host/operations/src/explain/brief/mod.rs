@@ -18,6 +18,7 @@ use super::delivery::DeliveryState;
 use super::partner_side::{AnswerKind, Awaited, SeenFile};
 use super::receipt::DeliveryReceipt;
 use super::sending::Sending;
+use crate::action::Action;
 use crate::words::{at, bounded, day_and_time, is_generated_key, shortened, stopped, without_commands};
 
 /// Most characters of a file's name or a delivery key.
@@ -56,6 +57,9 @@ pub(super) fn headline_and_notes(record: &Record, receipt: Option<&DeliveryRecei
     if record.conditions.deadline_missed {
         notes.extend(record.conditions.deadline.map(|time| format!("It missed its deadline, {}.", at(time))));
     }
+    if let Some((by, why)) = record.problem.as_ref().and_then(|one| one.dismissed_by.as_ref().zip(one.dismissed_because.as_ref())) {
+        notes.push(stopped(&format!("{} dismissed it: {}", bounded(by, NAME), shortened(why, QUOTED_WORDS))));
+    }
     if record.conditions.order.as_ref().is_some_and(|order| order.holds_up) {
         notes.push("Later jobs of its destination wait for it.".to_owned());
     }
@@ -69,6 +73,12 @@ pub(super) fn headline_and_notes(record: &Record, receipt: Option<&DeliveryRecei
         ComingLook::At(_) | ComingLook::Never => None,
     }));
     (headline, notes)
+}
+
+/// The command that dismisses the job, if it can be dismissed.
+pub(super) fn dismissal(record: &Record) -> Option<String> {
+    let is_offered = record.problem.as_ref().is_some_and(|problem| problem.can_be_dismissed) && !record.held;
+    is_offered.then(|| commands::with_names(record, &Action::Dismiss((&record.job).into()), None))
 }
 
 /// What a delivery is called at the beginning of a sentence, and within one.

@@ -76,6 +76,10 @@ fn choose(record: &Record, steps: &Steps<'_>) -> Option<Advice> {
     if record.purged_at.is_some() {
         return None;
     }
+    let is_dismissed = record.problem.as_ref().is_some_and(|problem| problem.dismissed_by.is_some());
+    if is_dismissed && job.status != Status::Queued && !record.held && !record.key_in_doubt() {
+        return None;
+    }
     if record.held || record.key_in_doubt() {
         let advice = format!("Look for the file at the partner, or ask them whether they have it. {NOT_TWICE}");
         return steps.advise(&advice, |action| matches!(action, Action::Look(_)));

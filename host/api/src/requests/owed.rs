@@ -1,0 +1,159 @@
+//! The files of a day, what needs a person, and dismissing a file that is no longer owed.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use waybill_operations::owed::attention::{self, Attention};
+use waybill_operations::owed::day::{self, Day, DayQuery};
+use waybill_operations::owed::dismiss::{OneDismissal, dismiss};
+use waybill_operations::owed::last_days::{self, LastDays};
+use waybill_operations::owed::states::{FileState, label};
+use waybill_operations::words::counted;
+use waybill_operations::{OperationError, destinations, times};
+use waybill_rules::access::AccessRole;
+use waybill_store::owed::problems;
+use waybill_store::{self as store, LARGEST_PAGE};
+
+use super::fields::{Done, Limit, Words};
+use crate::operation::{Context, Operation, Result};
+use crate::route::{Route, Scope};
+
+/// List the files that were or will be due on one day, and say how the day went.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ShowDay {
+    /// Such as `2026-12-24`, `yesterday`, `tomorrow` or `tuesday`. By default today.
+    pub date: Option<String>,
+    /// Where the day begins and ends, such as `Europe/Berlin`. By default UTC.
+    pub time_zone: Option<String>,
+    /// Only this destination, by its name or id.
+    pub destination: Option<String>,
+    #[serde(default)]
+    pub limit: Limit,
+    /// The `next` of the page before.
+    pub cursor: Option<String>,
+}
+
+impl Operation for ShowDay {
+    type Answer = Day;
+    const ROUTE: Route = Route::get("day.show", "/day");
+
+    async fn run(self, context: &Context) -> Result<Self::Answer> {
+        const MOST_SKIPPED: u16 = 20_000;
+        let skip = self.cursor.map_or(Some(0), |cursor| cursor.parse().ok()).filter(|skip| *skip <= MOST_SKIPPED);
+        let skip = skip.ok_or_else(|| {
+            OperationError::invalid("cursor must be the `next` of a page, and a day lists at most 20,000 files; choose one destination, or list the jobs")
+        })?;
+        let destination = match &self.destination {
+            Some(typed) => Some(destinations::existing(&context.pool, context.tenant, typed).await?),
+            None => None,
+        };
+        let query = DayQuery { date: self.date, zone: times::zone(self.time_zone)?, destination, skip, limit: self.limit.0 };
+        day::read(&context.pool, context.tenant, query).await
+    }
+}
+
+/// Say how each of the last 30 days went at a destination, and when its last and next delivery are.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ShowLastDays {
+    /// A name or an id. Without it, the answer has the first 50 destinations by name.
+    pub destination: Option<String>,
+    /// Where days begin and end, such as `Europe/Berlin`. By default UTC.
+    pub time_zone: Option<String>,
+}
+
+impl Operation for ShowLastDays {
+    type Answer = Vec<LastDays>;
+    const ROUTE: Route = Route::get("day.last_days", "/last-days");
+
+    async fn run(self, context: &Context) -> Result<Self::Answer> {
+        const MOST_DESTINATIONS: usize = 50;
+        let (pool, tenant) = (&context.pool, context.tenant);
+        let wanted = match &self.destination {
+            Some(typed) => vec![destinations::existing(pool, tenant, typed).await?],
+            None => store::destinations_of(pool, tenant).await?.iter().take(MOST_DESTINATIONS).map(|one| one.id).collect(),
+        };
+        last_days::read(pool, tenant, &wanted, &times::zone(self.time_zone)?).await
+    }
+}
+
+/// List everything that needs a person, in all tenants that you may see.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ShowAttention {}
+
+impl Operation for ShowAttention {
+    type Answer = Attention;
+    const ROUTE: Route = Route { scope: Scope::Granted, ..Route::get("installation.attention", "/attention") };
+
+    async fn run(self, context: &Context) -> Result<Self::Answer> {
+        attention::read(&context.pool, context.caller.grants.tenants(AccessRole::Reader).as_deref()).await
+    }
+}
+
+/// Say that nobody needs to act on up to 500 files that were not delivered, and answer for each.
+///
+/// Dismissing sends nothing and cancels nothing, and a dismissed job can still be replaced. An unknown outcome cannot be
+/// dismissed.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct DismissJobs {
+    /// The jobs, by id or delivery key. An expected file that has no job is named by the id of its problem.
+    #[serde(default)]
+    pub jobs: Vec<String>,
+    /// In place of `jobs`: all files of this destination that need a person.
+    pub destination: Option<String>,
+    pub reason: Words,
+    /// With `destination`: only list the files.
+    #[serde(default)]
+    pub dry_run: bool,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct Dismissals {
+    pub answers: Vec<OneDismissal>,
+}
+
+impl Operation for DismissJobs {
+    type Answer = Done<Dismissals>;
+    const ROUTE: Route = Route::post("job.dismiss", "/dismissals", AccessRole::Operator);
+
+    async fn run(self, context: &Context) -> Result<Self::Answer> {
+        let (named, more) = match (&self.destination, self.jobs.len()) {
+            (Some(destination), 0) => {
+                let (found, more) = open_at(context, destination).await?;
+                if self.dry_run {
+                    let sentence = format!("{} can be dismissed.{more}", counted(found.len() as u64, "file"));
+                    return Ok(Done::new("DryRun", sentence, Dismissals { answers: found }));
+                }
+                (found.into_iter().map(|one| one.job).collect(), more)
+            }
+            (None, 1..=500) if !self.dry_run => (self.jobs, ""),
+            _ => return Err(OperationError::invalid("name 1 to 500 jobs, or else a destination; only a destination has a dry run")),
+        };
+        let mut answers = Vec::new();
+        for typed in &named {
+            answers.push(dismiss(&context.pool, context.tenant, typed, &context.caller.name, &self.reason.0).await?);
+        }
+        let dismissed = answers.iter().filter(|one| one.outcome == "Dismissed").count();
+        let sentence = format!("You dismissed {dismissed} of {}.{more}", counted(answers.len() as u64, "file"));
+        Ok(Done::new("Answered", sentence, Dismissals { answers }))
+    }
+}
+
+/// The files of a destination that can be dismissed, and a sentence if there are more than one request takes.
+async fn open_at(context: &Context, typed: &str) -> Result<(Vec<OneDismissal>, &'static str)> {
+    let destination = destinations::existing(&context.pool, context.tenant, typed).await?;
+    let open = problems::list(&context.pool, Some(&[context.tenant]), Some(destination), LARGEST_PAGE + 1).await?;
+    let mut found: Vec<_> = (open.listed.into_iter().filter(|problem| problem.state != FileState::Unknown))
+        .map(|problem| OneDismissal {
+            job: problem.job.unwrap_or(problem.id).to_string(),
+            delivery_key: problem.delivery_key,
+            outcome: "DryRun".to_owned(),
+            sentence: format!("{}. {}", label(problem.state), problem.why.unwrap_or_default()).trim_end().to_owned(),
+        })
+        .collect();
+    let more = if found.len() > LARGEST_PAGE.into() { " More need a person; repeat the request for those." } else { "" };
+    found.truncate(LARGEST_PAGE.into());
+    Ok((found, more))
+}

@@ -1,0 +1,160 @@
+//! The first page: how a day went, with a row for each file that was or will be due.
+
+use jiff::ToSpan as _;
+use jiff::civil::Date;
+use maud::{Markup, html};
+use waybill_api::requests::fields::{self, Limit};
+use waybill_api::requests::owed::{ShowAttention, ShowDay};
+use waybill_operations::owed::day::Day;
+use waybill_operations::owed::states::{FileState, Verdict, label};
+use waybill_operations::words::is_generated_key;
+use waybill_store::Timestamp;
+use waybill_store::owed::days::DueFile;
+
+use super::attention;
+use crate::layout::Page;
+use crate::visit::{Result, Visit};
+use crate::widgets::days::{date, state_badge, tone_of_day, tone_of_state};
+use crate::widgets::table::{Cell, Table, name, pager, pages};
+use crate::widgets::text::prose;
+
+pub(super) async fn page(visit: &Visit<'_>) -> Result<Page> {
+    let read = |limit, cursor| {
+        visit.ask(ShowDay {
+            date: visit.parameter("date"),
+            time_zone: Some(visit.preferences.zone.name().to_owned()),
+            destination: visit.parameter("destination"),
+            limit,
+            cursor,
+        })
+    };
+    if visit.parameter("format").is_some() {
+        let as_page = async |limit, cursor| {
+            let Day { files, next, .. } = read(limit, cursor).await?;
+            Ok(fields::Page { items: files, next, understood: None })
+        };
+        return Ok(Page::new("Day", html! {}).with(download(visit, &pages(visit, as_page).await?.items)));
+    }
+    let (day, needs) = futures::try_join!(read(Limit(100), visit.parameter("cursor")), visit.ask(ShowAttention {}))?;
+    let shown: Date = day.date.parse().unwrap_or_default();
+    let today: Date = day.today.parse().unwrap_or_default();
+    let title = match today.duration_until(shown).as_hours() / 24 {
+        0 => "Today".to_owned(),
+        -1 => "Yesterday".to_owned(),
+        1 => "Tomorrow".to_owned(),
+        _ => date(&day.date, "%A"),
+    };
+    let elsewhere = attention::apart_from(needs, &day.files);
+    let body = html! {
+        div.heading {
+            h1 { (title) " " span.faint.date { (date(&day.date, if title == date(&day.date, "%A") { "%-d %B %Y" } else { "%A %-d %B" })) } }
+            (super::jobs::search_box(visit, &[]))
+        }
+        (other_days(visit, shown, today))
+        div #day.stack data-live {
+            (summary(visit, &day, !elsewhere.is_empty()))
+            (attention::card(visit, &elsewhere, day.verdict == Verdict::WentWrong))
+            @if !day.files.is_empty() {
+                section.card.day aria-label="The files of this day" { (table(visit, &day).markup("")) }
+                (pager(visit, day.next.as_deref()))
+            }
+        }
+    };
+    Ok(Page::new(title, body).live(5))
+}
+
+fn other_days(visit: &Visit<'_>, shown: Date, today: Date) -> Markup {
+    let destination = visit.parameter("destination").unwrap_or_default();
+    let link = |day: Date| {
+        let date = if day == today { String::new() } else { day.to_string() };
+        visit.link("/", &[("date", &date), ("destination", &destination)])
+    };
+    // The week that ends tomorrow, unless the day that is shown lies outside it.
+    let is_near = (today.saturating_sub(4.days())..=today).contains(&shown);
+    let last = if is_near { today } else { shown }.saturating_add(1.day());
+    html! {
+        div.heading {
+            nav.tabs.week aria-label="Days" {
+                @for day in (0..7).rev().map(|ago| last.saturating_sub(ago.days())) {
+                    a href=(link(day)) aria-current=[(day == shown).then_some("date")] { @if day == today { "Today" } @else { (day.strftime("%a %-d")) } }
+                }
+            }
+            form.buttons action="/" {
+                @if !destination.is_empty() { a href=(visit.link("/", &[("date", &shown.to_string())])) { "Show all partners" } input type="hidden" name="destination" value=(destination); }
+                input type="date" name="date" value=(shown) required aria-label="Another day";
+                input type="hidden" name="tenant" value=[visit.tenant];
+                button { "Show" }
+            }
+        }
+    }
+}
+
+fn summary(visit: &Visit<'_>, day: &Day, has_more: bool) -> Markup {
+    let all: u32 = day.counts.values().sum();
+    let mut start = 0;
+    html! {
+        section #summary.card.verdict.(if day.held { "warn" } else { tone_of_day(day.verdict) }) aria-label="How the day went" {
+            p.headline role="status" { (day.headline) }
+            @if all > 0 {
+                svg.progress viewBox={ "0 0 " (all) " 1" } preserveAspectRatio="none" aria-hidden="true" {
+                    @for (state, count) in &day.counts { rect.(tone_of_state(*state)) x=({ start += count; start - count }) width=(count) height="1" {} }
+                }
+            }
+            @if day.held {
+                p { "The database was restored. A file that is not shown as delivered may have been delivered in the time that was lost. " a href=(visit.link("/system/database", &[])) { "See what is held" } }
+            } @else if !has_more && day.verdict != Verdict::WentWrong { p.faint { "Nothing needs a person." } }
+        }
+    }
+}
+
+fn table(visit: &Visit<'_>, day: &Day) -> Table {
+    let zone = &visit.preferences.zone;
+    // A time on another day than the page's has its date.
+    let clock = |at: Timestamp| {
+        let local = zone.at(at.0);
+        let format = if local.date().to_string() == day.date { "%R" } else { "%-d %b %R" };
+        html! { time datetime=(zone.rfc_3339(at.0)) title=(local.strftime("%A %-d %B %Y, %T %Z")) { (local.strftime(format)) } }
+    };
+    let row = |file: &DueFile| {
+        let key = file.delivery_key.as_deref();
+        let called = file.file.as_deref().or(key).unwrap_or_default();
+        let key = key.filter(|key| !called.contains(key) && !is_generated_key(key));
+        let deadline = file.deadline.filter(|deadline| *deadline != file.due_at);
+        let was_late = file.delivered_at.zip(file.deadline).is_some_and(|(delivered, deadline)| delivered > deadline);
+        let state = html! {
+            (state_badge(file.state))
+            @if let Some(why) = file.why.as_ref().filter(|_| file.state != FileState::Planned) { small { (prose(visit, why)) } }
+            @if let Some(problem) = file.problem.filter(|_| file.state == FileState::Missing) { (attention::dismiss(problem).button(visit)) }
+        };
+        [
+            Cell::new("", html! { (clock(file.due_at)) @if let Some(deadline) = deadline { small { "by " (clock(deadline)) } } }),
+            Cell::new("", name(&file.destination_name, &html! { a.plain href=(visit.destination_link(file.destination)) { (file.destination_name) } })),
+            Cell::new("", html! {
+                @if let Some(job) = file.job { (name(called, &html! { a id={ "job-" (job) } href=(visit.job_link(job)) { (called) } })) }
+                @else if file.state == FileState::Planned { span.faint title=[&file.why] { "no job yet" } }
+                @if let Some(key) = key { small { (name(key, &html! { (key) })) } }
+            }),
+            Cell::new("", state),
+            Cell::new("", html! { @if let Some(at) = file.delivered_at { (clock(at)) @if was_late { " " span.badge.warn { "late" } } } }),
+            Cell::number(file.rows),
+        ]
+    };
+    Table::new(["Due", "Partner", "File", "State", "Delivered", "Rows"], day.files.iter().map(row))
+}
+
+fn download(visit: &Visit<'_>, files: &[DueFile]) -> Table {
+    let row = |file: &DueFile| {
+        let text = |text: &Option<String>| Cell::text(text.as_deref().unwrap_or_default());
+        [
+            Cell::time(visit, file.due_at),
+            Cell::text(&file.destination_name),
+            text(&file.delivery_key),
+            text(&file.file),
+            Cell::text(label(file.state)),
+            Cell::time(visit, file.delivered_at),
+            Cell::number(file.rows),
+            text(&file.why),
+        ]
+    };
+    Table::new(["Due", "Destination", "Delivery key", "File", "State", "Delivered", "Rows", "Reason"], files.iter().map(row))
+}

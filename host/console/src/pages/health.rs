@@ -1,0 +1,60 @@
+//! The cards of the doctor's findings, and of the channels of mail and chat.
+
+use maud::{Markup, html};
+use serde_json::json;
+use waybill_api::requests::installation::AcknowledgeFindings;
+use waybill_api::requests::notifications::TestChannel;
+use waybill_operations::doctor::Diagnosis;
+
+use crate::visit::Visit;
+use crate::widgets::card;
+use crate::widgets::form::Form;
+use crate::widgets::text::{prose, time};
+
+/// The day's page has all the files, so that a check names only the first of them.
+const MOST_FINDINGS: usize = 10;
+
+pub(super) fn findings(visit: &Visit<'_>, checks: &[Diagnosis]) -> Markup {
+    let name = |check: &Diagnosis| check.check.replace('_', " ");
+    let body = html! {
+        @if checks.iter().all(|check| check.findings.is_empty() && check.acknowledged.is_empty()) { p.note.good { "All checks pass." } }
+        ul.rows.needs {
+            @for check in checks.iter().filter(|check| !check.findings.is_empty()) { li {
+                span.badge.(if check.serious { "bad" } else { "idle" }) { (name(check)) }
+                div {
+                    @for finding in check.findings.iter().take(MOST_FINDINGS) { p { (prose(visit, finding)) } }
+                    @if check.findings.len() > MOST_FINDINGS { p { "There are more." } }
+                    @if check.can_be_acknowledged() { small { (prose(visit, &check.advice)) } }
+                }
+                @if check.can_be_acknowledged() { (acknowledge(check).button(visit)) }
+                @else { a.button href=(visit.link("/", &[])) { "Open the day" } }
+            } }
+            @for check in checks.iter().filter(|check| !check.acknowledged.is_empty()) { li {
+                span.badge.idle { (name(check)) }
+                div { @for one in &check.acknowledged {
+                    p { (prose(visit, &one.finding)) } small { (one.by) " acknowledged this until " (time(visit, one.until)) ": " (one.reason) }
+                } }
+                (Form::new::<AcknowledgeFindings>("Withdraw", json!({ "check": check.check, "expires_in_seconds": 0 }))
+                    .means("These findings count again.").reason().button(visit))
+            } }
+        }
+    };
+    card("Health", &body)
+}
+
+fn acknowledge(check: &Diagnosis) -> Form {
+    let times = [("4 hours", 4), ("a day", 24), ("a week", 7 * 24), ("30 days", 30 * 24), ("a year", 365 * 24)];
+    Form::new::<AcknowledgeFindings>("Acknowledge", json!({ "check": check.check }))
+        .means("What this check finds now raises no alert and sends no message for a time. New findings still do.")
+        .with(html! { label { "For" select name="expires_in_seconds" { @for (name, hours) in times { option value=(hours * 3600) selected[hours == 24] { (name) } } } } })
+        .reason()
+}
+
+pub(super) fn channels(visit: &Visit<'_>, names: &[String]) -> Markup {
+    let test = |name| Form::new::<TestChannel>("Send a test message", json!({ "name": name })).means("All recipients of this channel get it.");
+    let body = html! {
+        @if names.is_empty() { p.note.warn { "Nobody is told when a delivery fails. Add " code { "[[notify]]" } " to the host's configuration, for mail, Slack or Teams." } }
+        ul.rows { @for name in names { li { div { (name) } (test(name).button(visit)) } } }
+    };
+    card("Mail and chat", &body)
+}

@@ -1,0 +1,51 @@
+//! A person says that a finding is known, so that it is quiet for a time.
+
+use std::time::Duration;
+
+use waybill_store::Pool;
+use waybill_store::owed::findings;
+
+use super::diagnosis::Diagnosis;
+use crate::error::OperationError;
+use crate::message::Message;
+
+/// Which findings are acknowledged, by whom and for how long.
+#[derive(Debug)]
+pub struct Acknowledging<'a> {
+    pub check: &'a str,
+    /// Only the findings that contain this text.
+    pub matching: Option<&'a str>,
+    /// No time at all withdraws an acknowledgment.
+    pub time: Duration,
+    pub person: &'a str,
+    pub reason: &'a str,
+}
+
+/// Acknowledges what a check finds now, and returns those findings. What it finds later is not covered.
+pub async fn acknowledge(
+    pool: &Pool,
+    diagnoses: &[Diagnosis],
+    request: &Acknowledging<'_>,
+) -> Result<Vec<String>, OperationError> {
+    let check = request.check;
+    if request.time > Duration::from_hours(366 * 24) {
+        return Err(OperationError::invalid("a finding can be acknowledged for at most a year"));
+    }
+    let Some(diagnosis) = diagnoses.iter().find(|one| one.check == check) else {
+        let text = format!("there is no check {check:?}; `waybill doctor` names the check above each finding");
+        return Err(OperationError::not_found("NoSuchCheck", Message::new(text)));
+    };
+    if !diagnosis.can_be_acknowledged() {
+        let text = "These are files that a partner is owed. Deliver each, or dismiss it with `waybill job dismiss`.";
+        return Err(OperationError::conflict("DismissInstead", Message::new(text)));
+    }
+    let all = diagnosis.findings.iter().chain(diagnosis.acknowledged.iter().map(|one| &one.finding));
+    let chosen: Vec<_> = all.filter(|finding| finding.contains(request.matching.unwrap_or_default())).cloned().collect();
+    if chosen.is_empty() {
+        let text = format!("The check {check} has no such finding now, so nothing was acknowledged.");
+        return Err(OperationError::conflict("NothingFound", Message::new(text)));
+    }
+    let subjects: Vec<_> = chosen.iter().map(|finding| diagnosis.subject(finding).to_owned()).collect();
+    findings::acknowledge(pool, check, &subjects, request.time, request.person, request.reason).await?;
+    Ok(chosen)
+}

@@ -1,0 +1,127 @@
+//! Everything that needs a person now, whichever day it is from.
+
+use std::collections::{BTreeSet, HashMap};
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+use waybill_store::Pool;
+use waybill_store::health::{self, Concern};
+use waybill_store::hosts::{self, HostRole};
+use waybill_store::owed::findings::{self, RecordedFinding};
+use waybill_store::owed::problems::{self, FileState, Problem};
+
+use super::day::{best_cause, causes_of, needs_cause};
+use crate::error::OperationError;
+
+/// The most problems of one state that are listed.
+const MOST_OF_A_STATE: u16 = 50;
+
+/// The kinds of concerns, the most urgent first, each with its heading and what it means.
+pub const CONCERNS: [(&str, &str, &str); 9] = [
+    ("unknown_outcomes", "Outcome unknown", "The partner may or may not have this file."),
+    ("unclear_answer", "Unclear answer", "This file of the partner counts for no delivery. It may be a refusal."),
+    ("needs_attention", "Needs attention", "Its jobs wait until somebody fixes it."),
+    ("order_blocked", "Holds up others", "Later jobs wait until it is settled, replaced or released."),
+    ("small_export", "Needs approval", "The export is empty, or much smaller than expected."),
+    ("serial_held", "Numbers wait", "After the restore, somebody must state the last one."),
+    ("standing_order_held", "Order waits", "After the restore, somebody must give it again."),
+    ("unknown_file", "Unknown file", "It blocks every delivery until it is adopted or removed."),
+    ("schedule_stuck", "Schedule waits", "A run got no job."),
+];
+
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct Attention {
+    /// The files that are owed and were not delivered, the newest first. At most 50 of each state are listed.
+    pub problems: Vec<Problem>,
+    /// How many such files there are.
+    pub problem_count: u32,
+    /// What else does not go on until a person acts.
+    pub concerns: Vec<Concern>,
+    /// What the doctor found when a host last ran its checks. Only a caller who may see all tenants gets it.
+    pub findings: Vec<RecordedFinding>,
+    /// No running host has the role worker, or none has the role upkeep, so nothing is delivered.
+    pub stopped: bool,
+}
+
+impl Attention {
+    pub const fn is_empty(&self) -> bool {
+        self.problems.is_empty() && self.concerns.is_empty() && self.findings.is_empty() && !self.stopped
+    }
+}
+
+/// Reads what needs a person in these tenants, or in the whole installation.
+pub async fn read(pool: &Pool, tenants: Option<&[Uuid]>) -> Result<Attention, OperationError> {
+    let (mut owed, mut concerns, hosts) = tokio::try_join!(
+        problems::list(pool, tenants, None, MOST_OF_A_STATE),
+        health::concerns(pool, tenants),
+        hosts::list(pool)
+    )?;
+    fill_in_causes(pool, &mut owed.listed).await?;
+    let is_listed = |concern: &Concern| {
+        owed.listed.iter().any(|problem| problem.state == FileState::Unknown && problem.job == concern.job)
+    };
+    concerns.retain(|concern| concern.kind != "unknown_outcomes" || !is_listed(concern));
+    concerns.sort_by_key(|concern| CONCERNS.iter().position(|(kind, ..)| *kind == concern.kind));
+    let mut findings = if tenants.is_none() { findings::recorded(pool).await? } else { Vec::new() };
+    // These were read just now.
+    findings.retain(|one| one.check != "hosts" && CONCERNS.iter().all(|(kind, ..)| *kind != one.check));
+    Ok(Attention {
+        problem_count: owed.counts.iter().map(|one| one.count).sum(),
+        problems: owed.listed,
+        concerns,
+        findings,
+        stopped: [HostRole::Worker, HostRole::Upkeep].into_iter().any(|role| !hosts.iter().any(|host| host.runs(role))),
+    })
+}
+
+pub(crate) async fn fill_in_causes(pool: &Pool, listed: &mut [Problem]) -> Result<(), OperationError> {
+    let mut causes = HashMap::new();
+    for tenant in listed.iter().map(|problem| problem.tenant).collect::<BTreeSet<_>>() {
+        let lacking = listed.iter().filter(|one| one.tenant == tenant && needs_cause(one.state, one.why.as_deref()));
+        causes.extend(causes_of(pool, tenant, &lacking.filter_map(|one| one.job).collect::<Vec<_>>()).await?);
+    }
+    for one in listed {
+        one.why = best_cause(one.state, one.why.take(), one.job.and_then(|job| causes.get(&job)));
+    }
+    Ok(())
+}
+
+/// The problems in the form of concerns. One that has missed its deadline is a concern of that kind too.
+pub fn as_concerns(listed: &[Problem]) -> Vec<Concern> {
+    let of_problem = |problem: &Problem| {
+        let concern = |kind: &str| Concern {
+            kind: kind.to_owned(),
+            tenant: problem.tenant,
+            destination: problem.destination,
+            destination_name: problem.destination_name.clone(),
+            job: problem.job,
+            subject: problem.delivery_key.clone().unwrap_or_else(|| "an expected file".to_owned()),
+            why: problem.why.clone(),
+        };
+        let kind = match problem.state {
+            FileState::Contradicted => Some("contradiction"),
+            FileState::Failed | FileState::Rejected | FileState::Replacing => Some("undelivered"),
+            FileState::Missing => Some("missing_file"),
+            // Unknown outcomes are concerns job by job, and an overdue file has missed its deadline.
+            FileState::Unknown
+            | FileState::Overdue
+            | FileState::Sending
+            | FileState::Waiting
+            | FileState::Planned
+            | FileState::Delivered
+            | FileState::NothingToSend
+            | FileState::Dismissed
+            | FileState::Canceled => None,
+        };
+        kind.into_iter().chain(problem.late.then_some("deadline_missed")).map(concern).collect::<Vec<_>>()
+    };
+    listed.iter().flat_map(of_problem).collect()
+}
+
+/// All concerns and problems of these tenants, at most 50 of each kind.
+pub async fn all_concerns(pool: &Pool, tenants: Option<&[Uuid]>) -> Result<Vec<Concern>, OperationError> {
+    let mut listed = problems::list(pool, tenants, None, MOST_OF_A_STATE).await?.listed;
+    fill_in_causes(pool, &mut listed).await?;
+    Ok([as_concerns(&listed), health::concerns(pool, tenants).await?].concat())
+}

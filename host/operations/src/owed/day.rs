@@ -1,0 +1,197 @@
+//! The files that were or will be due on one day, across a tenant's partners.
+
+use std::collections::{BTreeMap, HashMap};
+use std::ops::Range;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use time::{Duration, OffsetDateTime};
+use uuid::Uuid;
+use waybill_rules::zone::Zone;
+use waybill_store::owed::days::{self, DueFile, Plan};
+use waybill_store::{Pool, Timestamp};
+
+use super::states::{FileState, Tally, Verdict, WENT_WRONG, general_cause};
+use crate::error::OperationError;
+use crate::times::TypedRange;
+use crate::{jobs, words};
+
+/// The most runs of one schedule that a day shows before they have a job. That is one in every quarter of an hour.
+const MOST_PLANNED: usize = 96;
+/// A scheduled run that has no job this long after its time is missing.
+const LONGEST_DELAY: Duration = Duration::minutes(2);
+
+/// One day of a tenant.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct Day {
+    /// Such as 2026-12-24.
+    pub date: String,
+    pub time_zone: String,
+    /// Today's date in that time zone.
+    pub today: String,
+    pub verdict: Verdict,
+    /// How the day went, in one sentence.
+    pub headline: String,
+    /// The database was restored, so files may have been delivered that are not shown as delivered.
+    pub held: bool,
+    /// How many files are in each state. Of each schedule, at most 96 runs are counted before they have a job.
+    pub counts: BTreeMap<FileState, u32>,
+    /// Those that went wrong come first, and the others by their time.
+    pub files: Vec<DueFile>,
+    /// The `cursor` of the next page; null after the last.
+    pub next: Option<String>,
+}
+
+impl Day {
+    /// Such as `Thursday 24 December 2026`.
+    pub fn date_in_words(&self) -> String {
+        self.date.parse::<jiff::civil::Date>().map_or(self.date.clone(), |date| date.strftime("%A %-d %B %Y").to_string())
+    }
+}
+
+/// Which day to show, and which of its files.
+#[derive(Debug)]
+pub struct DayQuery {
+    /// As people type it, such as `yesterday`, `tuesday` or `2026-12-24`. `None` is today.
+    pub date: Option<String>,
+    pub zone: Zone,
+    pub destination: Option<Uuid>,
+    pub skip: u16,
+    pub limit: u16,
+}
+
+pub async fn read(pool: &Pool, tenant: Uuid, query: DayQuery) -> Result<Day, OperationError> {
+    let (zone, present) = (&query.zone, days::present(pool).await?);
+    let span = span_of(query.date.as_deref().unwrap_or("today"), zone, present.now)?;
+    let destinations = query.destination.as_ref().map(std::slice::from_ref);
+    let through = u32::from(query.skip) + u32::from(query.limit);
+    let (recorded, plans) = tokio::try_join!(
+        days::due_files(pool, tenant, destinations, &span, &WENT_WRONG, through),
+        days::plans(pool, tenant, destinations)
+    )?;
+    let (mut counts, mut files) = (recorded.counts, recorded.listed);
+    let (mut planned, more_to_come) = planned(&plans, &span, present.now);
+    for run in &planned {
+        *counts.entry(run.state).or_default() += 1;
+    }
+    planned.sort_by_key(|run| (run.state != FileState::Missing, run.due_at, run.plan.destination));
+    files.extend(planned.iter().take(through as usize).map(PlannedFile::row));
+    // The sort is stable, so the database's order holds among files that are equal here.
+    files.sort_by_key(|file| (!WENT_WRONG.contains(&file.state), file.due_at, file.destination));
+    let mut files: Vec<_> = files.into_iter().skip(query.skip.into()).take(query.limit.into()).collect();
+    fill_in_causes(pool, tenant, &mut files).await?;
+    Ok(Day {
+        date: zone.at(span.start).date().to_string(),
+        time_zone: zone.name().to_owned(),
+        today: zone.at(present.now).date().to_string(),
+        verdict: Tally(&counts).verdict(),
+        headline: Tally(&counts).headline(more_to_come),
+        held: present.is_held,
+        next: (counts.values().sum::<u32>() > through).then(|| through.to_string()),
+        counts,
+        files,
+    })
+}
+
+/// The time from the start of a day to the start of the next.
+pub(super) fn span_of(typed: &str, zone: &Zone, now: OffsetDateTime) -> Result<Range<OffsetDateTime>, OperationError> {
+    let tomorrow = zone.at(now).date().tomorrow().ok().filter(|_| typed.eq_ignore_ascii_case("tomorrow"));
+    let on = Some(tomorrow.map_or(typed.trim().to_owned(), |date| date.to_string()));
+    let range = TypedRange { on, ..TypedRange::default() }.read(zone, now).map_err(OperationError::invalid)?;
+    let (start, end) = range.since.zip(range.before).ok_or_else(|| OperationError::invalid("that day is out of range"))?;
+    Ok(start..end)
+}
+
+/// A file that has no job yet.
+pub(super) struct PlannedFile<'a> {
+    pub plan: &'a Plan,
+    pub due_at: OffsetDateTime,
+    pub state: FileState,
+}
+
+/// Lists the files of these plans that are due in a span of time, and says whether there are more.
+pub(super) fn planned<'a>(
+    plans: &'a [Plan],
+    span: &Range<OffsetDateTime>,
+    now: OffsetDateTime,
+) -> (Vec<PlannedFile<'a>>, bool) {
+    // Many destinations have the same times, and working them out takes longer than all the rest.
+    let mut known: HashMap<_, Vec<OffsetDateTime>> = HashMap::new();
+    let (mut all, mut has_more) = (Vec::new(), false);
+    for plan in plans.iter().filter(|plan| plan.done_through < span.end) {
+        let (times, after) = (&plan.times.0, plan.done_through.max(span.start - Duration::SECOND));
+        let days_off: Vec<_> = times.days_off.iter().map(|day| day.0.as_str()).collect();
+        let key = (times.cron.as_str(), times.time_zone.as_ref().map(Zone::name), days_off, after);
+        let runs = known
+            .entry(key)
+            .or_insert_with(|| times.times().after(after).take_while(|at| *at < span.end).take(MOST_PLANNED + 1).collect());
+        has_more |= runs.len() > MOST_PLANNED;
+        all.extend(runs.iter().take(MOST_PLANNED).map(|&due_at| {
+            let state = if due_at + LONGEST_DELAY < now { FileState::Missing } else { FileState::Planned };
+            PlannedFile { plan, due_at, state }
+        }));
+    }
+    (all, has_more)
+}
+
+impl PlannedFile<'_> {
+    fn row(&self) -> DueFile {
+        let why = match (&self.plan.schedule, self.state) {
+            (Some(name), FileState::Missing) => format!("The schedule {name} has not created its job."),
+            (Some(name), _) => format!("The schedule {name} will create its job."),
+            (None, FileState::Missing) => "No job is on record for it.".to_owned(),
+            (None, _) => "Another program is expected to create its job.".to_owned(),
+        };
+        DueFile {
+            destination: self.plan.destination,
+            destination_name: self.plan.destination_name.clone(),
+            due_at: Timestamp(self.due_at),
+            state: self.state,
+            delivery_key: None,
+            job: None,
+            problem: None,
+            file: None,
+            rows: None,
+            deadline: None,
+            delivered_at: None,
+            why: Some(why),
+        }
+    }
+}
+
+/// Asks the jobs for the causes that the watcher has not recorded, and for what they wait for now.
+async fn fill_in_causes(pool: &Pool, tenant: Uuid, files: &mut [DueFile]) -> Result<(), OperationError> {
+    let asked: Vec<_> = files.iter().filter(|file| needs_cause(file.state, file.why.as_deref())).filter_map(|file| file.job).collect();
+    let causes = causes_of(pool, tenant, &asked).await?;
+    for file in files {
+        file.why = best_cause(file.state, file.why.take(), file.job.and_then(|job| causes.get(&job)));
+    }
+    Ok(())
+}
+
+pub(super) const fn needs_cause(state: FileState, recorded: Option<&str>) -> bool {
+    match state {
+        FileState::Overdue | FileState::Replacing | FileState::Waiting => true,
+        FileState::Contradicted | FileState::Unknown | FileState::Failed | FileState::Rejected => recorded.is_none(),
+        FileState::Missing
+        | FileState::Sending
+        | FileState::Planned
+        | FileState::Delivered
+        | FileState::NothingToSend
+        | FileState::Dismissed
+        | FileState::Canceled => false,
+    }
+}
+
+pub(super) async fn causes_of(pool: &Pool, tenant: Uuid, jobs: &[Uuid]) -> Result<HashMap<Uuid, String>, OperationError> {
+    if jobs.is_empty() {
+        return Ok(HashMap::new());
+    }
+    let summaries = jobs::list_by_id(pool, tenant, jobs).await?;
+    Ok(summaries.into_iter().filter_map(|job| Some((job.job, job.reason?))).collect())
+}
+
+pub(super) fn best_cause(state: FileState, recorded: Option<String>, of_job: Option<&String>) -> Option<String> {
+    let cause = of_job.cloned().or(recorded).or(general_cause(state).map(str::to_owned));
+    cause.map(|cause| words::stopped(&words::bounded(&cause, 400)))
+}

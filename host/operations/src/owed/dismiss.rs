@@ -1,0 +1,78 @@
+//! A person says that nobody needs to act on a file that was not delivered. No job is changed by that.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+use waybill_store::owed::problems::{self, DismissalOutcome, FileState};
+use waybill_store::{self as store, Pool};
+
+use crate::error::{OperationError, RefusalKind};
+use crate::{command_line, jobs};
+
+/// What came of one dismissal.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct OneDismissal {
+    /// The job or the expected file, as it was named.
+    pub job: String,
+    pub delivery_key: Option<String>,
+    /// `Dismissed`, `NothingToDismiss`, `OutcomeUnknown`, `AnotherJob`, or the code of a refusal such as `NotFound`.
+    pub outcome: String,
+    pub sentence: String,
+}
+
+impl OneDismissal {
+    /// True if the file no longer needs a person, or never did.
+    pub fn is_done(&self) -> bool {
+        ["Dismissed", "NothingToDismiss"].contains(&self.outcome.as_str())
+    }
+}
+
+/// `typed` names a job, or is the id of an expected file's problem.
+pub async fn dismiss(
+    pool: &Pool,
+    tenant: Uuid,
+    typed: &str,
+    person: &str,
+    reason: &str,
+) -> Result<OneDismissal, OperationError> {
+    let answer = |delivery_key, outcome: &str, sentence| OneDismissal {
+        job: typed.to_owned(),
+        delivery_key,
+        outcome: outcome.to_owned(),
+        sentence,
+    };
+    let id = match jobs::resolve(pool, tenant, typed).await {
+        Ok(job) => job.id,
+        Err(OperationError::Refused(refusal)) if refusal.kind != RefusalKind::Unavailable => {
+            return Ok(answer(None, &refusal.code, command_line::message(&refusal.message)));
+        }
+        Err(error) => return Err(error),
+    };
+    let done = problems::dismiss(pool, tenant, id, person, reason).await?;
+    let key = store::find_tenant_job(pool, tenant, done.found_job.unwrap_or(id)).await?.map(|job| job.delivery_key);
+    let (outcome, sentence) = match (done.outcome, done.found_state) {
+        (DismissalOutcome::Dismissed, Some(FileState::Overdue | FileState::Replacing)) => (
+            "Dismissed",
+            "It no longer needs a person. Dismissing cancels nothing, so its file may still be sent.".to_owned(),
+        ),
+        (DismissalOutcome::Dismissed, _) => {
+            ("Dismissed", "It no longer needs a person. Nothing was sent or changed at the partner.".to_owned())
+        }
+        (DismissalOutcome::NothingToDismiss, _) if key.is_none() => {
+            ("NotFound", "The tenant has no such job, and no missing file with this id.".to_owned())
+        }
+        (DismissalOutcome::NothingToDismiss, _) => ("NothingToDismiss", "It does not need a person.".to_owned()),
+        (DismissalOutcome::OutcomeUnknown, _) => (
+            "OutcomeUnknown",
+            "The partner may have this file, so it cannot be dismissed. Ask them, and settle its outcome.".to_owned(),
+        ),
+        (DismissalOutcome::AnotherJob, _) => (
+            "AnotherJob",
+            format!(
+                "What needs a person is job {} of the same delivery. Read that one, and dismiss it instead.",
+                done.found_job.unwrap_or_default()
+            ),
+        ),
+    };
+    Ok(answer(key, outcome, sentence))
+}

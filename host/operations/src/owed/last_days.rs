@@ -1,0 +1,74 @@
+//! How each of a destination's last 30 days went, and its last and next delivery.
+
+use std::collections::{BTreeMap, HashMap};
+
+use jiff::ToSpan as _;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+use waybill_rules::zone::Zone;
+use waybill_store::owed::days;
+use waybill_store::{Pool, Timestamp};
+
+use super::day::{planned, span_of};
+use super::states::{FileState, Tally, Verdict};
+use crate::error::OperationError;
+
+const DAYS: i32 = 30;
+
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct LastDays {
+    pub destination: Uuid,
+    /// The oldest first. The last is today.
+    pub days: Vec<DaySummary>,
+    /// The job that was delivered last.
+    pub last_job: Option<Uuid>,
+    pub last_delivered_at: Option<Timestamp>,
+    /// When the next file is due, by a queued job, a schedule or what is expected.
+    pub next_due_at: Option<Timestamp>,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct DaySummary {
+    pub date: String,
+    pub verdict: Verdict,
+    pub headline: String,
+}
+
+pub async fn read(pool: &Pool, tenant: Uuid, destinations: &[Uuid], zone: &Zone) -> Result<Vec<LastDays>, OperationError> {
+    let now = days::present(pool).await?.now;
+    let dates: Vec<_> = (0..DAYS).rev().map(|ago| zone.at(now).date().saturating_sub(ago.days()).to_string()).collect();
+    let spans = dates.iter().map(|date| span_of(date, zone, now)).collect::<Result<Vec<_>, _>>()?;
+    let bounds: Vec<_> = spans.iter().map(|span| span.start).chain(spans.last().map(|span| span.end)).collect();
+
+    let mut counts: HashMap<(Uuid, i32), BTreeMap<FileState, u32>> = HashMap::new();
+    let mut add = |destination, day, state, count| {
+        *counts.entry((destination, day)).or_default().entry(state).or_default() += count;
+    };
+    for one in days::counts_by_day(pool, tenant, destinations, &bounds).await? {
+        add(one.destination, one.day, one.state, u32::try_from(one.count).unwrap_or(u32::MAX));
+    }
+    let plans = days::plans(pool, tenant, Some(destinations)).await?;
+    for (span, day) in spans.iter().zip(0..) {
+        for file in planned(&plans, span, now).0 {
+            add(file.plan.destination, day, file.state, 1);
+        }
+    }
+
+    let of_destination = |found: days::LastAndNext| {
+        let summary = |(date, day): (&String, i32)| {
+            let counts = counts.get(&(found.destination, day)).cloned().unwrap_or_default();
+            DaySummary { date: date.clone(), verdict: Tally(&counts).verdict(), headline: Tally(&counts).headline(false) }
+        };
+        let own = plans.iter().filter(|plan| plan.destination == found.destination);
+        let coming = own.filter_map(|plan| plan.times.times().after(plan.done_through).next()).map(Timestamp);
+        LastDays {
+            destination: found.destination,
+            days: dates.iter().zip(0..).map(summary).collect(),
+            last_job: found.last_job,
+            last_delivered_at: found.last_at,
+            next_due_at: coming.chain(found.next_at).min(),
+        }
+    };
+    Ok(days::last_and_next(pool, tenant, destinations).await?.into_iter().map(of_destination).collect())
+}

@@ -1,0 +1,8 @@
+//! Whether partners have what they are owed: the files of a day, what needs a person, and the watcher that announces it.
+
+pub mod attention;
+pub mod day;
+pub mod dismiss;
+pub mod last_days;
+pub mod states;
+pub mod watcher;

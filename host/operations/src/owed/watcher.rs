@@ -1,0 +1,114 @@
+//! The watcher notices expected files that have no job, and announces problems, findings and their ends.
+//!
+//! It changes no job. Any number of hosts can run it: each of its writes repeats what was checked, so everything is
+//! announced once. Pages, the doctor and the metrics do not depend on it to know that a delivery has gone wrong.
+
+use std::time::Duration;
+
+use waybill_rules::job::model::Job;
+use waybill_rules::zone::Zone;
+use waybill_store::owed::problems::{self, FileState, Unannounced};
+use waybill_store::owed::{expected_files, findings, incidents};
+use waybill_store::{self as store, Pool, StoreError};
+
+use super::states::{general_cause, label, no_job_for};
+use crate::doctor::Examination;
+use crate::error::OperationError;
+use crate::explain;
+
+/// The most problems that one run announces, so that a large outage does not delay a shutdown.
+const MOST_PROBLEMS: u16 = 500;
+/// An incident that keeps growing is announced after this many quiet times, and so is a finding that lasts that long.
+const LONGEST_WAIT: u32 = 4;
+
+#[derive(Clone)]
+pub struct Watcher {
+    /// Recovery's pool.
+    pub pool: Pool,
+    /// An incident is announced once no problem has joined it for this long.
+    pub quiet: Duration,
+    /// An unknown outcome is announced once it has lasted for this long.
+    pub unknown_for: Duration,
+}
+
+impl Watcher {
+    pub async fn run_once(&self) -> Result<(), StoreError> {
+        self.follow_expected_files().await?;
+        for problem in problems::unannounced(&self.pool, self.unknown_for, MOST_PROBLEMS).await? {
+            self.announce(&problem).await?;
+        }
+        incidents::announce(&self.pool, self.quiet, self.quiet.saturating_mul(LONGEST_WAIT)).await
+    }
+
+    /// Runs the doctor's checks, and records what they find.
+    pub async fn examine(&self) -> Result<(), OperationError> {
+        let found = Examination::read(&self.pool).await?.findings_to_announce();
+        Ok(findings::record(&self.pool, &found).await?)
+    }
+
+    async fn follow_expected_files(&self) -> Result<(), StoreError> {
+        // After an outage many due times have passed, and each round takes one for each destination.
+        const MOST_ROUNDS: usize = 100;
+        for _ in 0..MOST_ROUNDS {
+            let mut has_moved = false;
+            for passed in expected_files::passed(&self.pool).await? {
+                let Some(next) = passed.definition.next_after(passed.due_at.unwrap_or(passed.since)) else { continue };
+                expected_files::advance(&self.pool, &passed, next).await?;
+                has_moved = true;
+            }
+            if !has_moved {
+                break;
+            }
+        }
+        expected_files::match_jobs(&self.pool).await
+    }
+
+    async fn announce(&self, problem: &Unannounced) -> Result<(), StoreError> {
+        let job = match problem.job {
+            Some(job) => store::find_tenant_job(&self.pool, problem.tenant, job).await?,
+            None => None,
+        };
+        let why = self.cause(problem, job.as_ref()).await?;
+        if problems::announce(&self.pool, problem, &why, &common_cause(problem.state, &why, job.as_ref())).await? {
+            let (job, state) = (problem.job.map(tracing::field::display), label(problem.state));
+            tracing::warn!(problem = %problem.id, job, state, why, "a file that is owed needs a person (waybill status)");
+        }
+        Ok(())
+    }
+
+    /// The sentence leaves the installation by mail and chat, so it never has a value of a row.
+    async fn cause(&self, problem: &Unannounced, job: Option<&Job>) -> Result<String, StoreError> {
+        let own = match (job, problem.due_at) {
+            (Some(_), _) if problem.state == FileState::Overdue => None,
+            (Some(job), _) => {
+                let of_job = explain::cause_without_values(job, &store::events_of(&self.pool, job.id).await?);
+                let against = problem.contradiction.clone().filter(|_| problem.state == FileState::Contradicted);
+                // The cause of a failure is not what speaks against that failure.
+                if job.failure_reason.is_some() { against.or(of_job) } else { of_job.or(against) }
+            }
+            (None, due_at) => {
+                let zone = problem.time_zone.clone().and_then(|name| Zone::try_from(name).ok()).unwrap_or_default();
+                due_at.map(|due_at| no_job_for(due_at.0, &zone))
+            }
+        };
+        Ok(own.unwrap_or_else(|| general_cause(problem.state).unwrap_or("No cause is recorded.").to_owned()))
+    }
+}
+
+/// What problems of one cause have in common: their sentence, without the names and numbers of the one file.
+fn common_cause(state: FileState, why: &str, job: Option<&Job>) -> String {
+    // A missing file becomes an overdue one when its job is created late.
+    if matches!(state, FileState::Missing | FileState::Overdue) {
+        return "overdue".to_owned();
+    }
+    let names = job.into_iter().flat_map(|job| [job.expected.as_ref().map(|file| &file.name), Some(&job.delivery_key)]);
+    let names: Vec<_> = names.flatten().collect();
+    // A key such as `a` is also found within ordinary words, so it counts only between other characters than letters.
+    let has_name = |word: &str, name: &str| {
+        word.split_once(name)
+            .is_some_and(|(before, after)| !before.ends_with(char::is_alphabetic) && !after.starts_with(char::is_alphabetic))
+    };
+    let is_own = |word: &str| word.contains(char::is_numeric) || names.iter().any(|name| has_name(word, name));
+    let words: Vec<_> = why.split_whitespace().filter(|word| !is_own(word)).collect();
+    format!("{}: {}", label(state), words.join(" "))
+}

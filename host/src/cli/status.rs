@@ -1,0 +1,185 @@
+//! `waybill status`: how a day went, and what needs a person.
+
+use serde::Serialize;
+use uuid::Uuid;
+use waybill_api::requests::fields::Limit;
+use waybill_api::requests::installation::ListTenants;
+use waybill_api::requests::owed::{ShowAttention, ShowDay, ShowLastDays};
+use waybill_operations::owed::attention::{Attention, CONCERNS};
+use waybill_operations::owed::day::Day;
+use waybill_operations::owed::last_days::LastDays;
+use waybill_operations::owed::states::{FileState, Verdict, label};
+use waybill_operations::words::{bounded, sentence};
+use waybill_rules::job::status::Role;
+use waybill_rules::zone::Zone;
+use waybill_store::Timestamp;
+use waybill_store::owed::days::DueFile;
+use waybill_store::owed::problems::Problem;
+
+use crate::cli::arguments::{Tenant, TimeZone};
+use crate::cli::backend::Backend;
+use crate::cli::output::{Ended, Output, table};
+
+/// The text lists this many problems. `--json` has more.
+const MOST_PROBLEMS: usize = 20;
+
+/// Show how today went: each file that was or will be due, and what needs a person.
+#[derive(Debug, clap::Args)]
+#[command(
+    after_help = "Examples:\n  waybill status\n  waybill status yesterday --destination acme --time-zone Europe/Berlin\n\n\
+Exit code 0: all is well; 4: a file of that day went wrong, or something needs a person."
+)]
+pub(super) struct Status {
+    /// Another day: yesterday, tomorrow, tuesday or 2026-12-24.
+    day: Option<String>,
+    /// Only this destination, together with its last 30 days.
+    #[arg(long, value_name = "NAME")]
+    destination: Option<String>,
+    /// The most files to list, up to 500. Those that went wrong come first.
+    #[arg(long, default_value_t = 50, value_parser = clap::value_parser!(u16).range(1..=500))]
+    limit: u16,
+    #[command(flatten)]
+    time_zone: TimeZone,
+    #[command(flatten)]
+    tenant: Tenant,
+}
+
+#[derive(Serialize)]
+struct Report {
+    /// One for each tenant.
+    days: Vec<DayOfTenant>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    last_days: Option<LastDays>,
+    attention: Attention,
+}
+
+#[derive(Serialize)]
+struct DayOfTenant {
+    tenant: Uuid,
+    tenant_name: String,
+    #[serde(flatten)]
+    day: Day,
+}
+
+impl Status {
+    pub async fn run(self, backend: &Backend, output: Output) -> anyhow::Result<Ended> {
+        let mut session = backend.open(Role::Reader, &self.tenant, None).await?;
+        let all = session.call(ListTenants {}).await?;
+        let is_named = |typed: &str, id: Uuid, names: &[String]| {
+            id.to_string().eq_ignore_ascii_case(typed) || names.iter().any(|name| name.eq_ignore_ascii_case(typed))
+        };
+        let request = || ShowDay {
+            date: self.day.clone(),
+            time_zone: self.time_zone.field(),
+            destination: self.destination.clone(),
+            limit: Limit(self.limit),
+            cursor: None,
+        };
+        let (mut days, mut last_days, mut attention) = (Vec::new(), None, session.call(ShowAttention {}).await?);
+        let named: Vec<_> = all
+            .iter()
+            .filter(|one| session.tenant().is_none_or(|typed| is_named(typed.trim(), one.tenant, &one.names)))
+            .collect();
+        if self.destination.is_some() || named.is_empty() {
+            // The request says what is wrong if the tenant is missing or unclear.
+            let request = ShowLastDays { destination: self.destination.clone(), time_zone: self.time_zone.field() };
+            last_days = session.call(request).await?.pop();
+        }
+        for one in &named {
+            session.choose_tenant(one.tenant);
+            let day = session.call(request()).await?;
+            let tenant_name = one.names.first().cloned().unwrap_or_else(|| one.tenant.to_string());
+            days.push(DayOfTenant { tenant: one.tenant, tenant_name, day });
+        }
+        let is_wanted = |tenant, destination| {
+            named.iter().any(|one| one.tenant == tenant) && last_days.as_ref().is_none_or(|last| last.destination == destination)
+        };
+        attention.problems.retain(|one| is_wanted(one.tenant, one.destination));
+        attention.concerns.retain(|one| is_wanted(one.tenant, one.destination));
+        let is_well = attention.is_empty() && days.iter().all(|one| one.day.verdict != Verdict::WentWrong && !one.day.held);
+        let report = Report { days, last_days, attention };
+        output.answer(&report, || report.in_words(&self.time_zone.zone, all.len() > 1))?;
+        Ok(if is_well { Ended::Done } else { Ended::Refused })
+    }
+}
+
+impl Report {
+    fn in_words(&self, zone: &Zone, names_tenants: bool) -> String {
+        let mut paragraphs = Vec::new();
+        for DayOfTenant { tenant_name, day, .. } in &self.days {
+            let tenant = if names_tenants { format!("{tenant_name}, ") } else { String::new() };
+            paragraphs.push(format!("{tenant}{} ({}): {}", day.date_in_words(), day.time_zone, day.headline));
+            paragraphs.extend(day.held.then(|| {
+                "The database was restored, so files may have been delivered that are not shown as such. See `waybill database show`.".to_owned()
+            }));
+            if !day.files.is_empty() {
+                let rows = day.files.iter().map(|file| row(file, &day.date, zone));
+                let more = if day.next.is_some() { "\nThere are more. Raise --limit, or choose a --destination." } else { "" };
+                paragraphs.push(table(["due", "partner", "file", "state"], rows).to_string() + more);
+            }
+        }
+        paragraphs.extend(self.last_days.as_ref().map(|last| strip(last, zone)));
+        let tenant_of = |tenant| self.days.iter().find(|one| names_tenants && one.tenant == tenant).map(|one| one.tenant_name.as_str());
+        let needs = &self.attention;
+        let mut lines = vec![if needs.is_empty() { "Nothing needs a person." } else { "Needs a person:" }.to_owned()];
+        lines.extend(needs.stopped.then(|| "  Nothing is delivered, because no worker or no upkeep runs. Start `waybill serve`.".to_owned()));
+        lines.extend(needs.problems.iter().take(MOST_PROBLEMS).map(|one| problem(one, tenant_of(one.tenant))));
+        if needs.problems.len() > MOST_PROBLEMS {
+            lines.push("  There are more files. `waybill job dismiss --destination NAME --dry-run --reason none` lists those of one destination.".to_owned());
+        }
+        lines.extend(needs.concerns.iter().map(|one| {
+            let (_, name, meaning) = CONCERNS.into_iter().find(|(kind, ..)| *kind == one.kind).unwrap_or_default();
+            let at = if one.subject == one.destination_name { String::new() } else { format!(" for {}", one.destination_name) };
+            format!("  {name}: {}{at}. {}", one.subject, one.why.as_deref().map_or(meaning.to_owned(), sentence))
+        }));
+        lines.extend(needs.findings.iter().map(|one| format!("  {}: {}", one.check, bounded(&one.finding, 300))));
+        if !needs.concerns.is_empty() || !needs.findings.is_empty() {
+            lines.push("  `waybill doctor` says what to do.".to_owned());
+        }
+        paragraphs.push(lines.join("\n"));
+        paragraphs.join("\n\n")
+    }
+}
+
+fn row(file: &DueFile, date: &str, zone: &Zone) -> [String; 4] {
+    let clock = |at: Timestamp| {
+        let local = zone.at(at.0);
+        local.strftime(if local.date().to_string() == date { "%R" } else { "%-d %b %R" }).to_string()
+    };
+    let state = match (file.state, file.delivered_at, &file.why) {
+        (FileState::Delivered, Some(at), _) => {
+            format!("Delivered {}{}", clock(at), if file.deadline.is_some_and(|deadline| at > deadline) { ", late" } else { "" })
+        }
+        (FileState::Planned, ..) | (_, _, None) => label(file.state).to_owned(),
+        (state, _, Some(why)) => format!("{}. {why}", label(state)),
+    };
+    let name = file.file.clone().or(file.delivery_key.clone()).unwrap_or_default();
+    [clock(file.due_at), file.destination_name.clone(), name, state]
+}
+
+fn problem(one: &Problem, tenant: Option<&str>) -> String {
+    let name = one.file.as_deref().or(one.delivery_key.as_deref()).unwrap_or("an expected file");
+    let tenant = tenant.map(|_| format!(" --tenant {}", one.tenant)).unwrap_or_default();
+    let command = match one.job {
+        Some(job) => format!("waybill job explain {job}"),
+        None => format!("If it will not come: waybill job dismiss {}{tenant} --reason WHY --as YOU", one.id),
+    };
+    let why = one.why.as_deref().unwrap_or_default();
+    format!("  {}: {name} for {}. {why}\n    {command}", label(one.state), one.destination_name)
+}
+
+fn strip(last: &LastDays, zone: &Zone) -> String {
+    let mark = |verdict| match verdict {
+        Verdict::WentWrong => 'X',
+        Verdict::Unfinished => '~',
+        Verdict::Delivered => '+',
+        Verdict::NothingSent => '.',
+    };
+    let time = |at: Option<Timestamp>| at.map_or("none".to_owned(), |at| zone.at(at.0).strftime("%A %-d %B, %R").to_string());
+    format!(
+        "Last 30 days:   {}  (+ delivered, X went wrong, ~ unfinished)\nLast delivery:  {}\nNext due:       {}",
+        last.days.iter().map(|day| mark(day.verdict)).collect::<String>(),
+        time(last.last_delivered_at),
+        time(last.next_due_at)
+    )
+}

@@ -1,0 +1,177 @@
+//! The files that were due on a day, and what is needed to work out those that will be.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use sqlx::types::Json;
+use time::OffsetDateTime;
+use uuid::Uuid;
+use waybill_rules::expected::ExpectedFiles;
+
+use super::problems::FileState;
+use crate::database::error::StoreError;
+use crate::database::pools::Pool;
+use crate::database::statement::run;
+use crate::database::timestamp::Timestamp;
+
+/// A file that was or will be due.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct DueFile {
+    pub destination: Uuid,
+    pub destination_name: String,
+    /// The time of its scheduled run, or else its deadline, or else the time from which it could start.
+    pub due_at: Timestamp,
+    pub state: FileState,
+    /// Null while it has no job.
+    pub delivery_key: Option<String>,
+    /// The job that shows how the delivery stands.
+    pub job: Option<Uuid>,
+    /// The id by which an expected file without a job can be dismissed.
+    pub problem: Option<Uuid>,
+    /// The file's name, once it has one.
+    pub file: Option<String>,
+    pub rows: Option<u64>,
+    pub deadline: Option<Timestamp>,
+    /// When the file got its final name, if it is recorded as delivered and that time is on record.
+    pub delivered_at: Option<Timestamp>,
+    /// Why it is not delivered, in a sentence.
+    pub why: Option<String>,
+}
+
+#[derive(Debug, Deserialize)]
+pub struct DueFiles {
+    /// Those that went wrong come first, and the others by their time.
+    pub listed: Vec<DueFile>,
+    pub counts: BTreeMap<FileState, u32>,
+}
+
+/// Counts the files that were due in a span of time, and lists the first `most`.
+pub async fn due_files(
+    pool: &Pool,
+    tenant: Uuid,
+    destinations: Option<&[Uuid]>,
+    span: &Range<OffsetDateTime>,
+    went_wrong: &[FileState],
+    most: u32,
+) -> Result<DueFiles, StoreError> {
+    let query = sqlx::query_file_scalar!(
+        "src/owed/due_files.sql",
+        tenant,
+        destinations,
+        span.start,
+        span.end,
+        went_wrong as _,
+        i64::from(most)
+    );
+    Ok(run!(pool, "due_files", query.fetch_one)?.0)
+}
+
+/// How many files of a destination, on one day, are in one state.
+#[derive(Debug)]
+pub struct DayCount {
+    pub destination: Uuid,
+    /// Counted from 0.
+    pub day: i32,
+    pub state: FileState,
+    pub count: i64,
+}
+
+/// Counts the files of each day. `bounds` has the start of each day, and then the end of the last.
+pub async fn counts_by_day(
+    pool: &Pool,
+    tenant: Uuid,
+    destinations: &[Uuid],
+    bounds: &[OffsetDateTime],
+) -> Result<Vec<DayCount>, StoreError> {
+    let query = sqlx::query_as!(
+        DayCount,
+        r#"-- store::counts_by_day
+           SELECT destination AS "destination!", width_bucket(due_at, $3::timestamptz[]) - 1 AS "day!", state AS "state!: _", count(*) AS "count!"
+           FROM files_due($1, $2, ($3::timestamptz[])[1], $3[cardinality($3)]) GROUP BY 1, 2, 3"#,
+        tenant,
+        destinations,
+        bounds
+    );
+    run!(pool, "counts_by_day", query.fetch_all)
+}
+
+/// The times at which files of a destination will be due: those of a schedule, or of its expected files.
+#[derive(Debug)]
+pub struct Plan {
+    pub destination: Uuid,
+    pub destination_name: String,
+    /// Null for expected files.
+    pub schedule: Option<String>,
+    pub times: Json<ExpectedFiles>,
+    /// The files that were due up to this time have a job, or are on record as missing.
+    pub done_through: OffsetDateTime,
+}
+
+pub async fn plans(pool: &Pool, tenant: Uuid, destinations: Option<&[Uuid]>) -> Result<Vec<Plan>, StoreError> {
+    let query = sqlx::query_as!(
+        Plan,
+        r#"-- store::plans
+           SELECT id AS destination, name AS destination_name, schedule, done_through AS "done_through!",
+                  jsonb_build_object('cron', definition -> 'cron', 'time_zone', definition -> 'time_zone',
+                                     'days_off', definition -> 'days_off') AS "times!: _"
+           FROM (SELECT destination_id, name AS schedule, definition, greatest(since, last_occurrence) AS done_through FROM schedules
+                 UNION ALL
+                 SELECT destination_id, NULL, definition,
+                        CASE WHEN expected_delivery(destination_id, counts_from, due_at) IS NULL THEN since ELSE due_at END
+                 FROM expected_files) AS plan
+           JOIN destinations ON id = destination_id
+           WHERE tenant_id = $1 AND enabled AND coalesce(id = ANY ($2), true)"#,
+        tenant,
+        destinations
+    );
+    run!(pool, "plans", query.fetch_all)
+}
+
+/// A destination's last delivery, and the next that already has a job.
+#[derive(Debug)]
+pub struct LastAndNext {
+    pub destination: Uuid,
+    pub last_job: Option<Uuid>,
+    pub last_at: Option<Timestamp>,
+    pub next_at: Option<Timestamp>,
+}
+
+pub async fn last_and_next(pool: &Pool, tenant: Uuid, destinations: &[Uuid]) -> Result<Vec<LastAndNext>, StoreError> {
+    let query = sqlx::query_as!(
+        LastAndNext,
+        r#"-- store::last_and_next
+           SELECT destinations.id AS destination, last.id AS "last_job?", last.publish_intended_at AS "last_at?: _",
+                  (SELECT min(greatest(created_at, not_before)) FROM export_jobs
+                   WHERE destination_id = destinations.id AND status IN ('Queued', 'Running', 'Delivering')) AS "next_at?: _"
+           FROM destinations
+           LEFT JOIN LATERAL (
+               -- Jobs are delivered in about the order of their creation, which is the order that an index has.
+               SELECT * FROM (SELECT id, publish_intended_at FROM export_jobs
+                              WHERE destination_id = destinations.id AND status = 'Completed' AND publish_intended_at IS NOT NULL
+                              ORDER BY created_at DESC LIMIT 20) AS newest
+               ORDER BY publish_intended_at DESC LIMIT 1) AS last ON true
+           WHERE tenant_id = $1 AND destinations.id = ANY ($2)"#,
+        tenant,
+        destinations
+    );
+    run!(pool, "last_and_next", query.fetch_all)
+}
+
+/// The database's time, and whether its record is up to date.
+#[derive(Debug)]
+pub struct Present {
+    /// The database was restored, and no person has accepted that yet.
+    pub is_held: bool,
+    pub now: OffsetDateTime,
+}
+
+pub async fn present(pool: &Pool) -> Result<Present, StoreError> {
+    let query = sqlx::query_as!(
+        Present,
+        r#"-- store::present
+           SELECT installation_is_held() AS "is_held!", clock_timestamp() AS "now!""#
+    );
+    run!(pool, "present", query.fetch_one)
+}

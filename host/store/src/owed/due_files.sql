@@ -1,0 +1,23 @@
+-- store::due_files
+WITH due AS MATERIALIZED (SELECT * FROM files_due($1, $2, $3, $4))
+SELECT jsonb_build_object(
+    'counts', (SELECT coalesce(jsonb_object_agg(state, count), '{}') FROM (SELECT state, count(*) FROM due GROUP BY state) AS counted),
+    'listed', ARRAY(
+        SELECT jsonb_build_object(
+            'destination', page.destination, 'destination_name', (SELECT name FROM destinations WHERE id = page.destination),
+            'due_at', page.due_at, 'state', page.state, 'delivery_key', page.key, 'job', page.job, 'problem', page.problem,
+            'file', job.expected_file_name, 'rows', job.row_count,
+            'deadline', (SELECT deadline FROM deliveries WHERE tenant_id = $1 AND delivery_key = page.key),
+            'delivered_at', CASE WHEN job.status = 'Completed' THEN job.publish_intended_at END,
+            'why', CASE WHEN page.period IS NOT NULL THEN (
+                            SELECT CASE WHEN closed_at IS NULL THEN format('The run got no job, because %s.', why)
+                                        ELSE format('%s skipped this run.', closed_by) END
+                            FROM open_periods WHERE id = page.period)
+                        WHEN page.state <> 'delivered' THEN (
+                            SELECT CASE WHEN page.state = 'dismissed' THEN format('%s dismissed it: %s', dismissed_by, dismissed_because)
+                                        WHEN state = page.state AND job_id IS NOT DISTINCT FROM page.job THEN why END
+                            FROM problems WHERE id = page.problem OR (tenant_id = $1 AND delivery_key = page.key)
+                            ORDER BY closed_at DESC NULLS FIRST LIMIT 1) END)
+        FROM (SELECT *, state = ANY ($5) AS went_wrong FROM due ORDER BY went_wrong DESC, due_at, destination, key LIMIT $6) AS page
+        LEFT JOIN export_jobs AS job ON job.id = page.job
+        ORDER BY page.went_wrong DESC, page.due_at, page.destination, page.key)) AS "files!: Json<DueFiles>"

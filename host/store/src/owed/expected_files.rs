@@ -1,0 +1,52 @@
+//! Moves each destination on from one expected file to the next, and ties jobs to those files.
+
+use sqlx::types::Json;
+use time::OffsetDateTime;
+use uuid::Uuid;
+use waybill_rules::expected::{ExpectedFile, ExpectedFiles};
+
+use crate::database::error::StoreError;
+use crate::database::pools::Pool;
+use crate::database::statement::run;
+
+/// A destination whose expected file has become due, or whose first one is not worked out yet.
+#[derive(Debug)]
+pub struct Passed {
+    pub destination: Uuid,
+    pub definition: Json<ExpectedFiles>,
+    pub since: OffsetDateTime,
+    pub due_at: Option<OffsetDateTime>,
+}
+
+/// During a hold none has passed, because its job may be among those that the database has lost.
+pub async fn passed(pool: &Pool) -> Result<Vec<Passed>, StoreError> {
+    let query = sqlx::query_as!(
+        Passed,
+        r#"-- store::passed_expected_files
+           SELECT destination_id AS destination, definition AS "definition: _", since, due_at FROM expected_files
+           WHERE coalesce(due_at <= statement_timestamp(), true) AND NOT installation_is_held()"#
+    );
+    run!(pool, "passed_expected_files", query.fetch_all)
+}
+
+pub async fn advance(pool: &Pool, passed: &Passed, next: ExpectedFile) -> Result<(), StoreError> {
+    let query = sqlx::query!(
+        "-- store::advance_expected_file
+         SELECT FROM advance_expected_file($1, $2, $3, $4, $5)",
+        passed.destination,
+        &passed.definition as _,
+        passed.due_at,
+        next.due_at,
+        next.counts_from
+    );
+    run!(pool, "advance_expected_file", query.execute).map(drop)
+}
+
+/// Gives the job of each expected file its deadline.
+pub async fn match_jobs(pool: &Pool) -> Result<(), StoreError> {
+    let query = sqlx::query!(
+        "-- store::match_expected_files
+         SELECT FROM match_expected_files()"
+    );
+    run!(pool, "match_expected_files", query.execute).map(drop)
+}

@@ -1,0 +1,97 @@
+//! Announces incidents and their ends, and lists the channels of mail and chat that tell of them.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+
+use super::problems::FileState;
+use crate::database::error::StoreError;
+use crate::database::pools::Pool;
+use crate::database::statement::run;
+
+/// The problems that have one cause, or the findings of one of the doctor's checks.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct Incident {
+    pub id: i64,
+    /// How many problems or findings it had when it was announced.
+    pub count: u32,
+    /// The state of its problems. Null for findings.
+    pub state: Option<FileState>,
+    /// How many destinations those problems are at.
+    pub destinations: u32,
+    /// The first ten of its problems.
+    pub files: Vec<IncidentFile>,
+    /// The doctor's check. Null for problems.
+    pub check: Option<String>,
+    /// The first ten of its findings.
+    pub findings: Vec<String>,
+    /// At its end, how many of its members were `delivered`, `nothing_to_send`, `canceled`, `dismissed` or `acknowledged`.
+    pub outcomes: BTreeMap<String, u32>,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct IncidentFile {
+    pub destination: Uuid,
+    pub destination_name: String,
+    pub job: Option<Uuid>,
+    pub delivery_key: Option<String>,
+    pub file: Option<String>,
+}
+
+/// Closes the problems whose file is no longer owed. Then announces the incidents that have ended, those whose problems
+/// have not grown for `quiet`, and all that have lasted for `longest`.
+pub async fn announce(pool: &Pool, quiet: Duration, longest: Duration) -> Result<(), StoreError> {
+    // Two transactions, so that no host holds problems while it waits for the lock on incidents.
+    let query = sqlx::query!(
+        "-- store::close_problems
+         SELECT FROM close_problems()"
+    );
+    run!(pool, "close_problems", query.execute)?;
+    let query = sqlx::query!(
+        "-- store::announce_incidents
+         SELECT FROM announce_incidents(make_interval(secs => $1), make_interval(secs => $2))",
+        quiet.as_secs_f64(),
+        longest.as_secs_f64()
+    );
+    run!(pool, "announce_incidents", query.execute).map(drop)
+}
+
+/// The names of the channels of mail and chat that hosts have registered.
+pub async fn channels(pool: &Pool) -> Result<Vec<String>, StoreError> {
+    let query = sqlx::query_scalar!(
+        "-- store::notify_channels
+         SELECT name FROM webhooks WHERE kind = 'notify' AND types <> '{}' ORDER BY name"
+    );
+    run!(pool, "notify_channels", query.fetch_all)
+}
+
+/// Puts a test message into the outbox, and returns its id. `None` if there is no such channel.
+pub async fn send_test(pool: &Pool, channel: &str) -> Result<Option<Uuid>, StoreError> {
+    let query = sqlx::query_scalar!(
+        "-- store::send_test_message
+         SELECT send_test_message($1)",
+        channel
+    );
+    run!(pool, "send_test_message", query.fetch_one)
+}
+
+/// How far an entry of the outbox has come.
+#[derive(Debug)]
+pub struct Progress {
+    pub is_sent: bool,
+    pub last_error_code: Option<String>,
+}
+
+pub async fn progress(pool: &Pool, message: Uuid) -> Result<Progress, StoreError> {
+    let query = sqlx::query_as!(
+        Progress,
+        r#"-- store::message_progress
+           SELECT finished_at IS NOT NULL AS "is_sent!", last_error_code FROM outbox_claims WHERE message_id = $1"#,
+        message
+    );
+    run!(pool, "message_progress", query.fetch_one)
+}

@@ -1,0 +1,16 @@
+-- store::list_problems
+WITH open AS MATERIALIZED (
+    SELECT * FROM open_problems
+    WHERE needs_person AND coalesce(tenant_id = ANY ($1), true) AND coalesce(destination_id = $2, true))
+SELECT jsonb_build_object(
+    'counts', ARRAY(SELECT jsonb_build_object('destination', destination_id, 'state', state, 'count', count(*))
+                    FROM open GROUP BY destination_id, state),
+    'listed', ARRAY(
+        SELECT jsonb_build_object(
+            'id', id, 'tenant', tenant_id, 'destination', destination_id,
+            'destination_name', (SELECT name FROM destinations WHERE id = destination_id),
+            'delivery_key', delivery_key, 'job', job_id, 'file', file, 'state', state, 'late', is_late, 'due_at', due_at, 'since', opened_at,
+            'why', (SELECT why FROM problems WHERE id = ranked.id AND is_announced))
+        FROM (SELECT *, row_number() OVER (PARTITION BY state ORDER BY opened_at DESC) AS place FROM open) AS ranked
+        WHERE place <= $3
+        ORDER BY opened_at DESC)) AS "problems!: Json<Problems>"

@@ -1,0 +1,7 @@
+//! What is owed and was not delivered, and how people learn of it.
+
+pub mod days;
+pub mod expected_files;
+pub mod findings;
+pub mod incidents;
+pub mod problems;

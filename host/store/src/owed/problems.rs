@@ -1,0 +1,195 @@
+//! The files that are owed and were not delivered. The SQL function `delivery_state` is their one definition.
+
+use std::time::Duration;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use sqlx::types::Json;
+use uuid::Uuid;
+
+use crate::database::error::StoreError;
+use crate::database::pools::Pool;
+use crate::database::statement::run;
+use crate::database::timestamp::Timestamp;
+
+/// How a file stands, with all the jobs of its delivery key taken together.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema, sqlx::Type)]
+#[serde(rename_all = "snake_case")]
+#[sqlx(type_name = "text", rename_all = "snake_case")]
+pub enum FileState {
+    /// The partner refused it, or other evidence speaks against its recorded outcome.
+    Contradicted,
+    /// It may or may not have arrived.
+    Unknown,
+    Failed,
+    /// A rule kept it from being sent.
+    Rejected,
+    /// It was due, and no job was created for it.
+    Missing,
+    /// It is on its way, and has missed its deadline.
+    Overdue,
+    /// It was not delivered, and a person's replacement is on its way.
+    Replacing,
+    Sending,
+    /// Its job is queued, or a standing order will replace its job.
+    Waiting,
+    /// It will be due, and has no job yet.
+    Planned,
+    Delivered,
+    NothingToSend,
+    /// A person has said that nobody needs to act on it.
+    Dismissed,
+    Canceled,
+}
+
+/// A file that needs a person.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct Problem {
+    pub id: Uuid,
+    pub tenant: Uuid,
+    pub destination: Uuid,
+    pub destination_name: String,
+    /// Null for an expected file that has no job.
+    pub delivery_key: Option<String>,
+    /// The job that shows how the delivery stands.
+    pub job: Option<Uuid>,
+    /// The file's name, once it has one.
+    pub file: Option<String>,
+    pub state: FileState,
+    /// It has missed its deadline.
+    pub late: bool,
+    /// When an expected file was due.
+    pub due_at: Option<Timestamp>,
+    pub since: Timestamp,
+    /// The cause, in a sentence.
+    pub why: Option<String>,
+}
+
+/// Some of the problems, and how many there are.
+#[derive(Debug, Clone, Default, Deserialize)]
+pub struct Problems {
+    /// The newest first.
+    pub listed: Vec<Problem>,
+    pub counts: Vec<ProblemCount>,
+}
+
+#[derive(Debug, Clone, Deserialize)]
+pub struct ProblemCount {
+    pub destination: Uuid,
+    pub state: FileState,
+    pub count: u32,
+}
+
+/// Lists at most `most` problems of each state, of some tenants or of all. Each has the cause that was announced, if any.
+pub async fn list(
+    pool: &Pool,
+    tenants: Option<&[Uuid]>,
+    destination: Option<Uuid>,
+    most: u16,
+) -> Result<Problems, StoreError> {
+    let query = sqlx::query_file_scalar!("src/owed/list_problems.sql", tenants, destination, i64::from(most));
+    Ok(run!(pool, "list_problems", query.fetch_one)?.0)
+}
+
+/// A problem that has not been announced in its present state.
+#[derive(Debug)]
+pub struct Unannounced {
+    pub id: Uuid,
+    pub tenant: Uuid,
+    pub job: Option<Uuid>,
+    pub state: FileState,
+    pub due_at: Option<Timestamp>,
+    /// The time zone in which the destination's files are expected.
+    pub time_zone: Option<String>,
+    /// What the latest contradiction of the job says.
+    pub contradiction: Option<String>,
+}
+
+/// Lists the problems to announce. An unknown outcome is listed only once it has lasted for `unknown_for`, because most
+/// settle by themselves. During a hold none is listed, because the record may be out of date.
+pub async fn unannounced(pool: &Pool, unknown_for: Duration, most: u16) -> Result<Vec<Unannounced>, StoreError> {
+    let query = sqlx::query_as!(
+        Unannounced,
+        r#"-- store::unannounced_problems
+           SELECT id AS "id!", tenant_id AS "tenant!", job_id AS job, state AS "state!: _", due_at AS "due_at: _",
+                  (SELECT definition ->> 'time_zone' FROM expected_files WHERE destination_id = problem.destination_id) AS time_zone,
+                  latest_contradiction(job_id) AS contradiction
+           FROM open_problems AS problem
+           WHERE needs_person AND NOT is_announced AND state <> 'replacing' AND NOT installation_is_held()
+             AND (state <> 'unknown' OR is_late OR raised_at <= statement_timestamp() - make_interval(secs => $1))
+           ORDER BY opened_at LIMIT $2"#,
+        unknown_for.as_secs_f64(),
+        i64::from(most)
+    );
+    run!(pool, "unannounced_problems", query.fetch_all)
+}
+
+/// Announces a problem, and adds it to the incident of its `cause`. False if it has changed, or another host was faster.
+pub async fn announce(pool: &Pool, problem: &Unannounced, why: &str, cause: &str) -> Result<bool, StoreError> {
+    let query = sqlx::query_scalar!(
+        r#"-- store::announce_problem
+           SELECT announce_problem($1, $2, $3, $4, $5) AS "announced!""#,
+        problem.id,
+        problem.state as _,
+        problem.job,
+        why,
+        cause
+    );
+    run!(pool, "announce_problem", query.fetch_one)
+}
+
+/// What came of a dismissal.
+#[derive(Debug, Deserialize)]
+pub struct Dismissal {
+    pub outcome: DismissalOutcome,
+    pub found_state: Option<FileState>,
+    pub found_job: Option<Uuid>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
+pub enum DismissalOutcome {
+    Dismissed,
+    NothingToDismiss,
+    OutcomeUnknown,
+    /// Another job of the delivery shows how it stands.
+    AnotherJob,
+}
+
+/// Dismisses the problem that has this id, or that of the job with this id.
+pub async fn dismiss(pool: &Pool, tenant: Uuid, id: Uuid, person: &str, reason: &str) -> Result<Dismissal, StoreError> {
+    let query = sqlx::query_scalar!(
+        r#"-- store::dismiss_problem
+           SELECT to_jsonb(dismissal) AS "dismissal!: Json<Dismissal>" FROM dismiss_problem($1, $2, $3, $4) AS dismissal"#,
+        tenant,
+        id,
+        person,
+        reason
+    );
+    Ok(run!(pool, "dismiss_problem", query.fetch_one)?.0)
+}
+
+/// The latest problem of a delivery, if it needs a person or was dismissed.
+#[derive(Debug, Clone)]
+pub struct ProblemOfDelivery {
+    /// The job that it is about.
+    pub job: Option<Uuid>,
+    /// It needs a person, who can also dismiss it.
+    pub can_be_dismissed: bool,
+    pub dismissed_by: Option<String>,
+    pub dismissed_because: Option<String>,
+}
+
+pub async fn of_delivery(pool: &Pool, tenant: Uuid, key: &str) -> Result<Option<ProblemOfDelivery>, StoreError> {
+    let query = sqlx::query_as!(
+        ProblemOfDelivery,
+        r#"-- store::problem_of_delivery
+           SELECT coalesce(open.job_id, latest.job_id) AS job, coalesce(open.state <> 'unknown', false) AS "can_be_dismissed!",
+                  dismissed_by AS "dismissed_by?", dismissed_because AS "dismissed_because?"
+           FROM (SELECT * FROM problems WHERE tenant_id = $1 AND delivery_key = $2 ORDER BY closed_at DESC NULLS FIRST LIMIT 1) AS latest
+           LEFT JOIN open_problems AS open ON open.tenant_id = $1 AND open.delivery_key = $2
+           WHERE open.needs_person OR closed_as = 'dismissed'"#,
+        tenant,
+        key
+    );
+    run!(pool, "problem_of_delivery", query.fetch_optional)
+}

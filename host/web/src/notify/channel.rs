@@ -1,0 +1,120 @@
+//! One channel of mail or chat, and its drain.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio_util::sync::CancellationToken;
+use url::Url;
+use uuid::Uuid;
+use waybill_outbox::{DispatcherSettings, Drain, DrainPolicy, Emission, Emitter};
+use waybill_store::{ClaimedEntry, Pool, events};
+use waybill_telemetry::log::error_chain;
+
+use super::chat;
+use super::mail::Mailer;
+use super::message::Message;
+use super::settings::{ChannelKind, Notify};
+use crate::client::http_client;
+use crate::links::ConsoleAddress;
+use crate::settings::{SettingError, protected_url, secret};
+use crate::webhooks::post;
+
+/// The events that become messages.
+pub const EVENTS: [&str; 2] = ["incident.opened", "incident.closed"];
+
+const ANSWER_WITHIN_SECONDS: u64 = 15;
+/// With the waits between them, this many failures take more than a day.
+const MOST_FAILURES: i32 = 100;
+
+pub struct Channel {
+    name: String,
+    console: ConsoleAddress,
+    receiver: Receiver,
+}
+
+enum Receiver {
+    Mail(Box<Mailer>),
+    Chat { client: reqwest::Client, url: Url, document: fn(&Message) -> serde_json::Value },
+}
+
+impl Channel {
+    /// Checks the settings, and reads the secret.
+    pub fn new(settings: &Notify, console: ConsoleAddress) -> Result<Self, SettingError> {
+        let table = format!("[[notify]] {}:", settings.name);
+        let read_secret = || secret(&table, settings.secret_file.as_deref(), settings.secret_env.as_deref());
+        let chat = |document| {
+            if settings.smtp_url.is_some() || settings.from.is_some() || !settings.to.is_empty() || settings.ca_file.is_some() {
+                return Err(SettingError(format!("{table} smtp_url, from, to and ca_file are only for kind = \"mail\"")));
+            }
+            let url = protected_url(&format!("{table} its secret is the address of an incoming webhook, which"), &read_secret()?)?;
+            Ok(Receiver::Chat { client: http_client(ANSWER_WITHIN_SECONDS)?, url, document })
+        };
+        let receiver = match settings.kind {
+            ChannelKind::Mail => Receiver::Mail(Box::new(Mailer::new(settings, &table, read_secret)?)),
+            ChannelKind::Slack => chat(chat::slack)?,
+            ChannelKind::Teams => chat(chat::teams)?,
+        };
+        Ok(Self { name: settings.name.clone(), console, receiver })
+    }
+
+    /// Sends a test message at once, without the outbox. The error says why it was not accepted.
+    pub async fn test(&self) -> Result<(), String> {
+        let message = Message::test(&self.name, &self.console);
+        match tokio::time::timeout(Duration::from_secs(2 * ANSWER_WITHIN_SECONDS), self.send(Uuid::new_v4(), &message)).await {
+            Ok(Emission::Published(_)) => Ok(()),
+            Ok(Emission::Deferred { after, .. }) => Err(format!("its server asks to wait for {} s", after.as_secs())),
+            Ok(Emission::Failed { why, .. }) => Err(why),
+            Err(_) => Err("its server did not answer in time".to_owned()),
+        }
+    }
+
+    /// The channel's drain, over the dispatcher's pool.
+    pub fn drain(self, pool: Pool, owner: &str, policy: DrainPolicy, stop: CancellationToken) -> Drain {
+        let settings = DispatcherSettings {
+            // One at a time keeps messages in order, and within the rates that chats allow.
+            page: 1,
+            publish_timeout: Duration::from_secs(2 * ANSWER_WITHIN_SECONDS),
+            first_retry: Duration::from_secs(5),
+            longest_retry: Duration::from_mins(20),
+            ..DispatcherSettings::new(owner)
+        };
+        Drain {
+            channel: format!("notify:{}", self.name),
+            pool: pool.clone(),
+            emitter: Arc::new(Sender { pool, channel: self }),
+            policy: DrainPolicy { max_failures: policy.max_failures.and(Some(MOST_FAILURES)), ..policy },
+            settings,
+            stop,
+        }
+    }
+
+    async fn send(&self, id: Uuid, message: &Message) -> Emission {
+        match &self.receiver {
+            Receiver::Mail(mailer) => mailer.send(id, message).await,
+            Receiver::Chat { client, url, document } => post(client.post(url.clone()).json(&document(message))).await,
+        }
+    }
+}
+
+struct Sender {
+    pool: Pool,
+    channel: Channel,
+}
+
+#[async_trait::async_trait]
+impl Emitter for Sender {
+    async fn emit(&self, page: &[ClaimedEntry]) -> Vec<Emission> {
+        let (channel, mut emissions) = (&self.channel, Vec::new());
+        for entry in page {
+            emissions.push(match events::of_message(&self.pool, entry.message).await {
+                Ok(event) => {
+                    let message = Message::of(&event, &channel.console);
+                    let message = message.unwrap_or_else(|| Message::test(&channel.name, &channel.console));
+                    channel.send(entry.message, &message).await
+                }
+                Err(error) => Emission::Failed { code: "event_unreadable", why: error_chain(&error) },
+            });
+        }
+        emissions
+    }
+}

@@ -1,0 +1,129 @@
+//! What is said of an incident and of its end, for any channel.
+
+use waybill_operations::owed::states::FileState;
+use waybill_operations::words::{bounded, counted};
+use waybill_store::events::Event;
+use waybill_store::owed::incidents::{Incident, IncidentFile};
+
+use crate::links::ConsoleAddress;
+
+/// The most characters of a name, and of a sentence.
+const MOST_OF_A_NAME: usize = 100;
+const MOST_OF_A_SENTENCE: usize = 600;
+
+/// Plain text, each piece in one line.
+#[derive(Debug)]
+pub(super) struct Message {
+    pub title: String,
+    pub paragraphs: Vec<Paragraph>,
+}
+
+#[derive(Debug)]
+pub(super) struct Paragraph {
+    pub text: String,
+    /// A page of the console. It has no text from outside in it.
+    pub link: Option<String>,
+}
+
+fn paragraph(text: &str, link: Option<String>) -> Paragraph {
+    Paragraph { text: bounded(text, MOST_OF_A_SENTENCE), link }
+}
+
+impl Message {
+    pub fn test(channel: &str, console: &ConsoleAddress) -> Self {
+        let text = format!("The channel {channel} works. Waybill will write here when a file or the service needs a person.");
+        let mut paragraphs = vec![paragraph(&text, console.page("/"))];
+        if console.page("/").is_none() {
+            paragraphs.push(paragraph("Set [http] public_url, so that messages link to the console.", None));
+        }
+        Self { title: "This is a test message".to_owned(), paragraphs }
+    }
+
+    /// `None` if the event is not about an incident.
+    pub fn of(event: &Event, console: &ConsoleAddress) -> Option<Self> {
+        let (incident, why) = (event.data.incident.as_ref()?, event.data.why.as_deref().unwrap_or_default());
+        let has_ended = event.kind == "incident.closed";
+        let (title, mut paragraphs) = match &incident.check {
+            Some(check) => of_findings(incident, check, console),
+            None => of_files(incident, event, console),
+        };
+        if has_ended {
+            let (word, how) = ending(incident);
+            let cause = incident.check.is_none().then(|| paragraph(&format!("The cause was: {why}"), None));
+            paragraphs = [paragraph(&how, None)].into_iter().chain(cause).chain(paragraphs).collect();
+            return Some(Self { title: format!("{word}: {title}"), paragraphs });
+        }
+        paragraphs.insert(if incident.check.is_some() { paragraphs.len() } else { 0 }, paragraph(why, None));
+        paragraphs.push(paragraph("You will get one more message about this, when it has ended.", None));
+        Some(Self { title, paragraphs })
+    }
+}
+
+fn of_findings(incident: &Incident, check: &str, console: &ConsoleAddress) -> (String, Vec<Paragraph>) {
+    let mut paragraphs: Vec<_> = incident.findings.iter().map(|finding| paragraph(finding, None)).collect();
+    paragraphs.extend(more(incident, incident.findings.len(), "waybill doctor", None));
+    if let Some(last) = paragraphs.last_mut() {
+        last.link = console.page("/system");
+    }
+    let title = match check {
+        "needs_attention" => "Deliveries wait until somebody fixes their destination".to_owned(),
+        "bundles" => "A host has refused a bundle".to_owned(),
+        "oldest_queued" | "unserved" => "Jobs are due and do not start".to_owned(),
+        "small_export" => "An export waits for an approval".to_owned(),
+        "restore" => "All jobs are held after a restore of the database".to_owned(),
+        other => format!("The check \"{}\" has found something", other.replace('_', " ")),
+    };
+    (title, paragraphs)
+}
+
+fn of_files(incident: &Incident, event: &Event, console: &ConsoleAddress) -> (String, Vec<Paragraph>) {
+    let partner = |file: &IncidentFile| bounded(&file.destination_name, MOST_OF_A_NAME);
+    let name = |file: &IncidentFile| {
+        bounded(file.file.as_ref().or(file.delivery_key.as_ref()).map_or("An expected file", String::as_str), MOST_OF_A_NAME)
+    };
+    let subject = match (incident.files.as_slice(), incident.destinations) {
+        ([only], _) => format!("{} for {}", name(only), partner(only)),
+        ([first, ..], 1) => format!("{} files for {}", incident.count, partner(first)),
+        (_, partners) => format!("{} files for {partners} partners", incident.count),
+    };
+    let [one, several] = match incident.state {
+        Some(FileState::Missing | FileState::Overdue) => ["is overdue", "are overdue"],
+        Some(FileState::Unknown) => ["may or may not have arrived"; 2],
+        Some(FileState::Contradicted) => ["is disputed", "are disputed"],
+        _ => ["was not delivered", "were not delivered"],
+    };
+    let line = |file: &IncidentFile| {
+        let link = console.about(event.data.tenant, file.destination, file.job);
+        let command = file.job.filter(|_| link.is_none()).map(|job| format!(" (waybill job explain {job})"));
+        paragraph(&format!("{} for {}{}", name(file), partner(file), command.unwrap_or_default()), link)
+    };
+    let mut paragraphs: Vec<_> = incident.files.iter().map(line).collect();
+    paragraphs.extend(more(incident, incident.files.len(), "waybill status", console.page("/")));
+    (format!("{subject} {}", if incident.count == 1 { one } else { several }), paragraphs)
+}
+
+fn more(incident: &Incident, listed: usize, command: &str, link: Option<String>) -> Option<Paragraph> {
+    let more = (incident.count as usize).checked_sub(listed).filter(|more| *more > 0)?;
+    Some(paragraph(&format!("There are {more} more, which `{command}` shows."), link))
+}
+
+/// A word for the title, and a sentence that says how the incident ended. Only a delivery counts as resolved.
+fn ending(incident: &Incident) -> (&'static str, String) {
+    if incident.check.is_some() {
+        return if incident.outcomes.contains_key("acknowledged") {
+            ("Acknowledged", "A person has acknowledged this. It is reported again when that runs out.".to_owned())
+        } else {
+            ("Resolved", "This is no longer found.".to_owned())
+        };
+    }
+    let sentences = incident.outcomes.iter().map(|(outcome, count)| {
+        let (files, was) = (counted(*count, "file"), if *count == 1 { "was" } else { "were" });
+        match outcome.as_str() {
+            "delivered" => format!("{files} {was} delivered in the end."),
+            "nothing_to_send" => format!("{files} turned out to have nothing to send."),
+            other => format!("{files} {was} {other} by a person."),
+        }
+    });
+    let is_resolved = incident.outcomes.keys().all(|outcome| outcome == "delivered");
+    (if is_resolved { "Resolved" } else { "Closed" }, sentences.collect::<Vec<_>>().join(" "))
+}
