@@ -31,6 +31,7 @@ dispatcher = { poll_milliseconds = 100 }
 recovery = { every_seconds = 1 }
 reconciler = { every_seconds = 1, first_wait_seconds = 1, longest_wait_seconds = 1 }
 sweeper = { every_seconds = 1 }
+watcher = { every_seconds = 1, checks_every_seconds = 2, quiet_seconds = 1 }
 ";
 
 /// A migrated [`Installation`] with the partner `acme`, whose in-process server can hold, refuse or collect at a chosen

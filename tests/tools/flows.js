@@ -112,11 +112,6 @@ export async function phoneCall(page) {
 }
 
 export async function cancellations(page) {
-  await open(page, 'leaving');
-  await becomes(page, 'Delivering');
-  await unfold(page, 'Other actions');
-  assert.equal(await page.getByRole('button', { name: /cancel/i }).count(), 0);
-
   const [, seen, unseen, gone] = await Promise.all(['plain', 'seen', 'unseen', 'gone'].map((key) => queue(page, key)));
   await open(page, 'plain');
   await act(page, 'Cancel the job', { Reason: HOSTILE });
@@ -135,7 +130,13 @@ export async function cancellations(page) {
   await post(page, `/jobs/${unseen.job}/cancellations`, {});
   await page.waitForTimeout(3000);
   await act(page, 'Start now', {}, /^Not possible/);
+  await follow(page, 'Audit');
+  assert((await download(page)).includes(`"'${HOSTILE}"`));
 
+  const leaving = await post(page, '/jobs', { destination: 'acme', delivery_key: 'leaving' });
+  await page.goto(`/jobs/${leaving.job}`);
+  await becomes(page, 'Delivering');
+  assert.equal(await page.getByRole('button', { name: /cancel/i, includeHidden: true }).count(), 0);
   await search(page, 'partner:acme');
   await follow(page, 'Cancel these');
   await sees(page, /too late: 1 job.*would be canceled: 1 job/);
@@ -146,8 +147,29 @@ export async function cancellations(page) {
   await sees(page, 'Had been canceled already: 1 job. Too late: 1 job.');
   await sees(page.getByRole('row', { name: /^leaving Too late/ }), 'may reach the partner');
   assert.equal(await page.getByRole('row', { name: /Queued|new-/ }).count(), 0);
-  await follow(page, 'Audit');
-  assert((await download(page)).includes(`"'${HOSTILE}"`));
+}
+
+/** Begins at the link in a mail about a failed export, whose cause has been fixed since. */
+export async function missedFile(page) {
+  await sees(page.getByRole('region', { name: 'What happened' }), 'division by zero');
+  // The day of the run, which need not be today any more.
+  const day = `/?date=${(await page.locator('dd time').first().getAttribute('datetime')).slice(0, 10)}`;
+  const summary = page.getByRole('region', { name: 'How the day went' });
+  await page.goto(day);
+  await sees(summary, '1 file went wrong.');
+  await sees(page.getByRole('row', { name: /acme orders-\d+ Failed/ }), 'division by zero');
+  await accessible(page);
+  await follow(page, /^orders-/);
+  await press(page, 'Send it now');
+  await becomes(page, 'Completed');
+  await press(page, 'Copy the receipt');
+  assert.match(await page.evaluate('navigator.clipboard.readText()'), /^Delivered .* to \/orders-\d+\.csv: 1 row, /);
+  await page.goto(day);
+  await sees(summary, 'The one file of this day is delivered.');
+  assert.match(await summary.getAttribute('class'), /\bgood\b/);
+  assert.match(await download(page), /"acme","orders-\d+","orders-\d+\.csv","Delivered"/);
+  await page.goto('/partners');
+  await page.getByRole('link', { name: 'The one file of this day is delivered' }).waitFor();
 }
 
 export async function decisions(page) {
@@ -321,7 +343,7 @@ export async function tokens(page) {
 /** With the variable SCREENSHOTS, pictures go into that directory. */
 export async function everyPage(page) {
   await open(page, 'PO-4711');
-  const own = { overview: '/?period=1h', job: page.url(), partner: '/partners/harbor', new: '/new?destination=harbor' };
+  const own = { day: '/', charts: '/charts?period=1h', job: page.url(), partner: '/partners/harbor', new: '/new?destination=harbor' };
   const others = [
     'jobs',
     'jobs/cancel',

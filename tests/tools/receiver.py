@@ -1,6 +1,7 @@
 """Receives webhooks and traces on loopback, reads them with their own projects' libraries, and prints JSON lines.
 
-/hangs never answers, and every other webhook fails while there is a file called "down".
+/hangs never answers, /busy always asks to wait, and /slack and /teams take what a chat would. Every other webhook fails
+while there is a file called "down".
 """
 
 import json
@@ -25,6 +26,10 @@ class Receiver(BaseHTTPRequestHandler):
         body, status = self.rfile.read(int(self.headers["content-length"])), 200
         if self.path == "/hangs":
             threading.Event().wait()
+        elif self.path == "/busy":
+            status = 429
+        elif self.path in ("/slack", "/teams"):
+            tell(chat=self.path[1:], document=json.loads(body))
         elif self.path == "/v1/traces":
             for resource in ExportTraceServiceRequest.FromString(body).resource_spans:
                 for span in (span for scope in resource.scope_spans for span in scope.spans):
@@ -39,6 +44,7 @@ class Receiver(BaseHTTPRequestHandler):
             status = 500 if Path("down").exists() else 200
             tell(id=self.headers["webhook-id"], answered=status, **event)
         self.send_response(status)
+        self.send_header("retry-after", "1")
         self.send_header("content-length", "0")
         self.end_headers()
 

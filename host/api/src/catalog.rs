@@ -4,8 +4,8 @@ use waybill_operations::OperationError;
 
 use crate::operation::{Endpoint, Result};
 use crate::requests::{
-    access, audit, bulk, database, decisions, destinations, holds, installation, job_changes, job_reads, outbox,
-    overview, owed, notifications, partners, periods, replacements, schedules, serial,
+    access, audit, bulk, database, decisions, destinations, holds, installation, job_changes, job_reads, notifications,
+    outbox, overview, owed, partners, periods, replacements, schedules, serial,
 };
 
 /// All operations, in the order in which the API's documentation lists them.

@@ -7,9 +7,9 @@ mod schedules;
 use std::collections::BTreeSet;
 
 use time::{Duration, OffsetDateTime};
+use waybill_store::Pool;
 use waybill_store::health::{self, ChannelHealth, DestinationHealth, Health};
 use waybill_store::hosts::{self, Host, HostRole};
-use waybill_store::Pool;
 use waybill_store::owed::findings::{self, Acknowledgment, RecordedFinding};
 use waybill_store::owed::problems::{self, Problems};
 
@@ -74,7 +74,8 @@ impl Examination {
 
     /// The findings that mail and chat tell of. Those about single files are left out, because their problems are told.
     pub(crate) fn findings_to_announce(&self) -> Vec<RecordedFinding> {
-        let follows_from_a_problem = |check: &str| ["unknown_outcomes", "order_blocked", "unknown_file"].contains(&check);
+        let follows_from_a_problem =
+            |check: &str| ["unknown_outcomes", "order_blocked", "unknown_file"].contains(&check);
         let mut diagnoses = self.diagnoses();
         diagnoses.retain(|one| one.serious && one.can_be_acknowledged() && !follows_from_a_problem(&one.check));
         diagnoses.iter().flat_map(Diagnosis::recorded).collect()
@@ -116,7 +117,11 @@ impl Examination {
                 "needs_attention",
                 each(&|one| {
                     let why = one.attention_why.as_ref().filter(|_| one.enabled)?;
-                    Some(format!("{}; waiting: {} queued", crate::words::bounded(why.trim_end_matches('.'), 600), one.queued))
+                    Some(format!(
+                        "{}; waiting: {} queued",
+                        crate::words::bounded(why.trim_end_matches('.'), 600),
+                        one.queued
+                    ))
                 }),
                 "Its jobs wait for a person. Fix the cause, then run `waybill destination resume`.",
             ),
@@ -363,7 +368,16 @@ mod tests {
         assert_eq!(at(0), [""; 0]);
         assert_eq!(
             at(1),
-            ["oldest_queued", "undrained", "unsent_events", "expired_claims", "frequent_reclaims", "clock", "disk", "expiry"]
+            [
+                "oldest_queued",
+                "undrained",
+                "unsent_events",
+                "expired_claims",
+                "frequent_reclaims",
+                "clock",
+                "disk",
+                "expiry"
+            ]
         );
     }
 }

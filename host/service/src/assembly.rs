@@ -145,8 +145,11 @@ impl Assembly<'_> {
             quiet: seconds(settings.quiet_seconds.into()),
             unknown_for: seconds(settings.unknown_seconds.into()),
         };
-        self.duties.every("watcher", seconds(settings.every_seconds.into()), watcher.clone(), |duty| Box::pin(duty.run_once()));
-        self.duties.every("checks", seconds(settings.checks_every_seconds.into()), watcher, |duty| Box::pin(duty.examine()));
+        self.duties.every("watcher", seconds(settings.every_seconds.into()), watcher.clone(), |duty| {
+            Box::pin(duty.run_once())
+        });
+        self.duties
+            .every("checks", seconds(settings.checks_every_seconds.into()), watcher, |duty| Box::pin(duty.examine()));
         self.duties.every(
             "uploads",
             seconds(config.recovery.every_seconds),
@@ -185,7 +188,9 @@ impl Assembly<'_> {
         let wake = self.duties.every("dispatcher", every, dispatcher, |duty| Box::pin(duty.run_once()));
         self.duties.add_endless(upkeep::relay_outbox_hints(pool.clone(), wake));
         for webhook in &self.config.webhook {
-            let drain = webhooks::drain(webhook, pool.clone(), &owner, policy, self.console.clone(), self.stop.clone())?.checked()?;
+            let drain =
+                webhooks::drain(webhook, pool.clone(), &owner, policy, self.console.clone(), self.stop.clone())?
+                    .checked()?;
             store::events::subscribe(&pool, &drain.channel, &webhook.events, webhook.tenant).await?;
             self.duties.every("webhook", every, drain, |duty| Box::pin(duty.run_once()));
         }

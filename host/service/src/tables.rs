@@ -160,7 +160,6 @@ impl Default for Reconciler {
 /// `[watcher]`
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
-#[expect(clippy::struct_field_names, reason = "a key names its unit")]
 pub struct Watcher {
     /// How often the watcher checks for expected files that have no job, and announces problems and their ends.
     pub every_seconds: u32,

@@ -67,7 +67,10 @@ async fn diagnose(backend: &Backend, output: Output) -> anyhow::Result<Ended> {
     }
     for check in &report.checks {
         for one in &check.acknowledged {
-            text += &format!("ACKNOWLEDGED {}\n  {}\n  by {}, until {}: {}\n\n", check.check, one.finding, one.by, one.until, one.reason);
+            text += &format!(
+                "ACKNOWLEDGED {}\n  {}\n  by {}, until {}: {}\n\n",
+                check.check, one.finding, one.by, one.until, one.reason
+            );
         }
     }
     let good = report.checks.iter().filter(|check| check.findings.is_empty() && check.acknowledged.is_empty()).count();

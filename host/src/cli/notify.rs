@@ -18,10 +18,8 @@ pub(super) enum NotifyCommand {
     ///
     /// If this command's configuration has the channel, the message is sent from here, and no host has to run. Otherwise a
     /// running host sends it.
-    #[command(
-        after_help = "Example:\n  waybill notify test ops --config waybill.toml\n\n\
-Exit code 0: the server accepted the message; 3: no such channel; 4: it was not sent; 5: no host has sent it yet."
-    )]
+    #[command(after_help = "Example:\n  waybill notify test ops --config waybill.toml\n\n\
+Exit code 0: the server accepted the message; 3: no such channel; 4: it was not sent; 5: no host has sent it yet.")]
     Test {
         /// The channel's name. Without it, each channel of this command's configuration is tried.
         name: Option<String>,
@@ -38,7 +36,8 @@ impl NotifyCommand {
             output.answer(&names, || if names.is_empty() { none.to_owned() } else { names.join("\n") })?;
             return Ok(Ended::Done);
         };
-        let own: Vec<_> = backend.config.notify.iter().filter(|one| name.as_ref().is_none_or(|name| *name == one.name)).collect();
+        let own: Vec<_> =
+            backend.config.notify.iter().filter(|one| name.as_ref().is_none_or(|name| *name == one.name)).collect();
         if own.is_empty() {
             let advice = "the configuration has no [[notify]]; give the host's with --config, or name a channel of `waybill notify list`";
             let name = name.ok_or_else(|| UsageError(advice.to_owned()))?;
@@ -59,7 +58,11 @@ impl NotifyCommand {
         }
         let is_sent = results.iter().all(|(_, error)| error.is_none());
         let channels: Vec<_> = results.iter().map(|(name, error)| json!({ "name": name, "error": error })).collect();
-        output.outcome(if is_sent { "Sent" } else { "NotSent" }, &sentences.join("\n"), json!({ "channels": channels }))?;
+        output.outcome(
+            if is_sent { "Sent" } else { "NotSent" },
+            &sentences.join("\n"),
+            json!({ "channels": channels }),
+        )?;
         Ok(if is_sent { Ended::Done } else { Ended::Refused })
     }
 }

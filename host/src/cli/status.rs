@@ -92,11 +92,13 @@ impl Status {
             days.push(DayOfTenant { tenant: one.tenant, tenant_name, day });
         }
         let is_wanted = |tenant, destination| {
-            named.iter().any(|one| one.tenant == tenant) && last_days.as_ref().is_none_or(|last| last.destination == destination)
+            named.iter().any(|one| one.tenant == tenant)
+                && last_days.as_ref().is_none_or(|last| last.destination == destination)
         };
         attention.problems.retain(|one| is_wanted(one.tenant, one.destination));
         attention.concerns.retain(|one| is_wanted(one.tenant, one.destination));
-        let is_well = attention.is_empty() && days.iter().all(|one| one.day.verdict != Verdict::WentWrong && !one.day.held);
+        let is_well =
+            attention.is_empty() && days.iter().all(|one| one.day.verdict != Verdict::WentWrong && !one.day.held);
         let report = Report { days, last_days, attention };
         output.answer(&report, || report.in_words(&self.time_zone.zone, all.len() > 1))?;
         Ok(if is_well { Ended::Done } else { Ended::Refused })
@@ -114,22 +116,33 @@ impl Report {
             }));
             if !day.files.is_empty() {
                 let rows = day.files.iter().map(|file| row(file, &day.date, zone));
-                let more = if day.next.is_some() { "\nThere are more. Raise --limit, or choose a --destination." } else { "" };
+                let more =
+                    if day.next.is_some() { "\nThere are more. Raise --limit, or choose a --destination." } else { "" };
                 paragraphs.push(table(["due", "partner", "file", "state"], rows).to_string() + more);
             }
         }
         paragraphs.extend(self.last_days.as_ref().map(|last| strip(last, zone)));
-        let tenant_of = |tenant| self.days.iter().find(|one| names_tenants && one.tenant == tenant).map(|one| one.tenant_name.as_str());
+        let tenant_of = |tenant| {
+            self.days.iter().find(|one| names_tenants && one.tenant == tenant).map(|one| one.tenant_name.as_str())
+        };
         let needs = &self.attention;
         let mut lines = vec![if needs.is_empty() { "Nothing needs a person." } else { "Needs a person:" }.to_owned()];
-        lines.extend(needs.stopped.then(|| "  Nothing is delivered, because no worker or no upkeep runs. Start `waybill serve`.".to_owned()));
+        lines.extend(
+            needs.stopped.then(|| {
+                "  Nothing is delivered, because no worker or no upkeep runs. Start `waybill serve`.".to_owned()
+            }),
+        );
         lines.extend(needs.problems.iter().take(MOST_PROBLEMS).map(|one| problem(one, tenant_of(one.tenant))));
         if needs.problems.len() > MOST_PROBLEMS {
             lines.push("  There are more files. `waybill job dismiss --destination NAME --dry-run --reason none` lists those of one destination.".to_owned());
         }
         lines.extend(needs.concerns.iter().map(|one| {
             let (_, name, meaning) = CONCERNS.into_iter().find(|(kind, ..)| *kind == one.kind).unwrap_or_default();
-            let at = if one.subject == one.destination_name { String::new() } else { format!(" for {}", one.destination_name) };
+            let at = if one.subject == one.destination_name {
+                String::new()
+            } else {
+                format!(" for {}", one.destination_name)
+            };
             format!("  {name}: {}{at}. {}", one.subject, one.why.as_deref().map_or(meaning.to_owned(), sentence))
         }));
         lines.extend(needs.findings.iter().map(|one| format!("  {}: {}", one.check, bounded(&one.finding, 300))));
@@ -148,7 +161,11 @@ fn row(file: &DueFile, date: &str, zone: &Zone) -> [String; 4] {
     };
     let state = match (file.state, file.delivered_at, &file.why) {
         (FileState::Delivered, Some(at), _) => {
-            format!("Delivered {}{}", clock(at), if file.deadline.is_some_and(|deadline| at > deadline) { ", late" } else { "" })
+            format!(
+                "Delivered {}{}",
+                clock(at),
+                if file.deadline.is_some_and(|deadline| at > deadline) { ", late" } else { "" }
+            )
         }
         (FileState::Planned, ..) | (_, _, None) => label(file.state).to_owned(),
         (state, _, Some(why)) => format!("{}. {why}", label(state)),
@@ -175,7 +192,8 @@ fn strip(last: &LastDays, zone: &Zone) -> String {
         Verdict::Delivered => '+',
         Verdict::NothingSent => '.',
     };
-    let time = |at: Option<Timestamp>| at.map_or("none".to_owned(), |at| zone.at(at.0).strftime("%A %-d %B, %R").to_string());
+    let time =
+        |at: Option<Timestamp>| at.map_or("none".to_owned(), |at| zone.at(at.0).strftime("%A %-d %B, %R").to_string());
     format!(
         "Last 30 days:   {}  (+ delivered, X went wrong, ~ unfinished)\nLast delivery:  {}\nNext due:       {}",
         last.days.iter().map(|day| mark(day.verdict)).collect::<String>(),

@@ -1,4 +1,5 @@
 //! What version 0.2.0 exported as `waybill::app`.
+#![expect(deprecated, reason = "the released configuration is deprecated for outside callers")]
 
 use tokio_util::sync::CancellationToken;
 use waybill_rules::job::status::Role;

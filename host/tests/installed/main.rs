@@ -10,6 +10,7 @@ mod http;
 mod input;
 mod job_commands;
 mod outcomes;
+mod owed;
 mod partners;
 mod plugin_commands;
 mod proof;

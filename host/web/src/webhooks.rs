@@ -126,7 +126,8 @@ pub(crate) async fn post(request: reqwest::RequestBuilder) -> Emission {
             return Emission::Failed { code, why: error_chain(&error.without_url()) };
         }
     };
-    let wait = response.headers().get(header::RETRY_AFTER).and_then(|seconds| seconds.to_str().ok()?.parse::<u64>().ok());
+    let wait =
+        response.headers().get(header::RETRY_AFTER).and_then(|seconds| seconds.to_str().ok()?.parse::<u64>().ok());
     match (response.status(), wait) {
         (status, _) if status.is_success() => Emission::Published(Published::Accepted),
         // The receiver has said when it can take the entry, so this try does not count against the entry.

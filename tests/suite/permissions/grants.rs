@@ -12,8 +12,8 @@ use Role::{Api, Corrector, Dispatcher, Reader, Reconciler, Recovery, Worker};
 use waybill_tests::SeededDatabase;
 
 /// They can only be read.
-const VIEWS: [&str; 5] =
-    ["awaited_statements", "concerns", "destination_limits", "unclear_answers", "waiting_for_people"];
+const VIEWS: [&str; 7] =
+    ["awaited_statements", "concerns", "destination_limits", "event_data", "open_problems", "unclear_answers", "waiting_for_people"];
 const ALL: &[Role] = &[Api, Worker, Dispatcher, Recovery, Reconciler, Corrector, Reader];
 const BUT_DISPATCHER: &[Role] = &[Api, Worker, Recovery, Reconciler, Corrector, Reader];
 
@@ -34,6 +34,12 @@ const SELECT: &[(&str, &[Role], &str)] = &[
     ("concerns", BUT_DISPATCHER, ""),
     ("waiting_for_people", BUT_DISPATCHER, ""),
     ("unclear_answers", BUT_DISPATCHER, ""),
+    ("problems", BUT_DISPATCHER, ""),
+    ("open_problems", BUT_DISPATCHER, ""),
+    ("expected_files", &[Api, Recovery, Reader], ""),
+    ("findings", &[Api, Reader], ""),
+    ("acknowledged_findings", &[Api, Worker, Recovery, Reader], ""),
+    ("event_data", &[Api, Dispatcher, Reader], ""),
     ("upload_chunks", &[Worker], ""),
     ("_sqlx_migrations", ALL, ""),
     ("hosts", ALL, ""),
@@ -115,7 +121,8 @@ const INSERT: &[(&str, &[Role], &str)] = &[
     ("export_jobs", &[Api], "trace_parent"),
     ("hosts", &[Api, Worker, Recovery], "report"),
     ("worker_requests", &[Api], "id request subject"),
-    ("webhooks", &[Dispatcher], "name types tenant_id"),
+    ("webhooks", &[Dispatcher], "name types tenant_id kind"),
+    ("acknowledged_findings", &[Api], "check_name subject until acknowledged_by reason"),
     ("hosts", &[Api, Worker, Dispatcher, Recovery, Reconciler], "id version roles serves"),
 ];
 
@@ -173,7 +180,8 @@ const UPDATE: &[(&str, &[Role], &str)] = &[
     ("api_tokens", &[Api], "revoked_at last_used_at"),
     ("hosts", &[Api, Worker, Recovery], "report"),
     ("worker_requests", &[Worker], "taken answer"),
-    ("webhooks", &[Dispatcher], "types tenant_id"),
+    ("webhooks", &[Dispatcher], "types tenant_id kind"),
+    ("acknowledged_findings", &[Api], "until acknowledged_by reason"),
     ("destinations", &[Api], "one_session_until"),
     ("hosts", &[Api, Worker, Dispatcher, Recovery, Reconciler], "roles serves seen_at stopped_at"),
 ];

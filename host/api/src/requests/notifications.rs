@@ -53,14 +53,20 @@ impl Operation for TestChannel {
         const BETWEEN_POLLS: Duration = Duration::from_millis(200);
         let name = &self.name;
         let Some(message) = incidents::send_test(&context.pool, name).await? else {
-            let text = format!("no host has a channel {name:?}; add it as [[notify]] to the configuration, and restart the host");
+            let text = format!(
+                "no host has a channel {name:?}; add it as [[notify]] to the configuration, and restart the host"
+            );
             return Err(OperationError::not_found("NoSuchChannel", Message::new(text)));
         };
         for _ in 0..POLLS {
             tokio::time::sleep(BETWEEN_POLLS).await;
             let progress = incidents::progress(&context.pool, message).await?;
             if progress.is_sent {
-                return Ok(Done::new("Sent", format!("The server of {name} accepted the test message."), TestMessage { message }));
+                return Ok(Done::new(
+                    "Sent",
+                    format!("The server of {name} accepted the test message."),
+                    TestMessage { message },
+                ));
             }
             if let Some(code) = progress.last_error_code {
                 let text = format!(
@@ -70,7 +76,8 @@ impl Operation for TestChannel {
                 return Err(OperationError::conflict("NotSent", Message::new(text)));
             }
         }
-        let sentence = format!("No host has sent the test message yet. A host with the role upkeep needs the channel {name}.");
+        let sentence =
+            format!("No host has sent the test message yet. A host with the role upkeep needs the channel {name}.");
         Ok(Done::new("NotSentYet", sentence, TestMessage { message }))
     }
 }

@@ -47,7 +47,8 @@ impl Operation for ShowDay {
             Some(typed) => Some(destinations::existing(&context.pool, context.tenant, typed).await?),
             None => None,
         };
-        let query = DayQuery { date: self.date, zone: times::zone(self.time_zone)?, destination, skip, limit: self.limit.0 };
+        let query =
+            DayQuery { date: self.date, zone: times::zone(self.time_zone)?, destination, skip, limit: self.limit.0 };
         day::read(&context.pool, context.tenant, query).await
     }
 }
@@ -71,7 +72,9 @@ impl Operation for ShowLastDays {
         let (pool, tenant) = (&context.pool, context.tenant);
         let wanted = match &self.destination {
             Some(typed) => vec![destinations::existing(pool, tenant, typed).await?],
-            None => store::destinations_of(pool, tenant).await?.iter().take(MOST_DESTINATIONS).map(|one| one.id).collect(),
+            None => {
+                store::destinations_of(pool, tenant).await?.iter().take(MOST_DESTINATIONS).map(|one| one.id).collect()
+            }
         };
         last_days::read(pool, tenant, &wanted, &times::zone(self.time_zone)?).await
     }
@@ -129,7 +132,11 @@ impl Operation for DismissJobs {
                 (found.into_iter().map(|one| one.job).collect(), more)
             }
             (None, 1..=500) if !self.dry_run => (self.jobs, ""),
-            _ => return Err(OperationError::invalid("name 1 to 500 jobs, or else a destination; only a destination has a dry run")),
+            _ => {
+                return Err(OperationError::invalid(
+                    "name 1 to 500 jobs, or else a destination; only a destination has a dry run",
+                ));
+            }
         };
         let mut answers = Vec::new();
         for typed in &named {
@@ -153,7 +160,8 @@ async fn open_at(context: &Context, typed: &str) -> Result<(Vec<OneDismissal>, &
             sentence: format!("{}. {}", label(problem.state), problem.why.unwrap_or_default()).trim_end().to_owned(),
         })
         .collect();
-    let more = if found.len() > LARGEST_PAGE.into() { " More need a person; repeat the request for those." } else { "" };
+    let more =
+        if found.len() > LARGEST_PAGE.into() { " More need a person; repeat the request for those." } else { "" };
     found.truncate(LARGEST_PAGE.into());
     Ok((found, more))
 }

@@ -127,15 +127,30 @@ fn table(visit: &Visit<'_>, day: &Day) -> Table {
             @if let Some(problem) = file.problem.filter(|_| file.state == FileState::Missing) { (attention::dismiss(problem).button(visit)) }
         };
         [
-            Cell::new("", html! { (clock(file.due_at)) @if let Some(deadline) = deadline { small { "by " (clock(deadline)) } } }),
-            Cell::new("", name(&file.destination_name, &html! { a.plain href=(visit.destination_link(file.destination)) { (file.destination_name) } })),
-            Cell::new("", html! {
-                @if let Some(job) = file.job { (name(called, &html! { a id={ "job-" (job) } href=(visit.job_link(job)) { (called) } })) }
-                @else if file.state == FileState::Planned { span.faint title=[&file.why] { "no job yet" } }
-                @if let Some(key) = key { small { (name(key, &html! { (key) })) } }
-            }),
+            Cell::new(
+                "",
+                html! { (clock(file.due_at)) @if let Some(deadline) = deadline { small { "by " (clock(deadline)) } } },
+            ),
+            Cell::new(
+                "",
+                name(
+                    &file.destination_name,
+                    &html! { a.plain href=(visit.destination_link(file.destination)) { (file.destination_name) } },
+                ),
+            ),
+            Cell::new(
+                "",
+                html! {
+                    @if let Some(job) = file.job { (name(called, &html! { a id={ "job-" (job) } href=(visit.job_link(job)) { (called) } })) }
+                    @else if file.state == FileState::Planned { span.faint title=[&file.why] { "no job yet" } }
+                    @if let Some(key) = key { small { (name(key, &html! { (key) })) } }
+                },
+            ),
             Cell::new("", state),
-            Cell::new("", html! { @if let Some(at) = file.delivered_at { (clock(at)) @if was_late { " " span.badge.warn { "late" } } } }),
+            Cell::new(
+                "",
+                html! { @if let Some(at) = file.delivered_at { (clock(at)) @if was_late { " " span.badge.warn { "late" } } } },
+            ),
             Cell::number(file.rows),
         ]
     };
@@ -156,5 +171,8 @@ fn download(visit: &Visit<'_>, files: &[DueFile]) -> Table {
             text(&file.why),
         ]
     };
-    Table::new(["Due", "Destination", "Delivery key", "File", "State", "Delivered", "Rows", "Reason"], files.iter().map(row))
+    Table::new(
+        ["Due", "Destination", "Delivery key", "File", "State", "Delivered", "Rows", "Reason"],
+        files.iter().map(row),
+    )
 }

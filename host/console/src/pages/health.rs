@@ -51,7 +51,10 @@ fn acknowledge(check: &Diagnosis) -> Form {
 }
 
 pub(super) fn channels(visit: &Visit<'_>, names: &[String]) -> Markup {
-    let test = |name| Form::new::<TestChannel>("Send a test message", json!({ "name": name })).means("All recipients of this channel get it.");
+    let test = |name| {
+        Form::new::<TestChannel>("Send a test message", json!({ "name": name }))
+            .means("All recipients of this channel get it.")
+    };
     let body = html! {
         @if names.is_empty() { p.note.warn { "Nobody is told when a delivery fails. Add " code { "[[notify]]" } " to the host's configuration, for mail, Slack or Teams." } }
         ul.rows { @for name in names { li { div { (name) } (test(name).button(visit)) } } }

@@ -32,12 +32,15 @@ const VIEWS: [(&str, &str); 5] = [
 
 /// What can be done with the selected jobs. An action whose answer has `answers` is shown with a row for each job.
 fn bulk_actions() -> Vec<BulkAction> {
-    vec![BulkAction {
-        form: Form::new::<CancelJobs>("Cancel the jobs", json!({}))
-            .means("A queued job is canceled, and a running one is asked to stop. Each job gets its own answer.")
-            .reason(),
-        field: "previewed",
-    }, BulkAction { form: super::attention::dismiss_all("Dismiss", json!({})), field: "jobs" }]
+    vec![
+        BulkAction {
+            form: Form::new::<CancelJobs>("Cancel the jobs", json!({}))
+                .means("A queued job is canceled, and a running one is asked to stop. Each job gets its own answer.")
+                .reason(),
+            field: "previewed",
+        },
+        BulkAction { form: super::attention::dismiss_all("Dismiss", json!({})), field: "jobs" },
+    ]
 }
 
 pub(super) async fn list(visit: &Visit<'_>) -> Result<Page> {

@@ -40,7 +40,8 @@ pub async fn acknowledge(
         return Err(OperationError::conflict("DismissInstead", Message::new(text)));
     }
     let all = diagnosis.findings.iter().chain(diagnosis.acknowledged.iter().map(|one| &one.finding));
-    let chosen: Vec<_> = all.filter(|finding| finding.contains(request.matching.unwrap_or_default())).cloned().collect();
+    let chosen: Vec<_> =
+        all.filter(|finding| finding.contains(request.matching.unwrap_or_default())).cloned().collect();
     if chosen.is_empty() {
         let text = format!("The check {check} has no such finding now, so nothing was acknowledged.");
         return Err(OperationError::conflict("NothingFound", Message::new(text)));

@@ -69,7 +69,12 @@ impl Diagnosis {
         for finding in std::mem::take(&mut self.findings) {
             match acknowledgments.iter().find(|one| one.check == self.check && one.subject == self.subject(&finding)) {
                 Some(Acknowledgment { until, by, reason, .. }) => {
-                    self.acknowledged.push(AcknowledgedFinding { finding, until: *until, by: by.clone(), reason: reason.clone() });
+                    self.acknowledged.push(AcknowledgedFinding {
+                        finding,
+                        until: *until,
+                        by: by.clone(),
+                        reason: reason.clone(),
+                    });
                 }
                 None => self.findings.push(finding),
             }

@@ -47,7 +47,11 @@ impl Story {
             lines.push(format!("  - {}", step.means));
             lines.extend(step.command.iter().map(|command| format!("      {command}")));
         }
-        lines.extend(self.dismissal.iter().map(|command| format!("  - If nobody needs to act on it, dismiss it.\n      {command}")));
+        lines.extend(
+            self.dismissal
+                .iter()
+                .map(|command| format!("  - If nobody needs to act on it, dismiss it.\n      {command}")),
+        );
         lines.push("\nTimeline:".to_owned());
         lines.extend(self.timeline.iter().map(|line| format!("  {line}")));
         lines.join("\n")

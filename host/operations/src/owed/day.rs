@@ -45,7 +45,9 @@ pub struct Day {
 impl Day {
     /// Such as `Thursday 24 December 2026`.
     pub fn date_in_words(&self) -> String {
-        self.date.parse::<jiff::civil::Date>().map_or(self.date.clone(), |date| date.strftime("%A %-d %B %Y").to_string())
+        self.date
+            .parse::<jiff::civil::Date>()
+            .map_or(self.date.clone(), |date| date.strftime("%A %-d %B %Y").to_string())
     }
 }
 
@@ -98,7 +100,8 @@ pub(super) fn span_of(typed: &str, zone: &Zone, now: OffsetDateTime) -> Result<R
     let tomorrow = zone.at(now).date().tomorrow().ok().filter(|_| typed.eq_ignore_ascii_case("tomorrow"));
     let on = Some(tomorrow.map_or(typed.trim().to_owned(), |date| date.to_string()));
     let range = TypedRange { on, ..TypedRange::default() }.read(zone, now).map_err(OperationError::invalid)?;
-    let (start, end) = range.since.zip(range.before).ok_or_else(|| OperationError::invalid("that day is out of range"))?;
+    let (start, end) =
+        range.since.zip(range.before).ok_or_else(|| OperationError::invalid("that day is out of range"))?;
     Ok(start..end)
 }
 
@@ -122,9 +125,9 @@ pub(super) fn planned<'a>(
         let (times, after) = (&plan.times.0, plan.done_through.max(span.start - Duration::SECOND));
         let days_off: Vec<_> = times.days_off.iter().map(|day| day.0.as_str()).collect();
         let key = (times.cron.as_str(), times.time_zone.as_ref().map(Zone::name), days_off, after);
-        let runs = known
-            .entry(key)
-            .or_insert_with(|| times.times().after(after).take_while(|at| *at < span.end).take(MOST_PLANNED + 1).collect());
+        let runs = known.entry(key).or_insert_with(|| {
+            times.times().after(after).take_while(|at| *at < span.end).take(MOST_PLANNED + 1).collect()
+        });
         has_more |= runs.len() > MOST_PLANNED;
         all.extend(runs.iter().take(MOST_PLANNED).map(|&due_at| {
             let state = if due_at + LONGEST_DELAY < now { FileState::Missing } else { FileState::Planned };
@@ -161,7 +164,8 @@ impl PlannedFile<'_> {
 
 /// Asks the jobs for the causes that the watcher has not recorded, and for what they wait for now.
 async fn fill_in_causes(pool: &Pool, tenant: Uuid, files: &mut [DueFile]) -> Result<(), OperationError> {
-    let asked: Vec<_> = files.iter().filter(|file| needs_cause(file.state, file.why.as_deref())).filter_map(|file| file.job).collect();
+    let asked: Vec<_> =
+        files.iter().filter(|file| needs_cause(file.state, file.why.as_deref())).filter_map(|file| file.job).collect();
     let causes = causes_of(pool, tenant, &asked).await?;
     for file in files {
         file.why = best_cause(file.state, file.why.take(), file.job.and_then(|job| causes.get(&job)));
@@ -183,7 +187,11 @@ pub(super) const fn needs_cause(state: FileState, recorded: Option<&str>) -> boo
     }
 }
 
-pub(super) async fn causes_of(pool: &Pool, tenant: Uuid, jobs: &[Uuid]) -> Result<HashMap<Uuid, String>, OperationError> {
+pub(super) async fn causes_of(
+    pool: &Pool,
+    tenant: Uuid,
+    jobs: &[Uuid],
+) -> Result<HashMap<Uuid, String>, OperationError> {
     if jobs.is_empty() {
         return Ok(HashMap::new());
     }

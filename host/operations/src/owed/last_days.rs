@@ -35,7 +35,12 @@ pub struct DaySummary {
     pub headline: String,
 }
 
-pub async fn read(pool: &Pool, tenant: Uuid, destinations: &[Uuid], zone: &Zone) -> Result<Vec<LastDays>, OperationError> {
+pub async fn read(
+    pool: &Pool,
+    tenant: Uuid,
+    destinations: &[Uuid],
+    zone: &Zone,
+) -> Result<Vec<LastDays>, OperationError> {
     let now = days::present(pool).await?.now;
     let dates: Vec<_> = (0..DAYS).rev().map(|ago| zone.at(now).date().saturating_sub(ago.days()).to_string()).collect();
     let spans = dates.iter().map(|date| span_of(date, zone, now)).collect::<Result<Vec<_>, _>>()?;
@@ -58,7 +63,11 @@ pub async fn read(pool: &Pool, tenant: Uuid, destinations: &[Uuid], zone: &Zone)
     let of_destination = |found: days::LastAndNext| {
         let summary = |(date, day): (&String, i32)| {
             let counts = counts.get(&(found.destination, day)).cloned().unwrap_or_default();
-            DaySummary { date: date.clone(), verdict: Tally(&counts).verdict(), headline: Tally(&counts).headline(false) }
+            DaySummary {
+                date: date.clone(),
+                verdict: Tally(&counts).verdict(),
+                headline: Tally(&counts).headline(false),
+            }
         };
         let own = plans.iter().filter(|plan| plan.destination == found.destination);
         let coming = own.filter_map(|plan| plan.times.times().after(plan.done_through).next()).map(Timestamp);

@@ -105,8 +105,9 @@ fn common_cause(state: FileState, why: &str, job: Option<&Job>) -> String {
     let names: Vec<_> = names.flatten().collect();
     // A key such as `a` is also found within ordinary words, so it counts only between other characters than letters.
     let has_name = |word: &str, name: &str| {
-        word.split_once(name)
-            .is_some_and(|(before, after)| !before.ends_with(char::is_alphabetic) && !after.starts_with(char::is_alphabetic))
+        word.split_once(name).is_some_and(|(before, after)| {
+            !before.ends_with(char::is_alphabetic) && !after.starts_with(char::is_alphabetic)
+        })
     };
     let is_own = |word: &str| word.contains(char::is_numeric) || names.iter().any(|name| has_name(word, name));
     let words: Vec<_> = why.split_whitespace().filter(|word| !is_own(word)).collect();

@@ -38,13 +38,17 @@ impl Dismiss {
     pub async fn run(self, backend: &Backend, output: Output) -> anyhow::Result<Ended> {
         let must_ask = self.destination.is_some() && !self.yes && !self.dry_run;
         if must_ask && (output.is_json() || !std::io::stdin().is_terminal()) {
-            let advice = "there is no terminal to confirm at; list the files with --dry-run and name them, or add --yes";
+            let advice =
+                "there is no terminal to confirm at; list the files with --dry-run and name them, or add --yes";
             return Err(UsageError(advice.to_owned()).into());
         }
         let session = backend.open(Role::Api, &self.tenant, Some(&self.by)).await?;
-        let request = |jobs, destination, dry_run| DismissJobs { jobs, destination, reason: Words(self.reason.clone()), dry_run };
+        let request =
+            |jobs, destination, dry_run| DismissJobs { jobs, destination, reason: Words(self.reason.clone()), dry_run };
         let list = |answers: &[OneDismissal]| {
-            answers.iter().try_for_each(|one| output.say(&format!("{}: {}", one.delivery_key.as_ref().unwrap_or(&one.job), one.sentence)))
+            answers.iter().try_for_each(|one| {
+                output.say(&format!("{}: {}", one.delivery_key.as_ref().unwrap_or(&one.job), one.sentence))
+            })
         };
         let mut chosen = request(self.jobs.clone(), self.destination.clone(), false);
         if must_ask || self.dry_run {

@@ -12,18 +12,18 @@ use waybill_tests::{ApiHost, Proxy, SftpPartner, repository};
 const NEEDS: [(&str, &str); 8] = [
     (
         "reader",
-        "installation.concerns job.statistics destination.show destination.show_setup schedule.list destination.serial job.list job.show job.explain job.receipt job.events job.history event.follow destination.list destination.show_standing_order installation.tenants access.whoami",
+        "day.show day.last_days installation.attention installation.concerns job.statistics destination.show destination.show_setup schedule.list destination.serial job.list job.show job.explain job.receipt job.events job.history event.follow destination.list destination.show_standing_order installation.tenants access.whoami",
     ),
     (
         "reader*",
-        "partner.list partner.show outbox.list outbox.show installation.hosts installation.doctor database.show",
+        "notify.list partner.list partner.show outbox.list outbox.show installation.hosts installation.doctor database.show",
     ),
     ("creator", "job.create job.send_file destination.run_now"),
     (
         "operator",
-        "job.cancel_many job.approve job.release destination.state_serial schedule.resume schedule.send_period schedule.skip_period schedule.approve_query job.edit job.cancel job.look destination.pause destination.enable destination.resume destination.check destination.try_query destination.preview destination.search access.audit access.export_audit",
+        "job.dismiss job.cancel_many job.approve job.release destination.state_serial schedule.resume schedule.send_period schedule.skip_period schedule.approve_query job.edit job.cancel job.look destination.pause destination.enable destination.resume destination.check destination.try_query destination.preview destination.search access.audit access.export_audit",
     ),
-    ("operator*", "outbox.replay"),
+    ("operator*", "outbox.replay notify.test installation.acknowledge"),
     ("replacer", "job.replace job.adopt destination.replace_unsent destination.give_standing_order"),
     ("reconciler", "job.reconcile job.correct"),
     ("admin*", "token.create token.list token.revoke access.create_link database.restored database.accept"),

@@ -5,7 +5,7 @@ use waybill_tests::sftp_partner::KEEPS;
 use waybill_tests::{ApiHost, Installation, SftpPartner, repository};
 
 #[track_caller]
-fn browse(installation: &Installation, address: &str, token: &str, flows: &str) {
+pub fn browse(installation: &Installation, address: &str, token: &str, flows: &str) {
     let tools = repository().join("target/tools/node").display().to_string();
     installation.ok(&format!("{tools}/node {tools}/browser.js '{address}' {token} {flows}"));
 }
@@ -46,10 +46,11 @@ async fn con_01_a_phone_call_is_answered_at_the_address_that_an_embedded_host_pr
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn con_01_cancellations_of_one_and_of_many_say_what_they_met() -> anyhow::Result<()> {
     let api_host = ApiHost::start().await?;
-    let (gate, job) = (api_host.hold_close(".part"), api_host.create("leaving"));
+    // The flow creates the job that this holds as late as it can, because a worker waits only a minute for a reply.
+    let gate = api_host.hold_close(".part");
     as_admin(&api_host, "cancellations");
     gate.open();
-    api_host.becomes(&job, "Completed").await?;
+    api_host.becomes("leaving", "Completed").await?;
     assert_eq!(api_host.server.names_in("/"), ["leaving.csv"]);
     Ok(())
 }

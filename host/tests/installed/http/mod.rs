@@ -3,6 +3,6 @@
 mod access;
 mod api;
 mod command_line;
-mod console;
+pub mod console;
 mod monitoring;
 mod uploads;

@@ -43,10 +43,19 @@ impl Channel {
         let table = format!("[[notify]] {}:", settings.name);
         let read_secret = || secret(&table, settings.secret_file.as_deref(), settings.secret_env.as_deref());
         let chat = |document| {
-            if settings.smtp_url.is_some() || settings.from.is_some() || !settings.to.is_empty() || settings.ca_file.is_some() {
-                return Err(SettingError(format!("{table} smtp_url, from, to and ca_file are only for kind = \"mail\"")));
+            if settings.smtp_url.is_some()
+                || settings.from.is_some()
+                || !settings.to.is_empty()
+                || settings.ca_file.is_some()
+            {
+                return Err(SettingError(format!(
+                    "{table} smtp_url, from, to and ca_file are only for kind = \"mail\""
+                )));
             }
-            let url = protected_url(&format!("{table} its secret is the address of an incoming webhook, which"), &read_secret()?)?;
+            let url = protected_url(
+                &format!("{table} its secret is the address of an incoming webhook, which"),
+                &read_secret()?,
+            )?;
             Ok(Receiver::Chat { client: http_client(ANSWER_WITHIN_SECONDS)?, url, document })
         };
         let receiver = match settings.kind {
@@ -60,7 +69,9 @@ impl Channel {
     /// Sends a test message at once, without the outbox. The error says why it was not accepted.
     pub async fn test(&self) -> Result<(), String> {
         let message = Message::test(&self.name, &self.console);
-        match tokio::time::timeout(Duration::from_secs(2 * ANSWER_WITHIN_SECONDS), self.send(Uuid::new_v4(), &message)).await {
+        match tokio::time::timeout(Duration::from_secs(2 * ANSWER_WITHIN_SECONDS), self.send(Uuid::new_v4(), &message))
+            .await
+        {
             Ok(Emission::Published(_)) => Ok(()),
             Ok(Emission::Deferred { after, .. }) => Err(format!("its server asks to wait for {} s", after.as_secs())),
             Ok(Emission::Failed { why, .. }) => Err(why),

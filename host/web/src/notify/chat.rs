@@ -13,7 +13,10 @@ pub(super) fn slack(message: &Message) -> Value {
     let run = |text: &str, bold: bool| json!({ "type": "text", "text": text, "style": { "bold": bold } });
     let mut sections = vec![json!({ "type": "rich_text_section", "elements": [run(&message.title, true)] })];
     for paragraph in &message.paragraphs {
-        let link = paragraph.link.iter().flat_map(|url| [run(" ", false), json!({ "type": "link", "url": url, "text": LINK_TEXT })]);
+        let link = paragraph
+            .link
+            .iter()
+            .flat_map(|url| [run(" ", false), json!({ "type": "link", "url": url, "text": LINK_TEXT })]);
         let elements: Vec<_> = [run(&paragraph.text, false)].into_iter().chain(link).collect();
         sections.push(json!({ "type": "rich_text_section", "elements": elements }));
     }
@@ -32,7 +35,10 @@ pub(super) fn teams(message: &Message) -> Value {
     for paragraph in &message.paragraphs {
         let link = paragraph.link.iter().flat_map(|url| {
             let action = json!({ "type": "Action.OpenUrl", "url": url });
-            [json!({ "type": "TextRun", "text": " " }), json!({ "type": "TextRun", "text": LINK_TEXT, "selectAction": action })]
+            [
+                json!({ "type": "TextRun", "text": " " }),
+                json!({ "type": "TextRun", "text": LINK_TEXT, "selectAction": action }),
+            ]
         });
         let inlines: Vec<_> = [json!({ "type": "TextRun", "text": paragraph.text })].into_iter().chain(link).collect();
         body.push(json!({ "type": "RichTextBlock", "inlines": inlines }));

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use lettre::message::header::{ContentType, HeaderName, HeaderValue};
 use lettre::message::Mailbox;
+use lettre::message::header::{ContentType, HeaderName, HeaderValue};
 use lettre::transport::smtp::authentication::Credentials;
 use lettre::transport::smtp::client::{Certificate, Tls, TlsParameters};
 use lettre::{AsyncSmtpTransport, AsyncTransport as _, Tokio1Executor};
@@ -34,7 +34,9 @@ impl Mailer {
     ) -> Result<Self, SettingError> {
         let wrong = |why: &str| SettingError(format!("{table} {why}"));
         let mailbox = |text: &String| {
-            text.trim().parse::<Mailbox>().map_err(|_| wrong(&format!("{text:?} is not one mail address, such as ops@example.com")))
+            text.trim()
+                .parse::<Mailbox>()
+                .map_err(|_| wrong(&format!("{text:?} is not one mail address, such as ops@example.com")))
         };
         let from = mailbox(settings.from.as_ref().ok_or_else(|| wrong("mail needs `from`, the sender's address"))?)?;
         let to = settings.to.iter().map(mailbox).collect::<Result<Vec<_>, _>>()?;
@@ -45,7 +47,8 @@ impl Mailer {
         let url = settings.smtp_url.as_deref().and_then(|url| Url::parse(url).ok());
         let url = url.filter(|url| ["smtp", "smtps"].contains(&url.scheme()) && url.has_host());
         let url = url.ok_or_else(|| wrong("mail needs `smtp_url`, such as smtp://user@mail.example.com:587"))?;
-        let (host, has_login) = (url.host_str().unwrap_or_default().trim_matches(['[', ']']), !url.username().is_empty());
+        let (host, has_login) =
+            (url.host_str().unwrap_or_default().trim_matches(['[', ']']), !url.username().is_empty());
         if url.password().is_some() {
             return Err(wrong("smtp_url has a password in it; move the password to secret_file or secret_env"));
         }
@@ -80,7 +83,8 @@ impl Mailer {
             Err(error) => {
                 let why = error.to_string();
                 let code = if error.status().is_some() { "mail_refused" } else { "mail_server_unreachable" };
-                let hint = if why.contains("STARTTLS") { "; for a server without TLS, set unencrypted = true" } else { "" };
+                let hint =
+                    if why.contains("STARTTLS") { "; for a server without TLS, set unencrypted = true" } else { "" };
                 Emission::Failed { code, why: why + hint }
             }
         }

@@ -31,7 +31,8 @@ fn paragraph(text: &str, link: Option<String>) -> Paragraph {
 
 impl Message {
     pub fn test(channel: &str, console: &ConsoleAddress) -> Self {
-        let text = format!("The channel {channel} works. Waybill will write here when a file or the service needs a person.");
+        let text =
+            format!("The channel {channel} works. Waybill will write here when a file or the service needs a person.");
         let mut paragraphs = vec![paragraph(&text, console.page("/"))];
         if console.page("/").is_none() {
             paragraphs.push(paragraph("Set [http] public_url, so that messages link to the console.", None));
@@ -79,7 +80,10 @@ fn of_findings(incident: &Incident, check: &str, console: &ConsoleAddress) -> (S
 fn of_files(incident: &Incident, event: &Event, console: &ConsoleAddress) -> (String, Vec<Paragraph>) {
     let partner = |file: &IncidentFile| bounded(&file.destination_name, MOST_OF_A_NAME);
     let name = |file: &IncidentFile| {
-        bounded(file.file.as_ref().or(file.delivery_key.as_ref()).map_or("An expected file", String::as_str), MOST_OF_A_NAME)
+        bounded(
+            file.file.as_ref().or(file.delivery_key.as_ref()).map_or("An expected file", String::as_str),
+            MOST_OF_A_NAME,
+        )
     };
     let subject = match (incident.files.as_slice(), incident.destinations) {
         ([only], _) => format!("{} for {}", name(only), partner(only)),

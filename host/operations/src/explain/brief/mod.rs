@@ -57,7 +57,9 @@ pub(super) fn headline_and_notes(record: &Record, receipt: Option<&DeliveryRecei
     if record.conditions.deadline_missed {
         notes.extend(record.conditions.deadline.map(|time| format!("It missed its deadline, {}.", at(time))));
     }
-    if let Some((by, why)) = record.problem.as_ref().and_then(|one| one.dismissed_by.as_ref().zip(one.dismissed_because.as_ref())) {
+    if let Some((by, why)) =
+        record.problem.as_ref().and_then(|one| one.dismissed_by.as_ref().zip(one.dismissed_because.as_ref()))
+    {
         notes.push(stopped(&format!("{} dismissed it: {}", bounded(by, NAME), shortened(why, QUOTED_WORDS))));
     }
     if record.conditions.order.as_ref().is_some_and(|order| order.holds_up) {

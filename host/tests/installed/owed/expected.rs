@@ -1,0 +1,63 @@
+//! A file that another program should have asked for, and did not.
+
+use serde_json::Value;
+use waybill_tests::SftpPartner;
+use waybill_tests::sftp_partner::KEEPS;
+
+use super::daily_at_once;
+
+fn files_on(acme: &SftpPartner, date: &str) -> Vec<Value> {
+    acme.run(&format!("waybill status {date} --json")).json()["days"][0]["files"].as_array().unwrap().clone()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn an_expected_file_is_overdue_without_a_job_and_until_its_late_job_has_delivered_it() -> anyhow::Result<()> {
+    let acme = SftpPartner::new(&[KEEPS]).await?;
+    let _host = acme.host().await?;
+    let (file, table) = ("partners/acme/destinations.toml", "[destination.expected]\ncron = '0 0 1 1 *'");
+    acme.rule("acme", &format!("scope = []\n{table}\nwindow = 'soon'"));
+    acme.run("waybill plugin inspect partners/acme").says(4, &["`window`"]);
+    acme.edit(file, "window = 'soon'", "");
+
+    // A job that was canceled does not count as the file.
+    acme.ok("waybill destination disable acme --reason test; waybill job create --destination acme --key canceled");
+    acme.ok("waybill job cancel canceled; waybill destination enable acme --reason test");
+    let due = daily_at_once(&acme).await?;
+    let date = due.date().to_string();
+    acme.until("waybill doctor", "No job was created for the file that was due").await?.says(4, &["PROBLEM missing_file"]);
+    let tomorrow = files_on(&acme, &due.date().next_day().unwrap().to_string());
+    assert_eq!((tomorrow.len(), tomorrow[0]["state"].as_str()), (1, Some("planned")));
+
+    acme.ok("waybill destination disable acme --reason test");
+    let late = acme.create("late");
+    acme.until("waybill status", "Overdue: late for acme").await?;
+    assert!(!acme.run("waybill doctor").says(4, &["PROBLEM deadline_missed"]).said.contains("missing_file"));
+    acme.ok("waybill destination enable acme --reason test");
+    acme.becomes(&late, "Completed").await?;
+    acme.run(&format!("waybill status {date} --destination acme")).says(4, &[", late", "Last 30 days:   ....."]);
+    let files = files_on(&acme, &date);
+    assert!(files.iter().all(|file| ["delivered", "canceled"].contains(&file["state"].as_str().unwrap())), "{files:?}");
+    assert_eq!(files_on(&acme, &due.date().next_day().unwrap().to_string()).len(), 1);
+    assert_eq!((acme.publishes("late"), acme.server.names_in("/").len()), (1, 1));
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_job_in_time_is_the_expected_file_and_one_that_never_comes_can_be_dismissed() -> anyhow::Result<()> {
+    let acme = SftpPartner::new(&[KEEPS]).await?;
+    let _host = acme.host().await?;
+    let early = acme.delivered("early").await?;
+    acme.rule("acme", "scope = []\n[destination.expected]\ncron = '0 0 1 1 *'");
+    let due = daily_at_once(&acme).await?;
+    acme.until(&format!("waybill job show {early} --json"), "\"deadline\"").await?;
+    acme.until("waybill status --destination acme --json", &format!("\"next_due_at\": \"{}", due.date().next_day().unwrap())).await?;
+    assert!(!acme.run("waybill doctor").said.contains("acme"));
+
+    acme.edit("partners/acme/destinations.toml", "[destination.expected]", "[destination.expected]\nwindow = '1s'");
+    daily_at_once(&acme).await?;
+    let status = acme.until("waybill status", "If it will not come: ").await?.stdout;
+    let command = status.lines().find_map(|line| line.trim().strip_prefix("If it will not come: ")).unwrap();
+    acme.run(&command.replace("WHY", "holiday").replace("YOU", "rosa")).says(0, &["dismissed 1 of 1"]);
+    assert!(!acme.run("waybill doctor").said.contains("acme"));
+    Ok(())
+}

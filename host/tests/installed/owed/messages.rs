@@ -1,0 +1,117 @@
+//! Mail and chat, with a mail server of another project as the judge.
+
+use serde_json::Value;
+use waybill_tests::api_host::{documents, receiver};
+use waybill_tests::certificates::Authority;
+use waybill_tests::services::free_port;
+use waybill_tests::sftp_partner::KEEPS;
+use waybill_tests::{ApiHost, Process, SftpPartner, repository};
+
+use super::daily_at_once;
+use crate::http::console::browse;
+
+/// A partner whose export divides by zero until its table is corrected.
+async fn with_broken_export() -> anyhow::Result<SftpPartner> {
+    let acme = SftpPartner::new(&[KEEPS]).await?;
+    acme.ok("psql $DB -c \"CREATE TABLE orders AS SELECT 'Ann Canary' AS name, 0 AS quantity\"");
+    acme.set_query("SELECT name, 100 / quantity AS price FROM orders");
+    // The tests' database does not sync, which would be a message too.
+    acme.ok("waybill doctor acknowledge database_settings --for 1h --reason tests");
+    Ok(acme)
+}
+
+/// Starts a mail server, and returns it with the channel `ops` that writes to it.
+async fn mail_server(acme: &SftpPartner) -> anyhow::Result<(Process, String)> {
+    let (root, port, authority) = (repository().display().to_string(), free_port()?, Authority::new("mail")?);
+    let identity = authority.signed(&["localhost"])?;
+    std::fs::write(acme.path("mail.pem"), identity.key_pem() + &identity.pem())?;
+    std::fs::write(acme.path("authority.pem"), authority.pem())?;
+    std::fs::write(acme.path("password"), "open sesame\n")?;
+    let server = acme.start(&format!("exec {root}/target/tools/python/bin/python {root}/tests/tools/mail_server.py {port}"))?;
+    server.logs("ready").await?;
+    let channel = format!(
+        "[[notify]]\nname = 'ops'\nkind = 'mail'\nsmtp_url = 'smtp://waybill@localhost:{port}'\nsecret_file = 'password'\n\
+         ca_file = 'authority.pem'\nfrom = 'Waybill <waybill@example.com>'\nto = ['ops@example.com']\n"
+    );
+    Ok((server, channel))
+}
+
+/// The mails about acme's files. A slow machine may cause others, such as of a host that was silent for a while.
+fn mails(server: &Process) -> Vec<Value> {
+    documents(server).into_iter().filter(|mail| mail["subject"].as_str().is_some_and(|subject| subject.contains("for acme"))).collect()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn con_01_a_nightly_export_breaks_one_mail_leads_to_the_cause_and_one_click_delivers_it() -> anyhow::Result<()> {
+    let acme = with_broken_export().await?;
+    let (server, channel) = mail_server(&acme).await?;
+    let api_host = ApiHost::of(acme, &channel).await?;
+    api_host.rule("acme", "scope = []\n[[destination.schedule]]\nname = 'nightly'\nkey = 'orders-%s'\ncron = '0 0 1 1 *'");
+    let key = format!("orders-{}", daily_at_once(&api_host).await?.unix_timestamp());
+
+    server.logs("was not delivered").await?;
+    let mail = mails(&server).remove(0);
+    assert_eq!(mail["subject"], format!("[Waybill] {key} for acme was not delivered"));
+    let text = mail["text"].as_str().unwrap();
+    assert!(text.contains("division by zero"), "{text}");
+    api_host.ok("psql $DB -c 'UPDATE orders SET quantity = 4'");
+    let link = text.split_whitespace().find(|word| word.starts_with("http")).unwrap();
+    browse(&api_host, link, &api_host.admin.token, "missedFile");
+
+    assert_eq!(api_host.server.read(&format!("/{key}.csv")), Some("name,price\r\nAnn Canary,25\r\n".into()));
+    assert_eq!(api_host.publishes(&key), 1);
+    server.logs("1 file was delivered in the end").await?;
+    assert_eq!(mails(&server).len(), 2);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_hundred_failures_from_one_cause_make_one_message_and_their_end_another() -> anyhow::Result<()> {
+    const HOSTILE: &str = "<!channel> [x](y) *z* Jürg";
+    let acme = with_broken_export().await?;
+    let ((server, mail), (chats, url)) = (mail_server(&acme).await?, receiver(&acme).await?);
+    let chat = |kind| {
+        acme.ok(&format!("echo {url}/{kind} >{kind}"));
+        format!("[[notify]]\nname = '{kind}'\nkind = '{kind}'\nsecret_file = '{kind}'\n")
+    };
+    let channels = [mail, chat("slack"), chat("teams")].concat();
+    let api_host = ApiHost::of(acme, &channels).await?;
+    // Two hosts watch, and each message is still sent once.
+    api_host.ok("sed '/^listen/d' waybill.toml >upkeep.toml");
+    let _second = api_host.start("exec waybill serve --roles upkeep --config upkeep.toml")?;
+    api_host.ok(&format!("waybill job create --destination acme --key '{HOSTILE}'"));
+    api_host.ok(&api_host.admin.creating("acme", 99));
+    api_host.until("waybill status", "100 files went wrong").await?;
+    api_host.until("psql $DB -Atc \"SELECT count(*) || ' told' FROM events WHERE type = 'problem.opened'\"", "100 told").await?;
+    server.logs("not delivered").await?;
+    api_host.run("waybill job dismiss --destination acme --reason tests --yes").says(0, &["100 of 100"]);
+    server.logs("100 files were dismissed by a person").await?;
+
+    let mails = mails(&server);
+    assert_eq!(mails.len(), 2, "{mails:?}");
+    assert!(mails[1]["subject"].as_str().unwrap().starts_with("[Waybill] Closed: "), "{mails:?}");
+    assert!(mails[0]["type"] == "text/plain" && mails[0]["text"].as_str().unwrap().contains(HOSTILE), "{mails:?}");
+    for (chat, runs, kind) in [
+        ("slack", "/document/blocks/0/elements/2/elements/0", "text"),
+        ("teams", "/document/attachments/0/content/body/2/inlines/0", "TextRun"),
+    ] {
+        let own = || documents(&chats).into_iter().filter(|one| one["chat"] == chat && one.to_string().contains("for acme")).collect::<Vec<_>>();
+        let sent = waybill_tests::wait::until(chat, async || Ok(Some(own()).filter(|sent| sent.len() >= 2))).await?;
+        let run = sent[0].pointer(runs).unwrap();
+        assert_eq!((sent.len(), &run["type"], &run["text"]), (2, &kind.into(), &format!("{HOSTILE} for acme").into()));
+        assert!(!sent[0]["document"]["text"].to_string().contains('<'));
+    }
+    assert!(!(server.log() + &chats.log()).contains("Canary"));
+
+    // What is no file's failure is told too, and so is its end.
+    api_host.edit("partners/acme/partner.toml", "[contract]", "[contrct]");
+    server.logs("[Waybill] A host has refused a bundle").await?;
+    api_host.edit("partners/acme/partner.toml", "[contrct]", "[contract]");
+    server.logs("Resolved: A host has refused a bundle").await?;
+
+    api_host.run("waybill notify test").says(0, &["ops accepted", "slack accepted", "teams accepted"]);
+    api_host.run(&format!("{} unset WAYBILL_CONFIG; waybill notify test ops", api_host.admin.environment())).says(0, &["Sent"]);
+    api_host.run("echo wrong >password; waybill notify test ops").says(4, &["535"]);
+    api_host.run("sed /ca_file/d waybill.toml >other.toml; waybill notify test ops --config other.toml").says(4, &["certificate"]);
+    Ok(())
+}

@@ -1,0 +1,98 @@
+//! A file that was not delivered needs a person, by the word of `status`, the doctor, the metrics and the events alike.
+
+use serde_json::json;
+use waybill_tests::api_host::{documents, receiver};
+use waybill_tests::sftp_partner::{ANSWERS, KEEPS};
+use waybill_tests::sftp_server::{Action, Fault, When};
+use waybill_tests::{ApiHost, SftpPartner};
+
+/// Checks that these keys need a person, and no others.
+#[track_caller]
+fn are_open(api_host: &ApiHost, keys: &[&str]) {
+    let status = api_host.run("waybill status --json").json();
+    let problems = status["attention"]["problems"].as_array().unwrap();
+    let mut open: Vec<_> = problems.iter().map(|one| one["delivery_key"].as_str().unwrap()).collect();
+    open.sort_unstable();
+    assert_eq!(open, keys, "{status}");
+    let undelivered = problems.iter().filter(|one| one["state"] != "unknown").count();
+    let metrics = api_host.admin.get("/metrics").text;
+    let gauge = metrics.lines().find(|line| line.starts_with("waybill_undelivered_files{")).unwrap();
+    assert!(gauge.ends_with(&format!(" {undelivered}")), "{gauge}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_file_that_failed_was_rejected_or_refused_needs_a_person_until_it_is_delivered_or_dismissed() -> anyhow::Result<()> {
+    let acme = SftpPartner::new(&[KEEPS, ANSWERS]).await?;
+    acme.ok("echo whsec_YSBzZWNyZXQgb2YgdGhlIHRlc3RzLCBsb25nIGVub3VnaA== >secret");
+    let (receiver, url) = receiver(&acme).await?;
+    let hooks = format!(
+        "[[webhook]]\nname = 'shop'\nurl = '{url}'\nsecret_file = 'secret'\nevents = ['problem.opened', 'problem.closed']\n\
+         [[webhook]]\nname = 'busy'\nurl = '{url}/busy'\nsecret_file = 'secret'\nevents = ['problem.closed']"
+    );
+    let api_host = ApiHost::of(acme, &hooks).await?;
+    let (failed, refused) = (api_host.unsent("failed").await?, api_host.delivered("refused").await?);
+    api_host.server.put("/refused.csv.ack", "NO refused")?;
+    api_host.ok("waybill job create --destination acme --key rejected --scope unknown=1");
+    api_host.ok("waybill job create --destination acme --key canceled --not-before 2999-01-01T00:00Z; waybill job cancel canceled");
+    api_host.until("waybill doctor", "PROBLEM contradiction").await?;
+    api_host.until("waybill doctor", "acme: rejected").await?.says(4, &["PROBLEM undelivered", "acme: failed (job"]);
+    are_open(&api_host, &["failed", "refused", "rejected"]);
+    api_host.run("waybill status").says(4, &["Disputed: refused.csv for acme. The partner refused this file"]);
+    api_host.admin.get("/v1/concerns").is(200, &["undelivered", "contradiction"]);
+    receiver.logs("refused.csv").await?;
+
+    // A dismissal covers what was known. A replacement that fails too needs a person again.
+    api_host.run("waybill job explain failed").says(0, &["waybill job dismiss"]);
+    api_host.run("waybill job dismiss failed --reason 'sent by post'").says(0, &["dismissed 1 of 1"]);
+    api_host.run("waybill job explain failed").says(0, &["rosa dismissed it: sent by post"]);
+    are_open(&api_host, &["refused", "rejected"]);
+    api_host.server.once(When::Before, Action::Write, Fault::Cut);
+    let second = api_host.replace(&failed, "");
+    api_host.becomes(&second, "Failed/NotDelivered").await?;
+    api_host.run(&format!("waybill job dismiss {failed} --reason stale")).says(4, &[&second]);
+    are_open(&api_host, &["failed", "refused", "rejected"]);
+    api_host.becomes(&api_host.replace(&second, ""), "Completed").await?;
+    are_open(&api_host, &["refused", "rejected"]);
+
+    // An unknown outcome is never dismissed, not even with all of its destination.
+    api_host.collects(".part");
+    api_host.becomes(&api_host.create("unknown"), "OutcomeUnknown").await?;
+    api_host.run("waybill job dismiss unknown --reason bored").says(4, &["The partner may have this file"]);
+    api_host.run("waybill job dismiss mistyped --reason gone").says(3, &["no job"]);
+    api_host.run("waybill job dismiss --destination acme --reason old").says(2, &["--yes"]);
+    api_host.run("waybill job dismiss --destination acme --reason old --dry-run").says(0, &["2 files can be"]);
+    api_host.run("waybill job dismiss --destination acme --reason old --yes").says(0, &["dismissed 2 of 2"]);
+    are_open(&api_host, &["unknown"]);
+    assert_eq!(["failed", "refused", "rejected"].map(|key| api_host.publishes(key)), [1, 1, 0]);
+
+    receiver.logs("\"state\": \"dismissed\"").await?;
+    let opened = documents(&receiver).into_iter().find(|event| event["data"]["job"] == json!(refused)).unwrap();
+    assert_eq!(
+        ["destination_name", "file", "state", "link"].map(|key| opened["data"][key].as_str().unwrap()),
+        ["acme", "refused.csv", "contradicted", &format!("{}/jobs/{refused}", api_host.admin.url)]
+    );
+    // A receiver that keeps asking to wait causes no failure, so only the age of its events shows it.
+    api_host.ok("psql $DB -c \"UPDATE outbox SET created_at = created_at - interval '1 hour' WHERE kind = 'Webhook'\"");
+    api_host.until("waybill doctor", "PROBLEM unsent_events\n  webhook:busy: 6").await.map(drop)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn an_acknowledged_finding_is_quiet_for_its_time_and_hides_no_other() -> anyhow::Result<()> {
+    let api_host = ApiHost::of(SftpPartner::new(&[KEEPS]).await?, "").await?;
+    let acknowledge = |options: &str| api_host.run(&format!("waybill doctor acknowledge {options} --reason known"));
+    acknowledge("database_settings --for 1h --matching fsync").says(0, &["1 finding", "fsync is off"]);
+    api_host.run("waybill doctor").says(4, &["ACKNOWLEDGED database_settings\n  fsync", "PROBLEM database_settings\n  full_page"]);
+    acknowledge("database_settings --for 1h").says(0, &[]);
+    api_host.run("waybill doctor").says(0, &["by rosa, until"]);
+    api_host.run("waybill status").says(0, &["No file is due.", "Nothing needs a person."]);
+    api_host.admin.get("/metrics").is(200, &[r#"{check="database_settings"} 0"#]);
+
+    acknowledge("disk --for 1h").says(4, &["nothing was acknowledged"]);
+    acknowledge("undelivered --for 1h").says(4, &["waybill job dismiss"]);
+    acknowledge("mistyped --for 1h").says(3, &[]);
+    acknowledge("database_settings --for 2years").says(2, &["at most a year"]);
+    acknowledge("database_settings --withdraw --matching fsync").says(0, &[]);
+    api_host.run("waybill doctor").says(4, &["PROBLEM database_settings\n  fsync"]);
+    acknowledge("database_settings --for 1s").says(0, &[]);
+    api_host.until("waybill status", "full_page_writes is off").await.map(drop)
+}

@@ -1,0 +1,46 @@
+"""Receives mail on loopback with aiosmtpd, reads it with Python's own parser, and prints a JSON line for each.
+
+It asks for STARTTLS with the key and certificate in mail.pem, and for the login waybill with the password "open sesame".
+"""
+
+import email
+import email.policy
+import json
+import ssl
+import sys
+import threading
+
+from aiosmtpd.controller import Controller
+from aiosmtpd.smtp import AuthResult
+
+
+def tell(**line):
+    sys.stdout.write(json.dumps(line, ensure_ascii=False) + "\n")
+    sys.stdout.flush()
+
+
+class Handler:
+    async def handle_DATA(self, _server, _session, envelope):
+        mail = email.message_from_bytes(envelope.content, policy=email.policy.default)
+        tell(to=envelope.rcpt_tos, subject=mail["subject"], type=mail.get_content_type(), text=mail.get_content())
+        return "250 OK"
+
+
+def authenticate(_server, _session, _envelope, _mechanism, given):
+    return AuthResult(success=(given.login, given.password) == (b"waybill", b"open sesame"), handled=False)
+
+
+tls = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
+tls.load_cert_chain("mail.pem")
+Controller(
+    Handler(),
+    hostname="127.0.0.1",
+    port=int(sys.argv[1]),
+    ready_timeout=60,
+    tls_context=tls,
+    require_starttls=True,
+    authenticator=authenticate,
+    auth_required=True,
+).start()
+tell(ready=True)
+threading.Event().wait()
