@@ -4,6 +4,9 @@ SHELL := /bin/bash
 .DEFAULT_GOAL := help
 .PHONY: help demo test check mutants-sql services plugins prepare lint deny clean-services package package-check crash-matrix chaos fuzz scale-check bench bench-quick bench-api bench-console screenshots
 
+# What `cargo clippy -- -D warnings` sets. With it, `cargo doc` takes our crates as clippy has checked them, and does not check them again.
+AS_CLIPPY = RUSTC_WORKSPACE_WRAPPER=$$(rustc --print sysroot)/bin/clippy-driver CLIPPY_ARGS=-D__CLIPPY_HACKERY__warnings__CLIPPY_HACKERY__
+
 help: ## This list.
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## (.*)/  make \1|\2/' | column -t -s '|'
 
@@ -53,7 +56,7 @@ bench-console: ## Pages at a million jobs, beside their limit.
 
 screenshots: ## Pictures of every page in target/screenshots, and those of docs/guides/console.md.
 	@SCREENSHOTS=$$PWD/target/screenshots tests/installed.sh
-	@cp target/screenshots/{overview,job}-light.png docs/pictures/
+	@cp target/screenshots/{day,job}-light.png docs/pictures/
 
 mutants-sql: ## Takes each predicate of each SQL statement out and expects a test to fail. Long; goes on where it stopped.
 	@tests/setup.sh
@@ -84,7 +87,7 @@ lint: ## Formatting, lints and rustdoc; nothing is changed.
 	@target/tools/node/node_modules/.bin/tsc --noEmit --allowJs --checkJs --strict --target es2022 --module es2022 host/console/assets/*.{js,ts}
 	@cargo clippy --release --all-targets -- -D warnings
 	@cargo clippy --release -p waybill -p waybill-tests -p bench-probe --example bench-probe -- -D warnings
-	@RUSTDOCFLAGS="-D warnings" cargo doc --quiet --release --no-deps --document-private-items
+	@$(AS_CLIPPY) RUSTDOCFLAGS="-D warnings" cargo doc --quiet --release --no-deps --document-private-items
 	@plugins/lint.sh
 
 deny: ## Checks the licenses and sources of all dependencies, and that no banned crate is among them.

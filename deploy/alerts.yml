@@ -1,5 +1,6 @@
 # Alert rules for Prometheus. docs/guides/monitoring.md has a paragraph for each.
 # Every host reports the gauges of the whole installation, so they are joined with max.
+# The rules that also ask waybill_doctor_findings are quiet while those findings are acknowledged.
 groups:
   - name: waybill
     rules:
@@ -12,17 +13,24 @@ groups:
         expr: max(waybill_doctor_findings{check="restore"}) > 0
         labels: { severity: critical }
         annotations: { summary: "All jobs are held back since a restore or failover." }
+      - alert: WaybillNotDelivered
+        expr: max by (tenant, destination) (waybill_undelivered_files) > 0
+        for: 2m
+        labels: { severity: critical }
+        annotations: { summary: "{{ $labels.destination }} is owed files that failed, were refused or are overdue." }
       - alert: WaybillContradiction
         expr: sum(increase(waybill_contradictions_total[1h])) > 0
         labels: { severity: critical }
         annotations: { summary: "Evidence speaks against a recorded outcome." }
       - alert: WaybillPersonNeeded
-        expr: max by (check) (waybill_doctor_findings{check=~"deadline_missed|small_export|unclear_answer|order_blocked|serial_held|standing_order_held|unknown_file|schedule_stuck|open_periods|schedule_overdue|schedules_overlap|query_changed|hosts_disagree"}) > 0
+        expr: max by (check) (waybill_doctor_findings{check=~"small_export|unclear_answer|order_blocked|serial_held|standing_order_held|unknown_file|schedule_stuck|open_periods|schedule_overdue|schedules_overlap|query_changed|hosts_disagree"}) > 0
         for: 2m
         labels: { severity: critical }
-        annotations: { summary: "Files are overdue or wait for a person: {{ $labels.check }}." }
+        annotations: { summary: "Files wait for a person: {{ $labels.check }}." }
       - alert: WaybillOutcomeUnknown
-        expr: max by (tenant, destination) (waybill_jobs{state="OutcomeUnknown"}) > 0
+        expr: >-
+          max by (tenant, destination) (waybill_jobs{state="OutcomeUnknown"}) > 0
+          and on () max(waybill_doctor_findings{check="unknown_outcomes"}) > 0
         for: 30m
         labels: { severity: warning }
         annotations: { summary: "{{ $labels.destination }} may or may not have a file." }
@@ -36,11 +44,15 @@ groups:
         labels: { severity: warning }
         annotations: { summary: "Jobs are due and do not start." }
       - alert: WaybillSweptOften
-        expr: max by (tenant, destination) (waybill_jobs_swept_often) > 0
+        expr: >-
+          max by (tenant, destination) (waybill_jobs_swept_often) > 0
+          and on () max(waybill_doctor_findings{check="swept_often"}) > 0
         labels: { severity: warning }
         annotations: { summary: "Wake-ups for {{ $labels.destination }} do not reach a worker." }
       - alert: WaybillDeadLetters
-        expr: max by (channel) (waybill_outbox_entries{state="dead"}) > 0
+        expr: >-
+          max by (channel) (waybill_outbox_entries{state="dead"}) > 0
+          and on () max(waybill_doctor_findings{check="dead_letters"}) > 0
         labels: { severity: warning }
         annotations: { summary: "The outbox has given up on entries for {{ $labels.channel }}." }
       - alert: WaybillLeasesLost
@@ -50,7 +62,7 @@ groups:
       - alert: WaybillDoctorFinding
         expr: >-
           max by (check) (waybill_doctor_findings{
-            check=~"broker|undrained|expired_claims|frequent_reclaims|duplicate_workers|clock|disk|expiry|database_settings"
+            check=~"bundles|keys|broker|undrained|unsent_events|expired_claims|frequent_reclaims|duplicate_workers|clock|disk|expiry|database_settings"
           }) > 0
         for: 10m
         labels: { severity: warning }

@@ -52,7 +52,7 @@ impl Deref for SftpPartner {
 impl SftpPartner {
     /// `contract` holds lines of `[contract]`. Files are called `KEY.csv`, or `feed.csv` where the contract reuses the name.
     pub async fn new(contract: &[&str]) -> anyhow::Result<Self> {
-        Self::on(Database::empty("UTF8").await?, contract).await
+        Self::on(Database::fresh().await?, contract).await
     }
 
     /// Like `new`, on a PostgreSQL server of its own that the test can stop or copy.
@@ -60,7 +60,9 @@ impl SftpPartner {
         let postgres = failover::Server::primary().await?;
         let first = postgres.database();
         Installation::on(&first)?.ok("psql $DB -c 'CREATE DATABASE acme'");
-        Ok((Self::on(Database::of_server(first.address(), "acme"), contract).await?, postgres))
+        let database = Database::of_server(first.address(), "acme");
+        Installation::on(&database)?.ok("waybill migrate --admin-url $DB");
+        Ok((Self::on(database, contract).await?, postgres))
     }
 
     async fn on(database: Database, contract: &[&str]) -> anyhow::Result<Self> {
@@ -68,7 +70,6 @@ impl SftpPartner {
         std::fs::write(installation.path("waybill.toml"), IMPATIENT)?;
         installation.environment.push(("WAYBILL_CONFIG", "waybill.toml".to_owned()));
         let acme = Self { installation, server: SftpServer::start(Behaviour::default()).await?, database };
-        acme.ok("waybill migrate --admin-url $DB");
         acme.add("acme", &login(&Reach::in_process(&acme.server, &acme.path(""))?), contract);
         Ok(acme)
     }

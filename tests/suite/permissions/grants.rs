@@ -12,8 +12,15 @@ use Role::{Api, Corrector, Dispatcher, Reader, Reconciler, Recovery, Worker};
 use waybill_tests::SeededDatabase;
 
 /// They can only be read.
-const VIEWS: [&str; 7] =
-    ["awaited_statements", "concerns", "destination_limits", "event_data", "open_problems", "unclear_answers", "waiting_for_people"];
+const VIEWS: [&str; 7] = [
+    "awaited_statements",
+    "concerns",
+    "destination_limits",
+    "event_data",
+    "open_problems",
+    "unclear_answers",
+    "waiting_for_people",
+];
 const ALL: &[Role] = &[Api, Worker, Dispatcher, Recovery, Reconciler, Corrector, Reader];
 const BUT_DISPATCHER: &[Role] = &[Api, Worker, Recovery, Reconciler, Corrector, Reader];
 

@@ -27,6 +27,24 @@ async fn the_database_of_0_2_0_is_migrated_with_every_row_and_every_job_is_expla
     Ok(())
 }
 
+#[tokio::test]
+async fn an_upgrade_brings_back_the_failures_of_the_last_week_and_no_older_ones() -> anyhow::Result<()> {
+    let dump = repository().join("tests/released/waybill-0.2.0.sql").display().to_string();
+    for (days_ago, expected) in [(6, &["failed", "rejected", "unknown"][..]), (9, &["unknown"])] {
+        let database = Database::empty("UTF8").await?;
+        let installation = Installation::on(&database)?;
+        installation.ok(&format!(
+            "sed \"s/2026-12-26 /$(/usr/bin/date -u +%F -d '{days_ago} days ago') /g\" {dump} | psql -q -v ON_ERROR_STOP=1 $DB
+             waybill migrate --admin-url $DB"
+        ));
+        let status = installation.run("waybill status --json").json();
+        let problems = status["attention"]["problems"].as_array().unwrap();
+        let states: BTreeSet<_> = problems.iter().map(|problem| problem["state"].as_str().unwrap()).collect();
+        assert_eq!(Vec::from_iter(states), expected, "{status}");
+    }
+    Ok(())
+}
+
 #[test]
 fn the_version_names_the_schema_and_is_none_that_was_released() -> anyhow::Result<()> {
     let migrations = std::fs::read_dir(repository().join("migrations"))?;

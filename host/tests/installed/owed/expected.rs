@@ -24,7 +24,9 @@ async fn an_expected_file_is_overdue_without_a_job_and_until_its_late_job_has_de
     acme.ok("waybill job cancel canceled; waybill destination enable acme --reason test");
     let due = daily_at_once(&acme).await?;
     let date = due.date().to_string();
-    acme.until("waybill doctor", "No job was created for the file that was due").await?.says(4, &["PROBLEM missing_file"]);
+    acme.until("waybill doctor", "No job was created for the file that was due")
+        .await?
+        .says(4, &["PROBLEM missing_file"]);
     let tomorrow = files_on(&acme, &due.date().next_day().unwrap().to_string());
     assert_eq!((tomorrow.len(), tomorrow[0]["state"].as_str()), (1, Some("planned")));
 
@@ -50,7 +52,11 @@ async fn a_job_in_time_is_the_expected_file_and_one_that_never_comes_can_be_dism
     acme.rule("acme", "scope = []\n[destination.expected]\ncron = '0 0 1 1 *'");
     let due = daily_at_once(&acme).await?;
     acme.until(&format!("waybill job show {early} --json"), "\"deadline\"").await?;
-    acme.until("waybill status --destination acme --json", &format!("\"next_due_at\": \"{}", due.date().next_day().unwrap())).await?;
+    acme.until(
+        "waybill status --destination acme --json",
+        &format!("\"next_due_at\": \"{}", due.date().next_day().unwrap()),
+    )
+    .await?;
     assert!(!acme.run("waybill doctor").said.contains("acme"));
 
     acme.edit("partners/acme/destinations.toml", "[destination.expected]", "[destination.expected]\nwindow = '1s'");

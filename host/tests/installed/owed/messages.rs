@@ -26,11 +26,12 @@ async fn mail_server(acme: &SftpPartner) -> anyhow::Result<(Process, String)> {
     let identity = authority.signed(&["localhost"])?;
     std::fs::write(acme.path("mail.pem"), identity.key_pem() + &identity.pem())?;
     std::fs::write(acme.path("authority.pem"), authority.pem())?;
-    std::fs::write(acme.path("password"), "open sesame\n")?;
-    let server = acme.start(&format!("exec {root}/target/tools/python/bin/python {root}/tests/tools/mail_server.py {port}"))?;
+    std::fs::write(acme.path("mail-password"), "open sesame\n")?;
+    let server =
+        acme.start(&format!("exec {root}/target/tools/python/bin/python {root}/tests/tools/mail_server.py {port}"))?;
     server.logs("ready").await?;
     let channel = format!(
-        "[[notify]]\nname = 'ops'\nkind = 'mail'\nsmtp_url = 'smtp://waybill@localhost:{port}'\nsecret_file = 'password'\n\
+        "[[notify]]\nname = 'ops'\nkind = 'mail'\nsmtp_url = 'smtp://waybill@localhost:{port}'\nsecret_file = 'mail-password'\n\
          ca_file = 'authority.pem'\nfrom = 'Waybill <waybill@example.com>'\nto = ['ops@example.com']\n"
     );
     Ok((server, channel))
@@ -38,7 +39,10 @@ async fn mail_server(acme: &SftpPartner) -> anyhow::Result<(Process, String)> {
 
 /// The mails about acme's files. A slow machine may cause others, such as of a host that was silent for a while.
 fn mails(server: &Process) -> Vec<Value> {
-    documents(server).into_iter().filter(|mail| mail["subject"].as_str().is_some_and(|subject| subject.contains("for acme"))).collect()
+    documents(server)
+        .into_iter()
+        .filter(|mail| mail["subject"].as_str().is_some_and(|subject| subject.contains("for acme")))
+        .collect()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
@@ -46,7 +50,8 @@ async fn con_01_a_nightly_export_breaks_one_mail_leads_to_the_cause_and_one_clic
     let acme = with_broken_export().await?;
     let (server, channel) = mail_server(&acme).await?;
     let api_host = ApiHost::of(acme, &channel).await?;
-    api_host.rule("acme", "scope = []\n[[destination.schedule]]\nname = 'nightly'\nkey = 'orders-%s'\ncron = '0 0 1 1 *'");
+    api_host
+        .rule("acme", "scope = []\n[[destination.schedule]]\nname = 'nightly'\nkey = 'orders-%s'\ncron = '0 0 1 1 *'");
     let key = format!("orders-{}", daily_at_once(&api_host).await?.unix_timestamp());
 
     server.logs("was not delivered").await?;
@@ -82,7 +87,9 @@ async fn a_hundred_failures_from_one_cause_make_one_message_and_their_end_anothe
     api_host.ok(&format!("waybill job create --destination acme --key '{HOSTILE}'"));
     api_host.ok(&api_host.admin.creating("acme", 99));
     api_host.until("waybill status", "100 files went wrong").await?;
-    api_host.until("psql $DB -Atc \"SELECT count(*) || ' told' FROM events WHERE type = 'problem.opened'\"", "100 told").await?;
+    api_host
+        .until("psql $DB -Atc \"SELECT count(*) || ' told' FROM events WHERE type = 'problem.opened'\"", "100 told")
+        .await?;
     server.logs("not delivered").await?;
     api_host.run("waybill job dismiss --destination acme --reason tests --yes").says(0, &["100 of 100"]);
     server.logs("100 files were dismissed by a person").await?;
@@ -95,7 +102,12 @@ async fn a_hundred_failures_from_one_cause_make_one_message_and_their_end_anothe
         ("slack", "/document/blocks/0/elements/2/elements/0", "text"),
         ("teams", "/document/attachments/0/content/body/2/inlines/0", "TextRun"),
     ] {
-        let own = || documents(&chats).into_iter().filter(|one| one["chat"] == chat && one.to_string().contains("for acme")).collect::<Vec<_>>();
+        let own = || {
+            documents(&chats)
+                .into_iter()
+                .filter(|one| one["chat"] == chat && one.to_string().contains("for acme"))
+                .collect::<Vec<_>>()
+        };
         let sent = waybill_tests::wait::until(chat, async || Ok(Some(own()).filter(|sent| sent.len() >= 2))).await?;
         let run = sent[0].pointer(runs).unwrap();
         assert_eq!((sent.len(), &run["type"], &run["text"]), (2, &kind.into(), &format!("{HOSTILE} for acme").into()));
@@ -110,8 +122,12 @@ async fn a_hundred_failures_from_one_cause_make_one_message_and_their_end_anothe
     server.logs("Resolved: A host has refused a bundle").await?;
 
     api_host.run("waybill notify test").says(0, &["ops accepted", "slack accepted", "teams accepted"]);
-    api_host.run(&format!("{} unset WAYBILL_CONFIG; waybill notify test ops", api_host.admin.environment())).says(0, &["Sent"]);
-    api_host.run("echo wrong >password; waybill notify test ops").says(4, &["535"]);
-    api_host.run("sed /ca_file/d waybill.toml >other.toml; waybill notify test ops --config other.toml").says(4, &["certificate"]);
+    api_host
+        .run(&format!("{} unset WAYBILL_CONFIG; waybill notify test ops", api_host.admin.environment()))
+        .says(0, &["Sent"]);
+    api_host.run("echo wrong >mail-password; waybill notify test ops").says(4, &["535"]);
+    api_host
+        .run("sed /ca_file/d waybill.toml >other.toml; waybill notify test ops --config other.toml")
+        .says(4, &["certificate"]);
     Ok(())
 }

@@ -21,7 +21,8 @@ fn are_open(api_host: &ApiHost, keys: &[&str]) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_file_that_failed_was_rejected_or_refused_needs_a_person_until_it_is_delivered_or_dismissed() -> anyhow::Result<()> {
+async fn a_file_that_failed_was_rejected_or_refused_needs_a_person_until_it_is_delivered_or_dismissed()
+-> anyhow::Result<()> {
     let acme = SftpPartner::new(&[KEEPS, ANSWERS]).await?;
     acme.ok("echo whsec_YSBzZWNyZXQgb2YgdGhlIHRlc3RzLCBsb25nIGVub3VnaA== >secret");
     let (receiver, url) = receiver(&acme).await?;
@@ -81,7 +82,9 @@ async fn an_acknowledged_finding_is_quiet_for_its_time_and_hides_no_other() -> a
     let api_host = ApiHost::of(SftpPartner::new(&[KEEPS]).await?, "").await?;
     let acknowledge = |options: &str| api_host.run(&format!("waybill doctor acknowledge {options} --reason known"));
     acknowledge("database_settings --for 1h --matching fsync").says(0, &["1 finding", "fsync is off"]);
-    api_host.run("waybill doctor").says(4, &["ACKNOWLEDGED database_settings\n  fsync", "PROBLEM database_settings\n  full_page"]);
+    api_host
+        .run("waybill doctor")
+        .says(4, &["ACKNOWLEDGED database_settings\n  fsync", "PROBLEM database_settings\n  full_page"]);
     acknowledge("database_settings --for 1h").says(0, &[]);
     api_host.run("waybill doctor").says(0, &["by rosa, until"]);
     api_host.run("waybill status").says(0, &["No file is due.", "Nothing needs a person."]);
