@@ -49,6 +49,24 @@ GRANT INSERT (job_id, system, timeline, standing, fences_intact, statement, acce
 GRANT SELECT ON accepted_losses TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
     waybill_worker;
 
+-- Findings that a person knows of. For a time they raise no alert and send no message.
+CREATE TABLE acknowledged_findings (
+    -- The check.
+    check_name text NOT NULL,
+    -- As in findings.
+    subject text NOT NULL,
+    -- When the finding counts again.
+    until timestamp with time zone NOT NULL,
+    -- The person.
+    acknowledged_by text NOT NULL,
+    -- That person's reason.
+    reason text NOT NULL
+);
+ALTER TABLE acknowledged_findings ADD CONSTRAINT acknowledged_findings_pkey PRIMARY KEY (check_name, subject);
+GRANT INSERT (check_name, subject, until, acknowledged_by, reason) ON acknowledged_findings TO waybill_api;
+GRANT SELECT ON acknowledged_findings TO waybill_api, waybill_reader, waybill_recovery, waybill_worker;
+GRANT UPDATE (until, acknowledged_by, reason) ON acknowledged_findings TO waybill_api;
+
 -- Files at partners that a person has declared to be ours to replace. Append-only.
 CREATE TABLE adopted_files (
     -- Order of insertion.
@@ -260,6 +278,7 @@ CREATE TABLE deliveries (
 ALTER TABLE deliveries ADD CONSTRAINT pk_deliveries PRIMARY KEY (tenant_id, delivery_key);
 ALTER TABLE deliveries ADD CONSTRAINT uq_deliveries_original UNIQUE (tenant_id, delivery_key, original_job_id);
 CREATE INDEX ix_deliveries_deadline ON deliveries USING btree (deadline) WHERE ((deadline IS NOT NULL) AND (deadline_missed IS NULL));
+CREATE INDEX ix_deliveries_due ON deliveries USING btree (tenant_id, deadline) WHERE (deadline IS NOT NULL);
 CREATE INDEX ix_deliveries_missed ON deliveries USING btree (deadline) WHERE deadline_missed;
 CREATE UNIQUE INDEX uq_deliveries_upload ON deliveries USING btree (upload_id) WHERE (upload_id IS NOT NULL);
 CREATE TRIGGER guard_upload BEFORE INSERT ON deliveries FOR EACH ROW WHEN ((new.upload_id IS NOT NULL)) EXECUTE FUNCTION guard_upload();
@@ -462,7 +481,26 @@ ALTER TABLE events ALTER COLUMN id ADD GENERATED ALWAYS AS IDENTITY;
 ALTER TABLE events ADD CONSTRAINT events_pkey PRIMARY KEY (id);
 CREATE INDEX ix_events_contradicted ON events USING btree (job_id) WHERE (type = 'job.contradicted'::text);
 CREATE INDEX ix_events_position ON events USING btree ("position", id);
+CREATE TRIGGER open_problem AFTER INSERT ON events FOR EACH ROW WHEN (((new.type = ANY (ARRAY['job.outcome_unknown'::text, 'job.contradicted'::text, 'job.deadline_missed'::text])) OR ((new.type = 'job.ended'::text) AND ((new.detail ->> 'status'::text) = ANY (ARRAY['Failed'::text, 'Rejected'::text]))))) EXECUTE FUNCTION open_problem();
 GRANT SELECT ON events TO waybill_api, waybill_dispatcher, waybill_reader;
+
+-- The next file that each destination expects.
+CREATE TABLE expected_files (
+    -- The destination.
+    destination_id uuid NOT NULL,
+    -- The table [destination.expected] of the version in force.
+    definition jsonb NOT NULL,
+    -- No file is due at or before this time: it is the previous due time, or when the definition last changed.
+    since timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
+    -- When the next file is due. It is null until the watcher has worked that out.
+    due_at timestamp with time zone,
+    -- A job that starts after this time counts as that file.
+    counts_from timestamp with time zone,
+    CONSTRAINT ck_expected_files_next CHECK (((due_at IS NULL) = (counts_from IS NULL)))
+);
+ALTER TABLE expected_files ADD CONSTRAINT expected_files_pkey PRIMARY KEY (destination_id);
+ALTER TABLE expected_files ADD CONSTRAINT expected_files_destination_id_fkey FOREIGN KEY (destination_id) REFERENCES destinations(id);
+GRANT SELECT ON expected_files TO waybill_api, waybill_reader, waybill_recovery;
 
 -- What happened to each attempt, with its proof. Append-only: no login may update or delete.
 CREATE TABLE export_attempt_events (
@@ -593,6 +631,7 @@ CREATE INDEX ix_export_jobs_key ON export_jobs USING btree (tenant_id, delivery_
 CREATE INDEX ix_export_jobs_lease ON export_jobs USING btree (lease_expires_at) WHERE (status = ANY (ARRAY['Running'::text, 'Delivering'::text]));
 CREATE INDEX ix_export_jobs_live ON export_jobs USING btree (destination_id, status, created_at, id) WHERE (status = ANY (ARRAY['Queued'::text, 'Running'::text, 'Delivering'::text, 'OutcomeUnknown'::text]));
 CREATE INDEX ix_export_jobs_newest ON export_jobs USING btree (tenant_id, created_at DESC, id DESC);
+CREATE INDEX ix_export_jobs_planned ON export_jobs USING btree (tenant_id, COALESCE(occurrence, GREATEST(created_at, not_before))) WHERE ((occurrence IS NOT NULL) OR (not_before IS NOT NULL));
 CREATE INDEX ix_export_jobs_state ON export_jobs USING btree (tenant_id, status, created_at DESC, id DESC) WHERE (status <> 'Completed'::text);
 CREATE INDEX ix_export_jobs_stop ON export_jobs USING btree (attempt_id) WHERE ((status = 'Running'::text) AND (stop_request_id IS NOT NULL));
 CREATE INDEX ix_export_jobs_unknown ON export_jobs USING btree (id) WHERE (status = 'OutcomeUnknown'::text);
@@ -692,6 +731,24 @@ GRANT SELECT ON final_names TO waybill_api, waybill_corrector, waybill_reader, w
     waybill_worker;
 GRANT UPDATE (tenant_id, delivery_key, job_id, reused, held_since) ON final_names TO waybill_worker;
 
+-- What the doctor's serious checks found when the watcher last ran them, apart from problems and from what is
+-- acknowledged.
+CREATE TABLE findings (
+    -- The check.
+    check_name text NOT NULL,
+    -- The finding without the figures that change while it lasts.
+    subject text NOT NULL,
+    -- The finding in whole.
+    finding text NOT NULL,
+    -- What to do about it.
+    advice text NOT NULL,
+    -- The incident that tells of it.
+    incident_id bigint NOT NULL
+);
+ALTER TABLE findings ADD CONSTRAINT findings_pkey PRIMARY KEY (check_name, subject);
+ALTER TABLE findings ADD CONSTRAINT findings_incident_id_fkey FOREIGN KEY (incident_id) REFERENCES incidents(id);
+GRANT SELECT ON findings TO waybill_api, waybill_reader;
+
 -- Processes of the installation, with their last sign of life.
 CREATE TABLE hosts (
     -- Unique to a process: host name, process id and start.
@@ -749,6 +806,28 @@ GRANT INSERT (tenant_id, key, operation, fingerprint, started_by, answered_at, a
     waybill_api;
 GRANT SELECT ON idempotency_keys TO waybill_api;
 GRANT UPDATE (answered_at, answer) ON idempotency_keys TO waybill_api;
+
+-- The incidents that have not ended. One event tells of each, and another of its end.
+CREATE TABLE incidents (
+    -- Order of insertion.
+    id bigint NOT NULL,
+    -- The tenant of its problems. It is null for findings of the doctor.
+    tenant_id uuid,
+    -- What its members have in common: a cause without its names and numbers, or the name of a check.
+    cause text NOT NULL,
+    -- The state of its first problem.
+    state text,
+    -- The cause of its first problem, or the advice of its check.
+    why text NOT NULL,
+    -- When it got its first member.
+    opened_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
+    -- When it got its latest member.
+    grown_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
+    -- What was announced. It is null while more members are awaited.
+    announced jsonb
+);
+ALTER TABLE incidents ALTER COLUMN id ADD GENERATED ALWAYS AS IDENTITY;
+ALTER TABLE incidents ADD CONSTRAINT incidents_pkey PRIMARY KEY (id);
 
 -- The login that is under way for an SFTP destination, and its latest refusal. Only the functions below use this table.
 CREATE TABLE logins (
@@ -905,7 +984,7 @@ CREATE TABLE outbox_claims (
     dead_reason_code text,
     -- Set in the statement that sets outbox.published_at.
     finished_at timestamp with time zone,
-    -- broker, or webhook: and a name. Each has a drain of its own, so that none waits for another.
+    -- broker, or webhook: or notify: and a name. Each has a drain of its own, so that none waits for another.
     channel text DEFAULT 'broker'::text NOT NULL,
     CONSTRAINT ck_outbox_claims_claim CHECK ((num_nonnulls(owner, token, claimed_at, expires_at) = ANY (ARRAY[0, 4]))),
     CONSTRAINT ck_outbox_claims_counts CHECK (((claims >= 0) AND (failures >= 0))),
@@ -946,6 +1025,59 @@ CREATE INDEX ix_outbox_requeues_message ON outbox_requeues USING btree (message_
 ALTER TABLE outbox_requeues ADD CONSTRAINT outbox_requeues_message_id_fkey FOREIGN KEY (message_id) REFERENCES outbox(message_id);
 GRANT INSERT (message_id, requeued_by, reason, found) ON outbox_requeues TO waybill_api;
 GRANT SELECT ON outbox_requeues TO waybill_api, waybill_reader;
+
+-- Deliveries with which something went wrong, and expected files that got no job. A row only says where to look:
+-- delivery_state says how the delivery stands now.
+CREATE TABLE problems (
+    -- The problem's identity. A person dismisses a file that has no job by it.
+    id uuid DEFAULT gen_random_uuid() NOT NULL,
+    -- The tenant.
+    tenant_id uuid NOT NULL,
+    -- The destination when the problem was opened.
+    destination_id uuid NOT NULL,
+    -- The delivery. It is null while an expected file has no job.
+    delivery_key text,
+    -- When an expected file was due.
+    due_at timestamp with time zone,
+    -- A job that starts after this time counts as the expected file.
+    counts_from timestamp with time zone,
+    -- A job that starts after this time counts as the next expected file instead.
+    counts_until timestamp with time zone,
+    -- When something first went wrong.
+    opened_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
+    -- When something last went wrong.
+    raised_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
+    -- The delivery's state when the problem was last announced, or dismissed.
+    state text,
+    -- The job that this state was about.
+    job_id uuid,
+    -- The cause that was announced. It never holds a value of a row.
+    why text,
+    -- The incidents that do not end before this problem does.
+    incidents bigint[] DEFAULT '{}'::bigint[] NOT NULL,
+    -- When it was closed; null while it is open.
+    closed_at timestamp with time zone,
+    -- delivered, nothing_to_send, canceled or dismissed.
+    closed_as text,
+    -- The person who dismissed it.
+    dismissed_by text,
+    -- That person's reason.
+    dismissed_because text,
+    CONSTRAINT ck_problems_closed CHECK (((closed_at IS NULL) = (closed_as IS NULL))),
+    CONSTRAINT ck_problems_dismissed CHECK ((num_nonnulls(dismissed_by, dismissed_because) =
+CASE
+    WHEN (closed_as = 'dismissed'::text) THEN 2
+    ELSE 0
+END)),
+    CONSTRAINT ck_problems_subject CHECK (((delivery_key IS NOT NULL) OR (num_nonnulls(due_at, counts_from, counts_until) = 3)))
+);
+ALTER TABLE problems ADD CONSTRAINT problems_pkey PRIMARY KEY (id);
+CREATE INDEX ix_problems_incidents ON problems USING gin (incidents);
+CREATE INDEX ix_problems_key ON problems USING btree (tenant_id, delivery_key, opened_at);
+CREATE INDEX ix_problems_missing ON problems USING btree (tenant_id, due_at) WHERE (delivery_key IS NULL);
+CREATE UNIQUE INDEX uq_problems_open ON problems USING btree (tenant_id, delivery_key) WHERE (closed_at IS NULL);
+GRANT SELECT ON problems TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
+    waybill_worker;
 
 -- The positions of schedules that are no longer in force, for the schedule that continues them.
 CREATE TABLE removed_schedules (
@@ -1266,12 +1398,15 @@ CREATE TABLE webhooks (
     -- The types of events that it gets.
     types text[] NOT NULL,
     -- Only this tenant's; null: all.
-    tenant_id uuid
+    tenant_id uuid,
+    -- webhook, or notify for mail and chat. With a colon and the name, it is the channel of the outbox.
+    kind text DEFAULT 'webhook'::text NOT NULL,
+    CONSTRAINT ck_webhooks_kind CHECK ((kind = ANY (ARRAY['webhook'::text, 'notify'::text])))
 );
 ALTER TABLE webhooks ADD CONSTRAINT webhooks_pkey PRIMARY KEY (name);
-GRANT INSERT (name, types, tenant_id) ON webhooks TO waybill_dispatcher;
+GRANT INSERT (name, types, tenant_id, kind) ON webhooks TO waybill_dispatcher;
 GRANT SELECT ON webhooks TO waybill_api, waybill_dispatcher, waybill_reader;
-GRANT UPDATE (types, tenant_id) ON webhooks TO waybill_dispatcher;
+GRANT UPDATE (types, tenant_id, kind) ON webhooks TO waybill_dispatcher;
 
 -- Requests to the API that need a bundle or a partner's secrets, on their way to a worker and back. A row is deleted
 -- when its answer is read.
@@ -1317,7 +1452,7 @@ UNION ALL
 GRANT SELECT ON awaited_statements TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
--- What waits for people, with unknown outcomes, broken destinations and recent contradictions.
+-- What waits for people, with unknown outcomes and broken destinations.
 CREATE VIEW concerns AS
  SELECT waiting_for_people.kind,
     waiting_for_people.destination_id,
@@ -1337,16 +1472,7 @@ UNION ALL
     NULL::uuid AS job_id,
     destinations.name AS subject
    FROM destinations
-  WHERE (destinations.enabled AND (destinations.attention_since IS NOT NULL))
-UNION ALL
- SELECT 'contradiction'::text AS kind,
-    job.destination_id,
-    job.id AS job_id,
-    job.delivery_key AS subject
-   FROM export_jobs job
-  WHERE (EXISTS ( SELECT
-           FROM events
-          WHERE ((events.job_id = job.id) AND (events.type = 'job.contradicted'::text) AND ((events.detail ->> 'status'::text) = job.status) AND (events.recorded_at > (statement_timestamp() - '30 days'::interval)))));
+  WHERE (destinations.enabled AND (destinations.attention_since IS NOT NULL));
 GRANT SELECT ON concerns TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
     waybill_worker;
 
@@ -1374,6 +1500,44 @@ UNION ALL
 GRANT SELECT ON destination_limits TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
+-- The events as their readers get them, with the names that destination and file have now.
+CREATE VIEW event_data AS
+ SELECT event.id,
+    event."position",
+    event.tenant_id,
+    event.type,
+    event.recorded_at,
+    (event.detail || jsonb_build_object('tenant', event.tenant_id, 'destination', event.destination_id, 'job', event.job_id, 'destination_name', ( SELECT destinations.name
+           FROM destinations
+          WHERE (destinations.id = event.destination_id)), 'file', ( SELECT export_jobs.expected_file_name
+           FROM export_jobs
+          WHERE (export_jobs.id = event.job_id)))) AS data
+   FROM events event;
+GRANT SELECT ON event_data TO waybill_api, waybill_dispatcher, waybill_reader;
+
+-- The open problems, with the present state of each. One that does not need a person is about to be closed, or awaits a
+-- standing order.
+CREATE VIEW open_problems AS
+ SELECT problem.id,
+    problem.tenant_id,
+    COALESCE(job.destination_id, problem.destination_id) AS destination_id,
+    problem.delivery_key,
+    job.id AS job_id,
+    job.expected_file_name AS file,
+    problem.due_at,
+    problem.opened_at,
+    problem.raised_at,
+    COALESCE(now.state, 'missing'::text) AS state,
+    COALESCE(now.is_late, false) AS is_late,
+    (COALESCE(now.state, 'missing'::text) = ANY (ARRAY['contradicted'::text, 'unknown'::text, 'failed'::text, 'rejected'::text, 'replacing'::text, 'overdue'::text, 'missing'::text])) AS needs_person,
+    COALESCE(((problem.state = COALESCE(now.state, 'missing'::text)) AND (NOT (problem.job_id IS DISTINCT FROM job.id))), false) AS is_announced
+   FROM ((problems problem
+     CROSS JOIN LATERAL delivery_state(problem.tenant_id, problem.delivery_key) now(state, job, is_late))
+     LEFT JOIN export_jobs job ON ((job.id = now.job)))
+  WHERE (problem.closed_at IS NULL);
+GRANT SELECT ON open_problems TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
+    waybill_worker;
+
 -- Files that fit the pattern of the partner's answers and count for no delivery, each once, with the newest job whose
 -- latest look saw it. A file leaves the view when the looks no longer find it, or a week after the last look.
 CREATE VIEW unclear_answers AS
@@ -1388,7 +1552,7 @@ CREATE VIEW unclear_answers AS
 GRANT SELECT ON unclear_answers TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
     waybill_worker;
 
--- What does not go on, or is overdue, until a person acts.
+-- What does not go on until a person acts.
 CREATE VIEW waiting_for_people AS
  SELECT 'small_export'::text AS kind,
     job.destination_id,
@@ -1407,14 +1571,6 @@ UNION ALL
            FROM destinations
           WHERE (destinations.rules ? 'in_order'::text)))) AND (job.status <> ALL (ARRAY['Queued'::text, 'Running'::text, 'Delivering'::text])))
 UNION ALL
- SELECT 'deadline_missed'::text AS kind,
-    job.destination_id,
-    job.id AS job_id,
-    job.delivery_key AS subject
-   FROM (deliveries key
-     JOIN export_jobs job ON ((job.id = key.original_job_id)))
-  WHERE (key.deadline_missed AND is_owed(key.*) AND ((key.deadline > (statement_timestamp() - '3 days'::interval)) OR (job.status <> ALL (ARRAY['Failed'::text, 'Rejected'::text]))))
-UNION ALL
  SELECT 'serial_held'::text AS kind,
     serial_numbers.destination_id,
     NULL::uuid AS job_id,
@@ -1426,10 +1582,33 @@ UNION ALL
     schedules.destination_id,
     NULL::uuid AS job_id,
     schedules.name AS subject
-   FROM schedules
-  WHERE ((schedules.problem IS NOT NULL) OR (NOT history_is_known(NULL::uuid, schedules.known_system, schedules.known_timeline, true)));
+   FROM schedules,
+    database_history() here(system, timeline)
+  WHERE ((schedules.problem IS NOT NULL) OR
+        CASE
+            WHEN ((schedules.known_system <> here.system) OR (schedules.known_timeline <> here.timeline)) THEN (NOT history_is_known(NULL::uuid, schedules.known_system, schedules.known_timeline, true))
+            ELSE NULL::boolean
+        END);
 GRANT SELECT ON waiting_for_people TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
+
+CREATE FUNCTION public.add_to_channel(event bigint, of_channel text) RETURNS uuid
+    LANGUAGE plpgsql
+    AS $$
+DECLARE
+    message uuid := gen_random_uuid();
+BEGIN
+    INSERT INTO outbox (message_id, kind, event_id, created_at) VALUES (message, 'Webhook', event, clock_timestamp());
+    INSERT INTO outbox_claims (message_id, channel, ready_at) VALUES (message, of_channel, clock_timestamp());
+    RETURN message;
+END $$;
+COMMENT ON FUNCTION add_to_channel(event bigint, of_channel text) IS 'Puts an event into the outbox for one channel, and returns the id of the entry.';
+
+
+SET default_tablespace = '';
+
+SET default_table_access_method = heap;
+REVOKE ALL ON FUNCTION add_to_channel(event bigint, of_channel text) FROM PUBLIC;
 
 -- Records a version unless it is known, and returns its row.
 CREATE FUNCTION public.add_version(version jsonb) RETURNS public.destination_versions
@@ -1491,22 +1670,48 @@ BEGIN
     RETURN (SELECT public.job_ahead(job) IS NULL AND NOT public.serial_is_held(job.destination_id));
 END $$;
 
+-- Moves on to the next expected file, once for all hosts. If the file that was due has no job, that opens a problem,
+-- except at a disabled destination.
+CREATE FUNCTION public.advance_expected_file(destination uuid, seen_definition jsonb, seen_due timestamp with time zone, next_due timestamp with time zone, next_from timestamp with time zone) RETURNS void
+    LANGUAGE plpgsql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+DECLARE
+    passed expected_files;
+    key text;
+BEGIN
+    SELECT * INTO passed FROM expected_files
+    WHERE destination_id = destination AND definition = seen_definition AND due_at IS NOT DISTINCT FROM seen_due
+      AND coalesce(due_at <= clock_timestamp(), true) AND NOT installation_is_held()
+    FOR UPDATE;
+    IF NOT FOUND THEN
+        RETURN;
+    END IF;
+    UPDATE expected_files SET since = coalesce(due_at, since), due_at = next_due, counts_from = next_from WHERE destination_id = destination;
+    IF passed.due_at IS NULL THEN
+        RETURN;
+    END IF;
+    key := expected_delivery(destination, passed.counts_from, next_from);
+    IF key IS NOT NULL THEN
+        PERFORM give_deadline(destination, key, passed.due_at);
+    ELSE
+        INSERT INTO problems (tenant_id, destination_id, due_at, counts_from, counts_until)
+        SELECT tenant_id, id, passed.due_at, passed.counts_from, next_from FROM destinations WHERE id = destination AND enabled;
+    END IF;
+END $$;
+REVOKE ALL ON FUNCTION advance_expected_file(destination uuid, seen_definition jsonb, seen_due timestamp with time zone, next_due timestamp with time zone, next_from timestamp with time zone) FROM PUBLIC;
+GRANT ALL ON FUNCTION advance_expected_file TO waybill_recovery;
+
 -- Writes an event, and an outbox row for each webhook that gets it.
 CREATE FUNCTION public.announce(what text, tenant uuid, destination uuid, job uuid, about jsonb) RETURNS void
     LANGUAGE plpgsql
     AS $$
 DECLARE
     event bigint;
-    receiver text;
-    message uuid;
 BEGIN
     INSERT INTO events (type, tenant_id, destination_id, job_id, detail)
     VALUES (what, tenant, destination, job, about) RETURNING id INTO event;
-    FOR receiver IN SELECT name FROM webhooks WHERE what = ANY (types) AND coalesce(tenant_id, tenant) = tenant LOOP
-        message := gen_random_uuid();
-        INSERT INTO outbox (message_id, kind, event_id, created_at) VALUES (message, 'Webhook', event, clock_timestamp());
-        INSERT INTO outbox_claims (message_id, channel, ready_at) VALUES (message, 'webhook:' || receiver, clock_timestamp());
-    END LOOP;
+    PERFORM add_to_channel(event, kind || ':' || name) FROM webhooks WHERE what = ANY (types) AND coalesce(tenant_id, tenant) = tenant;
 END $$;
 REVOKE ALL ON FUNCTION announce(what text, tenant uuid, destination uuid, job uuid, about jsonb) FROM PUBLIC;
 
@@ -1519,6 +1724,16 @@ BEGIN
     PERFORM announce('destination.needs_attention', NEW.tenant_id, NEW.id, NULL, jsonb_build_object('why', NEW.attention_why));
     RETURN NULL;
 END $$;
+
+-- Announces the end of a problem, if its beginning was announced.
+CREATE FUNCTION public.announce_closed_problem(closed public.problems) RETURNS void
+    LANGUAGE sql
+    AS $$
+    SELECT public.announce('problem.closed', closed.tenant_id, closed.destination_id, closed.job_id,
+                           jsonb_build_object('delivery_key', closed.delivery_key, 'problem', closed.id, 'state', closed.closed_as))
+    WHERE closed.why IS NOT NULL
+$$;
+REVOKE ALL ON FUNCTION announce_closed_problem(closed problems) FROM PUBLIC;
 
 -- Announces that evidence speaks against a recorded outcome.
 CREATE FUNCTION public.announce_contradiction(job uuid, why text) RETURNS boolean
@@ -1533,6 +1748,72 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION announce_contradiction(job uuid, why text) FROM PUBLIC;
 GRANT ALL ON FUNCTION announce_contradiction TO waybill_reconciler;
+
+-- Announces the incidents that have ended, those whose problems have not grown for the quiet time, and all that are
+-- older than the longest time. An event about the installation has the nil id as its tenant and destination.
+CREATE FUNCTION public.announce_incidents(quiet interval, longest interval) RETURNS void
+    LANGUAGE plpgsql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+DECLARE
+    nobody constant uuid := '00000000-0000-0000-0000-000000000000';
+    incident incidents;
+    told jsonb;
+BEGIN
+    IF NOT EXISTS (SELECT FROM incidents) THEN
+        RETURN;
+    END IF;
+    PERFORM lock_incidents();
+    FOR incident IN
+        DELETE FROM incidents AS ended
+        WHERE NOT EXISTS (SELECT FROM problems WHERE incidents @> ARRAY[ended.id] AND closed_at IS NULL)
+          AND NOT EXISTS (SELECT FROM findings WHERE incident_id = ended.id)
+        RETURNING *
+    LOOP
+        CONTINUE WHEN incident.announced IS NULL;
+        told := incident.announced || jsonb_build_object('outcomes', coalesce(
+            (SELECT jsonb_object_agg(closed_as, count)
+             FROM (SELECT closed_as, count(*) FROM problems WHERE incidents @> ARRAY[incident.id] GROUP BY closed_as) AS counted),
+            (SELECT jsonb_build_object('acknowledged', count(*)) FROM acknowledged_findings
+             WHERE check_name = incident.cause AND until > clock_timestamp() AND incident.announced -> 'subjects' ? subject
+             HAVING count(*) > 0),
+            '{}'));
+        PERFORM announce('incident.closed', coalesce(incident.tenant_id, nobody), coalesce((told #>> '{files,0,destination}')::uuid, nobody),
+                         (told #>> '{files,0,job}')::uuid, jsonb_build_object('why', incident.why, 'incident', told));
+    END LOOP;
+    FOR incident IN
+        SELECT * FROM incidents
+        WHERE announced IS NULL
+          AND (opened_at <= clock_timestamp() - longest OR (tenant_id IS NOT NULL AND grown_at <= clock_timestamp() - quiet))
+          -- After a restore, a file that is recorded as failed may have been delivered since.
+          AND (tenant_id IS NULL OR NOT installation_is_held())
+        ORDER BY id
+    LOOP
+        IF incident.tenant_id IS NULL THEN
+            SELECT jsonb_build_object('check', incident.cause, 'count', count(*), 'findings', (array_agg(finding ORDER BY finding))[:10],
+                                      'subjects', array_agg(subject))
+            INTO told FROM findings WHERE incident_id = incident.id;
+        ELSE
+            SELECT jsonb_build_object('state', incident.state, 'count', count(*), 'destinations', count(DISTINCT problem.destination_id),
+                                      'files', (array_agg(jsonb_build_object(
+                                          'destination', problem.destination_id, 'destination_name', destinations.name, 'job', job.id,
+                                          'delivery_key', problem.delivery_key, 'file', job.expected_file_name) ORDER BY problem.opened_at))[:10])
+            INTO told
+            FROM problems AS problem
+            JOIN destinations ON destinations.id = problem.destination_id
+            LEFT JOIN export_jobs AS job ON job.id = problem.job_id
+            WHERE problem.incidents @> ARRAY[incident.id] AND problem.closed_at IS NULL;
+        END IF;
+        -- Its last problem was dismissed just now.
+        CONTINUE WHEN told ->> 'count' = '0';
+        told := told || jsonb_build_object('id', incident.id);
+        UPDATE incidents SET announced = told WHERE id = incident.id;
+        PERFORM announce('incident.opened', coalesce(incident.tenant_id, nobody), coalesce((told #>> '{files,0,destination}')::uuid, nobody),
+                         (told #>> '{files,0,job}')::uuid, jsonb_build_object('why', incident.why, 'incident', told));
+    END LOOP;
+END $$;
+REVOKE ALL ON FUNCTION announce_incidents(quiet interval, longest interval) FROM PUBLIC;
+GRANT ALL ON FUNCTION announce_incidents TO waybill_recovery;
 
 -- Announces the new state of a job.
 CREATE FUNCTION public.announce_job() RETURNS trigger
@@ -1550,6 +1831,47 @@ BEGIN
             'awaits_standing_order', CASE WHEN NEW.status = 'Failed' THEN awaits_standing_order(NEW) END)));
     RETURN NULL;
 END $$;
+
+-- Announces a problem, if it is still as the watcher saw it, and adds it to the incident of its cause.
+CREATE FUNCTION public.announce_problem(problem uuid, seen_state text, seen_job uuid, reason text, of_cause text) RETURNS boolean
+    LANGUAGE plpgsql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+DECLARE
+    own open_problems;
+    joined bigint;
+BEGIN
+    PERFORM lock_incidents();
+    PERFORM FROM problems WHERE id = problem FOR UPDATE;
+    SELECT * INTO own FROM open_problems
+    WHERE id = problem AND state = seen_state AND job_id IS NOT DISTINCT FROM seen_job AND NOT is_announced;
+    IF NOT FOUND THEN
+        RETURN false;
+    END IF;
+    SELECT id INTO joined FROM incidents AS incident
+    WHERE tenant_id = own.tenant_id AND cause = of_cause
+      AND (announced IS NULL
+           -- What was announced covers only the destinations that it had, and not a cause that returns after files got through.
+           OR (EXISTS (SELECT FROM problems
+                       WHERE incidents @> ARRAY[incident.id] AND destination_id = own.destination_id AND closed_at IS NULL)
+               AND (grown_at > clock_timestamp() - interval '1 hour'
+                    OR NOT EXISTS (SELECT FROM export_jobs
+                                   WHERE destination_id = own.destination_id AND created_at > incident.grown_at AND status = 'Completed'))))
+    ORDER BY id DESC LIMIT 1;
+    IF FOUND THEN
+        UPDATE incidents SET grown_at = clock_timestamp() WHERE id = joined;
+    ELSE
+        INSERT INTO incidents (tenant_id, cause, state, why) VALUES (own.tenant_id, of_cause, seen_state, reason) RETURNING id INTO joined;
+    END IF;
+    UPDATE problems SET state = seen_state, job_id = seen_job, why = reason, destination_id = own.destination_id,
+                        incidents = array_remove(incidents, joined) || joined
+    WHERE id = problem;
+    PERFORM announce('problem.opened', own.tenant_id, own.destination_id, seen_job,
+                     jsonb_build_object('delivery_key', own.delivery_key, 'problem', problem, 'state', seen_state, 'why', reason));
+    RETURN true;
+END $$;
+REVOKE ALL ON FUNCTION announce_problem(problem uuid, seen_state text, seen_job uuid, reason text, of_cause text) FROM PUBLIC;
+GRANT ALL ON FUNCTION announce_problem TO waybill_recovery;
 
 -- Lets those of these jobs that wait for it run with the queries in force, and returns them.
 CREATE FUNCTION public.approve_queries(jobs uuid[]) RETURNS SETOF uuid
@@ -1783,6 +2105,30 @@ END $$;
 REVOKE ALL ON FUNCTION close_period(period bigint, person text, job uuid, key text, parameters jsonb) FROM PUBLIC;
 GRANT ALL ON FUNCTION close_period TO waybill_api;
 
+-- Closes the problems whose file is no longer owed. One that was never announced leaves no row.
+CREATE FUNCTION public.close_problems() RETURNS void
+    LANGUAGE plpgsql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+DECLARE
+    ended record;
+    problem problems;
+BEGIN
+    FOR ended IN SELECT * FROM open_problems WHERE state IN ('delivered', 'nothing_to_send', 'canceled') LIMIT 1000 LOOP
+        SELECT * INTO problem FROM problems WHERE id = ended.id AND raised_at = ended.raised_at AND closed_at IS NULL FOR UPDATE SKIP LOCKED;
+        CONTINUE WHEN NOT FOUND;
+        IF problem.why IS NULL THEN
+            DELETE FROM problems WHERE id = problem.id;
+        ELSE
+            UPDATE problems SET closed_at = clock_timestamp(), closed_as = ended.state, job_id = ended.job_id
+            WHERE id = problem.id RETURNING * INTO problem;
+            PERFORM announce_closed_problem(problem);
+        END IF;
+    END LOOP;
+END $$;
+REVOKE ALL ON FUNCTION close_problems() FROM PUBLIC;
+GRANT ALL ON FUNCTION close_problems TO waybill_recovery;
+
 -- Records that the time since the last period of a removed schedule needs no file.
 CREATE FUNCTION public.close_removed_schedule(of_chain uuid) RETURNS boolean
     LANGUAGE plpgsql SECURITY DEFINER
@@ -1883,10 +2229,104 @@ BEGIN
     FROM pg_control_system() AS control, public.database_origin AS origin;
 END $$;
 
+-- How a delivery stands as a whole, and which of its jobs shows that. The console, the doctor, the metrics and the
+-- messages all take their answer from here. is_late: it is still owed, and has missed its deadline.
+CREATE FUNCTION public.delivery_state(tenant uuid, key text, OUT state text, OUT job uuid, OUT is_late boolean) RETURNS record
+    LANGUAGE plpgsql STABLE STRICT SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+DECLARE
+    delivery deliveries;
+    latest problems;
+    own export_jobs;
+    is_dismissed boolean;
+BEGIN
+    SELECT * INTO delivery FROM deliveries WHERE tenant_id = tenant AND delivery_key = key;
+    SELECT * INTO latest FROM problems WHERE tenant_id = tenant AND delivery_key = key ORDER BY closed_at DESC NULLS FIRST LIMIT 1;
+    is_late := false;
+    SELECT one.id INTO job
+    FROM export_jobs AS one JOIN events ON events.job_id = one.id
+    WHERE one.tenant_id = tenant AND one.delivery_key = key AND events.type = 'job.contradicted' AND events.detail ->> 'status' = one.status
+      AND NOT EXISTS (SELECT FROM problems AS dismissed
+                      WHERE dismissed.tenant_id = tenant AND dismissed.delivery_key = key AND dismissed.closed_as = 'dismissed'
+                        AND dismissed.state = 'contradicted' AND dismissed.raised_at >= events.recorded_at)
+    ORDER BY events.id DESC LIMIT 1;
+    IF FOUND THEN
+        state := 'contradicted';
+        RETURN;
+    END IF;
+    SELECT * INTO own FROM export_jobs WHERE tenant_id = tenant AND delivery_key = key
+    ORDER BY status = 'Completed' DESC, status = 'OutcomeUnknown' DESC, created_at DESC LIMIT 1;
+    job := own.id;
+    -- Whatever goes wrong after a dismissal opens a new problem, which is then the latest.
+    is_dismissed := coalesce(latest.closed_as = 'dismissed' AND latest.job_id = own.id, false);
+    IF own.status = 'Completed' THEN
+        state := CASE WHEN is_dismissed AND latest.state = 'contradicted' THEN 'dismissed' ELSE 'delivered' END;
+        RETURN;
+    ELSIF own.status = 'OutcomeUnknown' THEN
+        state := 'unknown';
+    ELSIF own.status IN ('Queued', 'Running', 'Delivering') THEN
+        state := CASE WHEN own.replaces_job_id IS NOT NULL AND own.standing_order_id IS NULL
+                           AND latest.id IS NOT NULL AND latest.closed_at IS NULL THEN 'replacing'
+                      WHEN delivery.deadline_missed AND NOT is_dismissed THEN 'overdue'
+                      WHEN own.status = 'Queued' THEN 'waiting'
+                      ELSE 'sending' END;
+    ELSIF own.rejection ->> 'code' = 'nothing_to_send' THEN
+        state := 'nothing_to_send';
+    ELSIF is_dismissed THEN
+        state := 'dismissed';
+    ELSIF own.status IN ('Canceled', 'Stopped') OR NOT is_owed(delivery) THEN
+        state := 'canceled';
+    ELSIF own.status = 'Rejected' THEN
+        state := 'rejected';
+    ELSIF awaits_standing_order(own) IS NOT NULL THEN
+        state := CASE WHEN delivery.deadline_missed THEN 'overdue' ELSE 'waiting' END;
+    ELSE
+        state := 'failed';
+    END IF;
+    is_late := coalesce(delivery.deadline_missed, false) AND state IN ('unknown', 'replacing', 'overdue', 'rejected', 'failed');
+END $$;
+REVOKE ALL ON FUNCTION delivery_state(tenant uuid, key text, OUT state text, OUT job uuid, OUT is_late boolean) FROM PUBLIC;
+GRANT ALL ON FUNCTION delivery_state TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
+    waybill_recovery, waybill_worker;
+
 -- Says in words how the descriptions of two versions differ.
 CREATE FUNCTION public.describe_changes(before jsonb, after jsonb) RETURNS text
     LANGUAGE sql IMMUTABLE
     RETURN (SELECT string_agg(CASE WHEN (earlier.value IS NULL) THEN format('%s added: %s'::text, key, later.value) WHEN (later.value IS NULL) THEN format('%s removed (it was %s)'::text, key, earlier.value) ELSE format('%s changed from %s to %s'::text, key, earlier.value, later.value) END, '; '::text ORDER BY key) AS string_agg FROM (jsonb_each_text(describe_changes.before) earlier(key, value) FULL JOIN jsonb_each_text(describe_changes.after) later(key, value) USING (key)) WHERE (earlier.value IS DISTINCT FROM later.value));
+
+-- Records a person's word that nobody needs to act on a problem, which is named by its own id or by that of its job. It
+-- changes no job.
+CREATE FUNCTION public.dismiss_problem(tenant uuid, named uuid, person text, reason text, OUT outcome text, OUT found_state text, OUT found_job uuid) RETURNS record
+    LANGUAGE plpgsql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+DECLARE
+    key text := (SELECT delivery_key FROM export_jobs WHERE tenant_id = tenant AND id = named);
+    problem problems;
+    needs_one boolean;
+BEGIN
+    SELECT * INTO problem FROM problems WHERE tenant_id = tenant AND closed_at IS NULL AND (id = named OR delivery_key = key) FOR UPDATE;
+    SELECT state, job_id, needs_person INTO found_state, found_job, needs_one FROM open_problems WHERE id = problem.id;
+    IF NOT coalesce(needs_one, false) THEN
+        outcome := 'NothingToDismiss';
+    ELSIF found_state = 'unknown' THEN
+        outcome := 'OutcomeUnknown';
+    ELSIF named NOT IN (problem.id, found_job) THEN
+        -- The person may not know what has happened since.
+        outcome := 'AnotherJob';
+    ELSE
+        outcome := 'Dismissed';
+        UPDATE problems SET closed_at = clock_timestamp(), closed_as = 'dismissed', dismissed_by = person, dismissed_because = reason,
+                            state = found_state, job_id = found_job
+        WHERE id = problem.id RETURNING * INTO problem;
+        INSERT INTO audit (tenant_id, actor, action, target, detail)
+        VALUES (tenant, person, 'dismiss', coalesce(found_job, problem.destination_id)::text, jsonb_build_object('reason', reason));
+        PERFORM announce_closed_problem(problem);
+    END IF;
+END $$;
+REVOKE ALL ON FUNCTION dismiss_problem(tenant uuid, named uuid, person text, reason text, OUT outcome text, OUT found_state text, OUT found_job uuid) FROM PUBLIC;
+GRANT ALL ON FUNCTION dismiss_problem TO waybill_api;
 
 -- When a schedule is resumed after a restore, adds to its open periods that they may have been sent.
 CREATE FUNCTION public.doubt_open_periods() RETURNS trigger
@@ -1965,6 +2405,76 @@ BEGIN
         ELSE false END;
 END $$;
 
+-- The key of the delivery that counts as an expected file: the first that starts in this time and was not canceled.
+CREATE FUNCTION public.expected_delivery(destination uuid, later_than timestamp with time zone, until timestamp with time zone) RETURNS text
+    LANGUAGE sql STABLE
+    AS $$
+    SELECT delivery_key
+    FROM (SELECT * FROM public.export_jobs
+          WHERE destination_id = destination AND created_at > later_than AND created_at <= until AND occurrence IS NULL AND not_before IS NULL
+          UNION ALL
+          SELECT * FROM public.export_jobs
+          WHERE tenant_id = (SELECT tenant_id FROM public.destinations WHERE id = destination) AND destination_id = destination
+            AND (occurrence IS NOT NULL OR not_before IS NOT NULL)
+            AND coalesce(occurrence, greatest(created_at, not_before)) > later_than
+            AND coalesce(occurrence, greatest(created_at, not_before)) <= until) AS job
+    WHERE replaces_job_id IS NULL AND status NOT IN ('Canceled', 'Stopped')
+    ORDER BY created_at LIMIT 1
+$$;
+GRANT ALL ON FUNCTION expected_delivery TO waybill_api, waybill_reader, waybill_recovery;
+
+-- The deliveries, missing expected files and runs without a job that were due in this time, at all destinations of a
+-- tenant or at the wanted ones. A scheduled delivery is due at its run, another at its deadline, and one without a
+-- deadline when it may start.
+CREATE FUNCTION public.files_due(tenant uuid, wanted uuid[], since timestamp with time zone, before timestamp with time zone) RETURNS TABLE(destination uuid, due_at timestamp with time zone, state text, key text, job uuid, problem uuid, period bigint)
+    LANGUAGE plpgsql STABLE
+    SET plan_cache_mode TO 'force_custom_plan'
+    SET jit TO 'off'
+    AS $$
+BEGIN
+    RETURN QUERY
+    WITH original AS (
+        SELECT one.id, one.destination_id, one.delivery_key, one.status, one.created_at AS due
+        FROM public.export_jobs AS one
+        WHERE one.tenant_id = tenant AND one.created_at >= since AND one.created_at < before
+          AND one.occurrence IS NULL AND one.not_before IS NULL AND one.replaces_job_id IS NULL
+          AND NOT EXISTS (SELECT FROM public.deliveries
+                          WHERE tenant_id = tenant AND delivery_key = one.delivery_key AND deadline IS NOT NULL)
+        UNION ALL
+        SELECT one.id, one.destination_id, one.delivery_key, one.status, coalesce(one.occurrence, greatest(one.created_at, one.not_before))
+        FROM public.export_jobs AS one
+        WHERE one.tenant_id = tenant AND (one.occurrence IS NOT NULL OR one.not_before IS NOT NULL) AND one.replaces_job_id IS NULL
+          AND coalesce(one.occurrence, greatest(one.created_at, one.not_before)) >= since
+          AND coalesce(one.occurrence, greatest(one.created_at, one.not_before)) < before
+          AND (one.occurrence IS NOT NULL
+               OR (SELECT deadline FROM public.deliveries WHERE tenant_id = tenant AND delivery_key = one.delivery_key) IS NULL)
+        UNION ALL
+        SELECT one.id, one.destination_id, one.delivery_key, one.status, delivery.deadline
+        FROM public.deliveries AS delivery JOIN public.export_jobs AS one ON one.id = delivery.original_job_id
+        WHERE delivery.tenant_id = tenant AND delivery.deadline >= since AND delivery.deadline < before AND one.occurrence IS NULL),
+    -- Nothing has gone wrong with most deliveries, and then the state of their one job is that of the delivery.
+    judged AS MATERIALIZED (
+        SELECT original.*,
+               CASE WHEN NOT EXISTS (SELECT FROM public.problems WHERE tenant_id = tenant AND delivery_key = original.delivery_key)
+                    THEN CASE original.status WHEN 'Completed' THEN 'delivered' WHEN 'Queued' THEN 'waiting' WHEN 'Canceled' THEN 'canceled' END
+               END AS plain_state
+        FROM original WHERE wanted IS NULL OR original.destination_id = ANY (wanted))
+    SELECT destination_id, due, plain_state, delivery_key, id, NULL::uuid, NULL::bigint FROM judged WHERE plain_state IS NOT NULL
+    UNION ALL
+    SELECT destination_id, due, now.state, delivery_key, now.job, NULL, NULL
+    FROM (SELECT * FROM judged WHERE plain_state IS NULL) AS other, public.delivery_state(tenant, delivery_key) AS now
+    UNION ALL
+    SELECT missing.destination_id, missing.due_at, coalesce(missing.closed_as, 'missing'), NULL, NULL, missing.id, NULL
+    FROM public.problems AS missing
+    WHERE missing.tenant_id = tenant AND missing.delivery_key IS NULL AND missing.due_at >= since AND missing.due_at < before
+      AND (wanted IS NULL OR missing.destination_id = ANY (wanted))
+    UNION ALL
+    SELECT run.destination_id, run.period_end, CASE WHEN run.closed_at IS NULL THEN 'missing' ELSE 'dismissed' END, NULL, NULL, NULL, run.id
+    FROM public.open_periods AS run JOIN public.destinations ON destinations.id = run.destination_id
+    WHERE destinations.tenant_id = tenant AND run.job_id IS NULL AND run.period_end >= since AND run.period_end < before
+      AND (wanted IS NULL OR run.destination_id = ANY (wanted));
+END $$;
+
 -- Adds the outcome to a request's entry, once. No login can change an entry otherwise.
 CREATE FUNCTION public.finish_audit(entry bigint, result text) RETURNS boolean
     LANGUAGE plpgsql SECURITY DEFINER
@@ -1999,6 +2509,23 @@ CREATE FUNCTION public.flag_open_periods(destination uuid) RETURNS void
            WHERE ((open_periods.chain = schedules.chain) AND (open_periods.closed_at IS NULL))))));
 END;
 REVOKE ALL ON FUNCTION flag_open_periods(destination uuid) FROM PUBLIC;
+
+-- Records what the version in force expects. Changed times apply from now on.
+CREATE FUNCTION public.follow_expected_files(destination uuid, wanted jsonb) RETURNS void
+    LANGUAGE plpgsql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+BEGIN
+    IF wanted IS NULL THEN
+        DELETE FROM expected_files WHERE destination_id = destination;
+        RETURN;
+    END IF;
+    INSERT INTO expected_files AS known (destination_id, definition) VALUES (destination, wanted)
+    ON CONFLICT (destination_id) DO UPDATE SET definition = wanted, since = excluded.since, due_at = NULL, counts_from = NULL
+    WHERE known.definition <> wanted;
+END $$;
+REVOKE ALL ON FUNCTION follow_expected_files(destination uuid, wanted jsonb) FROM PUBLIC;
+GRANT ALL ON FUNCTION follow_expected_files TO waybill_worker;
 
 -- Keeps a row for each schedule and counter that a destination's rules have.
 CREATE FUNCTION public.follow_rules() RETURNS trigger
@@ -2134,6 +2661,16 @@ BEGIN
     RETURN FOUND;
 END $_$;
 REVOKE ALL ON FUNCTION give_back_serial(turn turns) FROM PUBLIC;
+
+-- Makes the due time of an expected file the deadline of its delivery, unless that has an earlier one.
+CREATE FUNCTION public.give_deadline(destination uuid, key text, due timestamp with time zone) RETURNS void
+    LANGUAGE sql
+    AS $$
+    UPDATE public.deliveries SET deadline = due
+    WHERE tenant_id = (SELECT tenant_id FROM public.destinations WHERE id = destination) AND delivery_key = key
+      AND deadline_missed IS NULL AND coalesce(deadline > due, true)
+$$;
+REVOKE ALL ON FUNCTION give_deadline(destination uuid, key text, due timestamp with time zone) FROM PUBLIC;
 
 -- Refuses event kinds that the login may not record.
 CREATE FUNCTION public.guard_export_attempt_events() RETURNS trigger
@@ -2384,7 +2921,7 @@ BEGIN
         'destinations', ARRAY(
             SELECT to_jsonb(jobs) || jsonb_build_object(
                        'id', id, 'name', name, 'tenant', coalesce(tenant_name, tenant_id::text), 'enabled', enabled,
-                       'needs_attention', attention_since IS NOT NULL, 'paused', pause_failures > 0,
+                       'attention_why', attention_why, 'paused', pause_failures > 0,
                        'has_windows', rules @? '$.window[0]')
             FROM destinations, LATERAL (
                 SELECT count(*) FILTER (WHERE status = 'Queued') AS queued,
@@ -2403,11 +2940,15 @@ BEGIN
                        'dead', (SELECT count(*) FROM outbox_claims WHERE channel = known.name AND dead_lettered_at IS NOT NULL),
                        'reclaimed', (SELECT count(*) FROM outbox_claims
                                      WHERE channel = known.name AND claims - failures > 1 AND ready_at > moment - interval '1 hour'))
-            FROM (SELECT 'broker' AS name UNION ALL SELECT 'webhook:' || name FROM webhooks WHERE types <> '{}') AS known, LATERAL (
+            FROM (SELECT 'broker' AS name UNION ALL SELECT kind || ':' || name FROM webhooks WHERE types <> '{}') AS known, LATERAL (
                 SELECT count(*) FILTER (WHERE ready_at <= moment) AS ready,
                        count(*) FILTER (WHERE failures > 0) AS retrying,
                        count(*) FILTER (WHERE expires_at < moment) AS expired,
-                       greatest(0, extract(epoch FROM moment - min(ready_at)))::integer AS oldest_ready_seconds
+                       greatest(0, extract(epoch FROM moment - min(ready_at)))::integer AS oldest_ready_seconds,
+                       -- A receiver that keeps asking to wait causes no failure, and its entries are never ready for long.
+                       greatest(0, extract(epoch FROM moment - min(
+                           CASE WHEN channel <> 'broker' THEN (SELECT created_at FROM outbox WHERE message_id = outbox_claims.message_id) END
+                       )))::integer AS oldest_unsent_seconds
                 FROM outbox_claims WHERE channel = known.name AND finished_at IS NULL AND dead_lettered_at IS NULL) AS live));
 END $_$;
 REVOKE ALL ON FUNCTION installation_health() FROM PUBLIC;
@@ -2636,6 +3177,57 @@ BEGIN
     RETURN NULL;
 END $$;
 
+-- The sentence with which evidence against a job's outcome was last announced.
+CREATE FUNCTION public.latest_contradiction(job uuid) RETURNS text
+    LANGUAGE sql STABLE SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+    SELECT detail ->> 'why' FROM events WHERE job_id = job AND type = 'job.contradicted' ORDER BY id DESC LIMIT 1
+$$;
+REVOKE ALL ON FUNCTION latest_contradiction(job uuid) FROM PUBLIC;
+GRANT ALL ON FUNCTION latest_contradiction TO waybill_recovery;
+
+-- Lets one host at a time change incidents, until its transaction ends.
+CREATE FUNCTION public.lock_incidents() RETURNS void
+    LANGUAGE sql
+    AS $$
+    SELECT pg_catalog.pg_advisory_xact_lock(pg_catalog.hashtextextended('waybill incidents', 0))
+$$;
+REVOKE ALL ON FUNCTION lock_incidents() FROM PUBLIC;
+
+-- Ties each expected file that is coming or missing to the job that has been created for it.
+CREATE FUNCTION public.match_expected_files() RETURNS void
+    LANGUAGE plpgsql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+DECLARE
+    missing record;
+BEGIN
+    -- One host at a time, because each locks several deliveries.
+    IF NOT pg_try_advisory_xact_lock(hashtextextended('waybill expected files', 0)) THEN
+        RETURN;
+    END IF;
+    PERFORM give_deadline(destination_id, key, due_at)
+    FROM expected_files, expected_delivery(destination_id, counts_from, due_at) AS key
+    WHERE key IS NOT NULL;
+    FOR missing IN
+        SELECT problems.*, key FROM problems, expected_delivery(destination_id, counts_from, counts_until) AS key
+        WHERE delivery_key IS NULL AND closed_at IS NULL AND key IS NOT NULL
+        FOR UPDATE OF problems SKIP LOCKED
+    LOOP
+        PERFORM give_deadline(missing.destination_id, missing.key, missing.due_at);
+        -- The problem goes on as that of the late delivery, so that it ends only when the file has arrived.
+        DELETE FROM problems WHERE id = missing.id;
+        INSERT INTO problems AS known (id, tenant_id, destination_id, delivery_key, due_at, opened_at, state, why, incidents)
+        VALUES (missing.id, missing.tenant_id, missing.destination_id, missing.key, missing.due_at, missing.opened_at, missing.state,
+                missing.why, missing.incidents)
+        ON CONFLICT (tenant_id, delivery_key) WHERE closed_at IS NULL
+        DO UPDATE SET incidents = known.incidents || excluded.incidents, why = coalesce(known.why, excluded.why);
+    END LOOP;
+END $$;
+REVOKE ALL ON FUNCTION match_expected_files() FROM PUBLIC;
+GRANT ALL ON FUNCTION match_expected_files TO waybill_recovery;
+
 -- True if the partner may have this job's file: it passed the publish fence, somebody took its temporary file, or a
 -- restore hides its history. Files and answers are weighed against these attempts, and no others.
 CREATE FUNCTION public.may_have_arrived(job public.export_jobs) RETURNS boolean
@@ -2804,6 +3396,23 @@ CREATE FUNCTION public.open_attempts(tenant uuid, key text) RETURNS TABLE(job_id
            WHERE ((event.job_id = job.id) AND (event.attempt_id = job.attempt_id) AND (event.kind = 'DeliveryEvidence'::text) AND ((event.detail @> '{"temporary_removed": true}'::jsonb) OR (event.detail @> '{"answer": "acknowledged", "evidence": "removal_answered"}'::jsonb)))))))));
 END;
 
+-- Opens a problem for the delivery that an event is about, unless one is open.
+CREATE FUNCTION public.open_problem() RETURNS trigger
+    LANGUAGE plpgsql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+BEGIN
+    -- A deadline that passes does not bring back what a person has dismissed.
+    IF NEW.type = 'job.deadline_missed'
+       AND (SELECT state FROM delivery_state(NEW.tenant_id, NEW.detail ->> 'delivery_key')) IN ('dismissed', 'delivered') THEN
+        RETURN NULL;
+    END IF;
+    -- The update locks the row, so that the problem is not closed for the state that the delivery had before.
+    INSERT INTO problems (tenant_id, destination_id, delivery_key) VALUES (NEW.tenant_id, NEW.destination_id, NEW.detail ->> 'delivery_key')
+    ON CONFLICT (tenant_id, delivery_key) WHERE closed_at IS NULL DO UPDATE SET raised_at = excluded.raised_at;
+    RETURN NULL;
+END $$;
+
 -- Copies the job's destination into a new look.
 CREATE FUNCTION public.place_look() RETURNS trigger
     LANGUAGE plpgsql
@@ -2898,6 +3507,34 @@ BEGIN
     ON CONFLICT (job_id) DO NOTHING;
     RETURN NULL;
 END $$;
+
+-- Makes these the findings on record. Each new one joins an incident of its check that is not announced yet.
+CREATE FUNCTION public.record_findings(all_found jsonb) RETURNS void
+    LANGUAGE plpgsql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+DECLARE
+    one record;
+    joined bigint;
+BEGIN
+    PERFORM lock_incidents();
+    DELETE FROM findings AS known
+    WHERE NOT EXISTS (SELECT FROM jsonb_to_recordset(all_found) AS now ("check" text, subject text)
+                      WHERE now."check" = known.check_name AND now.subject = known.subject);
+    FOR one IN SELECT * FROM jsonb_to_recordset(all_found) AS now ("check" text, subject text, finding text, advice text) LOOP
+        UPDATE findings SET finding = one.finding WHERE check_name = one."check" AND subject = one.subject;
+        CONTINUE WHEN FOUND;
+        -- An incident whose findings are all gone does not lend its age to a new one.
+        SELECT id INTO joined FROM incidents
+        WHERE tenant_id IS NULL AND cause = one."check" AND announced IS NULL AND id IN (SELECT incident_id FROM findings);
+        IF NOT FOUND THEN
+            INSERT INTO incidents (cause, why) VALUES (one."check", one.advice) RETURNING id INTO joined;
+        END IF;
+        INSERT INTO findings VALUES (one."check", one.subject, one.finding, one.advice, joined);
+    END LOOP;
+END $$;
+REVOKE ALL ON FUNCTION record_findings(all_found jsonb) FROM PUBLIC;
+GRANT ALL ON FUNCTION record_findings TO waybill_recovery;
 
 -- Records which version a host serves, and forgets hosts that have ended. False if the destination is not registered.
 CREATE FUNCTION public.record_served_version(own_host text, own_directory text, version jsonb) RETURNS boolean
@@ -3028,6 +3665,24 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION run_schedule_now(of_chain uuid, known_definition jsonb, previous timestamp with time zone, period_end timestamp with time zone, person text, job uuid, key text, parameters jsonb) FROM PUBLIC;
 GRANT ALL ON FUNCTION run_schedule_now TO waybill_api;
+
+-- Puts a test message for a channel of mail or chat into the outbox. It returns null if there is no such channel.
+CREATE FUNCTION public.send_test_message(of_channel text) RETURNS uuid
+    LANGUAGE plpgsql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+DECLARE
+    nobody constant uuid := '00000000-0000-0000-0000-000000000000';
+    event bigint;
+BEGIN
+    IF NOT EXISTS (SELECT FROM webhooks WHERE kind = 'notify' AND name = of_channel AND types <> '{}') THEN
+        RETURN NULL;
+    END IF;
+    INSERT INTO events (type, tenant_id, destination_id, detail) VALUES ('notify.test', nobody, nobody, '{}') RETURNING id INTO event;
+    RETURN add_to_channel(event, 'notify:' || of_channel);
+END $$;
+REVOKE ALL ON FUNCTION send_test_message(of_channel text) FROM PUBLIC;
+GRANT ALL ON FUNCTION send_test_message TO waybill_api;
 
 -- True after a restore, until a person has stated the last number.
 CREATE FUNCTION public.serial_is_held(destination uuid) RETURNS boolean

@@ -7,11 +7,13 @@ use serde_json::json;
 use waybill_api::requests::destinations::ShowDestination;
 use waybill_api::requests::fields::Limit;
 use waybill_api::requests::job_reads::ListJobs;
+use waybill_api::requests::owed::ShowLastDays;
 use waybill_api::requests::partners::ShowSetup;
 use waybill_api::requests::replacements::{GiveStandingOrder, ShowStandingOrder};
 use waybill_api::requests::schedules::ListSchedules;
 use waybill_api::requests::serial::{SerialCounter, ShowSerial, StateSerial};
 use waybill_operations::destination_profile::DestinationProfile;
+use waybill_operations::owed::last_days::LastDays;
 use waybill_operations::partners::{DestinationSetup, KeyFacts, KeyPurpose};
 use waybill_operations::words::{counted, sentence};
 use waybill_operations::{Message, OperationError};
@@ -19,8 +21,9 @@ use waybill_operations::{Message, OperationError};
 use super::partner_actions as actions;
 use crate::layout::Page;
 use crate::visit::{Result, Visit};
+use crate::widgets::days::{days_gone_wrong, strip};
 use crate::widgets::form::Form;
-use crate::widgets::text::{prose, refusal, time};
+use crate::widgets::text::{prose, recent, refusal, time};
 use crate::widgets::{badge, card, findings};
 
 /// Only a worker knows the bundle. The rest of the page does not wait longer than this for one.
@@ -42,6 +45,8 @@ pub(super) async fn page(visit: &Visit<'_>, typed: &str) -> Result<Page> {
         Ok(setup) => (Some(setup), None),
         Err(error) => (None, Some(refusal(visit, error))),
     };
+    let time_zone = Some(visit.preferences.zone.name().to_owned());
+    let last_days = visit.ask(ShowLastDays { destination: Some(id.clone()), time_zone }).await?;
     let runs = actions::run_now_buttons(visit, &profile, &schedules).await?;
     let body = html! {
         div #partner.stack data-live {
@@ -52,6 +57,7 @@ pub(super) async fn page(visit: &Visit<'_>, typed: &str) -> Result<Page> {
             @if let Some(why) = &summary.why {
                 div.note.warn.remedies { p { (prose(visit, &sentence(why))) } div.buttons { (actions::remedies(visit, &profile)) } }
             }
+            @if let Some(last) = last_days.first() { (card("Last 30 days", &recent_days(visit, last))) }
             (card("Last deliveries", &html! {
                 (super::jobs::table(visit, &jobs, std::slice::from_ref(summary)).markup("No jobs yet."))
                 @if !jobs.is_empty() { a href=(visit.search_link(&format!("destination:\"{}\"", summary.name))) { "All its jobs" } }
@@ -90,6 +96,20 @@ pub(super) async fn page(visit: &Visit<'_>, typed: &str) -> Result<Page> {
 
 const fn is_openpgp(key: &KeyFacts) -> bool {
     matches!(key.purpose, KeyPurpose::Encryption | KeyPurpose::Signing | KeyPurpose::Openpgp)
+}
+
+fn recent_days(visit: &Visit<'_>, last: &LastDays) -> Markup {
+    html! {
+        (strip(visit, last))
+        div.heading {
+            span.faint { (days_gone_wrong(last)) }
+            span {
+                span.faint { "Last delivery: " }
+                @if let Some((job, at)) = last.last_job.zip(last.last_delivered_at) { a href=(visit.job_link(job)) { (recent(visit, at)) } } @else { "none yet" }
+            }
+            span { span.faint { "Next due: " } @if let Some(at) = last.next_due_at { (recent(visit, at)) } @else { "none is planned" } }
+        }
+    }
 }
 
 fn file(profile: &DestinationProfile, setup: Option<&DestinationSetup>, visit: &Visit<'_>) -> Markup {

@@ -2,25 +2,36 @@
 
 use maud::html;
 use waybill_api::requests::destinations::ListDestinations;
+use waybill_api::requests::owed::ShowLastDays;
 use waybill_api::requests::partners::ListPartners;
 
 use crate::layout::Page;
 use crate::visit::{Result, Visit};
+use crate::widgets::days::{days_gone_wrong, strip};
 use crate::widgets::table::{Cell, Table, pager};
 use crate::widgets::text::{prose, refusal};
 use crate::widgets::{badge, copyable};
 
 pub(super) async fn list(visit: &Visit<'_>) -> Result<Page> {
     let all = if visit.tenant.is_some() { visit.ask(ListDestinations {}).await? } else { Vec::new() };
+    let request = ShowLastDays { destination: None, time_zone: Some(visit.preferences.zone.name().to_owned()) };
+    let last_days = if all.is_empty() { Vec::new() } else { visit.ask(request).await? };
     let rows = all.iter().map(|one| {
         let why = one.why.as_deref().unwrap_or_default();
+        let last = last_days.iter().find(|last| last.destination == one.destination);
         [
             Cell::link(&one.name, &visit.destination_link(one.destination)),
             Cell::text(&one.partner),
             Cell::new(&one.status, html! { (badge(&one.status)) small { (prose(visit, why)) } }),
+            Cell::new(
+                last.map(days_gone_wrong).unwrap_or_default(),
+                html! { @if let Some(last) = last { (strip(visit, last)) } },
+            ),
+            Cell::recent(visit, last.and_then(|last| last.last_delivered_at)),
+            Cell::recent(visit, last.and_then(|last| last.next_due_at)),
         ]
     });
-    let table = Table::new(["Destination", "Partner", "State"], rows);
+    let table = Table::new(["Destination", "Partner", "State", "Last 30 days", "Last delivery", "Next due"], rows);
     let bundles = if visit.may::<ListPartners>() {
         visit.ask(ListPartners {}).await.map(|all| all.items)
     } else {

@@ -34,6 +34,15 @@ pub fn date(text: &str, format: &str) -> String {
     text.parse::<jiff::civil::Date>().map_or(text.to_owned(), |date| date.strftime(format).to_string())
 }
 
+/// What a strip shows, in words.
+pub fn days_gone_wrong(last: &LastDays) -> String {
+    match last.days.iter().filter(|day| day.verdict == Verdict::WentWrong).count() {
+        0 => "No day has a file that went wrong.".to_owned(),
+        1 => "1 day has a file that went wrong.".to_owned(),
+        days => format!("{days} days have files that went wrong."),
+    }
+}
+
 /// A bar for each of a destination's last days, which leads to that day. A day that went wrong is taller than the others.
 pub fn strip(visit: &Visit<'_>, last: &LastDays) -> Markup {
     let destination = last.destination.to_string();
