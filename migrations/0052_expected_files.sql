@@ -14,7 +14,7 @@ COMMENT ON COLUMN expected_files.definition IS 'The table [destination.expected]
 COMMENT ON COLUMN expected_files.since IS 'No file is due at or before this time: it is the previous due time, or when the definition last changed.';
 COMMENT ON COLUMN expected_files.due_at IS 'When the next file is due. It is null until the watcher has worked that out.';
 COMMENT ON COLUMN expected_files.counts_from IS 'A job that starts after this time counts as that file.';
-GRANT SELECT ON expected_files TO waybill_api, waybill_recovery, waybill_reader;
+GRANT SELECT ON expected_files TO waybill_api, waybill_worker, waybill_recovery, waybill_reader;
 
 -- A plain job is in neither index.
 CREATE INDEX ix_export_jobs_planned ON export_jobs (tenant_id, coalesce(occurrence, greatest(created_at, not_before)))

@@ -125,6 +125,23 @@ COMMENT ON FUNCTION record_findings IS 'Makes these the findings on record. Each
 REVOKE ALL ON FUNCTION record_findings FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION record_findings TO waybill_recovery;
 
+CREATE FUNCTION incident_files(incident bigint, has_ended boolean) RETURNS jsonb
+LANGUAGE sql STABLE AS $$
+    SELECT jsonb_build_object(
+               'count', count(*), 'destinations', count(DISTINCT problem.destination_id),
+               -- At the end, the files that never arrived come first.
+               'files', (array_agg(jsonb_build_object(
+                   'destination', problem.destination_id, 'destination_name', destinations.name, 'job', job.id,
+                   'delivery_key', problem.delivery_key, 'file', job.expected_file_name, 'outcome', problem.closed_as)
+                   ORDER BY problem.closed_as = 'delivered', problem.opened_at))[:10])
+    FROM public.problems AS problem
+    JOIN public.destinations ON destinations.id = problem.destination_id
+    LEFT JOIN public.export_jobs AS job ON job.id = problem.job_id
+    WHERE problem.incidents @> ARRAY[incident] AND (has_ended OR problem.closed_at IS NULL)
+$$;
+COMMENT ON FUNCTION incident_files IS 'Counts the problems of an incident for its event, and names the first ten.';
+REVOKE ALL ON FUNCTION incident_files FROM PUBLIC;
+
 CREATE FUNCTION announce_incidents(quiet interval, longest interval) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
@@ -150,6 +167,9 @@ BEGIN
              WHERE check_name = incident.cause AND until > clock_timestamp() AND incident.announced -> 'subjects' ? subject
              HAVING count(*) > 0),
             '{}'));
+        IF incident.tenant_id IS NOT NULL THEN
+            told := told || incident_files(incident.id, true);
+        END IF;
         PERFORM announce('incident.closed', coalesce(incident.tenant_id, nobody), coalesce((told #>> '{files,0,destination}')::uuid, nobody),
                          (told #>> '{files,0,job}')::uuid, jsonb_build_object('why', incident.why, 'incident', told));
     END LOOP;
@@ -166,15 +186,7 @@ BEGIN
                                       'subjects', array_agg(subject))
             INTO told FROM findings WHERE incident_id = incident.id;
         ELSE
-            SELECT jsonb_build_object('state', incident.state, 'count', count(*), 'destinations', count(DISTINCT problem.destination_id),
-                                      'files', (array_agg(jsonb_build_object(
-                                          'destination', problem.destination_id, 'destination_name', destinations.name, 'job', job.id,
-                                          'delivery_key', problem.delivery_key, 'file', job.expected_file_name) ORDER BY problem.opened_at))[:10])
-            INTO told
-            FROM problems AS problem
-            JOIN destinations ON destinations.id = problem.destination_id
-            LEFT JOIN export_jobs AS job ON job.id = problem.job_id
-            WHERE problem.incidents @> ARRAY[incident.id] AND problem.closed_at IS NULL;
+            told := incident_files(incident.id, false) || jsonb_build_object('state', incident.state);
         END IF;
         -- Its last problem was dismissed just now.
         CONTINUE WHEN told ->> 'count' = '0';

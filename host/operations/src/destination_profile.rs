@@ -40,6 +40,8 @@ pub struct DestinationProfile {
     pub output_mib: u64,
     pub takes_files: bool,
     pub numbered: bool,
+    /// When it expects a file from another program, in a sentence.
+    pub expected: Option<String>,
 }
 
 impl DestinationProfile {
@@ -81,5 +83,9 @@ pub async fn read(pool: &Pool, tenant: Uuid, typed: &str) -> Result<DestinationP
         output_mib: manifest("/limits/output_mib").as_u64().unwrap_or_default(),
         takes_files: rules.files != Some(false),
         numbered: rules.serial.is_some(),
+        expected: store::owed::expected_files::of_destination(pool, id).await?.map(|expected| {
+            let (cron, zone) = (expected.cron, expected.time_zone.unwrap_or_default());
+            format!("Another program creates its jobs. A file is due by the times of `{cron}` in {}.", zone.name())
+        }),
     })
 }

@@ -43,7 +43,7 @@ const SELECT: &[(&str, &[Role], &str)] = &[
     ("unclear_answers", BUT_DISPATCHER, ""),
     ("problems", BUT_DISPATCHER, ""),
     ("open_problems", BUT_DISPATCHER, ""),
-    ("expected_files", &[Api, Recovery, Reader], ""),
+    ("expected_files", &[Api, Worker, Recovery, Reader], ""),
     ("findings", &[Api, Reader], ""),
     ("acknowledged_findings", &[Api, Worker, Recovery, Reader], ""),
     ("event_data", &[Api, Dispatcher, Reader], ""),

@@ -58,7 +58,7 @@ fn lse_09_every_statement_asks_the_clock_and_not_the_transactions_start() -> any
 /// NOTIFY takes a lock that serialises commits. The broker's wake-ups are written in transactions of their own.
 #[test]
 fn tidy_no_transition_notifies() -> anyhow::Result<()> {
-    let notifies = Regex::new(r"\bnotify\b|\bpg_notify\b")?;
+    let notifies = Regex::new(r"(^|; ?)notify\b|\bpg_notify\b")?;
     let mut wrong: Vec<String> = statements::all()?
         .into_iter()
         .filter(|statement| notifies.is_match(&statement.text) && !statement.place.contains("wake"))

@@ -41,6 +41,12 @@ pub(super) fn apart_from(mut needs: Attention, files: &[DueFile]) -> Attention {
     needs
 }
 
+/// Keeps only the files that one destination is owed.
+pub(super) fn files_of(mut needs: Attention, destination: Uuid) -> Attention {
+    needs.problems.retain(|problem| problem.destination == destination);
+    Attention { problem_count: 0, concerns: Vec::new(), findings: Vec::new(), ..needs }
+}
+
 /// `also` is true if the day's table has files that need a person too.
 pub(super) fn card(visit: &Visit<'_>, needs: &Attention, also: bool) -> Markup {
     if needs.is_empty() {
@@ -84,20 +90,16 @@ fn of_tenant(visit: &Visit<'_>, tenant: Uuid) -> Markup {
 }
 
 fn problem(visit: &Visit<'_>, one: &Problem) -> Markup {
-    let to = match (one.job, one.due_at) {
-        // The day on which the file was due has the button that dismisses it.
-        (None, Some(due)) => format!("/?date={}&tenant={}", visit.preferences.zone.at(due.0).date(), one.tenant),
-        _ => page_of(one.tenant, one.destination, one.job),
-    };
     html! {
         li {
             (state_badge(one.state))
             div {
-                a href=(to) { (one.file.as_deref().or(one.delivery_key.as_deref()).unwrap_or("An expected file")) }
+                a href=(page_of(one.tenant, one.destination, one.job)) { (one.file.as_deref().or(one.delivery_key.as_deref()).unwrap_or("An expected file")) }
                 " for " (one.destination_name) (of_tenant(visit, one.tenant))
                 small { (prose(visit, one.why.as_deref().unwrap_or_default())) }
             }
             span.faint { (recent(visit, one.since)) }
+            @if one.job.is_none() && visit.tenant == Some(one.tenant) { (dismiss(one.id).button(visit)) }
         }
     }
 }

@@ -6,7 +6,7 @@ use maud::{Markup, html};
 use waybill_api::requests::fields::{self, Limit};
 use waybill_api::requests::owed::{ShowAttention, ShowDay};
 use waybill_operations::owed::day::Day;
-use waybill_operations::owed::states::{FileState, Verdict, label};
+use waybill_operations::owed::states::{FileState, Verdict, WENT_WRONG, label};
 use waybill_operations::words::is_generated_key;
 use waybill_store::Timestamp;
 use waybill_store::owed::days::DueFile;
@@ -91,13 +91,15 @@ fn other_days(visit: &Visit<'_>, shown: Date, today: Date) -> Markup {
 
 fn summary(visit: &Visit<'_>, day: &Day, has_more: bool) -> Markup {
     let all: u32 = day.counts.values().sum();
-    let mut start = 0;
+    // In the order of the headline: what went wrong, what is delivered, and then the rest.
+    let (mut counts, mut start) = (Vec::from_iter(&day.counts), 0);
+    counts.sort_by_key(|(state, _)| (!WENT_WRONG.contains(state), **state != FileState::Delivered));
     html! {
         section #summary.card.verdict.(if day.held { "warn" } else { tone_of_day(day.verdict) }) aria-label="How the day went" {
             p.headline role="status" { (day.headline) }
             @if all > 0 {
                 svg.progress viewBox={ "0 0 " (all) " 1" } preserveAspectRatio="none" aria-hidden="true" {
-                    @for (state, count) in &day.counts { rect.(tone_of_state(*state)) x=({ start += count; start - count }) width=(count) height="1" {} }
+                    @for (state, count) in counts { rect.(tone_of_state(*state)) x=({ start += count; start - count }) width=(count) height="1" {} }
                 }
             }
             @if day.held {

@@ -30,10 +30,11 @@ pub(super) async fn page(visit: &Visit<'_>, typed: &str) -> Result<Page> {
     let destinations = if job.status == "Queued" { visit.ask(ListDestinations {}).await? } else { Vec::new() };
     let actions = Actions { visit, job, story: &story, destinations: &destinations };
     let zone = destination.zone();
+    let is_replaced = job.status == "Failed" && story.delivery.state == DeliveryState::Delivered;
     let body = html! {
         div #job.stack data-live {
             div.heading {
-                h1 { (job.delivery_key) " " span role="status" { (badge(&story.state)) } }
+                h1 { (job.delivery_key) " " span role="status" { (badge(if is_replaced { "Replaced" } else { &story.state })) } }
                 span.faint { "to " a href=(visit.destination_link(job.destination)) { (destination.summary.name) } }
             }
             (verdict(visit, &story, &actions))

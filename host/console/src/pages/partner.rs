@@ -7,7 +7,7 @@ use serde_json::json;
 use waybill_api::requests::destinations::ShowDestination;
 use waybill_api::requests::fields::Limit;
 use waybill_api::requests::job_reads::ListJobs;
-use waybill_api::requests::owed::ShowLastDays;
+use waybill_api::requests::owed::{ShowAttention, ShowLastDays};
 use waybill_api::requests::partners::ShowSetup;
 use waybill_api::requests::replacements::{GiveStandingOrder, ShowStandingOrder};
 use waybill_api::requests::schedules::ListSchedules;
@@ -18,7 +18,7 @@ use waybill_operations::partners::{DestinationSetup, KeyFacts, KeyPurpose};
 use waybill_operations::words::{counted, sentence};
 use waybill_operations::{Message, OperationError};
 
-use super::partner_actions as actions;
+use super::{attention, partner_actions as actions};
 use crate::layout::Page;
 use crate::visit::{Result, Visit};
 use crate::widgets::days::{days_gone_wrong, strip};
@@ -47,6 +47,7 @@ pub(super) async fn page(visit: &Visit<'_>, typed: &str) -> Result<Page> {
     };
     let time_zone = Some(visit.preferences.zone.name().to_owned());
     let last_days = visit.ask(ShowLastDays { destination: Some(id.clone()), time_zone }).await?;
+    let needs = attention::files_of(visit.ask(ShowAttention {}).await?, summary.destination);
     let runs = actions::run_now_buttons(visit, &profile, &schedules).await?;
     let body = html! {
         div #partner.stack data-live {
@@ -57,6 +58,7 @@ pub(super) async fn page(visit: &Visit<'_>, typed: &str) -> Result<Page> {
             @if let Some(why) = &summary.why {
                 div.note.warn.remedies { p { (prose(visit, &sentence(why))) } div.buttons { (actions::remedies(visit, &profile)) } }
             }
+            (attention::card(visit, &needs, false))
             @if let Some(last) = last_days.first() { (card("Last 30 days", &recent_days(visit, last))) }
             (card("Last deliveries", &html! {
                 (super::jobs::table(visit, &jobs, std::slice::from_ref(summary)).markup("No jobs yet."))
@@ -65,7 +67,11 @@ pub(super) async fn page(visit: &Visit<'_>, typed: &str) -> Result<Page> {
             div.columns {
                 div.stack {
                     (card("File", &file(&profile, setup.as_ref(), visit)))
-                    (card("Schedule", &super::schedules::of_destination(visit, &schedules, if runs.len() > 1 { &runs } else { &[] })))
+                    (card("Schedule", &html! {
+                        @if let Some(expected) = &profile.expected { p { (prose(visit, expected)) } }
+                        @else if schedules.is_empty() { p.faint { "None. People or programs create its jobs, and nobody is told if one is missing. To be told, add " code { "[destination.expected]" } " to destinations.toml." } }
+                        (super::schedules::of_destination(visit, &schedules, if runs.len() > 1 { &runs } else { &[] }))
+                    }))
                     @if let Some(counter) = counter { (card("Serial numbers", &html! {
                         p { (counter.sentence) }
                         (state_serial(&counter.about).button(visit))

@@ -2,7 +2,7 @@
 
 use maud::html;
 use waybill_api::requests::destinations::ListDestinations;
-use waybill_api::requests::owed::ShowLastDays;
+use waybill_api::requests::owed::{ShowAttention, ShowLastDays};
 use waybill_api::requests::partners::ListPartners;
 
 use crate::layout::Page;
@@ -16,13 +16,15 @@ pub(super) async fn list(visit: &Visit<'_>) -> Result<Page> {
     let all = if visit.tenant.is_some() { visit.ask(ListDestinations {}).await? } else { Vec::new() };
     let request = ShowLastDays { destination: None, time_zone: Some(visit.preferences.zone.name().to_owned()) };
     let last_days = if all.is_empty() { Vec::new() } else { visit.ask(request).await? };
+    let problems = if all.is_empty() { Vec::new() } else { visit.ask(ShowAttention {}).await?.problems };
+    let is_owed = |destination| problems.iter().any(|problem| problem.destination == destination);
     let rows = all.iter().map(|one| {
         let why = one.why.as_deref().unwrap_or_default();
         let last = last_days.iter().find(|last| last.destination == one.destination);
         [
             Cell::link(&one.name, &visit.destination_link(one.destination)),
-            Cell::text(&one.partner),
-            Cell::new(&one.status, html! { (badge(&one.status)) small { (prose(visit, why)) } }),
+            Cell::name(&one.partner),
+            Cell::new(&one.status, html! { (badge(&one.status)) @if is_owed(one.destination) { " " span.badge.bad { "owed a file" } } small { (prose(visit, why)) } }),
             Cell::new(
                 last.map(days_gone_wrong).unwrap_or_default(),
                 html! { @if let Some(last) = last { (strip(visit, last)) } },

@@ -16,7 +16,6 @@ const SHOWN_PERIODS: usize = 10;
 /// `run_now` holds a button for each schedule, if the page's heading has none.
 pub(super) fn of_destination(visit: &Visit<'_>, all: &[ScheduleSummary], run_now: &[Markup]) -> Markup {
     html! {
-        @if all.is_empty() { p.faint { "None. People or programs create its jobs." } }
         @for warning in all.iter().take(1).flat_map(|one| &one.warnings) { p.note.warn { (prose(visit, &sentence(warning))) } }
         @for (index, one) in all.iter().enumerate() { (schedule(visit, one, run_now.get(index))) }
     }

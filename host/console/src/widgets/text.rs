@@ -44,7 +44,8 @@ pub fn recent(visit: &Visit<'_>, Timestamp(at): Timestamp) -> Markup {
     let (zone, now) = (&visit.preferences.zone, waybill_telemetry::wall_clock());
     let (local, today) = (zone.at(at), zone.at(now).date());
     let words = match ((now - at).whole_minutes(), local.date().duration_until(today).as_hours() / 24) {
-        (0, _) => "just now".to_owned(),
+        (0, _) if at <= now + std::time::Duration::from_secs(5) => "just now".to_owned(),
+        (minutes @ -59..0, _) => format!("in {} min", -minutes),
         (minutes @ 1..60, _) => format!("{minutes} min ago"),
         (_, 0) => local.strftime("today %R").to_string(),
         (_, 1) => local.strftime("yesterday %R").to_string(),

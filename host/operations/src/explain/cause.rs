@@ -11,7 +11,7 @@ use waybill_rules::job::verdict::{Conclusion, NotDeliveredProof, WhyUnknown};
 use waybill_store::AttemptEvent;
 
 use super::error_text;
-use super::evidence::{conclusion_in_words, evidence};
+use super::evidence::{conclusion, conclusion_in_words, evidence, text};
 use super::family::concludes;
 use super::partner_side::{AnswerKind, PartnerAnswer};
 use crate::words::{shortened, stopped};
@@ -152,15 +152,6 @@ fn unknown(job: &Job, events: &[AttemptEvent]) -> &'static str {
     why.map_or("The delivery was interrupted, and nothing shows yet how it ended.", |why| {
         conclusion_in_words(Conclusion::Unknown(why))
     })
-}
-
-/// The code of the conclusion in an event of a worker, of recovery, or of a look.
-pub(super) fn conclusion(event: &AttemptEvent) -> Option<&str> {
-    text(event, "/proof/code").or_else(|| text(event, "/proof/conclusion")).or_else(|| text(event, "/conclusion"))
-}
-
-pub(super) fn text<'a>(event: &'a AttemptEvent, pointer: &str) -> Option<&'a str> {
-    event.detail.as_ref()?.pointer(pointer)?.as_str()
 }
 
 #[cfg(test)]

@@ -225,6 +225,16 @@ pub(super) fn evidence(event: &AttemptEvent) -> Option<Evidence> {
     }
 }
 
+/// The code of the conclusion in an event of a worker, of recovery, or of a look.
+pub(super) fn conclusion(event: &AttemptEvent) -> Option<&str> {
+    text(event, "/proof/code").or_else(|| text(event, "/proof/conclusion")).or_else(|| text(event, "/conclusion"))
+}
+
+/// The text at this place in an event's detail.
+pub(super) fn text<'a>(event: &'a AttemptEvent, pointer: &str) -> Option<&'a str> {
+    event.detail.as_ref()?.pointer(pointer)?.as_str()
+}
+
 #[cfg(test)]
 mod tests {
     use serde_json::json;

@@ -12,7 +12,8 @@ use waybill_store::{AttemptEvent, Timestamp};
 
 use super::Record;
 use super::alert::Alert;
-use super::cause::{cause, conclusion, text};
+use super::cause::cause;
+use super::evidence::{conclusion, text};
 use super::family::concludes;
 use super::partner_side::{AnswerKind, Awaited, PartnerAnswer};
 use super::sending::Sending;

@@ -8,8 +8,8 @@ use waybill_rules::job::status::EventKind;
 use waybill_rules::zone::Zone;
 use waybill_store::AttemptEvent;
 
-use super::cause::text;
 use super::evidence::evidence;
+use super::evidence::text;
 use super::family::concludes;
 use crate::words::{bounded, counted, day_and_time};
 

@@ -154,13 +154,13 @@ pub fn because(events: &[AttemptEvent]) -> Option<String> {
         // A job that failed before its authorization records a cause in place of a conclusion.
         _ => grounds(detail)
             .map(|text| stopped(&bounded(text, WORDS)))
-            .or_else(|| Some(sentence(&bounded(&error_text::in_full(cause::text(last, "/cause")?), WORDS)))),
+            .or_else(|| Some(sentence(&bounded(&error_text::in_full(super::evidence::text(last, "/cause")?), WORDS)))),
     }
 }
 
 /// How the last attempt of a job that was given up has ended.
 pub(super) fn why_exhausted(event: &AttemptEvent) -> String {
-    match cause::text(event, "/why") {
+    match super::evidence::text(event, "/why") {
         Some(why) => format!("The last one failed: {}", stopped(&bounded(&error_text::in_full(why), WORDS))),
         None => "The worker of the last one stopped responding.".to_owned(),
     }

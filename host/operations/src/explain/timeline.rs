@@ -147,7 +147,7 @@ fn of_event(event: &AttemptEvent) -> String {
             format!("The job was stopped as requested{during}. Nothing was sent.")
         }
         EventKind::Failed => {
-            let cause = error_text::in_full(cause::text(event, "/cause").unwrap_or_default());
+            let cause = error_text::in_full(super::evidence::text(event, "/cause").unwrap_or_default());
             format!(
                 "The job failed before anything was sent ({}): {}",
                 text("/reason"),

@@ -10,8 +10,7 @@ use waybill_rules::job::status::Status;
 use waybill_rules::job::verdict::WhyUnknown;
 use waybill_store::AttemptEvent;
 
-use super::cause::conclusion;
-use super::evidence::{answered, contract, evidence};
+use super::evidence::{answered, conclusion, contract, evidence};
 use crate::words::bounded;
 
 /// Most characters of a file's name.

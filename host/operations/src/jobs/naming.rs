@@ -1,4 +1,4 @@
-//! Which job a person means: by its id, by the beginning of its id, or by its delivery key.
+//! Which job a person means: by its id, by the beginning of its id, by its delivery key, or by its file's name.
 //!
 //! For reading, a key names its latest job. For a change it must leave no doubt, so it counts only while it has one job and
 //! is not also the beginning of another job's id. A repeated `job replace KEY` therefore never replaces the replacement.
@@ -46,7 +46,10 @@ pub async fn named(pool: &Pool, tenant: Uuid, typed: &str) -> Result<Named, Oper
     }
     let Some(latest) = by_key.last() else {
         let id = if range.is_some() { ids::choose(typed, by_id.iter().map(|found| found.id))? } else { None };
-        return plainly(id.ok_or_else(|| no_such(tenant, typed))?);
+        return match id {
+            Some(id) => plainly(id),
+            None => by_file_name(pool, tenant, typed).await,
+        };
     };
     let mut candidates: Vec<_> = by_key.iter().rev().take(MOST_LISTED).rev().map(|found| found.id).collect();
     candidates
@@ -61,6 +64,16 @@ pub async fn named(pool: &Pool, tenant: Uuid, typed: &str) -> Result<Named, Oper
         to_change: job(by_key.iter().find(|found| found.is_original).unwrap_or(latest).id),
         doubt: if candidates.len() > 1 { Some(several(pool, tenant, &why, &candidates).await?) } else { None },
     })
+}
+
+/// A file's name shows the latest job that had it. It changes no job, because other deliveries may use the name too.
+async fn by_file_name(pool: &Pool, tenant: Uuid, typed: &str) -> Result<Named, OperationError> {
+    let search = store::JobSearch { text: Some(typed.to_owned()), ..store::JobSearch::default() };
+    let found = store::list_jobs(pool, tenant, &search, None, store::LARGEST_PAGE).await?.jobs;
+    let latest = found.iter().find(|job| job.expected.as_ref().is_some_and(|file| file.name == typed));
+    let job = JobRef::from(latest.ok_or_else(|| no_such(tenant, typed))?);
+    let doubt = several(pool, tenant, &format!("{typed} is the name of a file"), &[job.id]).await?;
+    Ok(Named { to_read: job, to_change: job, doubt: Some(doubt) })
 }
 
 async fn several(pool: &Pool, tenant: Uuid, why: &str, candidates: &[Uuid]) -> Result<OperationError, OperationError> {

@@ -72,6 +72,9 @@ fn in_words(
         let next = one.next_runs.first().map(|at| format!("; next at {at}")).unwrap_or_default();
         fact("Schedule", &format!("{}: {} in {}{next}", one.name, one.cron, one.time_zone));
     }
+    if let Some(expected) = &profile.expected {
+        fact("Expected", expected);
+    }
     fact("Contract", &profile.contract.join("\n"));
     fact(
         "Server check",

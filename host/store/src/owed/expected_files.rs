@@ -50,3 +50,13 @@ pub async fn match_jobs(pool: &Pool) -> Result<(), StoreError> {
     );
     run!(pool, "match_expected_files", query.execute).map(drop)
 }
+
+/// What a destination expects.
+pub async fn of_destination(pool: &Pool, destination: Uuid) -> Result<Option<ExpectedFiles>, StoreError> {
+    let query = sqlx::query_scalar!(
+        r#"-- store::expected_files_of
+           SELECT definition AS "definition: Json<ExpectedFiles>" FROM expected_files WHERE destination_id = $1"#,
+        destination
+    );
+    Ok(run!(pool, "expected_files_of", query.fetch_optional)?.map(|definition| definition.0))
+}

@@ -17,7 +17,7 @@ use crate::database::statement::run;
 #[serde(default)]
 pub struct Incident {
     pub id: i64,
-    /// How many problems or findings it had when it was announced.
+    /// How many problems or findings it has.
     pub count: u32,
     /// The state of its problems. Null for findings.
     pub state: Option<FileState>,
@@ -40,6 +40,8 @@ pub struct IncidentFile {
     pub job: Option<Uuid>,
     pub delivery_key: Option<String>,
     pub file: Option<String>,
+    /// What became of it, once the incident has ended.
+    pub outcome: Option<FileState>,
 }
 
 /// Closes the problems whose file is no longer owed. Then announces the incidents that have ended, those whose problems

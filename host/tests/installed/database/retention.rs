@@ -27,6 +27,9 @@ async fn a_purge_takes_settled_history_and_leaves_what_guards_against_a_second_d
     api_host.edit("waybill.toml", "[http]", "[retention]\nhistory = '1 day'\nevents = '1 day'\nidempotency_keys = '1 day'\nexport_directory = 'old'\n[http]");
     purge("").says(0, &["0 jobs, 0 events and 0 idempotency keys"]);
     api_host.edit("waybill.toml", "1 day", "1s");
+    // A file that is still owed keeps its history, without which it could not be replaced.
+    api_host.until("waybill purge --admin-url $DB --dry-run", "1 job would").await?;
+    api_host.ok(&format!("waybill job dismiss {failed} --reason 'no longer needed'"));
     api_host.until("waybill purge --admin-url $DB --dry-run", "2 jobs would").await?;
     api_host.run("echo >old; waybill purge --admin-url $DB").says(1, &["nothing more was removed"]);
     api_host.ok("rm old");

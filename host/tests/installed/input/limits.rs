@@ -187,7 +187,7 @@ async fn long_lists() -> anyhow::Result<()> {
         api.get("/audit?q=many&format=csv")
     };
     assert_eq!(record(20_000).is(200, &[]).text.lines().count(), 20_001);
-    record(1).is(400, &["20,000 rows"]);
+    record(1).is(400, &["20,000 entries"]);
     Ok(())
 }
 

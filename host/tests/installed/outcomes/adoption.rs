@@ -31,7 +31,8 @@ async fn a_file_that_a_restore_has_forgotten_is_adopted_and_the_failed_delivery_
     acme.run(&format!("waybill job adopt {first} --reason ours")).says(4, &["NothingToAdopt"]);
     acme.run(&format!("waybill job adopt {blocked} --reason 'ours, forgotten'")).says(0, &["feed.csv", "job replace"]);
     acme.run("waybill audit").says(0, &["job.adopt", "rosa", "ours, forgotten"]);
-    assert!(!acme.run("waybill doctor").said.contains(&blocked));
+    // Its file is still owed.
+    acme.run("waybill doctor").says(4, &["PROBLEM undelivered", &blocked]).omits(&["unknown_file"]);
     acme.explain(&blocked).says(0, &["adopted by rosa", "overwrites the adopted file"]).omits(&["not delete"]);
     assert_eq!(acme.publishes("feed"), 2);
 

@@ -66,7 +66,10 @@ async fn con_01_a_nightly_export_breaks_one_mail_leads_to_the_cause_and_one_clic
     assert_eq!(api_host.server.read(&format!("/{key}.csv")), Some("name,price\r\nAnn Canary,25\r\n".into()));
     assert_eq!(api_host.publishes(&key), 1);
     server.logs("1 file was delivered in the end").await?;
-    assert_eq!(mails(&server).len(), 2);
+    let subjects: Vec<_> = mails(&server).into_iter().skip(1).map(|mail| mail["subject"].clone()).collect();
+    assert_eq!(subjects, [format!("[Waybill] Resolved: {key}.csv for acme is delivered")]);
+    api_host.run(&format!("waybill job receipt {key}.csv")).says(0, &["1 row"]);
+    api_host.run(&format!("waybill job cancel {key}.csv")).says(4, &["is the name of a file"]);
     Ok(())
 }
 
@@ -74,6 +77,7 @@ async fn con_01_a_nightly_export_breaks_one_mail_leads_to_the_cause_and_one_clic
 async fn a_hundred_failures_from_one_cause_make_one_message_and_their_end_another() -> anyhow::Result<()> {
     const HOSTILE: &str = "<!channel> [x](y) *z* Jürg";
     let acme = with_broken_export().await?;
+    acme.edit("partners/acme/partner.toml", "[contract]", "[contract]\nany_names = true");
     let ((server, mail), (chats, url)) = (mail_server(&acme).await?, receiver(&acme).await?);
     let chat = |kind| {
         acme.ok(&format!("echo {url}/{kind} >{kind}"));
@@ -84,7 +88,8 @@ async fn a_hundred_failures_from_one_cause_make_one_message_and_their_end_anothe
     // Two hosts watch, and each message is still sent once.
     api_host.ok("sed '/^listen/d' waybill.toml >upkeep.toml");
     let _second = api_host.start("exec waybill serve --roles upkeep --config upkeep.toml")?;
-    api_host.ok(&format!("waybill job create --destination acme --key '{HOSTILE}'"));
+    let first = api_host.create(&format!("'{HOSTILE}'"));
+    api_host.becomes(&first, "Failed/BuildFailed").await?;
     api_host.ok(&api_host.admin.creating("acme", 99));
     api_host.until("waybill status", "100 files went wrong").await?;
     api_host
@@ -96,7 +101,7 @@ async fn a_hundred_failures_from_one_cause_make_one_message_and_their_end_anothe
 
     let mails = mails(&server);
     assert_eq!(mails.len(), 2, "{mails:?}");
-    assert!(mails[1]["subject"].as_str().unwrap().starts_with("[Waybill] Closed: "), "{mails:?}");
+    assert_eq!(mails[1]["subject"], "[Waybill] Closed: 100 files for acme no longer need a person");
     assert!(mails[0]["type"] == "text/plain" && mails[0]["text"].as_str().unwrap().contains(HOSTILE), "{mails:?}");
     for (chat, runs, kind) in [
         ("slack", "/document/blocks/0/elements/2/elements/0", "text"),

@@ -81,7 +81,7 @@ impl Mailer {
         match self.transport.send(mail).await {
             Ok(_) => Emission::Published(Published::Accepted),
             Err(error) => {
-                let why = error.to_string();
+                let why = error.to_string().replace("internal client error: ", "");
                 let code = if error.status().is_some() { "mail_refused" } else { "mail_server_unreachable" };
                 let hint =
                     if why.contains("STARTTLS") { "; for a server without TLS, set unencrypted = true" } else { "" };

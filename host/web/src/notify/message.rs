@@ -1,6 +1,6 @@
 //! What is said of an incident and of its end, for any channel.
 
-use waybill_operations::owed::states::FileState;
+use waybill_operations::owed::states::{FileState, label};
 use waybill_operations::words::{bounded, counted};
 use waybill_store::events::Event;
 use waybill_store::owed::incidents::{Incident, IncidentFile};
@@ -62,7 +62,7 @@ impl Message {
 
 fn of_findings(incident: &Incident, check: &str, console: &ConsoleAddress) -> (String, Vec<Paragraph>) {
     let mut paragraphs: Vec<_> = incident.findings.iter().map(|finding| paragraph(finding, None)).collect();
-    paragraphs.extend(more(incident, incident.findings.len(), "waybill doctor", None));
+    paragraphs.extend(more(incident, incident.findings.len(), None));
     if let Some(last) = paragraphs.last_mut() {
         last.link = console.page("/system");
     }
@@ -91,6 +91,8 @@ fn of_files(incident: &Incident, event: &Event, console: &ConsoleAddress) -> (St
         (_, partners) => format!("{} files for {partners} partners", incident.count),
     };
     let [one, several] = match incident.state {
+        _ if is_resolved(incident) => ["is delivered", "are delivered"],
+        _ if !incident.outcomes.is_empty() => ["no longer needs a person", "no longer need a person"],
         Some(FileState::Missing | FileState::Overdue) => ["is overdue", "are overdue"],
         Some(FileState::Unknown) => ["may or may not have arrived"; 2],
         Some(FileState::Contradicted) => ["is disputed", "are disputed"],
@@ -99,16 +101,21 @@ fn of_files(incident: &Incident, event: &Event, console: &ConsoleAddress) -> (St
     let line = |file: &IncidentFile| {
         let link = console.about(event.data.tenant, file.destination, file.job);
         let command = file.job.filter(|_| link.is_none()).map(|job| format!(" (waybill job explain {job})"));
-        paragraph(&format!("{} for {}{}", name(file), partner(file), command.unwrap_or_default()), link)
+        let outcome = file.outcome.map(|outcome| format!("{}: ", label(outcome))).unwrap_or_default();
+        paragraph(&format!("{outcome}{} for {}{}", name(file), partner(file), command.unwrap_or_default()), link)
     };
     let mut paragraphs: Vec<_> = incident.files.iter().map(line).collect();
-    paragraphs.extend(more(incident, incident.files.len(), "waybill status", console.page("/")));
+    paragraphs.extend(more(incident, incident.files.len(), console.page("/")));
     (format!("{subject} {}", if incident.count == 1 { one } else { several }), paragraphs)
 }
 
-fn more(incident: &Incident, listed: usize, command: &str, link: Option<String>) -> Option<Paragraph> {
+fn more(incident: &Incident, listed: usize, link: Option<String>) -> Option<Paragraph> {
     let more = (incident.count as usize).checked_sub(listed).filter(|more| *more > 0)?;
-    Some(paragraph(&format!("There are {more} more, which `{command}` shows."), link))
+    Some(paragraph(&format!("There are {more} more."), link))
+}
+
+fn is_resolved(incident: &Incident) -> bool {
+    incident.outcomes.keys().eq(["delivered"])
 }
 
 /// A word for the title, and a sentence that says how the incident ended. Only a delivery counts as resolved.
@@ -128,6 +135,5 @@ fn ending(incident: &Incident) -> (&'static str, String) {
             other => format!("{files} {was} {other} by a person."),
         }
     });
-    let is_resolved = incident.outcomes.keys().all(|outcome| outcome == "delivered");
-    (if is_resolved { "Resolved" } else { "Closed" }, sentences.collect::<Vec<_>>().join(" "))
+    (if is_resolved(incident) { "Resolved" } else { "Closed" }, sentences.collect::<Vec<_>>().join(" "))
 }

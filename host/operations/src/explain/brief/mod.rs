@@ -15,6 +15,7 @@ use super::Record;
 use super::alert::Alert;
 use super::cause::cause;
 use super::delivery::DeliveryState;
+use super::evidence::text;
 use super::partner_side::{AnswerKind, Awaited, SeenFile};
 use super::receipt::DeliveryReceipt;
 use super::sending::Sending;
@@ -178,6 +179,9 @@ fn reasons(record: &Record) -> Vec<String> {
     [
         sending.map(|sending| sending.sentence("their", &record.zone, record.conditions.now)),
         cause(job, events),
+        // The recorded text says so where the database's own message was withheld.
+        (events.last().and_then(|event| text(event, "/cause")).filter(|cause| cause.contains("database server's log")))
+            .map(|_| "The log of that database has the details, which may quote a row.".to_owned()),
         partner.triggers.as_ref().map(|triggers| format!("That is the {}.", triggers.called())),
         partner.answer.as_ref().map(|_| "The partner has accepted it.".to_owned()),
         partner.alert.as_ref().map(Alert::in_short),
@@ -208,7 +212,13 @@ fn other_jobs(record: &Record) -> Vec<String> {
             Status::Completed => "This job is recorded as delivered too.",
             Status::Queued | Status::Running | Status::Delivering => "This job has not ended yet.",
         };
-        notes.push(format!("That is the state of {other}. {own}"));
+        let is_made_good =
+            job.status == Status::Failed && deciding.status == Status::Completed && deciding.replaces.is_some();
+        notes.push(if is_made_good {
+            "A replacement delivered it, after this job had failed.".to_owned()
+        } else {
+            format!("That is the state of {other}. {own}")
+        });
         notes.extend(cause_of(job));
     } else if let Some(latest) = record.family.jobs().first().filter(|latest| latest.id != job.id)
         && delivery.state == DeliveryState::NotDelivered
@@ -219,6 +229,9 @@ fn other_jobs(record: &Record) -> Vec<String> {
             None => "sent nothing.".to_owned(),
         };
         notes.push(format!("Its latest replacement {says}"));
+    }
+    if job.replaces.is_some() && job.status == Status::Failed && deciding.id == job.id {
+        notes.push("This job is a replacement, and it has failed too.".to_owned());
     }
     let third = |other: &&Job| other.id != job.id && other.id != deciding.id;
     if delivery.state == DeliveryState::UnderWay

@@ -21,6 +21,10 @@ use super::schedule::ScheduleOptions;
 use super::tenant::ChosenTenant;
 use crate::cli::arguments::UsageError;
 
+/// What a destination without a schedule gets in its place.
+const EXPECTED: &str = "\n# If another program creates the jobs, say by when one is due, so that a missing file is noticed:\n\
+                        # [destination.expected]\n# cron = \"0 6 * * MON-FRI\"\n";
+
 /// Everything that was answered so far.
 pub(super) struct Draft {
     pub name: String,
@@ -145,8 +149,8 @@ impl Draft {
         let serial =
             if is_numbered { "# Files are numbered, and sent one at a time.\nserial = { first = 1 }\n" } else { "" };
         let schedule = self.schedule.entries().filter(|_| extent == Extent::Whole);
-        let schedule =
-            schedule.map(|entries| format!("\n[[destination.schedule]]\n{}\n", lines(entries))).unwrap_or_default();
+        let schedule = schedule.map(|entries| format!("\n[[destination.schedule]]\n{}\n", lines(entries)));
+        let schedule = schedule.unwrap_or_else(|| EXPECTED.to_owned());
         format!(
             "# Where the files go, and where their rows come from. The ids never change; secrets are only named here.\n\n\
              [[destination]]\n{}\n\n{}\

@@ -99,7 +99,8 @@ pub(super) fn next_runs(destination: &Destination, name: &str, is_reused: bool) 
 }
 
 fn cron(text: &str) -> Result<String, String> {
-    let time = text.split_once(':').and_then(|(hour, minute)| hour.parse::<u8>().ok().zip(minute.parse::<u8>().ok()));
+    let time =
+        text.split_once([':', '.']).and_then(|(hour, minute)| hour.parse::<u8>().ok().zip(minute.parse::<u8>().ok()));
     let schedule = Schedule {
         name: NAME.to_owned(),
         cron: time.map_or_else(|| text.to_owned(), |(hour, minute)| format!("{minute} {hour} * * *")),

@@ -10,7 +10,7 @@ use crate::cli::backend::Backend;
 use crate::cli::output::{Ended, Output};
 
 #[derive(Debug, clap::Subcommand)]
-pub(super) enum NotifyCommand {
+pub(in crate::cli) enum NotifyCommand {
     /// List the channels that hosts have.
     #[command(after_help = "Example:\n  waybill notify list")]
     List,
@@ -32,7 +32,11 @@ impl NotifyCommand {
     pub async fn run(self, backend: &Backend, output: Output) -> anyhow::Result<Ended> {
         let Self::Test { name, by } = self else {
             let names = backend.ask(&Tenant::NONE, None, ListChannels {}).await?;
-            let none = "There is none, so nobody is told of a failure. Add [[notify]] to a host's configuration.";
+            let none = if backend.config.notify.is_empty() {
+                "There is none, so nobody is told of a failure. Add [[notify]] to a host's configuration, and restart the host."
+            } else {
+                "No host has the channels of this configuration yet, so nobody is told of a failure. Restart the host."
+            };
             output.answer(&names, || if names.is_empty() { none.to_owned() } else { names.join("\n") })?;
             return Ok(Ended::Done);
         };

@@ -7,7 +7,7 @@ use crate::cli::backend::Backend;
 use crate::cli::output::{Ended, Output, table};
 
 #[derive(Debug, clap::Subcommand)]
-pub(super) enum HostCommand {
+pub(in crate::cli) enum HostCommand {
     /// List the hosts of the last week, with their roles and last sign of life.
     #[command(after_help = "Example:\n  waybill host list")]
     List,

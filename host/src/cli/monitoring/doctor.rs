@@ -14,7 +14,7 @@ use crate::cli::output::{Ended, Output};
 #[command(
     after_help = "Example:\n  waybill doctor --json\n\nExit code 0: healthy; 4: it found a problem; 1: it could not ask."
 )]
-pub(super) struct Doctor {
+pub(in crate::cli) struct Doctor {
     #[command(subcommand)]
     command: Option<DoctorCommand>,
 }
@@ -29,7 +29,7 @@ Exit code 0: acknowledged; 3: no such check; 4: the check finds nothing, or is a
     Acknowledge {
         /// The check's name, which the doctor prints above its findings.
         check: String,
-        /// For how long, such as 4h or 30d, and at most a year.
+        /// For how long, such as 4h or 30d, and at most a year. It is required, except with --withdraw.
         #[arg(long = "for", value_name = "DURATION", value_parser = duration, required_unless_present = "withdraw")]
         time: Option<Duration>,
         /// Let acknowledged findings count again.
@@ -72,6 +72,10 @@ async fn diagnose(backend: &Backend, output: Output) -> anyhow::Result<Ended> {
                 check.check, one.finding, one.by, one.until, one.reason
             );
         }
+    }
+    if report.checks.iter().any(|check| check.serious && !check.findings.is_empty() && check.can_be_acknowledged()) {
+        text +=
+            "To keep a finding quiet for a time: waybill doctor acknowledge CHECK --for 7d --reason WHY --as YOU\n\n";
     }
     let good = report.checks.iter().filter(|check| check.findings.is_empty() && check.acknowledged.is_empty()).count();
     output.answer(&report, || format!("{text}{good} of {} checks found nothing.", report.checks.len()))?;

@@ -29,7 +29,7 @@ const MOST_PROBLEMS: usize = 20;
     after_help = "Examples:\n  waybill status\n  waybill status yesterday --destination acme --time-zone Europe/Berlin\n\n\
 Exit code 0: all is well; 4: a file of that day went wrong, or something needs a person."
 )]
-pub(super) struct Status {
+pub(in crate::cli) struct Status {
     /// Another day: yesterday, tomorrow, tuesday or 2026-12-24.
     day: Option<String>,
     /// Only this destination, together with its last 30 days.
@@ -168,6 +168,7 @@ fn row(file: &DueFile, date: &str, zone: &Zone) -> [String; 4] {
             )
         }
         (FileState::Planned, ..) | (_, _, None) => label(file.state).to_owned(),
+        (FileState::Missing | FileState::Dismissed, _, Some(why)) => why.clone(),
         (state, _, Some(why)) => format!("{}. {why}", label(state)),
     };
     let name = file.file.clone().or(file.delivery_key.clone()).unwrap_or_default();
@@ -195,7 +196,7 @@ fn strip(last: &LastDays, zone: &Zone) -> String {
     let time =
         |at: Option<Timestamp>| at.map_or("none".to_owned(), |at| zone.at(at.0).strftime("%A %-d %B, %R").to_string());
     format!(
-        "Last 30 days:   {}  (+ delivered, X went wrong, ~ unfinished)\nLast delivery:  {}\nNext due:       {}",
+        "Last 30 days:   {}  (+ delivered, X went wrong, ~ unfinished, . nothing sent)\nLast delivery:  {}\nNext due:       {}",
         last.days.iter().map(|day| mark(day.verdict)).collect::<String>(),
         time(last.last_delivered_at),
         time(last.next_due_at)

@@ -11,7 +11,7 @@ use crate::cli::backend::Backend;
 use crate::cli::output::{Ended, Output, table};
 
 #[derive(Debug, clap::Subcommand)]
-pub(super) enum OutboxCommand {
+pub(in crate::cli) enum OutboxCommand {
     /// List dead letters: wake-ups and webhooks that the drain has given up on.
     #[command(after_help = "Example:\n  waybill outbox list --channel webhook:billing")]
     List {
@@ -48,7 +48,7 @@ pub(super) enum OutboxCommand {
 }
 
 #[derive(Debug, clap::Args)]
-pub(super) struct Selection {
+pub(in crate::cli) struct Selection {
     /// Only this channel: `broker`, or `webhook:` and a name.
     #[arg(long)]
     channel: Option<String>,
