@@ -280,6 +280,7 @@ ALTER TABLE deliveries ADD CONSTRAINT uq_deliveries_original UNIQUE (tenant_id, 
 CREATE INDEX ix_deliveries_deadline ON deliveries USING btree (deadline) WHERE ((deadline IS NOT NULL) AND (deadline_missed IS NULL));
 CREATE INDEX ix_deliveries_due ON deliveries USING btree (tenant_id, deadline) WHERE (deadline IS NOT NULL);
 CREATE INDEX ix_deliveries_missed ON deliveries USING btree (deadline) WHERE deadline_missed;
+CREATE INDEX ix_deliveries_with_deadline ON deliveries USING btree (original_job_id) WHERE (deadline IS NOT NULL);
 CREATE UNIQUE INDEX uq_deliveries_upload ON deliveries USING btree (upload_id) WHERE (upload_id IS NOT NULL);
 CREATE TRIGGER guard_upload BEFORE INSERT ON deliveries FOR EACH ROW WHEN ((new.upload_id IS NOT NULL)) EXECUTE FUNCTION guard_upload();
 CREATE TRIGGER hold_update BEFORE UPDATE OF deadline_missed ON deliveries FOR EACH ROW WHEN (new.deadline_missed) EXECUTE FUNCTION hold_deadline();
@@ -500,7 +501,7 @@ CREATE TABLE expected_files (
 );
 ALTER TABLE expected_files ADD CONSTRAINT expected_files_pkey PRIMARY KEY (destination_id);
 ALTER TABLE expected_files ADD CONSTRAINT expected_files_destination_id_fkey FOREIGN KEY (destination_id) REFERENCES destinations(id);
-GRANT SELECT ON expected_files TO waybill_api, waybill_reader, waybill_recovery;
+GRANT SELECT ON expected_files TO waybill_api, waybill_reader, waybill_recovery, waybill_worker;
 
 -- What happened to each attempt, with its proof. Append-only: no login may update or delete.
 CREATE TABLE export_attempt_events (
@@ -824,7 +825,9 @@ CREATE TABLE incidents (
     -- When it got its latest member.
     grown_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
     -- What was announced. It is null while more members are awaited.
-    announced jsonb
+    announced jsonb,
+    -- The event that announced it, which a purge may have removed.
+    event_id bigint
 );
 ALTER TABLE incidents ALTER COLUMN id ADD GENERATED ALWAYS AS IDENTITY;
 ALTER TABLE incidents ADD CONSTRAINT incidents_pkey PRIMARY KEY (id);
@@ -1404,6 +1407,7 @@ CREATE TABLE webhooks (
     CONSTRAINT ck_webhooks_kind CHECK ((kind = ANY (ARRAY['webhook'::text, 'notify'::text])))
 );
 ALTER TABLE webhooks ADD CONSTRAINT webhooks_pkey PRIMARY KEY (name);
+CREATE TRIGGER tell_open_incidents AFTER INSERT OR UPDATE ON webhooks FOR EACH ROW WHEN (((new.kind = 'notify'::text) AND (new.types <> '{}'::text[]))) EXECUTE FUNCTION tell_open_incidents();
 GRANT INSERT (name, types, tenant_id, kind) ON webhooks TO waybill_dispatcher;
 GRANT SELECT ON webhooks TO waybill_api, waybill_dispatcher, waybill_reader;
 GRANT UPDATE (types, tenant_id, kind) ON webhooks TO waybill_dispatcher;
@@ -1691,7 +1695,7 @@ BEGIN
     IF passed.due_at IS NULL THEN
         RETURN;
     END IF;
-    key := expected_delivery(destination, passed.counts_from, next_from);
+    key := expected_delivery(destination, passed.counts_from, next_from, passed.due_at);
     IF key IS NOT NULL THEN
         PERFORM give_deadline(destination, key, passed.due_at);
     ELSE
@@ -1778,6 +1782,9 @@ BEGIN
              WHERE check_name = incident.cause AND until > clock_timestamp() AND incident.announced -> 'subjects' ? subject
              HAVING count(*) > 0),
             '{}'));
+        IF incident.tenant_id IS NOT NULL THEN
+            told := told || incident_files(incident.id, true);
+        END IF;
         PERFORM announce('incident.closed', coalesce(incident.tenant_id, nobody), coalesce((told #>> '{files,0,destination}')::uuid, nobody),
                          (told #>> '{files,0,job}')::uuid, jsonb_build_object('why', incident.why, 'incident', told));
     END LOOP;
@@ -1794,22 +1801,14 @@ BEGIN
                                       'subjects', array_agg(subject))
             INTO told FROM findings WHERE incident_id = incident.id;
         ELSE
-            SELECT jsonb_build_object('state', incident.state, 'count', count(*), 'destinations', count(DISTINCT problem.destination_id),
-                                      'files', (array_agg(jsonb_build_object(
-                                          'destination', problem.destination_id, 'destination_name', destinations.name, 'job', job.id,
-                                          'delivery_key', problem.delivery_key, 'file', job.expected_file_name) ORDER BY problem.opened_at))[:10])
-            INTO told
-            FROM problems AS problem
-            JOIN destinations ON destinations.id = problem.destination_id
-            LEFT JOIN export_jobs AS job ON job.id = problem.job_id
-            WHERE problem.incidents @> ARRAY[incident.id] AND problem.closed_at IS NULL;
+            told := incident_files(incident.id, false) || jsonb_build_object('state', incident.state);
         END IF;
         -- Its last problem was dismissed just now.
         CONTINUE WHEN told ->> 'count' = '0';
         told := told || jsonb_build_object('id', incident.id);
-        UPDATE incidents SET announced = told WHERE id = incident.id;
         PERFORM announce('incident.opened', coalesce(incident.tenant_id, nobody), coalesce((told #>> '{files,0,destination}')::uuid, nobody),
                          (told #>> '{files,0,job}')::uuid, jsonb_build_object('why', incident.why, 'incident', told));
+        UPDATE incidents SET announced = told, event_id = currval(pg_get_serial_sequence('events', 'id')) WHERE id = incident.id;
     END LOOP;
 END $$;
 REVOKE ALL ON FUNCTION announce_incidents(quiet interval, longest interval) FROM PUBLIC;
@@ -2323,6 +2322,12 @@ BEGIN
         INSERT INTO audit (tenant_id, actor, action, target, detail)
         VALUES (tenant, person, 'dismiss', coalesce(found_job, problem.destination_id)::text, jsonb_build_object('reason', reason));
         PERFORM announce_closed_problem(problem);
+        -- A dispute about one job hides what has gone wrong with another, and that still needs a person.
+        IF (SELECT state FROM delivery_state(tenant, problem.delivery_key)) IN ('unknown', 'failed', 'rejected', 'overdue') THEN
+            INSERT INTO problems (tenant_id, destination_id, delivery_key, incidents)
+            VALUES (tenant, problem.destination_id, problem.delivery_key, problem.incidents);
+            outcome := 'AnotherIsOpen';
+        END IF;
     END IF;
 END $$;
 REVOKE ALL ON FUNCTION dismiss_problem(tenant uuid, named uuid, person text, reason text, OUT outcome text, OUT found_state text, OUT found_job uuid) FROM PUBLIC;
@@ -2405,8 +2410,9 @@ BEGIN
         ELSE false END;
 END $$;
 
--- The key of the delivery that counts as an expected file: the first that starts in this time and was not canceled.
-CREATE FUNCTION public.expected_delivery(destination uuid, later_than timestamp with time zone, until timestamp with time zone) RETURNS text
+-- The key of the delivery that counts as an expected file: the first that starts in this time, or has the due time as
+-- its deadline, and was not canceled.
+CREATE FUNCTION public.expected_delivery(destination uuid, later_than timestamp with time zone, until timestamp with time zone, due timestamp with time zone) RETURNS text
     LANGUAGE sql STABLE
     AS $$
     SELECT delivery_key
@@ -2417,8 +2423,15 @@ CREATE FUNCTION public.expected_delivery(destination uuid, later_than timestamp 
           WHERE tenant_id = (SELECT tenant_id FROM public.destinations WHERE id = destination) AND destination_id = destination
             AND (occurrence IS NOT NULL OR not_before IS NOT NULL)
             AND coalesce(occurrence, greatest(created_at, not_before)) > later_than
-            AND coalesce(occurrence, greatest(created_at, not_before)) <= until) AS job
+            AND coalesce(occurrence, greatest(created_at, not_before)) <= until
+          UNION ALL
+          SELECT one.* FROM public.deliveries JOIN public.export_jobs AS one ON one.id = original_job_id
+          WHERE deliveries.tenant_id = (SELECT tenant_id FROM public.destinations WHERE id = destination) AND deadline = due
+            AND destination_id = destination) AS job
     WHERE replaces_job_id IS NULL AND status NOT IN ('Canceled', 'Stopped')
+      -- A job that was due before this time began is an earlier file.
+      AND NOT EXISTS (SELECT FROM public.deliveries
+                      WHERE tenant_id = job.tenant_id AND delivery_key = job.delivery_key AND deadline <= later_than)
     ORDER BY created_at LIMIT 1
 $$;
 GRANT ALL ON FUNCTION expected_delivery TO waybill_api, waybill_reader, waybill_recovery;
@@ -2428,18 +2441,22 @@ GRANT ALL ON FUNCTION expected_delivery TO waybill_api, waybill_reader, waybill_
 -- deadline when it may start.
 CREATE FUNCTION public.files_due(tenant uuid, wanted uuid[], since timestamp with time zone, before timestamp with time zone) RETURNS TABLE(destination uuid, due_at timestamp with time zone, state text, key text, job uuid, problem uuid, period bigint)
     LANGUAGE plpgsql STABLE
-    SET plan_cache_mode TO 'force_custom_plan'
-    SET jit TO 'off'
     AS $$
 BEGIN
     RETURN QUERY
-    WITH original AS (
+    -- One of these two branches runs, each by an index of its own.
+    WITH created AS (
+        SELECT * FROM public.export_jobs
+        WHERE wanted IS NULL AND tenant_id = tenant AND created_at >= since AND created_at < before
+        UNION ALL
+        SELECT own.* FROM unnest(wanted) AS chosen (id), LATERAL (
+            SELECT * FROM public.export_jobs WHERE destination_id = chosen.id AND created_at >= since AND created_at < before OFFSET 0) AS own
+        WHERE own.tenant_id = tenant),
+    original AS (
         SELECT one.id, one.destination_id, one.delivery_key, one.status, one.created_at AS due
-        FROM public.export_jobs AS one
-        WHERE one.tenant_id = tenant AND one.created_at >= since AND one.created_at < before
-          AND one.occurrence IS NULL AND one.not_before IS NULL AND one.replaces_job_id IS NULL
-          AND NOT EXISTS (SELECT FROM public.deliveries
-                          WHERE tenant_id = tenant AND delivery_key = one.delivery_key AND deadline IS NOT NULL)
+        FROM created AS one
+        WHERE one.occurrence IS NULL AND one.not_before IS NULL AND one.replaces_job_id IS NULL
+          AND (SELECT true FROM public.deliveries WHERE original_job_id = one.id AND deadline IS NOT NULL) IS NULL
         UNION ALL
         SELECT one.id, one.destination_id, one.delivery_key, one.status, coalesce(one.occurrence, greatest(one.created_at, one.not_before))
         FROM public.export_jobs AS one
@@ -2903,6 +2920,24 @@ BEGIN
     RETURN CASE WHEN public.standing_order_is_held(NEW.destination_id) THEN NULL ELSE NEW END;
 END $$;
 
+-- Counts the problems of an incident for its event, and names the first ten.
+CREATE FUNCTION public.incident_files(incident bigint, has_ended boolean) RETURNS jsonb
+    LANGUAGE sql STABLE
+    AS $$
+    SELECT jsonb_build_object(
+               'count', count(*), 'destinations', count(DISTINCT problem.destination_id),
+               -- At the end, the files that never arrived come first.
+               'files', (array_agg(jsonb_build_object(
+                   'destination', problem.destination_id, 'destination_name', destinations.name, 'job', job.id,
+                   'delivery_key', problem.delivery_key, 'file', job.expected_file_name, 'outcome', problem.closed_as)
+                   ORDER BY problem.closed_as = 'delivered', problem.opened_at))[:10])
+    FROM public.problems AS problem
+    JOIN public.destinations ON destinations.id = problem.destination_id
+    LEFT JOIN public.export_jobs AS job ON job.id = problem.job_id
+    WHERE problem.incidents @> ARRAY[incident] AND (has_ended OR problem.closed_at IS NULL)
+$$;
+REVOKE ALL ON FUNCTION incident_files(incident bigint, has_ended boolean) FROM PUBLIC;
+
 -- Counts of what is under way or stuck. It reads nothing that has ended well.
 CREATE FUNCTION public.installation_health() RETURNS jsonb
     LANGUAGE plpgsql SECURITY DEFINER
@@ -3208,10 +3243,10 @@ BEGIN
         RETURN;
     END IF;
     PERFORM give_deadline(destination_id, key, due_at)
-    FROM expected_files, expected_delivery(destination_id, counts_from, due_at) AS key
+    FROM expected_files, expected_delivery(destination_id, counts_from, due_at, due_at) AS key
     WHERE key IS NOT NULL;
     FOR missing IN
-        SELECT problems.*, key FROM problems, expected_delivery(destination_id, counts_from, counts_until) AS key
+        SELECT problems.*, key FROM problems, expected_delivery(destination_id, counts_from, counts_until, due_at) AS key
         WHERE delivery_key IS NULL AND closed_at IS NULL AND key IS NOT NULL
         FOR UPDATE OF problems SKIP LOCKED
     LOOP
@@ -3877,6 +3912,21 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION take_session_slot(destination uuid, who uuid, seconds double precision, waits boolean) FROM PUBLIC;
 GRANT ALL ON FUNCTION take_session_slot TO waybill_reconciler, waybill_recovery, waybill_worker;
+
+-- Tells a new channel of the incidents that are open. Further failures from their causes make no message, so it would
+-- never hear of them.
+CREATE FUNCTION public.tell_open_incidents() RETURNS trigger
+    LANGUAGE plpgsql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+BEGIN
+    IF TG_OP = 'INSERT' OR OLD.types = '{}' OR OLD.kind <> 'notify' THEN
+        PERFORM lock_incidents();
+        PERFORM add_to_channel(id, 'notify:' || NEW.name)
+        FROM (SELECT id FROM events WHERE id IN (SELECT event_id FROM incidents) ORDER BY id) AS announcement;
+    END IF;
+    RETURN NULL;
+END $$;
 
 -- The newest job of the key whose turn it is, unless that key is delivered or released.
 CREATE FUNCTION public.turn_holder(destination uuid) RETURNS uuid

@@ -177,6 +177,12 @@ BEGIN
         INSERT INTO audit (tenant_id, actor, action, target, detail)
         VALUES (tenant, person, 'dismiss', coalesce(found_job, problem.destination_id)::text, jsonb_build_object('reason', reason));
         PERFORM announce_closed_problem(problem);
+        -- A dispute about one job hides what has gone wrong with another, and that still needs a person.
+        IF (SELECT state FROM delivery_state(tenant, problem.delivery_key)) IN ('unknown', 'failed', 'rejected', 'overdue') THEN
+            INSERT INTO problems (tenant_id, destination_id, delivery_key, incidents)
+            VALUES (tenant, problem.destination_id, problem.delivery_key, problem.incidents);
+            outcome := 'AnotherIsOpen';
+        END IF;
     END IF;
 END $$;
 COMMENT ON FUNCTION dismiss_problem IS 'Records a person''s word that nobody needs to act on a problem, which is named by its own id or by that of its job. It changes no job.';

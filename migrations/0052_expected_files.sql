@@ -36,7 +36,7 @@ COMMENT ON FUNCTION follow_expected_files IS 'Records what the version in force 
 REVOKE ALL ON FUNCTION follow_expected_files FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION follow_expected_files TO waybill_worker;
 
-CREATE FUNCTION expected_delivery(destination uuid, later_than timestamptz, until timestamptz) RETURNS text
+CREATE FUNCTION expected_delivery(destination uuid, later_than timestamptz, until timestamptz, due timestamptz) RETURNS text
 LANGUAGE sql STABLE AS $$
     SELECT delivery_key
     FROM (SELECT * FROM public.export_jobs
@@ -46,11 +46,18 @@ LANGUAGE sql STABLE AS $$
           WHERE tenant_id = (SELECT tenant_id FROM public.destinations WHERE id = destination) AND destination_id = destination
             AND (occurrence IS NOT NULL OR not_before IS NOT NULL)
             AND coalesce(occurrence, greatest(created_at, not_before)) > later_than
-            AND coalesce(occurrence, greatest(created_at, not_before)) <= until) AS job
+            AND coalesce(occurrence, greatest(created_at, not_before)) <= until
+          UNION ALL
+          SELECT one.* FROM public.deliveries JOIN public.export_jobs AS one ON one.id = original_job_id
+          WHERE deliveries.tenant_id = (SELECT tenant_id FROM public.destinations WHERE id = destination) AND deadline = due
+            AND destination_id = destination) AS job
     WHERE replaces_job_id IS NULL AND status NOT IN ('Canceled', 'Stopped')
+      -- A job that was due before this time began is an earlier file.
+      AND NOT EXISTS (SELECT FROM public.deliveries
+                      WHERE tenant_id = job.tenant_id AND delivery_key = job.delivery_key AND deadline <= later_than)
     ORDER BY created_at LIMIT 1
 $$;
-COMMENT ON FUNCTION expected_delivery IS 'The key of the delivery that counts as an expected file: the first that starts in this time and was not canceled.';
+COMMENT ON FUNCTION expected_delivery IS 'The key of the delivery that counts as an expected file: the first that starts in this time, or has the due time as its deadline, and was not canceled.';
 GRANT EXECUTE ON FUNCTION expected_delivery TO waybill_api, waybill_recovery, waybill_reader;
 
 CREATE FUNCTION give_deadline(destination uuid, key text, due timestamptz) RETURNS void
@@ -80,7 +87,7 @@ BEGIN
     IF passed.due_at IS NULL THEN
         RETURN;
     END IF;
-    key := expected_delivery(destination, passed.counts_from, next_from);
+    key := expected_delivery(destination, passed.counts_from, next_from, passed.due_at);
     IF key IS NOT NULL THEN
         PERFORM give_deadline(destination, key, passed.due_at);
     ELSE
@@ -102,10 +109,10 @@ BEGIN
         RETURN;
     END IF;
     PERFORM give_deadline(destination_id, key, due_at)
-    FROM expected_files, expected_delivery(destination_id, counts_from, due_at) AS key
+    FROM expected_files, expected_delivery(destination_id, counts_from, due_at, due_at) AS key
     WHERE key IS NOT NULL;
     FOR missing IN
-        SELECT problems.*, key FROM problems, expected_delivery(destination_id, counts_from, counts_until) AS key
+        SELECT problems.*, key FROM problems, expected_delivery(destination_id, counts_from, counts_until, due_at) AS key
         WHERE delivery_key IS NULL AND closed_at IS NULL AND key IS NOT NULL
         FOR UPDATE OF problems SKIP LOCKED
     LOOP

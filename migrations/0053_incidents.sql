@@ -8,7 +8,8 @@ CREATE TABLE incidents (
     why text NOT NULL,
     opened_at timestamptz NOT NULL DEFAULT clock_timestamp(),
     grown_at timestamptz NOT NULL DEFAULT clock_timestamp(),
-    announced jsonb
+    announced jsonb,
+    event_id bigint
 );
 COMMENT ON TABLE incidents IS 'The incidents that have not ended. One event tells of each, and another of its end.';
 COMMENT ON COLUMN incidents.id IS 'Order of insertion.';
@@ -19,6 +20,7 @@ COMMENT ON COLUMN incidents.why IS 'The cause of its first problem, or the advic
 COMMENT ON COLUMN incidents.opened_at IS 'When it got its first member.';
 COMMENT ON COLUMN incidents.grown_at IS 'When it got its latest member.';
 COMMENT ON COLUMN incidents.announced IS 'What was announced. It is null while more members are awaited.';
+COMMENT ON COLUMN incidents.event_id IS 'The event that announced it, which a purge may have removed.';
 
 CREATE TABLE findings (
     check_name text NOT NULL,
@@ -191,9 +193,9 @@ BEGIN
         -- Its last problem was dismissed just now.
         CONTINUE WHEN told ->> 'count' = '0';
         told := told || jsonb_build_object('id', incident.id);
-        UPDATE incidents SET announced = told WHERE id = incident.id;
         PERFORM announce('incident.opened', coalesce(incident.tenant_id, nobody), coalesce((told #>> '{files,0,destination}')::uuid, nobody),
                          (told #>> '{files,0,job}')::uuid, jsonb_build_object('why', incident.why, 'incident', told));
+        UPDATE incidents SET announced = told, event_id = currval(pg_get_serial_sequence('events', 'id')) WHERE id = incident.id;
     END LOOP;
 END $$;
 COMMENT ON FUNCTION announce_incidents IS 'Announces the incidents that have ended, those whose problems have not grown for the quiet time, and all that are older than the longest time. An event about the installation has the nil id as its tenant and destination.';
@@ -227,6 +229,20 @@ BEGIN
     VALUES (what, tenant, destination, job, about) RETURNING id INTO event;
     PERFORM add_to_channel(event, kind || ':' || name) FROM webhooks WHERE what = ANY (types) AND coalesce(tenant_id, tenant) = tenant;
 END $$;
+
+CREATE FUNCTION tell_open_incidents() RETURNS trigger
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+BEGIN
+    IF TG_OP = 'INSERT' OR OLD.types = '{}' OR OLD.kind <> 'notify' THEN
+        PERFORM lock_incidents();
+        PERFORM add_to_channel(id, 'notify:' || NEW.name)
+        FROM (SELECT id FROM events WHERE id IN (SELECT event_id FROM incidents) ORDER BY id) AS announcement;
+    END IF;
+    RETURN NULL;
+END $$;
+COMMENT ON FUNCTION tell_open_incidents IS 'Tells a new channel of the incidents that are open. Further failures from their causes make no message, so it would never hear of them.';
+CREATE TRIGGER tell_open_incidents AFTER INSERT OR UPDATE ON webhooks FOR EACH ROW
+WHEN (NEW.kind = 'notify' AND NEW.types <> '{}') EXECUTE FUNCTION tell_open_incidents();
 
 CREATE FUNCTION send_test_message(of_channel text) RETURNS uuid
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$

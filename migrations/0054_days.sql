@@ -1,17 +1,26 @@
 -- The files that were due in a span of time, for the day's page and for each partner's last days.
 
+-- Most deliveries have no deadline, and an index without them shows that much sooner than the primary key.
+CREATE INDEX ix_deliveries_with_deadline ON deliveries (original_job_id) WHERE deadline IS NOT NULL;
+
 CREATE FUNCTION files_due(tenant uuid, wanted uuid[], since timestamptz, before timestamptz)
 RETURNS TABLE (destination uuid, due_at timestamptz, state text, key text, job uuid, problem uuid, period bigint)
-LANGUAGE plpgsql STABLE SET plan_cache_mode = force_custom_plan SET jit = off AS $$
+LANGUAGE plpgsql STABLE AS $$
 BEGIN
     RETURN QUERY
-    WITH original AS (
+    -- One of these two branches runs, each by an index of its own.
+    WITH created AS (
+        SELECT * FROM public.export_jobs
+        WHERE wanted IS NULL AND tenant_id = tenant AND created_at >= since AND created_at < before
+        UNION ALL
+        SELECT own.* FROM unnest(wanted) AS chosen (id), LATERAL (
+            SELECT * FROM public.export_jobs WHERE destination_id = chosen.id AND created_at >= since AND created_at < before OFFSET 0) AS own
+        WHERE own.tenant_id = tenant),
+    original AS (
         SELECT one.id, one.destination_id, one.delivery_key, one.status, one.created_at AS due
-        FROM public.export_jobs AS one
-        WHERE one.tenant_id = tenant AND one.created_at >= since AND one.created_at < before
-          AND one.occurrence IS NULL AND one.not_before IS NULL AND one.replaces_job_id IS NULL
-          AND NOT EXISTS (SELECT FROM public.deliveries
-                          WHERE tenant_id = tenant AND delivery_key = one.delivery_key AND deadline IS NOT NULL)
+        FROM created AS one
+        WHERE one.occurrence IS NULL AND one.not_before IS NULL AND one.replaces_job_id IS NULL
+          AND (SELECT true FROM public.deliveries WHERE original_job_id = one.id AND deadline IS NOT NULL) IS NULL
         UNION ALL
         SELECT one.id, one.destination_id, one.delivery_key, one.status, coalesce(one.occurrence, greatest(one.created_at, one.not_before))
         FROM public.export_jobs AS one

@@ -1,6 +1,6 @@
 """Receives webhooks and traces on loopback, reads them with their own projects' libraries, and prints JSON lines.
 
-/hangs never answers, /busy always asks to wait, and /slack and /teams take what a chat would. Every other webhook fails
+/hangs never answers, /busy always asks to wait, and /slack and /teams take what a chat would. All but the first two fail
 while there is a file called "down".
 """
 
@@ -29,7 +29,9 @@ class Receiver(BaseHTTPRequestHandler):
         elif self.path == "/busy":
             status = 429
         elif self.path in ("/slack", "/teams"):
-            tell(chat=self.path[1:], document=json.loads(body))
+            status = 500 if Path("down").exists() else 200
+            if status == 200:
+                tell(chat=self.path[1:], document=json.loads(body))
         elif self.path == "/v1/traces":
             for resource in ExportTraceServiceRequest.FromString(body).resource_spans:
                 for span in (span for scope in resource.scope_spans for span in scope.spans):

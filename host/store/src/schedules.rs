@@ -66,7 +66,9 @@ pub async fn list(pool: &Pool, tenant: Option<Uuid>) -> Result<Vec<ScheduleState
                   coalesce(in_force.parameters, '{}') AS "parameters!",
                   to_jsonb(ARRAY(SELECT period FROM open_periods AS period
                                  WHERE period.chain = schedule.chain AND closed_at IS NULL ORDER BY period_start)) AS "runs_without_job!: _",
-                  NOT removed AND NOT history_is_known(NULL, known_system, known_timeline, true) AS "held!",
+                  -- The comparison spares the function's cost for each schedule in the usual case.
+                  CASE WHEN removed OR (known_system, known_timeline) = (SELECT system, timeline FROM database_history()) THEN false
+                       ELSE NOT history_is_known(NULL, known_system, known_timeline, true) END AS "held!",
                   statement_timestamp() AS "now!"
            FROM (SELECT destination_id, chain, name, definition, since, last_occurrence, began_at, earliest_start,
                         known_system, known_timeline, false AS removed, false AS closed FROM schedules

@@ -145,17 +145,18 @@ impl Operation for ResumeSchedule {
         let recorded = state.last.filter(|recorded| *recorded <= self.last.0);
         let rounded = state.schedule.latest_through(self.last.0).max(recorded).filter(|_| !self.exactly);
         let last = rounded.unwrap_or(self.last.0);
+        let uses_period = state.parameters.iter().any(|name| name == "period_start");
         let times_have_changed = state.since > state.last.unwrap_or(state.began_at);
         if !state.held && state.runs_without_job.is_empty() {
             return Err(OperationError::conflict(
                 "NotWaiting",
                 Message::new("The schedule does not wait for anybody."),
             ));
-        } else if times_have_changed && last < self.last.0 {
-            // The stated time may be a run by the former times, and the rows up to it would then leave twice.
+        } else if (times_have_changed || (state.held && uses_period)) && last < self.last.0 {
+            // The stated time may be a run by the former times, or one that a person started. The rows up to it would then leave twice.
             let text = format!(
-                "The schedule's times have changed, and it has no run at this time now. If the partner's last period ends at this \
-                 time, add `--exactly`. If it ends with the run before, state {}.",
+                "The schedule has no run at this time. If the partner's last period ends at this time, as after Run now or a change \
+                 of the times, add `--exactly`. If it ends with the run before, state {}.",
                 state.schedule.zone().rfc_3339(last)
             );
             return Err(OperationError::conflict("NotARun", Message::new(text)));

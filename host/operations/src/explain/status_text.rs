@@ -10,12 +10,12 @@ use waybill_rules::job::verdict::WhyUnknown;
 use waybill_store::AttemptEvent;
 
 use super::alert::Alert;
+use super::error_text;
 use super::evidence::evidence;
 use super::family::{Beside, Key, concludes};
 use super::partner_side::{AnswerKind, PartnerAnswer, PartnerSide, SeenFile};
 use super::queue_reason::QueueReason;
 use super::trigger::Unconfirmed;
-use super::{cause, error_text};
 use crate::words::{at, bounded, period, sentence, stopped};
 
 /// The most characters that are quoted from a person.

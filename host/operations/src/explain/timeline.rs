@@ -7,9 +7,9 @@ use waybill_rules::job::model::Job;
 use waybill_rules::job::status::EventKind;
 use waybill_store::{AttemptEvent, RecordedCancellation, RecordedEdit, Timestamp};
 
+use super::error_text;
 use super::evidence::{form_in_words, of_document};
 use super::status_text::{cancellation, grounds, why_exhausted};
-use super::{cause, error_text};
 use crate::words::{bounded, short, stopped};
 
 /// Most characters of one text of a person, a plugin or a server.

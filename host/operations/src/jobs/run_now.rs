@@ -125,6 +125,11 @@ async fn scheduled(
         require_own_name(setting, &rules, end, [state.last, next])?;
     }
     let used = terms.required_parameters.as_ref().unwrap_or(&terms.parameters);
+    let overwrites = terms.contract.get("overwrites_last").is_some_and(|agreement| !agreement.is_null());
+    if overwrites && used.iter().any(|name| name == PERIOD[0]) {
+        let text = "Each file of this destination overwrites the last, and has only the rows of its period. The next scheduled file could overwrite this one before the partner collects it, and those rows would be lost. Nothing was created.";
+        return Err(OperationError::conflict("WouldBeOverwritten", Message::new(text)));
+    }
     let answer = RunNowAnswer {
         schedule: Some(schedule.name.clone()),
         period_start: Some(start.into()),

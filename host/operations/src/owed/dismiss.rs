@@ -58,6 +58,10 @@ pub async fn dismiss(
         (DismissalOutcome::Dismissed, _) => {
             ("Dismissed", "It no longer needs a person. Nothing was sent or changed at the partner.".to_owned())
         }
+        (DismissalOutcome::AnotherIsOpen, _) => (
+            "Dismissed",
+            "The dispute about this job is dismissed. Another job of the delivery still needs a person.".to_owned(),
+        ),
         (DismissalOutcome::NothingToDismiss, _) if key.is_none() => {
             ("NotFound", "The tenant has no such job, and no missing file with this id.".to_owned())
         }

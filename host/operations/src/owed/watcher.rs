@@ -109,7 +109,30 @@ fn common_cause(state: FileState, why: &str, job: Option<&Job>) -> String {
             !before.ends_with(char::is_alphabetic) && !after.starts_with(char::is_alphabetic)
         })
     };
-    let is_own = |word: &str| word.contains(char::is_numeric) || names.iter().any(|name| has_name(word, name));
-    let words: Vec<_> = why.split_whitespace().filter(|word| !is_own(word)).collect();
+    // Counts, times and ids differ from file to file. The code of a database's error is the cause itself.
+    let is_figure =
+        |word: &str| word.starts_with(char::is_numeric) || word.chars().filter(char::is_ascii_digit).count() >= 4;
+    let is_own = |word: &str, before: &str| {
+        (is_figure(word) && before != "SQLSTATE") || names.iter().any(|name| has_name(word, name))
+    };
+    let with_word_before = why.split_whitespace().zip(std::iter::once("").chain(why.split_whitespace()));
+    let words: Vec<_> = with_word_before.filter(|(word, before)| !is_own(word, before)).map(|(word, _)| word).collect();
     format!("{}: {}", label(state), words.join(" "))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn causes_differ_by_their_codes_and_names_but_not_by_counts_and_times() {
+        let is_same =
+            |one, other| common_cause(FileState::Failed, one, None) == common_cause(FileState::Failed, other, None);
+        assert!(is_same(
+            "Row 17 is too late at 06:00:01Z for a-20261224.csv.",
+            "Row 3 is too late at 06:10:00Z for a-20261225.csv."
+        ));
+        assert!(!is_same("It failed with SQLSTATE 42P01.", "It failed with SQLSTATE 42704."));
+        assert!(!is_same("The column line1 is missing.", "The column line2 is missing."));
+    }
 }

@@ -134,7 +134,7 @@ impl Report {
         );
         lines.extend(needs.problems.iter().take(MOST_PROBLEMS).map(|one| problem(one, tenant_of(one.tenant))));
         if needs.problems.len() > MOST_PROBLEMS {
-            lines.push("  There are more files. `waybill job dismiss --destination NAME --dry-run --reason none` lists those of one destination.".to_owned());
+            lines.push("  There are more files. Choose a --destination, or add --json.".to_owned());
         }
         lines.extend(needs.concerns.iter().map(|one| {
             let (_, name, meaning) = CONCERNS.into_iter().find(|(kind, ..)| *kind == one.kind).unwrap_or_default();
@@ -180,7 +180,13 @@ fn problem(one: &Problem, tenant: Option<&str>) -> String {
     let tenant = tenant.map(|_| format!(" --tenant {}", one.tenant)).unwrap_or_default();
     let command = match one.job {
         Some(job) => format!("waybill job explain {job}"),
-        None => format!("If it will not come: waybill job dismiss {}{tenant} --reason WHY --as YOU", one.id),
+        None => format!(
+            "To send it late: waybill job create{tenant} --destination {} --deadline '{}' --as YOU\n    \
+             If it will not come: waybill job dismiss {}{tenant} --reason WHY --as YOU",
+            one.destination,
+            one.due_at.unwrap_or(one.since),
+            one.id
+        ),
     };
     let why = one.why.as_deref().unwrap_or_default();
     format!("  {}: {name} for {}. {why}\n    {command}", label(one.state), one.destination_name)

@@ -119,7 +119,7 @@ pub async fn plans(pool: &Pool, tenant: Uuid, destinations: Option<&[Uuid]>) -> 
            FROM (SELECT destination_id, name AS schedule, definition, greatest(since, last_occurrence) AS done_through FROM schedules
                  UNION ALL
                  SELECT destination_id, NULL, definition,
-                        CASE WHEN expected_delivery(destination_id, counts_from, due_at) IS NULL THEN since ELSE due_at END
+                        CASE WHEN expected_delivery(destination_id, counts_from, due_at, due_at) IS NULL THEN since ELSE due_at END
                  FROM expected_files) AS plan
            JOIN destinations ON id = destination_id
            WHERE tenant_id = $1 AND enabled AND coalesce(id = ANY ($2), true)"#,

@@ -97,3 +97,17 @@ pub async fn progress(pool: &Pool, message: Uuid) -> Result<Progress, StoreError
     );
     run!(pool, "message_progress", query.fetch_one)
 }
+
+/// True if the channel of this message has still to send the beginning of an incident.
+pub async fn has_unsent_beginning(pool: &Pool, message: Uuid, incident: i64) -> Result<bool, StoreError> {
+    let query = sqlx::query_scalar!(
+        r#"-- store::has_unsent_beginning
+           SELECT EXISTS (SELECT FROM outbox_claims JOIN outbox USING (message_id) JOIN events ON events.id = outbox.event_id
+                          WHERE channel = (SELECT channel FROM outbox_claims WHERE message_id = $1)
+                            AND finished_at IS NULL AND dead_lettered_at IS NULL
+                            AND type = 'incident.opened' AND (detail #> '{incident,id}')::bigint = $2) AS "is_unsent!""#,
+        message,
+        incident
+    );
+    run!(pool, "has_unsent_beginning", query.fetch_one)
+}

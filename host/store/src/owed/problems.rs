@@ -149,6 +149,8 @@ pub struct Dismissal {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 pub enum DismissalOutcome {
     Dismissed,
+    /// It is dismissed, and another job of the delivery now needs a person.
+    AnotherIsOpen,
     NothingToDismiss,
     OutcomeUnknown,
     /// Another job of the delivery shows how it stands.

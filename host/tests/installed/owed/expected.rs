@@ -30,6 +30,8 @@ async fn an_expected_file_is_overdue_without_a_job_and_until_its_late_job_has_de
     let tomorrow = files_on(&acme, &due.date().next_day().unwrap().to_string());
     assert_eq!((tomorrow.len(), tomorrow[0]["state"].as_str()), (1, Some("planned")));
 
+    // A job that was due long before is an earlier file, whenever it is created.
+    acme.becomes(&acme.create("earlier --deadline 2020-01-01T00:00Z"), "Completed").await?;
     acme.ok("waybill destination disable acme --reason test");
     let late = acme.create("late");
     acme.until("waybill status", "Overdue: late for acme").await?;
@@ -40,7 +42,7 @@ async fn an_expected_file_is_overdue_without_a_job_and_until_its_late_job_has_de
     let files = files_on(&acme, &date);
     assert!(files.iter().all(|file| ["delivered", "canceled"].contains(&file["state"].as_str().unwrap())), "{files:?}");
     assert_eq!(files_on(&acme, &due.date().next_day().unwrap().to_string()).len(), 1);
-    assert_eq!((acme.publishes("late"), acme.server.names_in("/").len()), (1, 1));
+    assert_eq!((acme.publishes("late"), acme.publishes("earlier")), (1, 1));
     Ok(())
 }
 

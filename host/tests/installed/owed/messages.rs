@@ -124,7 +124,7 @@ async fn a_hundred_failures_from_one_cause_make_one_message_and_their_end_anothe
     api_host.edit("partners/acme/partner.toml", "[contract]", "[contrct]");
     server.logs("[Waybill] A host has refused a bundle").await?;
     api_host.edit("partners/acme/partner.toml", "[contrct]", "[contract]");
-    server.logs("Resolved: A host has refused a bundle").await?;
+    server.logs("No longer reported: A host has refused a bundle").await?;
 
     api_host.run("waybill notify test").says(0, &["ops accepted", "slack accepted", "teams accepted"]);
     api_host
@@ -134,5 +134,33 @@ async fn a_hundred_failures_from_one_cause_make_one_message_and_their_end_anothe
     api_host
         .run("sed /ca_file/d waybill.toml >other.toml; waybill notify test ops --config other.toml")
         .says(4, &["certificate"]);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_new_channel_hears_of_an_open_incident_and_of_its_end_only_after_its_beginning() -> anyhow::Result<()> {
+    let acme = with_broken_export().await?;
+    let announced = async |event: &str| {
+        acme.until("psql $DB -Atc \"SELECT type FROM events WHERE detail #>> '{incident,state}' = 'failed'\"", event)
+            .await
+    };
+    let host = acme.host().await?;
+    acme.create("before");
+    announced("incident.opened").await?;
+    host.stop();
+
+    // The chat refuses the beginning until the incident has ended.
+    let (chats, url) = receiver(&acme).await?;
+    acme.ok(&format!("echo {url}/slack >slack; echo >down"));
+    acme.ok("printf \"[[notify]]\\nname = 'chat'\\nkind = 'slack'\\nsecret_file = 'slack'\\n\" >>waybill.toml");
+    let _host = acme.serve(&["acme"]).await?;
+    acme.until("waybill outbox list --retrying", "notify:chat").await?;
+    acme.ok("waybill job dismiss before --reason old");
+    announced("incident.closed").await?;
+    acme.ok("rm down");
+    chats.logs("Closed: before for acme").await?;
+    let titles: Vec<_> =
+        documents(&chats).iter().filter_map(|one| Some(one["document"]["text"].as_str()?.to_owned())).collect();
+    assert_eq!(titles, ["before for acme was not delivered", "Closed: before for acme no longer needs a person"]);
     Ok(())
 }

@@ -2,7 +2,7 @@
 
 use serde_json::json;
 use waybill_tests::api_host::{documents, receiver};
-use waybill_tests::sftp_partner::{ANSWERS, KEEPS};
+use waybill_tests::sftp_partner::{ANSWERS, DECIDED, KEEPS};
 use waybill_tests::sftp_server::{Action, Fault, When};
 use waybill_tests::{ApiHost, SftpPartner};
 
@@ -98,4 +98,21 @@ async fn an_acknowledged_finding_is_quiet_for_its_time_and_hides_no_other() -> a
     api_host.run("waybill doctor").says(4, &["PROBLEM database_settings\n  fsync"]);
     acknowledge("database_settings --for 1s").says(0, &[]);
     api_host.until("waybill status", "full_page_writes is off").await.map(drop)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn dismissing_a_dispute_leaves_the_failed_replacement_of_that_job_open() -> anyhow::Result<()> {
+    let acme = SftpPartner::new(&[KEEPS, ANSWERS]).await?;
+    let _host = acme.host().await?;
+    let first = acme.delivered("a").await?;
+    assert!(acme.server.collect("/a.csv"));
+    acme.ok(&format!("waybill job correct {first} --from completed --to failed {DECIDED}"));
+    acme.server.once(When::Before, Action::Write, Fault::Cut);
+    let second = acme.replace(&first, "--cannot-upload ended --file-removed");
+    acme.becomes(&second, "Failed/NotDelivered").await?;
+    acme.server.put("/a.csv.ack", "OK a")?;
+    acme.until(&format!("waybill job look {first} || true; waybill status"), "Disputed: ").await?;
+    acme.run(&format!("waybill job dismiss {first} --reason stale")).says(0, &["still needs a person"]);
+    acme.run("waybill doctor").says(4, &[&second]);
+    Ok(())
 }

@@ -1,7 +1,7 @@
 //! Previews, runs that a person starts, and the parameters that a new job needs.
 
 use serde_json::json;
-use waybill_tests::sftp_partner::KEEPS;
+use waybill_tests::sftp_partner::{KEEPS, REUSED};
 use waybill_tests::{ApiHost, SftpPartner};
 
 use super::periods::{BY_PERIOD, DESTINATIONS, OFTEN, assert_one_chain, files, more_files};
@@ -44,6 +44,24 @@ async fn a_preview_changes_nothing_and_an_early_run_takes_its_place_among_the_pe
     // This partner's names differ only by the year, and its query has no period.
     acme.run("waybill destination run daily").says(0, &["also those that an earlier file had"]);
     acme.run("waybill destination run daily").says(4, &["NameTaken"]);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn an_early_run_is_neither_overwritten_by_the_next_nor_repeated_after_a_restore() -> anyhow::Result<()> {
+    let acme = SftpPartner::new(&[KEEPS, REUSED]).await?;
+    acme.set_query(BY_PERIOD);
+    acme.rule("acme", YEARLY);
+    acme.serve(&["acme"]).await?.stop();
+    acme.run("waybill destination run acme").says(4, &["WouldBeOverwritten"]);
+    assert_eq!(acme.count("export_jobs"), 0);
+
+    // The database cannot know whether a run in the lost time ended at the stated time.
+    acme.ok("waybill database restored --reason snapshot; waybill database accept --all --lost asked");
+    let schedule = acme.ok("waybill schedule list --json").json()[0]["name"].clone();
+    let resume = format!("waybill schedule resume acme {schedule} --reason asked --last $(/usr/bin/date -u +%FT%TZ)");
+    acme.run(&resume).says(4, &["NotARun", "Run now"]);
+    acme.run(&format!("{resume} --exactly")).says(0, &[]);
     Ok(())
 }
 

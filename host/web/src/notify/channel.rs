@@ -7,7 +7,8 @@ use tokio_util::sync::CancellationToken;
 use url::Url;
 use uuid::Uuid;
 use waybill_outbox::{DispatcherSettings, Drain, DrainPolicy, Emission, Emitter};
-use waybill_store::{ClaimedEntry, Pool, events};
+use waybill_store::owed::incidents;
+use waybill_store::{ClaimedEntry, Pool, StoreError, events};
 use waybill_telemetry::log::error_chain;
 
 use super::chat;
@@ -82,7 +83,7 @@ impl Channel {
     /// The channel's drain, over the dispatcher's pool.
     pub fn drain(self, pool: Pool, owner: &str, policy: DrainPolicy, stop: CancellationToken) -> Drain {
         let settings = DispatcherSettings {
-            // One at a time keeps messages in order, and within the rates that chats allow.
+            // One at a time keeps messages within the rates that chats allow.
             page: 1,
             publish_timeout: Duration::from_secs(2 * ANSWER_WITHIN_SECONDS),
             first_retry: Duration::from_secs(5),
@@ -115,17 +116,26 @@ struct Sender {
 #[async_trait::async_trait]
 impl Emitter for Sender {
     async fn emit(&self, page: &[ClaimedEntry]) -> Vec<Emission> {
-        let (channel, mut emissions) = (&self.channel, Vec::new());
+        let mut emissions = Vec::new();
         for entry in page {
-            emissions.push(match events::of_message(&self.pool, entry.message).await {
-                Ok(event) => {
-                    let message = Message::of(&event, &channel.console);
-                    let message = message.unwrap_or_else(|| Message::test(&channel.name, &channel.console));
-                    channel.send(entry.message, &message).await
-                }
-                Err(error) => Emission::Failed { code: "event_unreadable", why: error_chain(&error) },
-            });
+            let unreadable = |error| Emission::Failed { code: "event_unreadable", why: error_chain(&error) };
+            emissions.push(self.send(entry.message).await.unwrap_or_else(unreadable));
         }
         emissions
+    }
+}
+
+impl Sender {
+    async fn send(&self, id: Uuid) -> Result<Emission, StoreError> {
+        let (channel, event) = (&self.channel, events::of_message(&self.pool, id).await?);
+        // If the beginning came after the end, its reader would take the file for undelivered, and might send it by hand.
+        if let Some(incident) = event.data.incident.as_ref().filter(|_| event.kind == "incident.closed")
+            && incidents::has_unsent_beginning(&self.pool, id, incident.id).await?
+        {
+            return Ok(Emission::Deferred { code: "beginning_unsent", after: Duration::from_secs(5) });
+        }
+        let message =
+            Message::of(&event, &channel.console).unwrap_or_else(|| Message::test(&channel.name, &channel.console));
+        Ok(channel.send(id, &message).await)
     }
 }

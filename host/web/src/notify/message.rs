@@ -124,7 +124,10 @@ fn ending(incident: &Incident) -> (&'static str, String) {
         return if incident.outcomes.contains_key("acknowledged") {
             ("Acknowledged", "A person has acknowledged this. It is reported again when that runs out.".to_owned())
         } else {
-            ("Resolved", "This is no longer found.".to_owned())
+            (
+                "No longer reported",
+                "The check no longer finds this. It was fixed, or what it was about is disabled or gone.".to_owned(),
+            )
         };
     }
     let sentences = incident.outcomes.iter().map(|(outcome, count)| {
