@@ -343,7 +343,13 @@ export async function tokens(page) {
 /** With the variable SCREENSHOTS, pictures go into that directory. */
 export async function everyPage(page) {
   await open(page, 'PO-4711');
-  const own = { day: '/', charts: '/charts?period=1h', job: page.url(), partner: '/partners/harbor', new: '/new?destination=harbor' };
+  const own = {
+    day: '/',
+    charts: '/charts?period=1h',
+    job: page.url(),
+    partner: '/partners/harbor',
+    new: '/new?destination=harbor',
+  };
   const others = [
     'jobs',
     'jobs/cancel',

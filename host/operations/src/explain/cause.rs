@@ -19,6 +19,9 @@ use crate::words::{shortened, stopped};
 /// The most words that are quoted from a person, a partner or a server.
 const MOST_WORDS: usize = 20;
 
+/// What stands in place of a plugin's own words about a build.
+pub(crate) const PLUGIN_ERROR: &str = "The file could not be built, because a plugin reported an error.";
+
 /// Says why a job that is Failed, Rejected or `OutcomeUnknown` was not (surely) delivered, or what the partner has
 /// answered against a delivery. `None` for every other job. `events` are the job's own, oldest first.
 pub fn cause(job: &Job, events: &[AttemptEvent]) -> Option<String> {
@@ -108,9 +111,7 @@ fn failed(job: &Job, events: &[AttemptEvent]) -> Cause {
             Cause::plain("An earlier job of its key turned out to have delivered the file.")
         }
         (Some(FailureReason::NotDelivered), _) => not_delivered(last, events),
-        (Some(FailureReason::BuildFailed) | None, Some(cause)) => {
-            Cause::error(cause, "The file could not be built, because a plugin reported an error.")
-        }
+        (Some(FailureReason::BuildFailed) | None, Some(cause)) => Cause::error(cause, PLUGIN_ERROR),
         (Some(FailureReason::BuildFailed) | None, None) => Cause::plain("The file could not be built."),
     }
 }

@@ -42,6 +42,7 @@ mod trigger;
 use std::time::Duration;
 
 pub use brief::Recommendation;
+pub(crate) use cause::PLUGIN_ERROR;
 pub use cause::{cause, cause_without_values};
 pub(crate) use delivery::older_over_newer;
 pub use delivery::{Delivery, DeliveryState};

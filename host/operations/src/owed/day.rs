@@ -13,6 +13,7 @@ use waybill_store::{Pool, Timestamp};
 
 use super::states::{FileState, Tally, Verdict, WENT_WRONG, general_cause};
 use crate::error::OperationError;
+use crate::explain::PLUGIN_ERROR;
 use crate::times::TypedRange;
 use crate::{jobs, words};
 
@@ -173,10 +174,13 @@ async fn fill_in_causes(pool: &Pool, tenant: Uuid, files: &mut [DueFile]) -> Res
     Ok(())
 }
 
-pub(super) const fn needs_cause(state: FileState, recorded: Option<&str>) -> bool {
+/// The recorded cause is the one that was mailed, so it lacks a plugin's own words.
+pub(super) fn needs_cause(state: FileState, recorded: Option<&str>) -> bool {
     match state {
         FileState::Overdue | FileState::Replacing | FileState::Waiting => true,
-        FileState::Contradicted | FileState::Unknown | FileState::Failed | FileState::Rejected => recorded.is_none(),
+        FileState::Contradicted | FileState::Unknown | FileState::Failed | FileState::Rejected => {
+            recorded.is_none_or(|cause| cause == PLUGIN_ERROR)
+        }
         FileState::Missing
         | FileState::Sending
         | FileState::Planned

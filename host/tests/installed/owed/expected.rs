@@ -61,7 +61,7 @@ async fn a_job_in_time_is_the_expected_file_and_one_that_never_comes_can_be_dism
     .await?;
     assert!(!acme.run("waybill doctor").said.contains("acme"));
 
-    acme.edit("partners/acme/destinations.toml", "[destination.expected]", "[destination.expected]\nwindow = '1s'");
+    acme.edit("partners/acme/destinations.toml", "\n[destination.expected]", "\n[destination.expected]\nwindow = '1s'");
     daily_at_once(&acme).await?;
     let status = acme.until("waybill status", "If it will not come: ").await?.stdout;
     let command = status.lines().find_map(|line| line.trim().strip_prefix("If it will not come: ")).unwrap();

@@ -83,7 +83,7 @@ async fn a_hundred_failures_from_one_cause_make_one_message_and_their_end_anothe
         acme.ok(&format!("echo {url}/{kind} >{kind}"));
         format!("[[notify]]\nname = '{kind}'\nkind = '{kind}'\nsecret_file = '{kind}'\n")
     };
-    let channels = [mail, chat("slack"), chat("teams")].concat();
+    let channels = ["public_url = 'URL'\n".to_owned(), mail, chat("slack"), chat("teams")].concat();
     let api_host = ApiHost::of(acme, &channels).await?;
     // Two hosts watch, and each message is still sent once.
     api_host.ok("sed '/^listen/d' waybill.toml >upkeep.toml");
