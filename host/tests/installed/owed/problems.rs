@@ -116,3 +116,26 @@ async fn dismissing_a_dispute_leaves_the_failed_replacement_of_that_job_open() -
     acme.run("waybill doctor").says(4, &[&second]);
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_standing_order_spares_people_until_it_is_used_up_and_a_cancellation_ends_what_is_overdue()
+-> anyhow::Result<()> {
+    let acme = SftpPartner::new(&[KEEPS]).await?;
+    let _host = acme.host().await?;
+    acme.ok("waybill destination standing-order acme --times 1 --reason flaky");
+    acme.unsent("replaced").await?;
+    acme.completes(1).await?;
+    acme.server.hook(|event| ((event.when, event.action) == (When::Before, Action::Write)).then_some(Fault::Cut));
+    acme.create("given-up");
+    let announced = "psql $DB -Atc \"SELECT type, detail ->> 'delivery_key', detail ->> 'state' FROM events WHERE type LIKE 'problem.%'\"";
+    acme.until(announced, "problem.opened|given-up|failed").await?;
+
+    acme.ok("waybill destination disable acme --reason test");
+    acme.create("late --deadline 2020-01-01T00:00Z");
+    acme.until(announced, "problem.opened|late|overdue").await?;
+    acme.ok("waybill job cancel late");
+    let all = acme.until(announced, "problem.closed|late|canceled").await?.stdout;
+    assert_eq!(all.lines().count(), 3, "{all}");
+    assert_eq!(acme.count("export_jobs WHERE delivery_key = 'given-up'"), 2);
+    Ok(())
+}
