@@ -34,7 +34,7 @@ async fn a_delivery_has_a_receipt_that_claims_only_what_is_on_record() -> anyhow
     acme.run(&format!("waybill job receipt {failed}")).says(4, &["NoReceipt"]);
     let replacement = acme.replace(&failed, "--only-if-unsent");
     acme.becomes(&replacement, "Completed").await?;
-    in_short(&acme, &failed, 80, &["to /PO-2.csv: 2 rows", "a replacement", "This job failed."]).omits(&["Next:"]);
+    in_short(&acme, &failed, 80, &["to /PO-2.csv: 2 rows", "A replacement delivered it"]).omits(&["Next:"]);
     acme.explain(&failed).omits(&["our file was under its name"]);
     acme.run(&format!("waybill job receipt {failed}")).says(0, &[&replacement, "SHA-256"]);
 
