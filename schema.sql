@@ -222,24 +222,39 @@ CREATE TABLE cancellation_requests (
     -- When cutoff 2 had been crossed, if it had.
     found_delivery_authorized_at timestamp with time zone,
     -- When the request was recorded.
-    recorded_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
-    CONSTRAINT ck_cancellation_requests_outcome CHECK (
+    recorded_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL
+);
+ALTER TABLE cancellation_requests ADD CONSTRAINT ck_cancellation_requests_outcome CHECK (
 CASE outcome
     WHEN 'CanceledWhileQueued'::text THEN (found_status = 'Queued'::text)
     WHEN 'StopRequested'::text THEN (found_status = 'Running'::text)
     WHEN 'StopAlreadyRequested'::text THEN (found_status = 'Running'::text)
     WHEN 'AlreadyCanceled'::text THEN (found_status = 'Canceled'::text)
     WHEN 'AlreadyEnded'::text THEN (found_status = ANY (ARRAY['Rejected'::text, 'Stopped'::text, 'Failed'::text]))
-    WHEN 'TooLate'::text THEN (found_status = ANY (ARRAY['Delivering'::text, 'Completed'::text, 'OutcomeUnknown'::text]))
+    WHEN 'TooLate'::text THEN (found_status = ANY (ARRAY['Queued'::text, 'Running'::text, 'Delivering'::text, 'Completed'::text, 'OutcomeUnknown'::text]))
     ELSE false
-END)
-);
+END) NOT VALID;
 ALTER TABLE cancellation_requests ADD CONSTRAINT pk_cancellation_requests PRIMARY KEY (tenant_id, id);
 CREATE INDEX ix_cancellation_requests_job ON cancellation_requests USING btree (tenant_id, job_id, recorded_at);
 ALTER TABLE cancellation_requests ADD CONSTRAINT fk_cancellation_requests_job FOREIGN KEY (tenant_id, job_id) REFERENCES export_jobs(tenant_id, id);
 GRANT INSERT (tenant_id, id, job_id, requested_by, reason, outcome, found_status, found_attempt_id, found_attempt_count,
     found_delivery_authorized_at) ON cancellation_requests TO waybill_api;
 GRANT SELECT ON cancellation_requests TO waybill_api, waybill_corrector, waybill_reader;
+
+-- What the builder of each job was given, where same_content is set.
+CREATE TABLE content_digests (
+    -- The job.
+    job_id uuid NOT NULL,
+    -- Its destination.
+    destination_id uuid NOT NULL,
+    -- A digest of the rows and of the uploaded file.
+    digest bytea NOT NULL,
+    -- When the job first had this content.
+    noted_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL
+);
+ALTER TABLE content_digests ADD CONSTRAINT content_digests_pkey PRIMARY KEY (job_id);
+CREATE INDEX ix_content_digests_digest ON content_digests USING btree (destination_id, digest);
+ALTER TABLE content_digests ADD CONSTRAINT content_digests_job_id_fkey FOREIGN KEY (job_id) REFERENCES export_jobs(id);
 
 -- The one history that needs no acceptance. In any other, the installation is held until a person accepts it.
 CREATE TABLE database_origin (
@@ -273,6 +288,12 @@ CREATE TABLE deliveries (
     deadline timestamp with time zone,
     -- Set once the deadline has passed.
     deadline_missed boolean,
+    -- For a member or a resend: the key that the partner knows, which stands in names and acknowledgments.
+    partner_key text,
+    -- For a member: its place in the order in which the files of its set leave, from 1.
+    position_in_set integer,
+    -- For a resend: why, in the words of its creator.
+    resend_reason text,
     CONSTRAINT ck_deliveries_key CHECK (((delivery_key <> ''::text) AND (octet_length(delivery_key) <= 200)))
 );
 ALTER TABLE deliveries ADD CONSTRAINT pk_deliveries PRIMARY KEY (tenant_id, delivery_key);
@@ -621,7 +642,13 @@ CREATE TABLE export_jobs (
     -- When it was due by its schedule. No login can set it.
     occurrence timestamp with time zone,
     -- The rows in the authorized file, as its builder counted them.
-    row_count bigint
+    row_count bigint,
+    -- The original job of the set of which this job sends one file. No login can write it.
+    member_of uuid,
+    -- The original job of the delivery whose file this job sends once more. No login can write it.
+    resends uuid,
+    -- On a replacement: its creator asked for a new build in place of the kept file.
+    builds_anew boolean DEFAULT false NOT NULL
 );
 ALTER TABLE export_jobs ADD CONSTRAINT ck_export_jobs CHECK (job_is_consistent(export_jobs.*)) NOT VALID;
 ALTER TABLE export_jobs ADD CONSTRAINT export_jobs_pkey PRIMARY KEY (id);
@@ -631,8 +658,10 @@ CREATE INDEX ix_export_jobs_failed ON export_jobs USING btree (destination_id) W
 CREATE INDEX ix_export_jobs_key ON export_jobs USING btree (tenant_id, delivery_key);
 CREATE INDEX ix_export_jobs_lease ON export_jobs USING btree (lease_expires_at) WHERE (status = ANY (ARRAY['Running'::text, 'Delivering'::text]));
 CREATE INDEX ix_export_jobs_live ON export_jobs USING btree (destination_id, status, created_at, id) WHERE (status = ANY (ARRAY['Queued'::text, 'Running'::text, 'Delivering'::text, 'OutcomeUnknown'::text]));
+CREATE INDEX ix_export_jobs_members ON export_jobs USING btree (member_of) WHERE (member_of IS NOT NULL);
 CREATE INDEX ix_export_jobs_newest ON export_jobs USING btree (tenant_id, created_at DESC, id DESC);
 CREATE INDEX ix_export_jobs_planned ON export_jobs USING btree (tenant_id, COALESCE(occurrence, GREATEST(created_at, not_before))) WHERE ((occurrence IS NOT NULL) OR (not_before IS NOT NULL));
+CREATE INDEX ix_export_jobs_resends ON export_jobs USING btree (resends) WHERE (resends IS NOT NULL);
 CREATE INDEX ix_export_jobs_state ON export_jobs USING btree (tenant_id, status, created_at DESC, id DESC) WHERE (status <> 'Completed'::text);
 CREATE INDEX ix_export_jobs_stop ON export_jobs USING btree (attempt_id) WHERE ((status = 'Running'::text) AND (stop_request_id IS NOT NULL));
 CREATE INDEX ix_export_jobs_unknown ON export_jobs USING btree (id) WHERE (status = 'OutcomeUnknown'::text);
@@ -641,10 +670,14 @@ CREATE INDEX ix_export_jobs_woken ON export_jobs USING btree (woken_at) WHERE (s
 CREATE UNIQUE INDEX uq_export_jobs_none_after_found ON export_jobs USING btree (tenant_id, replaces_job_id) WHERE ((replaces_job_id IS NOT NULL) AND ((status <> ALL (ARRAY['Canceled'::text, 'Rejected'::text, 'Stopped'::text, 'Failed'::text, 'Completed'::text])) OR (failure_reason = 'OriginalDelivered'::text)));
 CREATE UNIQUE INDEX uq_export_jobs_one_replacement ON export_jobs USING btree (tenant_id, replaces_job_id) WHERE ((replaces_job_id IS NOT NULL) AND (status <> ALL (ARRAY['Canceled'::text, 'Rejected'::text, 'Stopped'::text, 'Failed'::text])));
 CREATE UNIQUE INDEX uq_export_jobs_original_key ON export_jobs USING btree (tenant_id, delivery_key) WHERE (replaces_job_id IS NULL);
+CREATE TRIGGER advance_set AFTER UPDATE OF status ON export_jobs FOR EACH ROW WHEN (((new.status <> old.status) AND (new.status <> ALL (ARRAY['Running'::text, 'Delivering'::text])))) EXECUTE FUNCTION advance_set();
 CREATE TRIGGER announce_insert AFTER INSERT ON export_jobs FOR EACH ROW EXECUTE FUNCTION announce_job();
+CREATE TRIGGER announce_replacement AFTER INSERT ON export_jobs FOR EACH ROW WHEN ((new.replaces_job_id IS NOT NULL)) EXECUTE FUNCTION announce_replacement();
 CREATE TRIGGER announce_update AFTER UPDATE OF status ON export_jobs FOR EACH ROW WHEN ((new.status <> old.status)) EXECUTE FUNCTION announce_job();
 CREATE TRIGGER bind_replacement_to_queries AFTER INSERT ON export_jobs FOR EACH ROW WHEN ((new.replaces_job_id IS NOT NULL)) EXECUTE FUNCTION bind_replacement_to_queries();
-CREATE TRIGGER guard_insert BEFORE INSERT ON export_jobs FOR EACH ROW WHEN (((new.standing_order_id IS NULL) AND (new.occurrence IS NULL))) EXECUTE FUNCTION guard_export_jobs_insert();
+CREATE TRIGGER discard_kept_file AFTER UPDATE OF version ON export_jobs FOR EACH ROW WHEN (((new.version <> old.version) AND (new.purged_at IS NULL))) EXECUTE FUNCTION discard_kept_file();
+CREATE TRIGGER guard_insert BEFORE INSERT ON export_jobs FOR EACH ROW WHEN (((new.standing_order_id IS NULL) AND (new.occurrence IS NULL) AND (new.member_of IS NULL) AND (new.resends IS NULL))) EXECUTE FUNCTION guard_export_jobs_insert();
+CREATE TRIGGER guard_kept_file BEFORE UPDATE OF status ON export_jobs FOR EACH ROW WHEN (((old.status = 'Running'::text) AND (new.status = 'Delivering'::text))) EXECUTE FUNCTION guard_kept_file();
 CREATE TRIGGER guard_purged_insert BEFORE INSERT ON export_jobs FOR EACH ROW WHEN ((new.replaces_job_id IS NOT NULL)) EXECUTE FUNCTION guard_purged();
 CREATE TRIGGER guard_purged_update BEFORE UPDATE ON export_jobs FOR EACH ROW WHEN ((old.purged_at IS NOT NULL)) EXECUTE FUNCTION guard_purged();
 CREATE TRIGGER guard_replacement BEFORE INSERT ON export_jobs FOR EACH ROW WHEN ((new.replaces_job_id IS NOT NULL)) EXECUTE FUNCTION guard_replacement();
@@ -652,6 +685,8 @@ CREATE TRIGGER guard_update BEFORE UPDATE ON export_jobs FOR EACH ROW WHEN (((ne
 CREATE TRIGGER hold_insert BEFORE INSERT ON export_jobs FOR EACH ROW WHEN ((new.standing_order_id IS NOT NULL)) EXECUTE FUNCTION hold_standing_order();
 CREATE TRIGGER hold_update BEFORE UPDATE OF status, version, stop_request_id, publish_intended_at ON export_jobs FOR EACH ROW WHEN (((new.status <> 'Completed'::text) AND (new.purged_at IS NULL))) EXECUTE FUNCTION hold_job();
 CREATE TRIGGER keep_order AFTER UPDATE OF status, destination_id ON export_jobs FOR EACH ROW WHEN ((((new.status <> old.status) AND (new.status <> ALL (ARRAY['Queued'::text, 'Delivering'::text]))) OR (new.destination_id <> old.destination_id))) EXECUTE FUNCTION keep_order();
+ALTER TABLE export_jobs ADD CONSTRAINT export_jobs_member_of_fkey FOREIGN KEY (member_of) REFERENCES export_jobs(id);
+ALTER TABLE export_jobs ADD CONSTRAINT export_jobs_resends_fkey FOREIGN KEY (resends) REFERENCES export_jobs(id);
 ALTER TABLE export_jobs ADD CONSTRAINT export_jobs_standing_order_id_fkey FOREIGN KEY (standing_order_id) REFERENCES standing_orders(id);
 ALTER TABLE export_jobs ADD CONSTRAINT fk_export_jobs_cancellation_request FOREIGN KEY (tenant_id, cancellation_request_id) REFERENCES cancellation_requests(tenant_id, id) DEFERRABLE INITIALLY DEFERRED;
 ALTER TABLE export_jobs ADD CONSTRAINT fk_export_jobs_delivery FOREIGN KEY (tenant_id, delivery_key) REFERENCES deliveries(tenant_id, delivery_key);
@@ -660,7 +695,7 @@ ALTER TABLE export_jobs ADD CONSTRAINT fk_export_jobs_replaces FOREIGN KEY (tena
 ALTER TABLE export_jobs ADD CONSTRAINT fk_export_jobs_stop_request FOREIGN KEY (tenant_id, stop_request_id) REFERENCES cancellation_requests(tenant_id, id) DEFERRABLE INITIALLY DEFERRED;
 GRANT INSERT (id, tenant_id, status, version, destination_id, scope, not_before, priority, woken_at, delivery_key,
     replaces_job_id, created_by, replacement_reason, overwrite_agreement_ref, known_system, known_timeline,
-    cannot_upload_statement, trace_parent) ON export_jobs TO waybill_api;
+    cannot_upload_statement, trace_parent, builds_anew) ON export_jobs TO waybill_api;
 GRANT SELECT ON export_jobs TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
     waybill_worker;
 GRANT SELECT (id, tenant_id, status, destination_id, priority) ON export_jobs TO waybill_dispatcher;
@@ -831,6 +866,54 @@ CREATE TABLE incidents (
 );
 ALTER TABLE incidents ALTER COLUMN id ADD GENERATED ALWAYS AS IDENTITY;
 ALTER TABLE incidents ADD CONSTRAINT incidents_pkey PRIMARY KEY (id);
+
+-- The file that a job has built or sends again. The row outlives the content.
+CREATE TABLE kept_files (
+    -- The job.
+    job_id uuid NOT NULL,
+    -- The bytes as they leave. Replacements and resends share them.
+    upload_id uuid NOT NULL,
+    -- The content before the host encrypted it, only under keep_clear_text.
+    clear_upload_id uuid,
+    -- The final name.
+    name text NOT NULL,
+    -- In a set: the name of the file as partner.toml writes it.
+    member text,
+    -- In a set: the number of this part of a member that is split, from 1.
+    part integer,
+    -- The rows that the builder counted. Null for a finished file and for a list of files.
+    row_count bigint,
+    -- The serial number with which it was built.
+    serial bigint,
+    -- The bytes that leave are encrypted.
+    is_encrypted boolean NOT NULL,
+    -- The job sends exactly this file. Otherwise each of its attempts builds a new one.
+    is_fixed boolean NOT NULL,
+    -- How long the file is kept after it was sent.
+    keep interval NOT NULL,
+    -- When it was built.
+    built_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
+    -- Why a person must approve it: it is small, or has the content of another delivery.
+    waits_because text,
+    -- It was built under approval = true.
+    needs_second_person boolean NOT NULL,
+    -- Who approved it. The audit has the reason.
+    approved_by text,
+    -- When it was approved.
+    approved_at timestamp with time zone,
+    -- That person was signed in or had a token, and has neither created nor edited the job.
+    approved_by_second_person boolean DEFAULT false NOT NULL,
+    CONSTRAINT ck_kept_files_approved CHECK ((((approved_by IS NULL) = (approved_at IS NULL)) AND ((approved_by IS NOT NULL) OR (NOT approved_by_second_person)))),
+    CONSTRAINT ck_kept_files_fixed CHECK ((is_fixed OR ((waits_because IS NULL) AND (NOT needs_second_person))))
+);
+ALTER TABLE kept_files ADD CONSTRAINT kept_files_pkey PRIMARY KEY (job_id);
+CREATE INDEX ix_kept_files_clear_upload ON kept_files USING btree (clear_upload_id) WHERE (clear_upload_id IS NOT NULL);
+CREATE INDEX ix_kept_files_upload ON kept_files USING btree (upload_id);
+ALTER TABLE kept_files ADD CONSTRAINT kept_files_clear_upload_id_fkey FOREIGN KEY (clear_upload_id) REFERENCES uploads(id);
+ALTER TABLE kept_files ADD CONSTRAINT kept_files_job_id_fkey FOREIGN KEY (job_id) REFERENCES export_jobs(id) DEFERRABLE INITIALLY DEFERRED;
+ALTER TABLE kept_files ADD CONSTRAINT kept_files_upload_id_fkey FOREIGN KEY (upload_id) REFERENCES uploads(id);
+GRANT SELECT ON kept_files TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
+    waybill_worker;
 
 -- The login that is under way for an SFTP destination, and its latest refusal. Only the functions below use this table.
 CREATE TABLE logins (
@@ -1323,7 +1406,7 @@ ALTER TABLE turns ADD CONSTRAINT turns_original_job_id_fkey FOREIGN KEY (origina
 GRANT SELECT ON turns TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
     waybill_worker;
 
--- The content of uploads. Only workers can read it.
+-- The content of uploads and kept files. Only workers and the API can read it.
 CREATE TABLE upload_chunks (
     -- The upload.
     upload_id uuid NOT NULL,
@@ -1335,8 +1418,8 @@ CREATE TABLE upload_chunks (
 ALTER TABLE ONLY upload_chunks ALTER COLUMN content SET STORAGE EXTERNAL;
 ALTER TABLE upload_chunks ADD CONSTRAINT upload_chunks_pkey PRIMARY KEY (upload_id, number);
 ALTER TABLE upload_chunks ADD CONSTRAINT upload_chunks_upload_id_fkey FOREIGN KEY (upload_id) REFERENCES uploads(id);
-GRANT INSERT (upload_id, number, content) ON upload_chunks TO waybill_api;
-GRANT SELECT ON upload_chunks TO waybill_worker;
+GRANT INSERT (upload_id, number, content) ON upload_chunks TO waybill_api, waybill_worker;
+GRANT SELECT ON upload_chunks TO waybill_api, waybill_worker;
 
 -- A file that is or was kept for a delivery key. The row outlives the content.
 CREATE TABLE uploads (
@@ -1357,10 +1440,10 @@ CREATE TABLE uploads (
 );
 ALTER TABLE uploads ADD CONSTRAINT uploads_pkey PRIMARY KEY (id);
 CREATE INDEX ix_uploads_review ON uploads USING btree (review_at) WHERE (review_at IS NOT NULL);
-GRANT INSERT (id, in_bucket, review_at) ON uploads TO waybill_api;
+GRANT INSERT (id, in_bucket, review_at) ON uploads TO waybill_api, waybill_worker;
 GRANT SELECT ON uploads TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
     waybill_worker;
-GRANT UPDATE (chunks, bytes, sha256, review_at) ON uploads TO waybill_api;
+GRANT UPDATE (chunks, bytes, sha256, review_at) ON uploads TO waybill_api, waybill_worker;
 
 -- The queue of the PostgreSQL broker. A row is a hint; settling deletes it.
 CREATE TABLE wakeups (
@@ -1592,10 +1675,42 @@ UNION ALL
         CASE
             WHEN ((schedules.known_system <> here.system) OR (schedules.known_timeline <> here.timeline)) THEN (NOT history_is_known(NULL::uuid, schedules.known_system, schedules.known_timeline, true))
             ELSE NULL::boolean
-        END);
+        END)
+UNION ALL
+ SELECT 'approval'::text AS kind,
+    job.destination_id,
+    job.id AS job_id,
+    job.delivery_key AS subject
+   FROM (export_jobs job
+     JOIN kept_files kept ON ((kept.job_id = job.id)))
+  WHERE ((job.status = 'Queued'::text) AND ((job.member_of IS NULL) OR (job.replaces_job_id IS NOT NULL)) AND awaits_approval(kept.*));
 GRANT SELECT ON waiting_for_people TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
+-- Creates the job that sends one file of a set.
+CREATE FUNCTION public.add_member(own public.export_jobs, of_set uuid, place integer, resent uuid) RETURNS uuid
+    LANGUAGE plpgsql
+    AS $$
+DECLARE
+    member uuid := gen_random_uuid();
+    -- No key that a person gives has a slash.
+    key text := CASE WHEN octet_length(own.delivery_key) > 190 THEN of_set::text ELSE own.delivery_key END || '/' || place;
+BEGIN
+    INSERT INTO deliveries (tenant_id, delivery_key, original_job_id, not_after, partner_key, position_in_set, resend_reason)
+    SELECT tenant_id, key, member, CASE WHEN own.replaces_job_id IS NULL OR own.standing_order_id IS NOT NULL THEN not_after END,
+           coalesce(partner_key, delivery_key), place, resend_reason
+    FROM deliveries WHERE tenant_id = own.tenant_id AND delivery_key = own.delivery_key;
+    INSERT INTO export_jobs (id, tenant_id, status, version, destination_id, scope, priority, delivery_key, created_by, woken_at,
+                             known_system, known_timeline, trace_parent, member_of, resends)
+    SELECT member, own.tenant_id, 'Queued', 1, own.destination_id, own.scope, own.priority, key, own.created_by, clock_timestamp(),
+           system, timeline, own.trace_parent, of_set, resent
+    FROM database_history();
+    PERFORM wake_job(member);
+    RETURN member;
+END $$;
+REVOKE ALL ON FUNCTION add_member(own export_jobs, of_set uuid, place integer, resent uuid) FROM PUBLIC;
+
+-- Puts an event into the outbox for one channel, and returns the id of the entry.
 CREATE FUNCTION public.add_to_channel(event bigint, of_channel text) RETURNS uuid
     LANGUAGE plpgsql
     AS $$
@@ -1606,12 +1721,6 @@ BEGIN
     INSERT INTO outbox_claims (message_id, channel, ready_at) VALUES (message, of_channel, clock_timestamp());
     RETURN message;
 END $$;
-COMMENT ON FUNCTION add_to_channel(event bigint, of_channel text) IS 'Puts an event into the outbox for one channel, and returns the id of the entry.';
-
-
-SET default_tablespace = '';
-
-SET default_table_access_method = heap;
 REVOKE ALL ON FUNCTION add_to_channel(event bigint, of_channel text) FROM PUBLIC;
 
 -- Records a version unless it is known, and returns its row.
@@ -1705,6 +1814,21 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION advance_expected_file(destination uuid, seen_definition jsonb, seen_due timestamp with time zone, next_due timestamp with time zone, next_from timestamp with time zone) FROM PUBLIC;
 GRANT ALL ON FUNCTION advance_expected_file TO waybill_recovery;
+
+-- Lets a set go on when one of its jobs ends.
+CREATE FUNCTION public.advance_set() RETURNS trigger
+    LANGUAGE plpgsql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+DECLARE
+    of_set uuid := set_of(NEW);
+BEGIN
+    -- A job that returns to the queue has its own wake-up, with its own delay. The set's job returns once it has built the files.
+    IF of_set IS NOT NULL AND (NEW.status <> 'Queued' OR (NEW.member_of IS NULL AND NOT set_has_begun(of_set))) THEN
+        PERFORM wake_set(of_set);
+    END IF;
+    RETURN NULL;
+END $$;
 
 -- Writes an event, and an outbox row for each webhook that gets it.
 CREATE FUNCTION public.announce(what text, tenant uuid, destination uuid, job uuid, about jsonb) RETURNS void
@@ -1827,6 +1951,7 @@ BEGIN
         NEW.tenant_id, NEW.destination_id, NEW.id,
         jsonb_strip_nulls(jsonb_build_object(
             'status', NEW.status, 'failure_reason', NEW.failure_reason, 'delivery_key', NEW.delivery_key,
+            'member_of', NEW.member_of, 'resends', NEW.resends,
             'awaits_standing_order', CASE WHEN NEW.status = 'Failed' THEN awaits_standing_order(NEW) END)));
     RETURN NULL;
 END $$;
@@ -1872,6 +1997,65 @@ END $$;
 REVOKE ALL ON FUNCTION announce_problem(problem uuid, seen_state text, seen_job uuid, reason text, of_cause text) FROM PUBLIC;
 GRANT ALL ON FUNCTION announce_problem TO waybill_recovery;
 
+-- Announces a replacement whose kept file must be approved again.
+CREATE FUNCTION public.announce_replacement() RETURNS trigger
+    LANGUAGE plpgsql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+BEGIN
+    PERFORM announce_wait_for_approval(NEW.id);
+    RETURN NULL;
+END $$;
+
+-- Announces a job if its file needs an approval.
+CREATE FUNCTION public.announce_wait_for_approval(named uuid) RETURNS void
+    LANGUAGE plpgsql
+    AS $$
+BEGIN
+    PERFORM announce('job.awaits_approval', job.tenant_id, job.destination_id, job.id,
+                     jsonb_build_object('status', 'Queued', 'delivery_key', job.delivery_key))
+    FROM export_jobs AS job JOIN kept_files AS kept ON kept.job_id = job.id WHERE job.id = named AND awaits_approval(kept);
+END $$;
+REVOKE ALL ON FUNCTION announce_wait_for_approval(named uuid) FROM PUBLIC;
+
+-- Lets a kept file leave, or all files of a set. Any other result than Approved has changed nothing.
+CREATE FUNCTION public.approve_kept_file(named uuid, person text, is_identified boolean, checksum bytea) RETURNS text
+    LANGUAGE plpgsql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+DECLARE
+    own export_jobs;
+    kept kept_files;
+    is_second boolean;
+BEGIN
+    -- An edit, which discards the file, takes this lock too.
+    SELECT * INTO own FROM export_jobs WHERE id = named FOR NO KEY UPDATE;
+    SELECT * INTO kept FROM kept_files WHERE job_id = named;
+    IF NOT FOUND OR own.status NOT IN ('Queued', 'Running') OR NOT awaits_approval(kept) OR job_is_held(own)
+       OR (own.member_of IS NOT NULL AND own.replaces_job_id IS NULL) THEN
+        RETURN 'NotWaiting';
+    END IF;
+    is_second := needs_second_person(kept);
+    IF is_second AND NOT is_identified THEN
+        RETURN 'NotIdentified';
+    ELSIF is_second AND lower(person) IN (SELECT lower(author) FROM unnest(authors_of(own)) AS author) THEN
+        RETURN 'SamePerson';
+    ELSIF is_second AND checksum IS NULL THEN
+        RETURN 'ChecksumMissing';
+    ELSIF checksum <> checksum_to_approve(own) THEN
+        RETURN 'OtherChecksum';
+    END IF;
+    UPDATE kept_files SET approved_by = person, approved_at = clock_timestamp(), approved_by_second_person = is_second
+    WHERE job_id = ANY (own.id || ARRAY(SELECT id FROM export_jobs WHERE member_of = coalesce(own.replaces_job_id, own.id)
+                                                                     AND replaces_job_id IS NULL AND status IN ('Queued', 'Running')));
+    PERFORM wake_set(coalesce(set_of(own), own.replaces_job_id, own.id));
+    -- Beside an unknown outcome, a replacement is not the job that says how its delivery stands.
+    PERFORM wake_job(own.id) WHERE own.replaces_job_id IS NOT NULL;
+    RETURN 'Approved';
+END $$;
+REVOKE ALL ON FUNCTION approve_kept_file(named uuid, person text, is_identified boolean, checksum bytea) FROM PUBLIC;
+GRANT ALL ON FUNCTION approve_kept_file TO waybill_api;
+
 -- Lets those of these jobs that wait for it run with the queries in force, and returns them.
 CREATE FUNCTION public.approve_queries(jobs uuid[]) RETURNS SETOF uuid
     LANGUAGE plpgsql SECURITY DEFINER
@@ -1910,10 +2094,33 @@ CREATE FUNCTION public.audit_version(own_host text, destination uuid, what text,
 END;
 REVOKE ALL ON FUNCTION audit_version(own_host text, destination uuid, what text, reason text) FROM PUBLIC;
 
+-- Everyone who has created or edited a job of this delivery, and so is no second person.
+CREATE FUNCTION public.authors_of(own public.export_jobs) RETURNS text[]
+    LANGUAGE plpgsql STABLE SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+BEGIN
+    RETURN ARRAY(
+        WITH job AS (SELECT id, created_by FROM export_jobs WHERE tenant_id = own.tenant_id AND delivery_key = own.delivery_key)
+        SELECT created_by FROM job
+        UNION
+        SELECT actor FROM job JOIN audit ON audit.tenant_id = own.tenant_id AND audit.target = job.id::text AND audit.action = 'edit');
+END $$;
+REVOKE ALL ON FUNCTION authors_of(own export_jobs) FROM PUBLIC;
+
+-- True if a kept file must not leave before a person has approved it.
+CREATE FUNCTION public.awaits_approval(kept public.kept_files) RETURNS boolean
+    LANGUAGE plpgsql STABLE
+    AS $$
+BEGIN
+    RETURN kept.is_fixed AND CASE WHEN public.needs_second_person(kept) THEN NOT kept.approved_by_second_person
+                                  ELSE kept.waits_because IS NOT NULL AND kept.approved_by IS NULL END;
+END $$;
+
 -- True if a scheduled job is queued, and was created for other queries than those in force.
 CREATE FUNCTION public.awaits_query_approval(bound public.scheduled_jobs) RETURNS boolean
     LANGUAGE sql STABLE
-    RETURN ((EXISTS (SELECT FROM public.export_jobs WHERE ((export_jobs.id = (awaits_query_approval.bound).job_id) AND (export_jobs.destination_id = (awaits_query_approval.bound).destination_id) AND (export_jobs.status = 'Queued'::text)))) AND (EXISTS (SELECT FROM public.destination_versions WHERE ((destination_versions.destination_id = (awaits_query_approval.bound).destination_id) AND (destination_versions.in_force_since IS NOT NULL) AND (destination_versions.query_digest IS DISTINCT FROM (awaits_query_approval.bound).query_digest)))));
+    RETURN ((EXISTS (SELECT FROM public.export_jobs WHERE ((export_jobs.id = (awaits_query_approval.bound).job_id) AND (export_jobs.destination_id = (awaits_query_approval.bound).destination_id) AND (export_jobs.status = 'Queued'::text)))) AND (EXISTS (SELECT FROM public.destination_versions WHERE ((destination_versions.destination_id = (awaits_query_approval.bound).destination_id) AND (destination_versions.in_force_since IS NOT NULL) AND (destination_versions.query_digest IS DISTINCT FROM (awaits_query_approval.bound).query_digest)))) AND (NOT (EXISTS (SELECT FROM public.kept_files WHERE ((kept_files.job_id = (awaits_query_approval.bound).job_id) AND kept_files.is_fixed)))));
 
 -- The standing order that will replace this job or may still do so, and otherwise null.
 CREATE FUNCTION public.awaits_standing_order(job public.export_jobs) RETURNS bigint
@@ -1997,6 +2204,38 @@ CREATE FUNCTION public.blocking_file(job public.export_jobs) RETURNS TABLE(name 
     WHERE EXISTS (SELECT FROM public.destinations WHERE id = job.destination_id AND contract @> '{"names_reused": true}')
 $$;
 
+-- Cancels all members of a set, or none. The caller holds the lock of the set's own job.
+CREATE FUNCTION public.cancel_members(named uuid, person text, why text) RETURNS text
+    LANGUAGE plpgsql
+    AS $$
+DECLARE
+    of_set uuid := (SELECT public.set_of(one) FROM public.export_jobs AS one WHERE id = named AND member_of IS NULL);
+    member public.export_jobs;
+    request uuid;
+BEGIN
+    IF of_set IS NULL THEN
+        RETURN 'Done';
+    END IF;
+    -- Cutoff 2 of a member waits for these locks, or the next statement sees it.
+    PERFORM FROM public.export_jobs WHERE member_of = of_set ORDER BY id FOR NO KEY UPDATE;
+    IF public.set_has_begun(of_set) THEN
+        PERFORM public.wake_set(of_set);
+        RETURN 'TooLate';
+    ELSIF EXISTS (SELECT FROM public.export_jobs AS one WHERE member_of = of_set AND public.job_is_held(one)) THEN
+        RETURN 'HistoryUnknown';
+    END IF;
+    FOR member IN SELECT * FROM public.export_jobs WHERE member_of = of_set AND status IN ('Queued', 'Running') AND stop_request_id IS NULL LOOP
+        request := gen_random_uuid();
+        INSERT INTO public.cancellation_requests (tenant_id, id, job_id, requested_by, reason, outcome, found_status, found_attempt_id, found_attempt_count)
+        VALUES (member.tenant_id, request, member.id, person, why,
+                CASE member.status WHEN 'Queued' THEN 'CanceledWhileQueued' ELSE 'StopRequested' END,
+                member.status, member.attempt_id, member.attempt_count);
+        UPDATE public.export_jobs SET status = 'Canceled', cancellation_request_id = request WHERE id = member.id AND status = 'Queued';
+        UPDATE public.export_jobs SET stop_request_id = request WHERE id = member.id AND status = 'Running';
+    END LOOP;
+    RETURN 'Done';
+END $$;
+
 -- Creates the replacements that standing orders ask for. A host's logins can create no other job.
 CREATE FUNCTION public.carry_out_standing_orders(most integer) RETURNS TABLE(job uuid, replaces uuid, standing_order bigint)
     LANGUAGE plpgsql SECURITY DEFINER
@@ -2047,6 +2286,18 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION carry_out_standing_orders(most integer) FROM PUBLIC;
 GRANT ALL ON FUNCTION carry_out_standing_orders TO waybill_recovery;
+
+-- The SHA-256 of a job's kept file. For a set, it is the SHA-256 of what sha256sum prints for its files in order.
+CREATE FUNCTION public.checksum_to_approve(own public.export_jobs) RETURNS bytea
+    LANGUAGE plpgsql STABLE
+    AS $$
+BEGIN
+    IF own.member_of IS NOT NULL OR public.set_of(own) IS NULL THEN
+        RETURN (SELECT sha256 FROM public.kept_files JOIN public.uploads ON uploads.id = upload_id WHERE job_id = own.id);
+    END IF;
+    RETURN (SELECT sha256(convert_to(string_agg(encode(sha256, 'hex') || '  ' || name || E'\n', '' ORDER BY place), 'UTF8'))
+            FROM public.jobs_of_set(public.set_of(own)) JOIN public.kept_files ON job_id = (job).id JOIN public.uploads ON uploads.id = upload_id);
+END $$;
 
 -- The one change of state outside allowed_transitions, possible only for a job that a restore affected.
 CREATE FUNCTION public.close_held_job(tenant uuid, job uuid) RETURNS boolean
@@ -2215,6 +2466,70 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION create_period_job(destination uuid, of_chain uuid, queries text, due timestamp with time zone, creator text, job uuid, key text, parameters jsonb, expected_by timestamp with time zone, latest timestamp with time zone) FROM PUBLIC;
 
+-- Creates a new delivery of a delivered job's kept file, or of all files of its set. Any other outcome than Created
+-- names the job that is in the way.
+CREATE FUNCTION public.create_resend(new_job uuid, named uuid, person text, reason text, other_name text, whole_set boolean, OUT outcome text, OUT about uuid) RETURNS record
+    LANGUAGE plpgsql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+DECLARE
+    original export_jobs := (SELECT one FROM export_jobs AS one WHERE id = (SELECT coalesce(replaces_job_id, id) FROM export_jobs WHERE id = named));
+    first export_jobs := (SELECT one FROM export_jobs AS one WHERE id = coalesce(original.resends, original.id));
+    sent export_jobs[];
+    created export_jobs;
+    key text;
+BEGIN
+    -- One resend at a time for a delivery and its members.
+    PERFORM pg_advisory_xact_lock(hashtextextended(coalesce(first.member_of, first.id)::text, 4));
+    sent := ARRAY(SELECT job FROM jobs_of_set(original.id) WHERE whole_set OR (job).delivery_key = original.delivery_key ORDER BY place);
+    -- A resend that failed is sent again from the first delivery.
+    sent := ARRAY(SELECT (SELECT job FROM jobs_of_set(coalesce(one.resends, one.replaces_job_id, one.id)) ORDER BY place DESC LIMIT 1)
+                  FROM unnest(sent) AS one);
+    SELECT 'NotDelivered', id INTO outcome, about FROM unnest(sent) WHERE status <> 'Completed' LIMIT 1;
+    IF FOUND THEN
+        RETURN;
+    END IF;
+    PERFORM FROM uploads WHERE id IN (SELECT upload_id FROM kept_files JOIN unnest(sent) AS one ON one.id = job_id) FOR SHARE;
+    SELECT 'NotKept', one.id INTO outcome, about FROM unnest(sent) AS one
+    WHERE NOT EXISTS (SELECT FROM kept_files JOIN uploads ON uploads.id = upload_id
+                      -- After a restore, a person may have closed a job whose last build was not the one that left.
+                      WHERE job_id = one.id AND removed_at IS NULL AND (is_fixed OR sha256 = one.expected_file_sha256)) LIMIT 1;
+    IF FOUND THEN
+        RETURN;
+    END IF;
+    SELECT 'ResendOpen', other.id INTO outcome, about
+    FROM unnest(sent) AS one JOIN export_jobs AS other ON other.resends = coalesce(one.replaces_job_id, one.id)
+    WHERE other.status IN ('Queued', 'Running', 'Delivering', 'OutcomeUnknown') OR awaits_standing_order(other) IS NOT NULL
+    ORDER BY other.member_of NULLS FIRST LIMIT 1;
+    IF FOUND THEN
+        RETURN;
+    END IF;
+    key := CASE WHEN octet_length(first.delivery_key) > 170 THEN first.id::text ELSE first.delivery_key END
+           || '/resend-' || (SELECT count(*) + 1 FROM export_jobs WHERE resends = first.id AND replaces_job_id IS NULL);
+    INSERT INTO deliveries (tenant_id, delivery_key, original_job_id, partner_key, resend_reason)
+    SELECT tenant_id, key, new_job, coalesce(partner_key, delivery_key), reason
+    FROM deliveries WHERE tenant_id = first.tenant_id AND delivery_key = first.delivery_key;
+    INSERT INTO export_jobs (id, tenant_id, status, version, destination_id, scope, priority, delivery_key, created_by, woken_at,
+                             known_system, known_timeline, resends)
+    SELECT new_job, first.tenant_id, 'Queued', 1, first.destination_id, first.scope, first.priority, key, person, clock_timestamp(),
+           system, timeline, first.id
+    FROM database_history() RETURNING * INTO created;
+    PERFORM wake_job(new_job);
+    FOR place IN 1..cardinality(sent) LOOP
+        INSERT INTO kept_files (job_id, upload_id, clear_upload_id, name, member, part, row_count, serial, is_encrypted, is_fixed, keep,
+                                built_at, needs_second_person)
+        SELECT CASE WHEN place = cardinality(sent) THEN new_job
+                    ELSE add_member(created, new_job, place, coalesce(sent[place].replaces_job_id, sent[place].id)) END,
+               upload_id, clear_upload_id, CASE WHEN cardinality(sent) = 1 THEN coalesce(other_name, name) ELSE name END, member, part,
+               row_count, serial, is_encrypted, true, keep, built_at, kept.needs_second_person
+        FROM kept_files AS kept WHERE job_id = sent[place].id;
+    END LOOP;
+    PERFORM announce_wait_for_approval(new_job);
+    SELECT 'Created', new_job INTO outcome, about;
+END $$;
+REVOKE ALL ON FUNCTION create_resend(new_job uuid, named uuid, person text, reason text, other_name text, whole_set boolean, OUT outcome text, OUT about uuid) FROM PUBLIC;
+GRANT ALL ON FUNCTION create_resend TO waybill_api;
+
 -- System identifier and timeline of this database. They change when commits may have been lost.
 CREATE FUNCTION public.database_history(OUT system bigint, OUT timeline bigint) RETURNS record
     LANGUAGE plpgsql STABLE
@@ -2238,14 +2553,17 @@ DECLARE
     delivery deliveries;
     latest problems;
     own export_jobs;
+    missing export_jobs;
+    keys text[];
     is_dismissed boolean;
 BEGIN
     SELECT * INTO delivery FROM deliveries WHERE tenant_id = tenant AND delivery_key = key;
     SELECT * INTO latest FROM problems WHERE tenant_id = tenant AND delivery_key = key ORDER BY closed_at DESC NULLS FIRST LIMIT 1;
     is_late := false;
+    keys := key || ARRAY(SELECT delivery_key FROM export_jobs WHERE member_of = delivery.original_job_id AND replaces_job_id IS NULL);
     SELECT one.id INTO job
     FROM export_jobs AS one JOIN events ON events.job_id = one.id
-    WHERE one.tenant_id = tenant AND one.delivery_key = key AND events.type = 'job.contradicted' AND events.detail ->> 'status' = one.status
+    WHERE one.tenant_id = tenant AND one.delivery_key = ANY (keys) AND events.type = 'job.contradicted' AND events.detail ->> 'status' = one.status
       AND NOT EXISTS (SELECT FROM problems AS dismissed
                       WHERE dismissed.tenant_id = tenant AND dismissed.delivery_key = key AND dismissed.closed_as = 'dismissed'
                         AND dismissed.state = 'contradicted' AND dismissed.raised_at >= events.recorded_at)
@@ -2256,6 +2574,14 @@ BEGIN
     END IF;
     SELECT * INTO own FROM export_jobs WHERE tenant_id = tenant AND delivery_key = key
     ORDER BY status = 'Completed' DESC, status = 'OutcomeUnknown' DESC, created_at DESC LIMIT 1;
+    -- A set stands as its first file that has not arrived, unless the set has ended without that file having failed.
+    IF cardinality(keys) > 1 AND own.status NOT IN ('Canceled', 'Stopped') AND NOT own.delivery_forgotten THEN
+        missing := (SELECT file.job FROM jobs_of_set(delivery.original_job_id) AS file WHERE (file.job).status <> 'Completed' ORDER BY place LIMIT 1);
+        IF missing.status IN ('Delivering', 'Failed', 'OutcomeUnknown')
+           OR (own.status IN ('Queued', 'Completed') AND (missing.status = 'Running' OR missing.replaces_job_id IS NOT NULL)) THEN
+            own := missing;
+        END IF;
+    END IF;
     job := own.id;
     -- Whatever goes wrong after a dismissal opens a new problem, which is then the latest.
     is_dismissed := coalesce(latest.closed_as = 'dismissed' AND latest.job_id = own.id, false);
@@ -2274,7 +2600,7 @@ BEGIN
         state := 'nothing_to_send';
     ELSIF is_dismissed THEN
         state := 'dismissed';
-    ELSIF own.status IN ('Canceled', 'Stopped') OR NOT is_owed(delivery) THEN
+    ELSIF (own.status IN ('Canceled', 'Stopped') OR NOT is_owed(delivery)) AND NOT set_has_begun(delivery.original_job_id) THEN
         state := 'canceled';
     ELSIF own.status = 'Rejected' THEN
         state := 'rejected';
@@ -2294,6 +2620,42 @@ CREATE FUNCTION public.describe_changes(before jsonb, after jsonb) RETURNS text
     LANGUAGE sql IMMUTABLE
     RETURN (SELECT string_agg(CASE WHEN (earlier.value IS NULL) THEN format('%s added: %s'::text, key, later.value) WHEN (later.value IS NULL) THEN format('%s removed (it was %s)'::text, key, earlier.value) ELSE format('%s changed from %s to %s'::text, key, earlier.value, later.value) END, '; '::text ORDER BY key) AS string_agg FROM (jsonb_each_text(describe_changes.before) earlier(key, value) FULL JOIN jsonb_each_text(describe_changes.after) later(key, value) USING (key)) WHERE (earlier.value IS DISTINCT FROM later.value));
 
+-- A job's kept file, with its approval.
+CREATE FUNCTION public.describe_kept_file(named uuid) RETURNS jsonb
+    LANGUAGE plpgsql STABLE
+    AS $$
+BEGIN
+    RETURN (SELECT to_jsonb(kept) || jsonb_build_object(
+                'rows', row_count, 'content', public.describe_upload(upload_id), 'clear_text', public.describe_upload(clear_upload_id),
+                'kept_until', public.kept_until(upload_id), 'needs_second_person', public.needs_second_person(kept),
+                'awaits_approval', public.awaits_approval(kept))
+            FROM public.kept_files AS kept WHERE job_id = named);
+END $$;
+
+-- What a host needs in order to read stored content.
+CREATE FUNCTION public.describe_upload(upload uuid) RETURNS jsonb
+    LANGUAGE plpgsql STABLE STRICT
+    AS $$
+BEGIN
+    RETURN (SELECT to_jsonb(one) || jsonb_build_object('sha256', encode(sha256, 'hex'), 'removed', removed_at IS NOT NULL)
+            FROM public.uploads AS one WHERE id = upload);
+END $$;
+
+-- Discards the kept file, and its approval, when an edit changes what the file was built from.
+CREATE FUNCTION public.discard_kept_file() RETURNS trigger
+    LANGUAGE plpgsql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+BEGIN
+    IF OLD.resends IS NOT NULL OR set_of(OLD) IS NOT NULL THEN
+        RAISE EXCEPTION 'job % sends a file that was built before, so its terms cannot change', OLD.id USING ERRCODE = 'WB004';
+    ELSIF (NEW.scope, NEW.destination_id) <> (OLD.scope, OLD.destination_id) THEN
+        DELETE FROM kept_files WHERE job_id = OLD.id;
+        DELETE FROM content_digests WHERE job_id = OLD.id;
+    END IF;
+    RETURN NULL;
+END $$;
+
 -- Records a person's word that nobody needs to act on a problem, which is named by its own id or by that of its job. It
 -- changes no job.
 CREATE FUNCTION public.dismiss_problem(tenant uuid, named uuid, person text, reason text, OUT outcome text, OUT found_state text, OUT found_job uuid) RETURNS record
@@ -2301,17 +2663,19 @@ CREATE FUNCTION public.dismiss_problem(tenant uuid, named uuid, person text, rea
     SET search_path TO 'pg_catalog', 'public', 'pg_temp'
     AS $$
 DECLARE
-    key text := (SELECT delivery_key FROM export_jobs WHERE tenant_id = tenant AND id = named);
+    key text := (SELECT owed_key(one) FROM export_jobs AS one WHERE tenant_id = tenant AND id = named);
+    of_set uuid;
     problem problems;
     needs_one boolean;
 BEGIN
     SELECT * INTO problem FROM problems WHERE tenant_id = tenant AND closed_at IS NULL AND (id = named OR delivery_key = key) FOR UPDATE;
     SELECT state, job_id, needs_person INTO found_state, found_job, needs_one FROM open_problems WHERE id = problem.id;
+    of_set := (SELECT member_of FROM export_jobs WHERE id = found_job);
     IF NOT coalesce(needs_one, false) THEN
         outcome := 'NothingToDismiss';
     ELSIF found_state = 'unknown' THEN
         outcome := 'OutcomeUnknown';
-    ELSIF named NOT IN (problem.id, found_job) THEN
+    ELSIF named NOT IN (problem.id, found_job, coalesce(of_set, found_job)) THEN
         -- The person may not know what has happened since.
         outcome := 'AnotherJob';
     ELSE
@@ -2322,6 +2686,7 @@ BEGIN
         INSERT INTO audit (tenant_id, actor, action, target, detail)
         VALUES (tenant, person, 'dismiss', coalesce(found_job, problem.destination_id)::text, jsonb_build_object('reason', reason));
         PERFORM announce_closed_problem(problem);
+        PERFORM wake_set(of_set);
         -- A dispute about one job hides what has gone wrong with another, and that still needs a person.
         IF (SELECT state FROM delivery_state(tenant, problem.delivery_key)) IN ('unknown', 'failed', 'rejected', 'overdue') THEN
             INSERT INTO problems (tenant_id, destination_id, delivery_key, incidents)
@@ -2428,13 +2793,27 @@ CREATE FUNCTION public.expected_delivery(destination uuid, later_than timestamp 
           SELECT one.* FROM public.deliveries JOIN public.export_jobs AS one ON one.id = original_job_id
           WHERE deliveries.tenant_id = (SELECT tenant_id FROM public.destinations WHERE id = destination) AND deadline = due
             AND destination_id = destination) AS job
-    WHERE replaces_job_id IS NULL AND status NOT IN ('Canceled', 'Stopped')
+    WHERE replaces_job_id IS NULL AND member_of IS NULL AND resends IS NULL AND status NOT IN ('Canceled', 'Stopped')
       -- A job that was due before this time began is an earlier file.
       AND NOT EXISTS (SELECT FROM public.deliveries
                       WHERE tenant_id = job.tenant_id AND delivery_key = job.delivery_key AND deadline <= later_than)
     ORDER BY created_at LIMIT 1
 $$;
 GRANT ALL ON FUNCTION expected_delivery TO waybill_api, waybill_reader, waybill_recovery;
+
+-- The kept file that a replacement of this delivery would send.
+CREATE FUNCTION public.file_for_replacement(tenant uuid, key text) RETURNS SETOF public.kept_files
+    LANGUAGE plpgsql STABLE
+    AS $$
+BEGIN
+    RETURN QUERY
+    SELECT kept.*
+    FROM (SELECT one FROM public.export_jobs AS one WHERE tenant_id = tenant AND delivery_key = key ORDER BY created_at DESC LIMIT 1) AS latest
+    JOIN public.kept_files AS kept ON kept.job_id = (one).id
+    WHERE (SELECT removed_at FROM public.uploads WHERE id = kept.upload_id) IS NULL
+      -- The file or its name may be what failed. A set and a resend have no other file to send.
+      AND ((one).failure_reason IS DISTINCT FROM 'BuildFailed' OR (one).resends IS NOT NULL OR public.set_of(one) IS NOT NULL);
+END $$;
 
 -- The deliveries, missing expected files and runs without a job that were due in this time, at all destinations of a
 -- tenant or at the wanted ones. A scheduled delivery is due at its run, another at its deadline, and one without a
@@ -2455,7 +2834,7 @@ BEGIN
     original AS (
         SELECT one.id, one.destination_id, one.delivery_key, one.status, one.created_at AS due
         FROM created AS one
-        WHERE one.occurrence IS NULL AND one.not_before IS NULL AND one.replaces_job_id IS NULL
+        WHERE one.occurrence IS NULL AND one.not_before IS NULL AND one.replaces_job_id IS NULL AND one.member_of IS NULL
           AND (SELECT true FROM public.deliveries WHERE original_job_id = one.id AND deadline IS NOT NULL) IS NULL
         UNION ALL
         SELECT one.id, one.destination_id, one.delivery_key, one.status, coalesce(one.occurrence, greatest(one.created_at, one.not_before))
@@ -2670,6 +3049,7 @@ CREATE FUNCTION public.give_back_serial(turn public.turns) RETURNS boolean
 BEGIN
     UPDATE serial_numbers SET last = last - 1
     WHERE destination_id = turn.destination_id AND last = turn.serial AND coalesce(spent_through < last, true)
+      AND NOT set_has_begun(turn.original_job_id)
       AND NOT EXISTS (SELECT FROM export_jobs AS original JOIN export_jobs AS job USING (tenant_id, delivery_key)
                       WHERE original.id = turn.original_job_id
                         AND (may_have_arrived(job) OR job.status = 'OutcomeUnknown'
@@ -2796,8 +3176,45 @@ BEGIN
                WHERE held.folded_name = NEW.folded_name AND held.directory = NEW.directory
                  AND public.name_spaces_overlap(held.endpoint, NEW.endpoint)
                  AND (held.tenant_id, held.delivery_key) <> (NEW.tenant_id, NEW.delivery_key)
-                 AND (NOT NEW.reused OR NOT public.name_is_handed_on(held) OR public.name_is_busy(held))) THEN
+                 AND (public.name_is_busy(held)
+                      OR NOT ((NEW.reused AND public.name_is_handed_on(held))
+                              -- A resend takes the name of the delivery that it repeats.
+                              OR (SELECT coalesce(resends, replaces_job_id, id) FROM public.export_jobs WHERE id = NEW.job_id)
+                                 = (SELECT coalesce(resends, replaces_job_id, id) FROM public.export_jobs WHERE id = held.job_id)))) THEN
         RAISE EXCEPTION 'the final name is held by another delivery' USING ERRCODE = 'WB006';
+    END IF;
+    RETURN NEW;
+END $$;
+
+-- Refuses cutoff 2 for a file that is not the approved one, or that would follow a missing file of its set.
+CREATE FUNCTION public.guard_kept_file() RETURNS trigger
+    LANGUAGE plpgsql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+DECLARE
+    kept kept_files := (SELECT one FROM kept_files AS one WHERE job_id = NEW.id);
+    of_set uuid;
+BEGIN
+    IF NOT coalesce(kept.is_fixed, false)
+       AND EXISTS (SELECT FROM destinations WHERE id = NEW.destination_id AND rules @> '{"keeping": {"approval": true}}') THEN
+        RAISE EXCEPTION 'the file of job % is not approved', NEW.id USING ERRCODE = 'WB009';
+    ELSIF kept.job_id IS NULL THEN
+        RETURN NEW;
+    END IF;
+    IF (kept.name, (SELECT sha256 FROM uploads WHERE id = kept.upload_id)) <> (NEW.expected_file_name, NEW.expected_file_sha256) THEN
+        IF kept.is_fixed THEN
+            RAISE EXCEPTION 'job % must send its kept file, and no other', NEW.id USING ERRCODE = 'WB009';
+        END IF;
+        -- An earlier attempt kept a file that is not the one that leaves.
+        DELETE FROM kept_files WHERE job_id = NEW.id;
+    ELSIF awaits_approval(kept) THEN
+        RAISE EXCEPTION 'the file of job % is not approved', NEW.id USING ERRCODE = 'WB009';
+    END IF;
+    of_set := set_of(NEW);
+    IF of_set IS NOT NULL AND (set_has_ended(of_set) OR NEW.delivery_key <> (
+        SELECT (job).delivery_key FROM jobs_of_set(of_set)
+        WHERE (job).status <> 'Completed' OR (job).delivery_key = NEW.delivery_key ORDER BY place LIMIT 1)) THEN
+        RAISE EXCEPTION 'the file of job % must not leave before the earlier files of its set', NEW.id USING ERRCODE = 'WB009';
     END IF;
     RETURN NEW;
 END $$;
@@ -2815,19 +3232,38 @@ BEGIN
     RETURN NEW;
 END $$;
 
--- No replacement is created of a key that was released, or whose uploaded file is gone.
+-- Skips a replacement whose turn was released, whose content is gone or whose set has ended. Any other gets the kept
+-- file, if there is one.
 CREATE FUNCTION public.guard_replacement() RETURNS trigger
     LANGUAGE plpgsql SECURITY DEFINER
     SET search_path TO 'pg_catalog', 'public', 'pg_temp'
     AS $$
+DECLARE
+    original export_jobs := (SELECT one FROM export_jobs AS one WHERE id = NEW.replaces_job_id);
+    of_set uuid := set_of(original);
+    kept kept_files;
 BEGIN
-    IF (SELECT released_by FROM turns WHERE original_job_id = NEW.replaces_job_id FOR SHARE) IS NULL
-       AND (SELECT removed_at FROM uploads
-            WHERE id = (SELECT upload_id FROM deliveries WHERE tenant_id = NEW.tenant_id AND delivery_key = NEW.delivery_key)
-            FOR SHARE) IS NULL THEN
-        RETURN NEW;
+    NEW.member_of := original.member_of;
+    NEW.resends := original.resends;
+    SELECT * INTO kept FROM file_for_replacement(NEW.tenant_id, NEW.delivery_key) WHERE NOT NEW.builds_anew;
+    IF (SELECT released_by FROM turns WHERE original_job_id = coalesce(of_set, NEW.replaces_job_id) FOR SHARE) IS NOT NULL
+       OR (SELECT removed_at FROM uploads
+           WHERE id = coalesce(kept.upload_id, (SELECT upload_id FROM deliveries WHERE tenant_id = NEW.tenant_id AND delivery_key = NEW.delivery_key))
+           FOR SHARE) IS NOT NULL
+       OR (kept.job_id IS NULL AND coalesce(of_set, NEW.resends) IS NOT NULL)
+       OR (of_set IS NOT NULL AND set_has_ended(of_set)) THEN
+        RETURN NULL;
     END IF;
-    RETURN NULL;
+    -- An approval covers one arrival.
+    IF EXISTS (SELECT FROM export_jobs AS one WHERE tenant_id = NEW.tenant_id AND delivery_key = NEW.delivery_key
+                                                AND (status = 'OutcomeUnknown' OR may_have_arrived(one))) THEN
+        SELECT NULL, NULL, false, NULL INTO kept.approved_by, kept.approved_at, kept.approved_by_second_person, kept.waits_because;
+    END IF;
+    IF kept.job_id IS NOT NULL THEN
+        SELECT NEW.id, true INTO kept.job_id, kept.is_fixed;
+        INSERT INTO kept_files SELECT kept.*;
+    END IF;
+    RETURN NEW;
 END $$;
 
 -- No job is accepted without its content.
@@ -3052,6 +3488,7 @@ BEGIN
        AND failed.failure_reason IN ('BuildFailed', 'AttemptsExhausted', 'NotDelivered')
        AND NOT EXISTS (SELECT FROM public.turns
                        WHERE original_job_id = coalesce(failed.replaces_job_id, failed.id) AND released_by IS NOT NULL)
+       AND NOT public.set_has_ended(public.set_of(failed))
        AND NOT EXISTS (
            SELECT FROM public.export_jobs AS job
            WHERE job.tenant_id = failed.tenant_id AND job.delivery_key = failed.delivery_key
@@ -3070,7 +3507,12 @@ DECLARE
     working uuid := (SELECT id FROM public.export_jobs
                      WHERE destination_id = job.destination_id AND status IN ('Running', 'Delivering') LIMIT 1);
 BEGIN
-    IF EXISTS (SELECT FROM public.turns WHERE original_job_id = coalesce(job.replaces_job_id, job.id)) THEN
+    -- A member has the place of its set. One file that is sent again has no place of its own.
+    IF job.member_of IS NOT NULL THEN
+        SELECT * INTO job FROM public.export_jobs WHERE id = job.member_of;
+    END IF;
+    IF EXISTS (SELECT FROM public.turns WHERE original_job_id = coalesce(job.replaces_job_id, job.id))
+       OR (job.resends IS NOT NULL AND (public.set_of(job) IS NULL OR public.set_has_begun(public.set_of(job)))) THEN
         RETURN working;
     END IF;
     RETURN coalesce((SELECT id FROM public.export_jobs
@@ -3091,9 +3533,8 @@ BEGIN
             'deadline', key.deadline,
             'deadline_missed', key.deadline_missed,
             'rows', job.row_count,
-            'upload', CASE WHEN key.upload_id IS NOT NULL THEN (
-                SELECT to_jsonb(upload) || jsonb_build_object('sha256', encode(sha256, 'hex'), 'removed', removed_at IS NOT NULL)
-                FROM public.uploads AS upload WHERE id = key.upload_id) END,
+            'upload', public.describe_upload(key.upload_id),
+            'keeping', destination.rules -> 'keeping',
             'small', (SELECT to_jsonb(small) FROM public.small_exports AS small WHERE job_id = job.id AND version = job.version),
             'serial', turn.serial,
             'released_by', turn.released_by,
@@ -3103,10 +3544,11 @@ BEGIN
                                     WHERE id = public.turn_holder(destination.id) AND delivery_key = job.delivery_key
                                       AND status NOT IN ('Queued', 'Running', 'Delivering')),
                 'ahead', (SELECT jsonb_build_object('job', id, 'delivery_key', delivery_key, 'status', status)
-                          FROM public.export_jobs WHERE job.status = 'Queued' AND id = public.job_ahead(job))) END))
+                          FROM public.export_jobs WHERE job.status = 'Queued' AND id = public.job_ahead(job))) END)
+            || public.kept_file_conditions(job))
         FROM public.deliveries AS key
         JOIN public.destinations AS destination ON destination.id = job.destination_id
-        LEFT JOIN public.turns AS turn USING (original_job_id)
+        LEFT JOIN public.turns AS turn ON turn.original_job_id = coalesce(job.member_of, key.original_job_id)
         WHERE key.tenant_id = job.tenant_id AND key.delivery_key = job.delivery_key);
 END $$;
 
@@ -3154,6 +3596,22 @@ BEGIN
     RETURN NOT public.history_is_known(job.id, job.known_system, job.known_timeline, false);
 END $$;
 
+-- For each file of a set, in order, the job that says how that file stands.
+CREATE FUNCTION public.jobs_of_set(of_set uuid) RETURNS TABLE(place integer, job public.export_jobs)
+    LANGUAGE plpgsql STABLE
+    AS $$
+BEGIN
+    RETURN QUERY
+    SELECT (row_number() OVER (ORDER BY (SELECT position_in_set FROM public.deliveries
+                                         WHERE tenant_id = original.tenant_id AND delivery_key = original.delivery_key) NULLS LAST))::integer,
+           (SELECT one FROM public.export_jobs AS one WHERE tenant_id = original.tenant_id AND delivery_key = original.delivery_key
+            ORDER BY status = 'Completed' DESC, status = 'OutcomeUnknown' DESC, created_at DESC LIMIT 1)
+    FROM (SELECT tenant_id, delivery_key FROM public.export_jobs WHERE member_of = of_set AND replaces_job_id IS NULL
+          UNION ALL
+          SELECT tenant_id, delivery_key FROM public.export_jobs WHERE id = of_set) AS original
+    ORDER BY 1;
+END $$;
+
 -- Announces each missed deadline once, and returns those jobs.
 CREATE FUNCTION public.judge_deadlines() RETURNS SETOF uuid
     LANGUAGE plpgsql SECURITY DEFINER
@@ -3181,6 +3639,50 @@ END $$;
 REVOKE ALL ON FUNCTION judge_deadlines() FROM PUBLIC;
 GRANT ALL ON FUNCTION judge_deadlines TO waybill_recovery;
 
+-- Ties stored files to the job that built them, and creates a member for each but the last. After Waits, the job
+-- returns to the queue.
+CREATE FUNCTION public.keep_files(named uuid, attempt uuid, files jsonb, keep_for interval, second_person boolean, why text) RETURNS text
+    LANGUAGE plpgsql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+DECLARE
+    own export_jobs;
+    stored uuid[] := ARRAY(SELECT DISTINCT id FROM jsonb_populate_recordset(NULL::kept_files, files), unnest(ARRAY[upload_id, clear_upload_id]) AS id
+                           WHERE id IS NOT NULL);
+    total integer := jsonb_array_length(files);
+    fixed boolean;
+    file kept_files;
+BEGIN
+    -- A cancellation takes this lock too, so it either finds the members or prevents them.
+    SELECT * INTO own FROM export_jobs WHERE id = named AND attempt_id = attempt AND status = 'Running' FOR NO KEY UPDATE;
+    IF NOT FOUND OR job_is_held(own) THEN
+        RETURN 'NotOwner';
+    ELSIF own.stop_request_id IS NOT NULL THEN
+        RETURN 'StopRecorded';
+    ELSIF EXISTS (SELECT FROM kept_files WHERE job_id = named AND is_fixed) THEN
+        -- This call is repeated, because the answer to the first one was lost.
+        RETURN 'Waits';
+    ELSIF cardinality(stored) <> (SELECT count(*) FROM (SELECT FROM uploads WHERE id = ANY (stored) AND removed_at IS NULL AND bytes IS NOT NULL FOR SHARE) AS whole) THEN
+        RAISE EXCEPTION 'a built file is not complete, or no longer kept' USING ERRCODE = 'WB008';
+    END IF;
+    second_person := second_person OR EXISTS (SELECT FROM destinations WHERE id = own.destination_id AND rules @> '{"keeping": {"approval": true}}');
+    fixed := second_person OR why IS NOT NULL OR total > 1;
+    DELETE FROM kept_files WHERE job_id = named;
+    FOR place IN 1..total LOOP
+        file := jsonb_populate_record(NULL::kept_files, files -> (place - 1));
+        INSERT INTO kept_files (job_id, upload_id, clear_upload_id, name, member, part, row_count, serial, is_encrypted, is_fixed, keep,
+                                waits_because, needs_second_person)
+        VALUES (CASE WHEN place = total THEN named ELSE add_member(own, coalesce(own.replaces_job_id, named), place, NULL) END,
+                file.upload_id, file.clear_upload_id, file.name, file.member, file.part, file.row_count,
+                (SELECT serial FROM turns WHERE original_job_id = coalesce(own.replaces_job_id, named)),
+                file.is_encrypted, fixed, keep_for, why, second_person);
+    END LOOP;
+    PERFORM announce_wait_for_approval(named);
+    RETURN CASE WHEN fixed THEN 'Waits' ELSE 'Leaves' END;
+END $$;
+REVOKE ALL ON FUNCTION keep_files(named uuid, attempt uuid, files jsonb, keep_for interval, second_person boolean, why text) FROM PUBLIC;
+GRANT ALL ON FUNCTION keep_files TO waybill_worker;
+
 -- A claim takes a turn and a number; an end wakes the next job.
 CREATE FUNCTION public.keep_order() RETURNS trigger
     LANGUAGE plpgsql SECURITY DEFINER
@@ -3190,8 +3692,10 @@ DECLARE
     ruled jsonb := (SELECT rules FROM destinations WHERE id = OLD.destination_id AND rules ? 'in_order');
     turn turns;
 BEGIN
-    -- It sent nothing there, and cannot be replaced.
-    IF NEW.status IN ('Canceled', 'Rejected', 'Stopped') OR NEW.destination_id <> OLD.destination_id THEN
+    -- It sent nothing there, and cannot be replaced. A set of which a part has left keeps its turn until a person releases it.
+    IF NEW.status IN ('Canceled', 'Stopped') OR NEW.destination_id <> OLD.destination_id
+       OR (NEW.status = 'Rejected' AND NOT set_has_begun(NEW.id)
+           AND NOT EXISTS (SELECT FROM export_jobs WHERE member_of = NEW.id AND status = 'Running')) THEN
         DELETE FROM turns WHERE original_job_id = NEW.id RETURNING * INTO turn;
         IF FOUND THEN
             PERFORM give_back_serial(turn);
@@ -3201,7 +3705,8 @@ BEGIN
         RETURN NULL;
     ELSIF NEW.status <> 'Running' THEN
         PERFORM wake_next(OLD.destination_id);
-    ELSIF NOT EXISTS (SELECT FROM turns
+    ELSIF NEW.member_of IS NULL AND NEW.resends IS NULL
+      AND NOT EXISTS (SELECT FROM turns
                       WHERE original_job_id = coalesce(NEW.replaces_job_id, NEW.id) AND (serial IS NOT NULL OR NOT ruled ? 'serial')) THEN
         UPDATE serial_numbers SET last = greatest(last + 1, (ruled #>> '{serial,first}')::bigint)
         WHERE destination_id = NEW.destination_id AND ruled ? 'serial' RETURNING last INTO turn.serial;
@@ -3210,6 +3715,68 @@ BEGIN
         ON CONFLICT (original_job_id) DO UPDATE SET serial = excluded.serial;
     END IF;
     RETURN NULL;
+END $$;
+
+-- What a kept file, a resend and a set add to a job's conditions.
+CREATE FUNCTION public.kept_file_conditions(own public.export_jobs) RETURNS jsonb
+    LANGUAGE plpgsql STABLE
+    AS $$
+DECLARE
+    kept jsonb := public.describe_kept_file(own.id);
+    of_set uuid;
+BEGIN
+    IF kept IS NULL AND own.replaces_job_id IS NULL AND own.status IN ('Queued', 'Running') THEN
+        RETURN '{}';
+    END IF;
+    of_set := public.set_of(own);
+    RETURN jsonb_build_object(
+        'kept', kept,
+        'checksum_to_approve', encode(public.checksum_to_approve(own), 'hex'),
+        'replacement_has_file', own.status NOT IN ('Queued', 'Running') AND EXISTS (SELECT FROM public.file_for_replacement(own.tenant_id, own.delivery_key)),
+        'resends', (SELECT jsonb_build_object('job', id, 'delivery_key', delivery_key, 'reason',
+                               (SELECT resend_reason FROM public.deliveries WHERE tenant_id = own.tenant_id AND delivery_key = own.delivery_key))
+                    FROM public.export_jobs WHERE id = own.resends),
+        'resent_by', ARRAY(SELECT jsonb_build_object('job', (job).id, 'delivery_key', (job).delivery_key, 'status', (job).status, 'by', resend.created_by)
+                           FROM public.export_jobs AS resend,
+                                LATERAL (SELECT job FROM public.jobs_of_set(resend.id) ORDER BY place DESC LIMIT 1) AS now
+                           WHERE resend.resends = coalesce(own.replaces_job_id, own.id) AND resend.replaces_job_id IS NULL
+                           ORDER BY resend.created_at),
+        'set', CASE WHEN of_set IS NOT NULL THEN (
+            SELECT jsonb_build_object(
+                'job', of_set,
+                'place', max(place) FILTER (WHERE (job).delivery_key = own.delivery_key),
+                'has_begun', public.set_has_begun(of_set),
+                'given_up_by', public.set_given_up_by(of_set),
+                'files', jsonb_agg(jsonb_build_object(
+                    'job', (job).id, 'delivery_key', (job).delivery_key, 'status', (job).status, 'failure_reason', (job).failure_reason,
+                    'is_forgotten', (job).delivery_forgotten, 'kept', public.describe_kept_file((job).id)) ORDER BY place))
+            FROM public.jobs_of_set(of_set)) END);
+END $$;
+
+-- True while the delivery or the set of a kept file is under way, or needs a person.
+CREATE FUNCTION public.kept_file_is_needed(kept public.kept_files) RETURNS boolean
+    LANGUAGE plpgsql STABLE SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+DECLARE
+    own export_jobs := (SELECT one FROM export_jobs AS one WHERE id = kept.job_id);
+BEGIN
+    RETURN own.status IN ('Queued', 'Running', 'Delivering', 'OutcomeUnknown')
+        -- The partner may yet refuse it.
+        OR EXISTS (SELECT FROM looks WHERE job_id = own.id AND ended_at IS NULL)
+        OR (SELECT state FROM delivery_state(own.tenant_id, coalesce((SELECT delivery_key FROM export_jobs WHERE id = own.member_of), own.delivery_key)))
+           NOT IN ('delivered', 'nothing_to_send', 'canceled', 'dismissed');
+END $$;
+REVOKE ALL ON FUNCTION kept_file_is_needed(kept kept_files) FROM PUBLIC;
+
+-- When keep_files lets stored content go, counted from its last sending. Null if it has not been sent.
+CREATE FUNCTION public.kept_until(upload uuid) RETURNS timestamp with time zone
+    LANGUAGE plpgsql STABLE
+    AS $$
+BEGIN
+    RETURN (SELECT max(coalesce(job.publish_intended_at, kept.built_at) + kept.keep)
+            FROM public.kept_files AS kept CROSS JOIN LATERAL (SELECT * FROM public.export_jobs WHERE id = kept.job_id OFFSET 0) AS job
+            WHERE upload IN (kept.upload_id, kept.clear_upload_id) AND (job.status = 'Completed' OR job.publish_intended_at IS NOT NULL));
 END $$;
 
 -- The sentence with which evidence against a job's outcome was last announced.
@@ -3329,6 +3896,16 @@ CREATE FUNCTION public.name_spaces_overlap(one text, other text) RETURNS boolean
     LANGUAGE sql IMMUTABLE
     RETURN ((one = other) OR (one = split_part(other, '@'::text, '-1'::integer)) OR (other = split_part(one, '@'::text, '-1'::integer)));
 
+-- True if the destination asked for approvals when the file was built, or does so now.
+CREATE FUNCTION public.needs_second_person(kept public.kept_files) RETURNS boolean
+    LANGUAGE plpgsql STABLE
+    AS $$
+BEGIN
+    RETURN kept.needs_second_person OR EXISTS (
+        SELECT FROM public.export_jobs AS job JOIN public.destinations ON destinations.id = job.destination_id
+        WHERE job.id = kept.job_id AND rules @> '{"keeping": {"approval": true}}');
+END $$;
+
 -- The latest job of a newer delivery under the same file name as this job's, if its file may have arrived or is on its
 -- way.
 CREATE FUNCTION public.newer_delivery(own public.export_jobs) RETURNS TABLE(newer_job uuid, arrived boolean)
@@ -3372,6 +3949,33 @@ BEGIN
     END LOOP;
 END $$;
 
+-- Records what a job's builder was given, and returns the latest earlier delivery with the same content that has left
+-- or still can.
+CREATE FUNCTION public.note_content(named uuid, attempt uuid, content bytea) RETURNS TABLE(earlier_job uuid, earlier_key text)
+    LANGUAGE plpgsql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+DECLARE
+    own export_jobs := (SELECT one FROM export_jobs AS one WHERE id = named AND attempt_id = attempt AND status = 'Running');
+BEGIN
+    IF own.id IS NULL THEN
+        RETURN;
+    END IF;
+    -- Of two jobs that have the same content at the same moment, the second sees the first.
+    PERFORM pg_advisory_xact_lock(hashtextextended(content::text, 3));
+    INSERT INTO content_digests AS noted (job_id, destination_id, digest) VALUES (own.id, own.destination_id, content)
+    ON CONFLICT (job_id) DO UPDATE SET digest = excluded.digest, noted_at = excluded.noted_at WHERE noted.digest <> excluded.digest;
+    RETURN QUERY
+    SELECT job.id, job.delivery_key
+    FROM content_digests AS other CROSS JOIN LATERAL (SELECT * FROM export_jobs WHERE id = other.job_id OFFSET 0) AS job
+    WHERE other.destination_id = own.destination_id AND other.digest = content AND job.delivery_key <> own.delivery_key
+      AND other.noted_at < (SELECT noted_at FROM content_digests WHERE job_id = own.id)
+      AND (job.status NOT IN ('Canceled', 'Rejected', 'Stopped') OR set_has_begun(job.id))
+    ORDER BY other.noted_at DESC LIMIT 1;
+END $$;
+REVOKE ALL ON FUNCTION note_content(named uuid, attempt uuid, content bytea) FROM PUBLIC;
+GRANT ALL ON FUNCTION note_content TO waybill_worker;
+
 -- Gives committed events their positions, and answers with the highest.
 CREATE FUNCTION public.number_events(most integer) RETURNS bigint
     LANGUAGE plpgsql SECURITY DEFINER
@@ -3410,7 +4014,8 @@ CREATE FUNCTION public.numbered_deliveries(destination uuid) RETURNS TABLE(job u
     FROM public.turns AS turn
     JOIN public.export_jobs AS original ON original.id = turn.original_job_id
     CROSS JOIN LATERAL (
-        SELECT bool_or(status = 'Completed') AS delivered, bool_or(status = 'Running' OR expected_file_name IS NOT NULL) AS named
+        SELECT bool_or(status = 'Completed') AS delivered,
+               bool_or(status = 'Running' OR expected_file_name IS NOT NULL OR EXISTS (SELECT FROM public.kept_files WHERE job_id = id)) AS named
         FROM public.export_jobs WHERE tenant_id = original.tenant_id AND delivery_key = original.delivery_key) AS key
     WHERE turn.destination_id = destination AND turn.serial IS NOT NULL
 $$;
@@ -3436,17 +4041,24 @@ CREATE FUNCTION public.open_problem() RETURNS trigger
     LANGUAGE plpgsql SECURITY DEFINER
     SET search_path TO 'pg_catalog', 'public', 'pg_temp'
     AS $$
+DECLARE
+    own export_jobs := (SELECT one FROM export_jobs AS one WHERE id = NEW.job_id);
 BEGIN
-    -- A deadline that passes does not bring back what a person has dismissed.
-    IF NEW.type = 'job.deadline_missed'
-       AND (SELECT state FROM delivery_state(NEW.tenant_id, NEW.detail ->> 'delivery_key')) IN ('dismissed', 'delivered') THEN
+    -- Neither a deadline that passes nor the end of the rest of a set brings back what a person has dismissed.
+    IF (NEW.type = 'job.deadline_missed' OR own.rejection ->> 'code' = 'set_incomplete')
+       AND (SELECT state FROM delivery_state(NEW.tenant_id, owed_key(own))) IN ('dismissed', 'delivered') THEN
         RETURN NULL;
     END IF;
     -- The update locks the row, so that the problem is not closed for the state that the delivery had before.
-    INSERT INTO problems (tenant_id, destination_id, delivery_key) VALUES (NEW.tenant_id, NEW.destination_id, NEW.detail ->> 'delivery_key')
+    INSERT INTO problems (tenant_id, destination_id, delivery_key) VALUES (NEW.tenant_id, NEW.destination_id, owed_key(own))
     ON CONFLICT (tenant_id, delivery_key) WHERE closed_at IS NULL DO UPDATE SET raised_at = excluded.raised_at;
     RETURN NULL;
 END $$;
+
+-- The key under which people see the delivery of a job. For a member, it is the key of its set.
+CREATE FUNCTION public.owed_key(job public.export_jobs) RETURNS text
+    LANGUAGE sql STABLE
+    RETURN COALESCE((SELECT export_jobs.delivery_key FROM public.export_jobs WHERE (export_jobs.id = (owed_key.job).member_of)), (job).delivery_key);
 
 -- Copies the job's destination into a new look.
 CREATE FUNCTION public.place_look() RETURNS trigger
@@ -3632,6 +4244,35 @@ END $$;
 REVOKE ALL ON FUNCTION release_turn(job uuid, who text, OUT released boolean, OUT number bigint, OUT given_back boolean) FROM PUBLIC;
 GRANT ALL ON FUNCTION release_turn TO waybill_api;
 
+-- Gives up the kept files of a delivery before their time, with its uploaded file. The next sweep erases their content.
+CREATE FUNCTION public.remove_kept_files(named uuid) RETURNS text
+    LANGUAGE plpgsql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+DECLARE
+    original export_jobs := (SELECT one FROM export_jobs AS one WHERE id = (SELECT coalesce(member_of, replaces_job_id, id) FROM export_jobs WHERE id = named));
+    stored uuid[];
+BEGIN
+    -- A statement of its own, so that the next one sees every job that was created before the locks.
+    stored := ARRAY(SELECT id FROM uploads WHERE removed_at IS NULL AND id IN (
+                        SELECT unnest(ARRAY[upload_id, clear_upload_id]) FROM export_jobs AS job JOIN kept_files ON job_id = job.id
+                        WHERE job.member_of = original.id OR (job.tenant_id, job.delivery_key) = (original.tenant_id, original.delivery_key))
+                    ORDER BY id FOR UPDATE);
+    IF cardinality(stored) = 0 THEN
+        RETURN 'NotKept';
+    ELSIF installation_is_held() THEN
+        RETURN 'Held';
+    ELSIF EXISTS (SELECT FROM kept_files AS kept WHERE upload_id = ANY (stored) AND kept_file_is_needed(kept)) THEN
+        RETURN 'StillNeeded';
+    END IF;
+    UPDATE uploads SET removed_at = clock_timestamp(), review_at = clock_timestamp()
+    WHERE id = ANY (stored || (SELECT upload_id FROM deliveries WHERE tenant_id = original.tenant_id AND delivery_key = original.delivery_key))
+      AND removed_at IS NULL;
+    RETURN 'Removed';
+END $$;
+REVOKE ALL ON FUNCTION remove_kept_files(named uuid) FROM PUBLIC;
+GRANT ALL ON FUNCTION remove_kept_files TO waybill_api;
+
 -- Marks and returns the uploads that nothing can need any more.
 CREATE FUNCTION public.retire_uploads(keep interval, with_bucket boolean) RETURNS SETOF public.uploads
     LANGUAGE plpgsql SECURITY DEFINER
@@ -3645,20 +4286,16 @@ BEGIN
                  WHERE review_at <= statement_timestamp() AND (with_bucket OR NOT in_bucket) AND NOT (SELECT installation_is_held())
                  ORDER BY review_at LIMIT 1000 FOR UPDATE SKIP LOCKED);
     UPDATE uploads
-    SET review_at = clock_timestamp() + least(keep, '1 hour'),
-        removed_at = coalesce(removed_at, CASE WHEN NOT coalesce((
-            SELECT CASE
-                WHEN bool_or(job.purged_at IS NOT NULL) THEN false
-                WHEN bool_or(job.status IN ('Queued', 'Running', 'Delivering', 'OutcomeUnknown')
-                             OR EXISTS (SELECT FROM looks WHERE job_id = job.id AND ended_at IS NULL)) THEN true
-                -- A person may yet correct it, and replace it.
-                WHEN bool_or(job.status = 'Completed')
-                    THEN max(coalesce(job.publish_intended_at, job.created_at)) + keep > clock_timestamp()
-                ELSE bool_or(job.id = key.original_job_id
-                             AND (job.failure_reason <> 'FinalNameOccupied' OR EXISTS (SELECT FROM blocking_file(job)))) END
-            FROM deliveries AS key JOIN export_jobs AS job USING (tenant_id, delivery_key)
-            WHERE key.upload_id = uploads.id), false) THEN clock_timestamp() END)
-    WHERE id = ANY (due);
+    SET review_at = coalesce(CASE WHEN removed_at IS NULL THEN next.at END, clock_timestamp() + least(keep, '1 hour')),
+        removed_at = coalesce(removed_at, CASE WHEN next.at IS NULL THEN clock_timestamp() END)
+    FROM (SELECT upload, least(
+              CASE WHEN upload_is_needed(upload, keep) THEN clock_timestamp() + least(keep, '1 hour') END,
+              (SELECT until FROM kept_until(upload) AS until WHERE until > clock_timestamp()),
+              -- Most deliveries settle soon, so a young file is reviewed often.
+              (SELECT clock_timestamp() + least(clock_timestamp() - max(built_at), '1 hour') FROM kept_files AS kept
+               WHERE upload IN (upload_id, clear_upload_id) AND kept_file_is_needed(kept) HAVING count(*) > 0)) AS at
+          FROM unnest(due) AS upload) AS next
+    WHERE id = next.upload;
     RETURN QUERY SELECT * FROM uploads WHERE id = ANY (due) AND removed_at IS NOT NULL;
 END $$;
 REVOKE ALL ON FUNCTION retire_uploads(keep interval, with_bucket boolean) FROM PUBLIC;
@@ -3728,6 +4365,59 @@ BEGIN
                    WHERE id = destination AND rules ? 'serial' AND NOT public.history_is_known(NULL, known_system, known_timeline, true));
 END $$;
 
+-- The person who has canceled or dismissed a set. It then ends as soon as one of its files has failed.
+CREATE FUNCTION public.set_given_up_by(of_set uuid) RETURNS text
+    LANGUAGE plpgsql STABLE SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+DECLARE
+    own export_jobs := (SELECT one FROM export_jobs AS one WHERE id = of_set);
+BEGIN
+    RETURN (SELECT person FROM (
+                SELECT requested_by, recorded_at
+                FROM export_jobs AS one JOIN cancellation_requests AS request ON request.tenant_id = one.tenant_id AND request.job_id = one.id
+                WHERE one.tenant_id = own.tenant_id AND one.delivery_key = own.delivery_key
+                UNION ALL
+                SELECT dismissed_by, closed_at FROM problems
+                WHERE tenant_id = own.tenant_id AND delivery_key = own.delivery_key AND closed_as = 'dismissed' AND state = 'failed'
+            ) AS said (person, at)
+            -- A person's replacement afterwards is the later word.
+            WHERE NOT EXISTS (SELECT FROM jobs_of_set(of_set)
+                              WHERE (job).replaces_job_id IS NOT NULL AND (job).standing_order_id IS NULL AND (job).created_at > said.at)
+            ORDER BY at DESC LIMIT 1);
+END $$;
+REVOKE ALL ON FUNCTION set_given_up_by(of_set uuid) FROM PUBLIC;
+GRANT ALL ON FUNCTION set_given_up_by TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
+    waybill_recovery, waybill_worker;
+
+-- True if a member of the set has reached the partner, or may have.
+CREATE FUNCTION public.set_has_begun(of_set uuid) RETURNS boolean
+    LANGUAGE plpgsql STABLE
+    AS $$
+BEGIN
+    RETURN EXISTS (SELECT FROM public.export_jobs AS member
+                   WHERE member_of = of_set
+                     AND (status IN ('Delivering', 'Completed', 'OutcomeUnknown')
+                          OR (delivery_authorized_at IS NOT NULL AND public.may_have_arrived(member))));
+END $$;
+
+-- True if a file of the set will never leave, so that the set cannot be completed.
+CREATE FUNCTION public.set_has_ended(of_set uuid) RETURNS boolean
+    LANGUAGE plpgsql STABLE
+    AS $$
+BEGIN
+    RETURN EXISTS (SELECT FROM public.jobs_of_set(of_set)
+                   WHERE (job).status IN ('Canceled', 'Rejected', 'Stopped') OR (job).stop_request_id IS NOT NULL);
+END $$;
+
+-- The original job of the set to which this job belongs, as a member or as the set's own job. Null outside a set.
+CREATE FUNCTION public.set_of(job public.export_jobs) RETURNS uuid
+    LANGUAGE plpgsql STABLE
+    AS $$
+BEGIN
+    RETURN coalesce(job.member_of, (SELECT member_of FROM public.export_jobs WHERE member_of = coalesce(job.replaces_job_id, job.id) LIMIT 1));
+END $$;
+
 -- The claims of a job that count against max_attempts: all but those that a host gave back for a reason of its own.
 CREATE FUNCTION public.spent_attempts(job uuid, attempt_count integer) RETURNS integer
     LANGUAGE sql STABLE
@@ -3795,7 +4485,9 @@ BEGIN
     ELSIF EXISTS (SELECT FROM deliveries AS key JOIN uploads ON uploads.id = key.upload_id
                   WHERE key.tenant_id = failed.tenant_id AND key.delivery_key = failed.delivery_key AND removed_at IS NOT NULL)
           OR EXISTS (SELECT FROM turns
-                     WHERE original_job_id = coalesce(failed.replaces_job_id, failed.id) AND released_by IS NOT NULL) THEN
+                     WHERE original_job_id = coalesce(failed.replaces_job_id, failed.id) AND released_by IS NOT NULL)
+          OR (coalesce(failed.resends, set_of(failed)) IS NOT NULL
+              AND (NOT EXISTS (SELECT FROM file_for_replacement(failed.tenant_id, failed.delivery_key)) OR set_has_ended(set_of(failed)))) THEN
         verdict := 'not_replaceable';
     ELSIF failed.publish_intended_at IS NOT NULL OR failed.failure_reason NOT IN ('AttemptsExhausted', 'NotDelivered') THEN
         verdict := 'may_have_arrived';
@@ -3954,6 +4646,26 @@ CREATE FUNCTION public.unsent_deliveries(destination uuid) RETURNS TABLE(origina
    WHERE ((failed.destination_id = unsent_deliveries.destination) AND (failed.status = 'Failed'::text) AND public.is_unsent(failed.*));
 END;
 
+-- True while the job that came with this file, or a replacement, may still need it.
+CREATE FUNCTION public.upload_is_needed(upload uuid, keep interval) RETURNS boolean
+    LANGUAGE plpgsql STABLE
+    AS $$
+BEGIN
+    RETURN coalesce((
+        SELECT CASE
+            WHEN bool_or(job.purged_at IS NOT NULL) THEN false
+            WHEN bool_or(job.status IN ('Queued', 'Running', 'Delivering', 'OutcomeUnknown')
+                         OR EXISTS (SELECT FROM looks WHERE job_id = job.id AND ended_at IS NULL)) THEN true
+            -- A person may yet correct it, and replace it.
+            WHEN bool_or(job.status = 'Completed')
+                THEN max(coalesce(job.publish_intended_at, job.created_at)) + keep > clock_timestamp()
+            ELSE bool_or(job.id = key.original_job_id
+                         AND (job.failure_reason <> 'FinalNameOccupied' OR EXISTS (SELECT FROM blocking_file(job)))) END
+        FROM deliveries AS key JOIN export_jobs AS job USING (tenant_id, delivery_key)
+        WHERE key.upload_id = upload), false);
+END $$;
+REVOKE ALL ON FUNCTION upload_is_needed(upload uuid, keep interval) FROM PUBLIC;
+
 -- Says whose token this is, and notes its use once a minute. Hosts without the API need it to guard their metrics.
 CREATE FUNCTION public.use_token(digest bytea) RETURNS TABLE(id uuid, name text, grants jsonb, valid boolean)
     LANGUAGE plpgsql SECURITY DEFINER
@@ -4002,6 +4714,10 @@ BEGIN
     wake AS (
         INSERT INTO outbox (message_id, kind, job_id, created_at) SELECT message_id, 'ExportReady', id, clock_timestamp() FROM message)
     INSERT INTO outbox_claims (message_id, priority, ready_at) SELECT message_id, priority, clock_timestamp() FROM message;
+    -- The job of a set sends its file last.
+    PERFORM wake_set(oldest.id)
+    FROM (SELECT id FROM export_jobs WHERE destination_id = destination AND status = 'Queued' ORDER BY created_at, id LIMIT 1) AS oldest
+    WHERE EXISTS (SELECT FROM export_jobs WHERE member_of = oldest.id);
 END $$;
 REVOKE ALL ON FUNCTION wake_next(destination uuid) FROM PUBLIC;
 
@@ -4023,6 +4739,17 @@ BEGIN
     RETURN NULL;
 END $$;
 
+-- Wakes the first queued job of a set. When that job ends, it wakes the next.
+CREATE FUNCTION public.wake_set(of_set uuid) RETURNS void
+    LANGUAGE plpgsql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+BEGIN
+    PERFORM wake_job(id) FROM (SELECT (job).id FROM jobs_of_set(of_set) WHERE (job).status = 'Queued' ORDER BY place LIMIT 1) AS next;
+END $$;
+REVOKE ALL ON FUNCTION wake_set(of_set uuid) FROM PUBLIC;
+GRANT ALL ON FUNCTION wake_set TO waybill_api;
+
 -- True if a cancellation is recorded for any job of this job's key, whatever the answer to it was.
 CREATE FUNCTION public.was_canceled(job public.export_jobs) RETURNS boolean
     LANGUAGE plpgsql STABLE SECURITY DEFINER
@@ -4031,7 +4758,8 @@ CREATE FUNCTION public.was_canceled(job public.export_jobs) RETURNS boolean
 BEGIN
     RETURN EXISTS (SELECT FROM export_jobs AS other
                    JOIN cancellation_requests AS request ON request.tenant_id = other.tenant_id AND request.job_id = other.id
-                   WHERE other.tenant_id = job.tenant_id AND other.delivery_key = job.delivery_key);
+                   WHERE other.tenant_id = job.tenant_id AND other.delivery_key = job.delivery_key)
+        OR (job.member_of IS NOT NULL AND set_given_up_by(job.member_of) IS NOT NULL);
 END $$;
 REVOKE ALL ON FUNCTION was_canceled(job export_jobs) FROM PUBLIC;
 GRANT ALL ON FUNCTION was_canceled TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,

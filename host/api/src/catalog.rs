@@ -5,7 +5,7 @@ use waybill_operations::OperationError;
 use crate::operation::{Endpoint, Result};
 use crate::requests::{
     access, audit, bulk, database, decisions, destinations, holds, installation, job_changes, job_reads, notifications,
-    outbox, overview, owed, partners, periods, replacements, schedules, serial,
+    outbox, overview, owed, partners, periods, replacements, resends, schedules, serial,
 };
 
 /// All operations, in the order in which the API's documentation lists them.
@@ -27,6 +27,7 @@ pub static ENDPOINTS: &[Endpoint] = &[
     Endpoint::of::<job_reads::DownloadHistory>(),
     Endpoint::of::<job_reads::FollowEvents>(),
     Endpoint::of::<replacements::ReplaceJob>(),
+    Endpoint::of::<resends::ResendJob>(),
     Endpoint::of::<replacements::AdoptFile>(),
     Endpoint::of::<replacements::ReplaceUnsent>(),
     Endpoint::of::<replacements::ShowStandingOrder>(),

@@ -4,19 +4,19 @@
 
 use std::sync::Arc;
 
-use waybill_plugin::{BuiltFile, RedactionSet};
+use waybill_plugin::RedactionSet;
 use waybill_remote::{Names, Reader, ServerProof, Session};
 use waybill_rules::job::evidence::{Evidence, Receipt};
 use waybill_rules::job::facts::FileFacts;
-use waybill_rules::job::portable_name;
 use waybill_rules::job::status::FailureReason;
 use waybill_rules::job::verdict::SendDecision;
 use waybill_spool::SpoolFile;
 
+use super::build_file::ReadyFile;
 use super::context::AttemptContext;
 use super::early_end::{call_failed, failed, stopped};
 use super::record::{AttemptEnd, AttemptRecord, Authorization, FinalNameLocation, ReleaseReason};
-use super::{name_check, reused_name, server_check};
+use super::{file_names, name_check, reused_name, server_check};
 
 /// The file and the names that cutoff 2 authorizes.
 pub(super) struct PreparedDelivery {
@@ -36,13 +36,12 @@ pub(super) async fn run(
     context: &AttemptContext,
     record: &dyn AttemptRecord,
     session: &Session,
-    built: BuiltFile,
+    ready: ReadyFile,
 ) -> Result<PreparedDelivery, AttemptEnd> {
-    let name = context.bundle.final_name(&context.destination, &context.job, context.stop.token()).await;
-    let name = name.map_err(|error| call_failed(context, "naming", error))?;
-    let BuiltFile { file, handed, .. } = built;
+    let ReadyFile { file, name, handed } = ready;
+    let name = file_names::final_name(context, name).await?;
     let expected = FileFacts { name, bytes: file.bytes(), sha256: file.sha256() };
-    let names = Arc::new(mint_names(context, &expected.name)?);
+    let names = Arc::new(file_names::mint(context, &expected.name)?);
     let location = locate(context, session, &expected.name)?;
     let holder = reused_name::previous_holder(record, &location).await?;
     // Some servers remove a file when it is read, so the server check must come before any read.
@@ -66,25 +65,6 @@ pub(super) async fn run(
     let authorized = authorize(record, &prepared).await;
     reused_name::wait_if_taken_meanwhile(record, &prepared.location, holder.as_ref(), authorized).await?;
     Ok(prepared)
-}
-
-/// Makes every name that this attempt may touch from the manifest's patterns.
-fn mint_names(context: &AttemptContext, final_name: &str) -> Result<Names, AttemptEnd> {
-    let manifest = &context.bundle.manifest;
-    let (key, attempt) = (&context.job.delivery_key, context.job.attempt.to_string());
-    let names = Names::mint(&manifest.contract, Some(&manifest.names.temporary), final_name, key, &attempt)
-        .map_err(|error| failed(FailureReason::BuildFailed, error.to_string()))?;
-    for name in
-        [&names.final_name].into_iter().chain(&names.temporary).chain(names.auxiliary.iter().map(|file| &file.name))
-    {
-        if let Some(why) = portable_name::problem(name).filter(|_| !manifest.contract.any_names) {
-            return Err(failed(
-                FailureReason::BuildFailed,
-                format!("the name {name:?} {why}; {}", portable_name::REMEDY),
-            ));
-        }
-    }
-    Ok(names)
 }
 
 /// Observes the final name while a stop request can still win. The recorded baseline comes after cutoff 2.

@@ -1,45 +1,90 @@
-//! The first step: the builder plugin writes the file into the spool.
+//! The first step: the job's file comes into the spool. The builder plugin writes it, unless the job sends a kept file.
 
-use waybill_plugin::BuiltFile;
+use std::sync::Arc;
+
+use waybill_plugin::{BuiltDelivery, RedactionSet, build_delivery};
 use waybill_rules::export_size::Size;
-use waybill_rules::job::remedy::Remedy;
+use waybill_rules::job::status::FailureReason;
+use waybill_spool::SpoolFile;
 
 use super::context::AttemptContext;
-use super::early_end::{call_failed, stopped};
-use super::record::{AttemptEnd, AttemptRecord, ReleaseReason};
+use super::early_end::{call_failed, failed, stopped};
+use super::record::{AttemptEnd, AttemptRecord, FilePlan};
+use super::{file_names, leftovers};
 
-/// Builds the file and checks that it may be sent. The returned context includes the job's inputs.
+/// The file that this attempt sends.
+pub(super) struct ReadyFile {
+    pub file: SpoolFile,
+    /// The final name, if the file has one already.
+    pub name: Option<String>,
+    /// The values that the builder received, which must be redacted from what a plugin reports.
+    pub handed: Arc<RedactionSet>,
+}
+
+/// Gets the file and checks that it may be sent. The returned context includes the job's inputs.
 pub(super) async fn prepare(
     context: &AttemptContext,
     record: &dyn AttemptRecord,
-) -> Result<(AttemptContext, BuiltFile), AttemptEnd> {
-    let inputs = context.stop.token().run_until_cancelled(record.inputs(&context.resources.spool)).await;
-    let inputs = inputs.ok_or_else(|| stopped(context, "building"))??;
+) -> Result<(AttemptContext, ReadyFile), AttemptEnd> {
     let mut context = context.clone();
-    if let Some(inputs) = inputs {
+    if let Some(inputs) = unless_stopped(&context, record.inputs(&context.resources.spool)).await? {
         context.destination = context.destination.for_job(inputs).into();
     }
-    let (built, content_bytes) = build(&context).await?;
-    let rows = (!context.destination.sends_unchanged()).then_some(built.rows);
-    let size = Size { rows, bytes: content_bytes };
+    let ready = match unless_stopped(&context, record.plan(&context.resources.spool)).await? {
+        FilePlan::SendKept { file, name } => ReadyFile { file, name: Some(name), handed: Arc::default() },
+        FilePlan::Build { compares_content, may_keep } => {
+            let built = build(&context, compares_content).await?;
+            admit_and_keep(&context, record, built, may_keep).await?
+        }
+    };
+    Ok((context, ready))
+}
+
+async fn build(context: &AttemptContext, wants_digest: bool) -> Result<BuiltDelivery, AttemptEnd> {
+    let AttemptContext { bundle, destination, job, stop, resources } = context;
+    let built = Box::pin(build_delivery(bundle, destination, job, &resources.spool, wants_digest, stop.token())).await;
+    let built = built.map_err(|error| call_failed(context, "building", error))?;
+    for one in &built.files {
+        tracing::info!(job = %job.id, attempt = %job.attempt, rows = one.rows.unwrap_or(0), bytes = one.file.bytes(), "file built");
+    }
+    Ok(built)
+}
+
+/// Only a single file comes out of this. The record returns a set to the queue, from where its files leave one by one.
+async fn admit_and_keep(
+    context: &AttemptContext,
+    record: &dyn AttemptRecord,
+    mut built: BuiltDelivery,
+    may_keep: bool,
+) -> Result<ReadyFile, AttemptEnd> {
+    let size = Size {
+        rows: built.files.iter().filter_map(|one| one.rows).reduce(u64::saturating_add),
+        bytes: built.files.iter().map(|one| one.content_bytes).sum(),
+    };
     let overwrites = context.bundle.manifest.contract.overwrites_last.is_some()
         || context.job.replacement.as_ref().is_some_and(|one| one.overwrite_agreed);
     record.admit(size, overwrites).await?;
-    Ok((context, built))
+    if may_keep || built.files.iter().any(|one| one.member.is_some()) {
+        // A name that cannot be used fails the job now, before a person approves it or the first file of a set leaves.
+        for one in &mut built.files {
+            let name = file_names::final_name(context, one.name.take()).await?;
+            one.name = Some(file_names::mint(context, &name)?.final_name);
+        }
+        leftovers::check(context, record, &built).await?;
+        unless_stopped(context, record.keep(&built)).await?;
+    }
+    match <[_; 1]>::try_from(built.files) {
+        Ok([one]) => Ok(ReadyFile { file: one.file, name: one.name, handed: built.handed }),
+        Err(_) => Err(failed(
+            FailureReason::BuildFailed,
+            "a set of files can be sent only by a host that stores them".to_owned(),
+        )),
+    }
 }
 
-/// Returns the file as it will be sent, and the size of its content in bytes.
-async fn build(context: &AttemptContext) -> Result<(BuiltFile, u64), AttemptEnd> {
-    let limit_bytes = context.bundle.manifest.limits.output_bytes();
-    let draft = context.resources.spool.create(limit_bytes).map_err(|error| {
-        AttemptEnd::Released(ReleaseReason::Host { why: error.to_string(), remedy: Remedy::AnotherAttempt })
-    })?;
-    let AttemptContext { bundle, destination, job, stop, .. } = context;
-    match bundle.build_measured(destination, job, draft, stop.token()).await {
-        Ok((built, content_bytes)) => {
-            tracing::info!(job = %context.job.id, attempt = %context.job.attempt, rows = built.rows, bytes = built.file.bytes(), "file built");
-            Ok((built, content_bytes))
-        }
-        Err(error) => Err(call_failed(context, "building", error)),
-    }
+async fn unless_stopped<T>(
+    context: &AttemptContext,
+    step: impl Future<Output = Result<T, AttemptEnd>>,
+) -> Result<T, AttemptEnd> {
+    context.stop.token().run_until_cancelled(step).await.ok_or_else(|| stopped(context, "building"))?
 }

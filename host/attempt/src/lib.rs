@@ -14,6 +14,8 @@
 
 // The steps up to cutoff 2, in order. `authorize` runs the two checks first.
 mod build_file;
+mod file_names;
+mod leftovers;
 
 mod connect;
 
@@ -57,8 +59,8 @@ pub use later_look::{
     remove_unless_published,
 };
 pub use record::{
-    AttemptEnd, AttemptRecord, Authorization, DeliveryResult, EarlierAttempt, FinalNameLocation, KnownServer,
-    LastWrite, RecordError, ReleaseReason,
+    AttemptEnd, AttemptRecord, Authorization, DeliveryResult, EarlierAttempt, EarlierMember, FilePlan,
+    FinalNameLocation, KnownServer, LastWrite, RecordError, ReleaseReason,
 };
 pub use stop::{StopReason, StopSignal};
 

@@ -24,6 +24,22 @@ pub trait AttemptRecord: Fence + Journal {
         Box::pin(async { Ok(None) })
     }
 
+    /// Says where the job's file comes from. A kept file is fetched into the spool.
+    fn plan<'a>(&'a self, _: &'a waybill_spool::Spool) -> BoxFuture<'a, Result<FilePlan, AttemptEnd>> {
+        Box::pin(async { Ok(FilePlan::Build { compares_content: false, may_keep: false }) })
+    }
+
+    /// Lists the files of the set that the destination has built last.
+    fn last_set(&self) -> BoxFuture<'_, Result<Vec<EarlierMember>, RecordError>> {
+        Box::pin(async { Ok(Vec::new()) })
+    }
+
+    /// Stores the built files, which all have their names, if the destination's rules or a set need that. It ends the
+    /// attempt if the job must now wait for an approval or for the members of its set.
+    fn keep<'a>(&'a self, _: &'a waybill_plugin::BuiltDelivery) -> BoxFuture<'a, Result<(), AttemptEnd>> {
+        Box::pin(async { Ok(()) })
+    }
+
     /// Checks that an export of this size may be sent now.
     fn admit(&self, _: waybill_rules::export_size::Size, _overwrites: bool) -> BoxFuture<'_, Result<(), AttemptEnd>> {
         Box::pin(async { Ok(()) })
@@ -107,6 +123,24 @@ pub trait AttemptRecord: Fence + Journal {
     ) -> BoxFuture<'a, Result<(), RecordError>>;
     /// Makes the attempt's last write, which ends the job or returns it to the queue.
     fn finish<'a>(&'a self, end: &'a AttemptEnd) -> BoxFuture<'a, LastWrite>;
+}
+
+/// Where the file of an attempt comes from.
+#[derive(Debug, Clone)]
+pub enum FilePlan {
+    /// The builder makes it. With `may_keep`, the file is named at once and passed to [`AttemptRecord::keep`].
+    Build { compares_content: bool, may_keep: bool },
+    /// The job must send exactly these bytes under this name.
+    SendKept { file: waybill_spool::SpoolFile, name: String },
+}
+
+/// A file of an earlier set.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct EarlierMember {
+    pub name: String,
+    /// Its name as `partner.toml` writes it, which the parts of a split member share.
+    pub member: String,
+    pub delivery_key: String,
 }
 
 /// The record could not be read or written.
@@ -193,7 +227,7 @@ impl From<RecordError> for AttemptEnd {
 /// Why a job returns to the queue before cutoff 2.
 #[derive(Debug)]
 pub enum ReleaseReason {
-    /// The file is too small or too late. Policy decides what follows.
+    /// The file is too small or too late, or it is kept and waits. Policy decides what follows.
     Withheld {
         why: String,
     },

@@ -6,6 +6,7 @@
 
 mod conditions;
 mod end;
+mod kept_files;
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -14,15 +15,17 @@ use futures::future::BoxFuture;
 use tokio::sync::Mutex;
 use uuid::Uuid;
 use waybill_attempt::{
-    AttemptEnd, AttemptRecord, Authorization, EarlierAttempt, FinalNameLocation, KnownServer, LastWrite, RecordError,
+    AttemptEnd, AttemptRecord, Authorization, EarlierAttempt, EarlierMember, FilePlan, FinalNameLocation, KnownServer,
+    LastWrite, RecordError,
 };
-use waybill_plugin::JobInputs;
+use waybill_plugin::{BuiltDelivery, JobInputs};
 use waybill_remote::{CheckResult, Journal, ServerFacts};
 use waybill_rules::export_size::Size;
 use waybill_rules::job::contract::Contract;
 use waybill_rules::job::evidence::{Answer, Evidence, PublishForm, Receipt};
 use waybill_rules::job::facts::FileFacts;
 use waybill_rules::job::on_record::{AttemptOnRecord, KeyHistory, NameHolder};
+use waybill_rules::keeping::KeepingRules;
 use waybill_spool::Spool;
 use waybill_store::{self as store, CheckedServer, FinishedCheck, Pool, ServerFindings, StoreError, Write};
 use waybill_telemetry::log::error_chain;
@@ -80,6 +83,11 @@ pub struct JobRecord {
     /// The job's conditions as they were read before the claim.
     pub conditions: waybill_rules::policy::Conditions,
     pub uploads: waybill_uploads::Uploads,
+    pub keeping: KeepingRules,
+    /// Why the export is too small to leave without an approval, where its file is kept for that.
+    pub too_small: std::sync::OnceLock<String>,
+    /// The store for kept files failed, so the job is tried again only after a delay.
+    pub waits_for_store: AtomicBool,
     pub rows: std::sync::OnceLock<Option<u64>>,
     pub fence_asked: AtomicBool,
     /// The receipt shows that the temporary file may still be there.
@@ -107,6 +115,24 @@ impl Journal for JobRecord {
 impl AttemptRecord for JobRecord {
     fn inputs<'a>(&'a self, spool: &'a Spool) -> BoxFuture<'a, Result<Option<JobInputs>, AttemptEnd>> {
         Box::pin(async { self.read_inputs(spool).await.map(Some) })
+    }
+
+    fn plan<'a>(&'a self, spool: &'a Spool) -> BoxFuture<'a, Result<FilePlan, AttemptEnd>> {
+        Box::pin(self.plan_file(spool))
+    }
+
+    fn last_set(&self) -> BoxFuture<'_, Result<Vec<EarlierMember>, RecordError>> {
+        Box::pin(async {
+            let files = store::kept_files::files_of_last_set(&self.pool, self.destination, self.job).await;
+            let files = files.map_err(record_error)?.into_iter();
+            Ok(files
+                .map(|one| EarlierMember { name: one.name, member: one.member, delivery_key: one.delivery_key })
+                .collect())
+        })
+    }
+
+    fn keep<'a>(&'a self, built: &'a BuiltDelivery) -> BoxFuture<'a, Result<(), AttemptEnd>> {
+        Box::pin(self.keep_files(built))
     }
 
     fn admit(&self, size: Size, overwrites: bool) -> BoxFuture<'_, Result<(), AttemptEnd>> {
@@ -185,9 +211,11 @@ impl AttemptRecord for JobRecord {
     fn history<'a>(&'a self, place: &'a FinalNameLocation) -> BoxFuture<'a, Result<KeyHistory, RecordError>> {
         Box::pin(async move {
             let place = final_place(place);
-            self.with_retries(|| store::key_history_at(&self.pool, self.job, self.attempt, place))
-                .await
-                .map_err(record_error)
+            let read = self.with_retries(|| store::key_history_at(&self.pool, self.job, self.attempt, place)).await;
+            let mut history = read.map_err(record_error)?;
+            // A resend needs a free name. It never replaces the file that we delivered last, which may be a newer one.
+            history.last.take_if(|_| self.conditions.resends.is_some());
+            Ok(history)
         })
     }
 

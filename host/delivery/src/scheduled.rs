@@ -27,6 +27,13 @@ pub(crate) async fn choose_host(
     facts: &PolicyFacts,
     served: Option<&ServedDestination>,
 ) -> Result<HostChoice, StoreError> {
+    // A kept file needs no query, and its scope was judged before it was built.
+    if let Some(served) = served.filter(|_| facts.conditions.fixed_file().is_some()) {
+        return Ok(HostChoice::Here(Some(Box::new(DestinationRules {
+            scope: None,
+            ..served.destination.rules.clone()
+        }))));
+    }
     let has_period = PERIOD.iter().any(|bound| facts.scope.get(bound).is_some());
     // Policy ends a job that is too late, whatever its queries are.
     let Some(ServedDestination { destination, .. }) =

@@ -216,12 +216,13 @@ impl WakeupHandler {
                 }
                 let span =
                     trace::continued(tracing::info_span!("attempt", job = %job.id), facts.trace_parent.as_deref());
-                self.run_attempt(*job, served, &facts).instrument(span).await;
+                let last_write = self.run_attempt(*job, served, &facts).instrument(span).await;
                 self.release_session(facts.destination, slot).await;
-                if facts.conditions.order.is_some()
-                    && let Err(error) = store::hint_outbox(&self.pool).await
-                {
-                    tracing::debug!(%error, "the next job in the order is woken a little later");
+                let may_wake_others = facts.conditions.order.is_some()
+                    || facts.conditions.set.is_some()
+                    || last_write == Some(LastWrite::Written(Status::Queued));
+                if may_wake_others && let Err(error) = store::hint_outbox(&self.pool).await {
+                    tracing::debug!(%error, "the next job of the order or the set is woken a little later");
                 }
             }
         }
@@ -390,7 +391,7 @@ impl WakeupHandler {
     }
 
     /// Runs the attempt, from the confirmed claim to its last write.
-    async fn run_attempt(&self, job: ClaimedJob, served: ServedDestination, facts: &PolicyFacts) {
+    async fn run_attempt(&self, job: ClaimedJob, served: ServedDestination, facts: &PolicyFacts) -> Option<LastWrite> {
         let ServedDestination { bundle, destination } = served;
         let (stop, began) = (StopSignal::new(), Instant::now());
         let lease = self.keeper.keep(job.id, job.attempt, stop.clone());
@@ -411,6 +412,9 @@ impl WakeupHandler {
             was_unreachable: facts.pause.is_some().into(),
             conditions: facts.conditions.clone(),
             uploads: self.uploads.clone(),
+            keeping: facts.conditions.keeping.with(destination.version().keeping),
+            too_small: std::sync::OnceLock::new(),
+            waits_for_store: false.into(),
             rows: std::sync::OnceLock::new(),
             is_late: false.into(),
             is_overtaken: false.into(),
@@ -433,10 +437,11 @@ impl WakeupHandler {
         };
         let last_write: LastWrite = tokio::select! {
             last_write = run => last_write,
-            () = shutting_down => return,
+            () = shutting_down => return None,
         };
         crate::measure::attempt_ended(&context.destination, &last_write, began.elapsed());
         tracing::debug!(job = %context.job.id, attempt = %context.job.attempt, terminal = ?last_write, "attempt finished");
+        Some(last_write)
     }
 }
 

@@ -44,6 +44,8 @@ pub enum Action {
     ReleaseTurn(JobRef),
     /// Declares that the file which this job failed on is ours to replace.
     Adopt(JobRef),
+    /// Sends the kept bytes of a delivered file once more.
+    Resend(JobRef),
     /// Removes the start time of this version.
     StartNow {
         #[serde(flatten)]
@@ -140,6 +142,7 @@ impl Action {
             | Self::Approve(_)
             | Self::ReleaseTurn(_)
             | Self::Adopt(_)
+            | Self::Resend(_)
             | Self::Replace { .. }
             | Self::EnableDestination { .. } => {
                 vec![Input::Reason, Input::Actor]

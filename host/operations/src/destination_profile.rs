@@ -61,7 +61,7 @@ pub async fn read(pool: &Pool, tenant: Uuid, typed: &str) -> Result<DestinationP
     let terms = store::registered_terms(pool, tenant, id).await?.ok_or_else(absent)?;
     let state = store::destination_state(pool, id).await?.ok_or_else(absent)?;
     let manifest = |pointer| terms.manifest.pointer(pointer).unwrap_or(&Value::Null);
-    let (contract, rules) = (Contract::deserialize(&terms.contract)?, DestinationRules::deserialize(&terms.rules)?);
+    let (contract, rules) = (Contract::deserialize(&terms.contract)?, DestinationRules::from_stored(&terms.rules)?);
     let names = NamePatterns::deserialize(manifest("/names"))?;
     let limits = server_check::limits_of(&terms.manifest)?;
     let check = store::latest_check(pool, id, terms.checked.as_deref().unwrap_or_default()).await?;

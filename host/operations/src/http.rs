@@ -26,6 +26,7 @@ pub fn request(action: &Action) -> String {
         Action::Approve(job) => on("POST", job, "/approvals"),
         Action::ReleaseTurn(job) => on("POST", job, "/releases"),
         Action::Adopt(job) => on("POST", job, "/adoptions"),
+        Action::Resend(job) => on("POST", job, "/resends"),
         Action::Cancel(job) => on("POST", job, "/cancellations"),
         Action::StartNow { job, .. } | Action::Edit { job, .. } => on("PATCH", job, "/terms"),
         Action::Reconcile { job, .. } => on("POST", job, "/reconciliations"),

@@ -8,6 +8,7 @@
 //! write to the partner. What it returns is a report: this crate limits its size and proves nothing with it. No other
 //! crate uses wasmtime.
 
+mod built_delivery;
 mod bundle;
 mod destination;
 mod error;
@@ -16,6 +17,7 @@ mod registry;
 mod rehearsed;
 mod sandbox;
 
+pub use built_delivery::{BuiltDelivery, OutgoingFile, build_delivery};
 pub use bundle::{BuiltFile, Bundle};
 pub use destination::Destination;
 pub use destination::job_inputs::JobInputs;

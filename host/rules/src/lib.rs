@@ -3,7 +3,9 @@
 pub mod access;
 pub mod expected;
 pub mod export_size;
+pub mod file_set;
 pub mod job;
+pub mod keeping;
 pub mod policy;
 pub mod schedule;
 pub mod schedule_warnings;

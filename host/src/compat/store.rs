@@ -20,13 +20,13 @@ pub use waybill_store::{
     Release, Released, ReplacementRefused, Resumed, ServerFindings as Showed, StoreError, SweptJob as Swept, Switch,
     SwitchOutcome as Switched, TakeOverKind as Case, TermsEdit, WakeupHint, WakeupHints, WordsMissing, Write,
     accept_loss, acknowledgment_period, agreement_in_force, all_destinations, append_evidence, attempt_on_record,
-    cancellations_of, claim_look, clear_pause, clock, connect, correct, create_replacement, database_state,
-    destination_state, destinations_of, differing_digests as differ, disable_destination, disabled, edit_terms,
-    edits_of, enable_destination, events_of, fence_earlier, find_check, find_expired, find_job, find_look,
-    find_tenant_job, finish_failed, finish_look, finish_stopped, found, give_back_look, hand_back_wakeup,
-    intend_publish, intend_removal, keep_check, key_history, key_history_at, latest_check, listen_wakeups,
-    mark_attention, migrate, open_attempts, open_earlier_attempts, pause_destination, policy_facts, receive_wakeups,
-    reconcile, reconcile_by_hand, reject, renew, request_cancellation, request_look, resume_destination, settle_wakeup,
+    cancellations_of, claim_look, clear_pause, clock, connect, correct, database_state, destination_state,
+    destinations_of, differing_digests as differ, disable_destination, disabled, edit_terms, edits_of,
+    enable_destination, events_of, fence_earlier, find_check, find_expired, find_job, find_look, find_tenant_job,
+    finish_failed, finish_look, finish_stopped, found, give_back_look, hand_back_wakeup, intend_publish,
+    intend_removal, keep_check, key_history, key_history_at, latest_check, listen_wakeups, mark_attention, migrate,
+    open_attempts, open_earlier_attempts, pause_destination, policy_facts, receive_wakeups, reconcile,
+    reconcile_by_hand, reject, renew, request_cancellation, request_look, resume_destination, settle_wakeup,
     take_probe, wake_waiting, watch_stop,
 };
 
@@ -66,6 +66,13 @@ pub async fn release(pool: &Pool, release: Release) -> Result<Write<Released>, S
 
 pub async fn authorize_delivery(pool: &Pool, delivery: Delivery) -> Result<Authorization, StoreError> {
     store::authorize_delivery(pool, delivery, None).await
+}
+
+pub async fn create_replacement(
+    pool: &Pool,
+    new: NewReplacement,
+) -> Result<Result<(), ReplacementRefused>, StoreError> {
+    store::create_replacement(pool, new, false).await
 }
 
 pub async fn finish_delivery(pool: &Pool, finish: Finish) -> Result<Write<()>, StoreError> {

@@ -10,8 +10,11 @@ use crate::database::statement::run;
 pub async fn last_delivered(pool: &Pool, destination: Uuid) -> Result<Option<Size>, StoreError> {
     let query = sqlx::query!(
         r#"-- store::last_delivered
-           SELECT row_count, coalesce(upload.bytes, expected_file_bytes) AS "bytes!"
+           SELECT coalesce((SELECT sum(kept.row_count)::bigint FROM jobs_of_set(coalesce(recent.replaces_job_id, recent.id))
+                            JOIN kept_files AS kept ON kept.job_id = (job).id), row_count) AS row_count,
+                  coalesce(upload.bytes, expected_file_bytes) AS "bytes!"
            FROM (SELECT * FROM export_jobs WHERE destination_id = $1 AND status = 'Completed' AND expected_file_bytes IS NOT NULL
+                   AND member_of IS NULL AND resends IS NULL
                  ORDER BY created_at DESC LIMIT 100) AS recent
            JOIN deliveries USING (tenant_id, delivery_key) LEFT JOIN uploads AS upload ON upload.id = upload_id
            ORDER BY delivery_authorized_at DESC LIMIT 1"#,

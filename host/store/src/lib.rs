@@ -23,6 +23,7 @@ pub mod health;
 mod history;
 pub mod hosts;
 mod jobs;
+pub mod kept_files;
 mod looks;
 pub mod order;
 mod outbox;

@@ -1,4 +1,4 @@
-//! Files that come with jobs: their rows, and their chunks where the database keeps them.
+//! Stored content, which is a file that came with a job or a kept file: its row, and its chunks if the database has them.
 
 use std::time::Duration;
 
@@ -42,12 +42,12 @@ pub async fn complete(pool: &Pool, upload: &Upload) -> Result<(), StoreError> {
     run!(pool, "complete_upload", query.execute).map(drop)
 }
 
-/// Its request has ended. From now on it is kept only if a job needs it.
-pub async fn hand_over(pool: &Pool, id: Uuid) -> Result<(), StoreError> {
+/// Their request or attempt is done with them. From now on they are kept only if a job needs them.
+pub async fn hand_over(pool: &Pool, ids: &[Uuid]) -> Result<(), StoreError> {
     let query = sqlx::query!(
         "-- store::hand_over_upload
-         UPDATE uploads SET review_at = clock_timestamp() WHERE id = $1",
-        id
+         UPDATE uploads SET review_at = clock_timestamp() WHERE id = ANY ($1)",
+        ids
     );
     run!(pool, "hand_over_upload", query.execute).map(drop)
 }

@@ -1,6 +1,6 @@
-//! Keeps the files that come with jobs, in chunks, in the database or in a bucket.
+//! Stores the files that come with jobs and the files that jobs keep, in chunks, in the database or in a bucket.
 //!
-//! A file is durable before its job is created. One chunk at a time is in memory. A worker checks the whole against its
+//! A file is durable before its job is created or authorized. One chunk at a time is in memory. A worker checks the whole against its
 //! digest before anything is sent.
 
 mod settings;
@@ -84,12 +84,7 @@ impl Uploads {
                 return Err(UploadError::TooLarge(limit_bytes));
             }
             hash.update(&chunk);
-            if !uploads::add_chunk(pool, id, chunks, bucket.is_none().then_some(&chunk)).await? {
-                return Err(UploadError::Cut("less than 4 MiB came in an hour".to_owned()));
-            }
-            if let Some(bucket) = &bucket {
-                bucket.create(&object(id, chunks), chunk).await.map_err(|failure| failure.error)?;
-            }
+            add_chunk(pool, bucket.as_ref(), id, chunks, chunk.into()).await?;
             chunks += 1;
             if is_last {
                 break;
@@ -108,6 +103,26 @@ impl Uploads {
         };
         uploads::complete(pool, &upload).await?;
         Ok(upload)
+    }
+
+    /// Makes a built file durable under this id.
+    pub async fn store(&self, pool: &Pool, id: Uuid, file: &SpoolFile) -> Result<(), UploadError> {
+        let bucket = self.session(self.bucket.is_some()).await?;
+        uploads::begin(pool, id, bucket.is_some()).await?;
+        let mut chunks = 0;
+        for offset in (0..file.bytes().max(1)).step_by(CHUNK_BYTES as usize) {
+            add_chunk(pool, bucket.as_ref(), id, chunks, file.read_at(offset, CHUNK_BYTES as usize).await?).await?;
+            chunks += 1;
+        }
+        let upload = Upload {
+            id,
+            in_bucket: bucket.is_some(),
+            chunks,
+            bytes: file.bytes(),
+            sha256: file.sha256(),
+            removed: false,
+        };
+        Ok(uploads::complete(pool, &upload).await?)
     }
 
     pub async fn fetch(&self, pool: &Pool, upload: &Upload, spool: &Spool) -> Result<SpoolFile, UploadError> {
@@ -141,6 +156,22 @@ impl Uploads {
         }
         Ok(Some(Session::connect(self.bucket.as_ref().ok_or(UploadError::NoBucket)?, &SessionLimits::default()).await?))
     }
+}
+
+async fn add_chunk(
+    pool: &Pool,
+    bucket: Option<&Session>,
+    id: Uuid,
+    number: i32,
+    chunk: Bytes,
+) -> Result<(), UploadError> {
+    if !uploads::add_chunk(pool, id, number, bucket.is_none().then_some(&chunk)).await? {
+        return Err(UploadError::Cut("less than 4 MiB came in an hour".to_owned()));
+    }
+    if let Some(bucket) = bucket {
+        bucket.create(&object(id, number), chunk.into()).await.map_err(|failure| failure.error)?;
+    }
+    Ok(())
 }
 
 /// Hashes a file without storing it, for comparison with a file of `expected_bytes`. A longer file is not read to its

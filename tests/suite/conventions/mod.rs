@@ -68,7 +68,7 @@ impl Partner {
             overwrite_agreement_ref: None,
             cannot_upload: Some("its host was switched off for good".to_owned()),
         };
-        store::create_replacement(&self.host.api, new).await?.map_err(|refused| anyhow::anyhow!("{refused}"))?;
+        store::create_replacement(&self.host.api, new, false).await?.map_err(|refused| anyhow::anyhow!("{refused}"))?;
         self.host.until_ended(id).await
     }
 

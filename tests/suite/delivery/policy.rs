@@ -57,7 +57,7 @@ async fn clm_05_a_key_that_the_partner_does_not_accept_is_rejected_and_a_replace
         cannot_upload: None,
     };
     let replaced = replacement.id;
-    store::create_replacement(&host.api, replacement).await?.map_err(|refused| anyhow::anyhow!("{refused}"))?;
+    store::create_replacement(&host.api, replacement, false).await?.map_err(|refused| anyhow::anyhow!("{refused}"))?;
 
     let (_worker, _dispatcher) = (host.worker().await?, host.dispatcher().await?);
     let job = host.until_ended(host.create().await?).await?;

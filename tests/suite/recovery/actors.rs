@@ -110,7 +110,7 @@ impl Actors {
     pub async fn replacement(&self, original: Uuid) -> anyhow::Result<Uuid> {
         let new = self.new_replacement(original);
         let id = new.id;
-        match store::create_replacement(&self.api, new).await? {
+        match store::create_replacement(&self.api, new, false).await? {
             Ok(()) => Ok(id),
             Err(refused) => bail!("{refused}"),
         }

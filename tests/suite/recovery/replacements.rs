@@ -14,7 +14,7 @@ use super::actors::{Actors, NOT_DELIVERED};
 const OTHER: Sha256 = Sha256([8; 32]);
 
 async fn create(actors: &Actors, original: Uuid) -> anyhow::Result<Result<(), ReplacementRefused>> {
-    Ok(store::create_replacement(&actors.api, actors.new_replacement(original)).await?)
+    Ok(store::create_replacement(&actors.api, actors.new_replacement(original), false).await?)
 }
 
 /// What the database's own count of jobs says, so that a refusal is seen to have inserted nothing.
@@ -30,7 +30,7 @@ async fn rpl_01_a_replacement_carries_its_originals_key_and_place_with_a_wake_up
         overwrite_agreement_ref: Some("mail of 3 May".to_owned()),
         ..actors.new_replacement(original.job)
     };
-    assert_eq!(store::create_replacement(&actors.api, new.clone()).await?, Ok(()));
+    assert_eq!(store::create_replacement(&actors.api, new.clone(), false).await?, Ok(()));
 
     let (of, job) =
         (store::find_job(&actors.worker, original.job).await?, store::find_job(&actors.worker, new.id).await?);
@@ -101,10 +101,10 @@ async fn rpl_01_another_tenants_job_a_missing_one_and_a_replacement_are_not_repl
     let actors = Actors::new().await?;
     let original = actors.unknown(true).await?;
     let foreign = NewReplacement { tenant: Uuid::new_v4(), ..actors.new_replacement(original.job) };
-    assert_eq!(store::create_replacement(&actors.api, foreign).await?, Err(ReplacementRefused::NotFound));
+    assert_eq!(store::create_replacement(&actors.api, foreign, false).await?, Err(ReplacementRefused::NotFound));
     assert_eq!(create(&actors, Uuid::new_v4()).await?, Err(ReplacementRefused::NotFound));
     let wordless = NewReplacement { reason: "  ".to_owned(), ..actors.new_replacement(original.job) };
-    assert_eq!(store::create_replacement(&actors.api, wordless).await?, Err(ReplacementRefused::ReasonMissing));
+    assert_eq!(store::create_replacement(&actors.api, wordless, false).await?, Err(ReplacementRefused::ReasonMissing));
     assert_eq!(jobs(&actors).await?, 1);
 
     let replacement = actors.replacement_under_way(original.job, OTHER).await?;
@@ -125,7 +125,7 @@ async fn rpl_02_of_two_at_once_one_fails_on_the_index() -> anyhow::Result<()> {
     let held = actors.hold_statement(Role::Api, &rival(&actors, original.job).await?).await?;
     let run = || {
         let (pool, new) = (actors.api.clone(), actors.new_replacement(original.job));
-        tokio::spawn(async move { store::create_replacement(&pool, new).await })
+        tokio::spawn(async move { store::create_replacement(&pool, new, false).await })
     };
     let first = run();
     let creating = actors.blocked_by(held.pid).await?;
@@ -176,7 +176,11 @@ async fn rpl_02_which_states_of_a_replacement_keep_the_slot() -> anyhow::Result<
             assert_eq!(create(&actors, original).await?, expected, "{status} {reason}");
             if keeps {
                 let wordless = NewReplacement { cannot_upload: None, ..actors.new_replacement(original) };
-                assert_eq!(store::create_replacement(&actors.api, wordless).await?, expected, "{status} {reason}");
+                assert_eq!(
+                    store::create_replacement(&actors.api, wordless, false).await?,
+                    expected,
+                    "{status} {reason}"
+                );
             }
         }
     }
@@ -239,7 +243,7 @@ async fn rpl_03_a_creation_waits_for_a_correction_to_completed_then_inserts_noth
     let correcting = actors.open_correction(original).await?;
     let created = tokio::spawn({
         let (pool, new) = (actors.api.clone(), actors.new_replacement(original.job));
-        async move { store::create_replacement(&pool, new).await }
+        async move { store::create_replacement(&pool, new, false).await }
     });
     actors.blocked_by(correcting.pid).await?;
     correcting.commit().await?;
@@ -261,7 +265,7 @@ async fn rpl_03_aut_05_a_correction_waits_for_a_creation_and_cutoff_two_refuses_
     let replacement = new.id;
     let created = tokio::spawn({
         let pool = actors.api.clone();
-        async move { store::create_replacement(&pool, new).await }
+        async move { store::create_replacement(&pool, new, false).await }
     });
     let creating = actors.blocked_by(held.pid).await?;
     let corrected = tokio::spawn({
@@ -394,7 +398,7 @@ async fn rpl_09_an_open_earlier_attempt_demands_the_persons_words() -> anyhow::R
         ..actors.new_replacement(original.job)
     };
     for words in [None, Some(""), Some("  ")] {
-        let refused = store::create_replacement(&actors.api, wordless(words)).await?.unwrap_err();
+        let refused = store::create_replacement(&actors.api, wordless(words), false).await?.unwrap_err();
         let ReplacementRefused::EarlierAttemptsOpen(open) = &refused else { panic!("{refused:?}") };
         let [open] = open.as_slice() else { panic!("{open:?}") };
         assert_eq!((open.job, open.attempt), (original.job, Some(original.attempt)));
@@ -404,7 +408,7 @@ async fn rpl_09_an_open_earlier_attempt_demands_the_persons_words() -> anyhow::R
 
     let with_words = wordless(Some("its host burned down"));
     let first = with_words.id;
-    assert_eq!(store::create_replacement(&actors.api, with_words).await?, Ok(()));
+    assert_eq!(store::create_replacement(&actors.api, with_words, false).await?, Ok(()));
     let recorded = format!(
         "SELECT count(*) FROM export_jobs WHERE id = '{first}' AND cannot_upload_statement = 'its host burned down'"
     );
@@ -423,25 +427,25 @@ async fn rpl_09_an_attempt_is_closed_by_an_absent_fence_or_a_confirmed_removal()
 
     let never_fenced = actors.unknown(false).await?;
     assert_eq!(store::open_attempts(&actors.api, actors.tenant, never_fenced.job).await?, []);
-    assert_eq!(store::create_replacement(&actors.api, wordless(never_fenced.job)).await?, Ok(()));
+    assert_eq!(store::create_replacement(&actors.api, wordless(never_fenced.job), false).await?, Ok(()));
 
     let removed = actors.unknown(true).await?;
     assert_eq!(store::open_attempts(&actors.api, actors.tenant, removed.job).await?.len(), 1);
     actors.confirm_removal(removed).await?;
     assert_eq!(store::open_attempts(&actors.api, actors.tenant, removed.job).await?, []);
-    assert_eq!(store::create_replacement(&actors.api, wordless(removed.job)).await?, Ok(()));
+    assert_eq!(store::create_replacement(&actors.api, wordless(removed.job), false).await?, Ok(()));
 
     // An earlier replacement counts as well as the original.
     let original = actors.unknown(false).await?;
     let replacement = actors.replacement_under_way(original.job, OTHER).await?;
     actors.finish(replacement, NOT_DELIVERED).await?.written().context("finished")?;
-    let refused = store::create_replacement(&actors.api, wordless(original.job)).await?;
+    let refused = store::create_replacement(&actors.api, wordless(original.job), false).await?;
     assert!(
         matches!(&refused, Err(ReplacementRefused::EarlierAttemptsOpen(open)) if open.iter().any(|open| open.job == replacement.job)),
         "{refused:?}"
     );
     actors.confirm_removal(replacement).await?;
-    assert_eq!(store::create_replacement(&actors.api, wordless(original.job)).await?, Ok(()));
+    assert_eq!(store::create_replacement(&actors.api, wordless(original.job), false).await?, Ok(()));
     Ok(())
 }
 

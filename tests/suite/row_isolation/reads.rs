@@ -28,7 +28,7 @@ async fn subject(actors: &Actors, tenant: Uuid, destination: Uuid, key: &'static
     let original = bring(actors, &new(key), Stage::Unknown).await?;
     let replacing = NewReplacement { tenant, ..actors.new_replacement(original.job) };
     let id = replacing.id;
-    store::create_replacement(&actors.api, replacing).await?.map_err(|refused| anyhow::anyhow!("{refused}"))?;
+    store::create_replacement(&actors.api, replacing, false).await?.map_err(|refused| anyhow::anyhow!("{refused}"))?;
     let replacement = go_on(actors, tenant, id, Stage::Delivering).await?;
     let queued = bring(actors, &new(&format!("{key}-edited")), Stage::Queued).await?.job;
     let edit = TermsEdit {

@@ -69,7 +69,7 @@ pub(super) async fn replaced(
     let original = bring(actors, &new, Stage::Unknown).await?;
     let replacing = NewReplacement { tenant, ..actors.new_replacement(original.job) };
     let id = replacing.id;
-    store::create_replacement(&actors.api, replacing).await?.map_err(|refused| anyhow::anyhow!("{refused}"))?;
+    store::create_replacement(&actors.api, replacing, false).await?.map_err(|refused| anyhow::anyhow!("{refused}"))?;
     Ok([original, go_on(actors, tenant, id, Stage::Running).await?])
 }
 

@@ -37,7 +37,7 @@ pub async fn replace(silent: &Silent, overwrite_agreement_ref: Option<&str>) -> 
         overwrite_agreement_ref: overwrite_agreement_ref.map(str::to_owned),
         cannot_upload: Some("its host was switched off for good".to_owned()),
     };
-    match store::create_replacement(&silent.host.api, new).await? {
+    match store::create_replacement(&silent.host.api, new, false).await? {
         Ok(()) => Ok(id),
         Err(refused) => anyhow::bail!("{refused}"),
     }

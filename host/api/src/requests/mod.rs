@@ -18,5 +18,6 @@ pub mod owed;
 pub mod partners;
 pub mod periods;
 pub mod replacements;
+pub mod resends;
 pub mod schedules;
 pub mod serial;

@@ -13,7 +13,9 @@ use crate::route::Route;
 
 /// Deliver a job's file again, with a replacement job.
 ///
-/// If the first file did arrive, the partner may have it twice. The job's explanation says whether that can be.
+/// If the first file did arrive, the partner may have it twice. The job's explanation says whether that can be. The
+/// replacement sends the kept file, if there is one. Otherwise the file is built anew, and may differ from the first.
+/// For a set, this replaces the first file that is missing, and the rest follows.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ReplaceJob {
@@ -32,6 +34,9 @@ pub struct ReplaceJob {
     /// delivery, or its `not_after` has passed.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub only_if_unsent: bool,
+    /// Build the file anew with today's data, although the first one is kept.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub build_anew: bool,
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
@@ -53,7 +58,7 @@ impl Operation for ReplaceJob {
         Route { status: 201, ..Route::post("job.replace", "/jobs/{job}/replacements", AccessRole::Replacer) };
 
     async fn run(self, context: &Context) -> Result<Self::Answer> {
-        let Self { job, reason, cannot_upload, overwrite_agreement, file_removed, only_if_unsent } = self;
+        let Self { job, reason, cannot_upload, overwrite_agreement, file_removed, only_if_unsent, build_anew } = self;
         let job = context.job(&job).await?;
         let request = jobs::ReplaceRequest {
             by: context.by(),
@@ -62,8 +67,9 @@ impl Operation for ReplaceJob {
             overwrite_agreement,
             file_removed,
             only_if_unsent,
+            build_anew,
         };
-        let made = jobs::replace(&context.pool, job, request).await?;
+        let made = Box::pin(jobs::replace(&context.pool, job, request)).await?;
         let open_attempts = made.open_attempts.iter().map(|open| open.attempt).collect();
         let about = Replacement {
             job: made.original,

@@ -8,6 +8,7 @@ mod endpoint;
 mod ssh_account;
 pub(crate) mod version;
 pub(crate) mod written;
+mod written_rules;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::path::Path;
@@ -163,6 +164,7 @@ fn destination(
     let (signing_key, rules) =
         (one.signing(at, shared.directory)?, one.all_rules(at, shared.manifest.names.key.as_ref())?);
     let expected_files = one.expected_files(at)?;
+    let keeping = one.rules.keeping().map_err(|(key, why)| at.fault(&["rules", key], why))?;
     let time_zone = one.time_zone.clone().map(String::from);
     let endpoint = endpoint::endpoint(&one, at, shared.directory)?;
     let access = access::access(&one, at, shared.directory)?;
@@ -202,7 +204,7 @@ fn destination(
     let version = DestinationVersion::of(shared, entry, &settings, &queries)
         .map_err(|error| at.fault(&[], format!("its digest could not be computed: {error}")))?;
     Ok(DestinationEntry {
-        version: DestinationVersion { expected_files, ..version },
+        version: DestinationVersion { expected_files, keeping, ..version },
         id: one.id,
         name: one.name,
         tenant: one.tenant,

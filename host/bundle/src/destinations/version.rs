@@ -9,6 +9,7 @@ use std::path::Path;
 use serde_json::Value;
 use waybill_rules::expected::ExpectedFiles;
 use waybill_rules::job::facts::Sha256;
+use waybill_rules::keeping::KeepingRules;
 use waybill_source::Query;
 
 use crate::destinations::check_digest::canonical_digest;
@@ -39,6 +40,8 @@ pub struct DestinationVersion {
     pub description: BTreeMap<String, String>,
     /// The files that are expected while this version is in force.
     pub expected_files: Option<ExpectedFiles>,
+    /// The rules for keeping and approving its files.
+    pub keeping: KeepingRules,
 }
 
 /// What all destinations of a bundle share.
@@ -97,6 +100,7 @@ impl DestinationVersion {
             parameters: parameters.into_iter().map(str::to_owned).collect(),
             description,
             expected_files: None,
+            keeping: KeepingRules::default(),
         })
     }
 }

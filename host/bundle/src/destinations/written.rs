@@ -12,6 +12,7 @@ use waybill_rules::policy::DestinationRules;
 use waybill_rules::schedule::Schedule;
 use waybill_rules::zone::Zone;
 
+use crate::destinations::written_rules::WrittenRules;
 use crate::document::{Document, DocumentError};
 
 #[derive(Deserialize)]
@@ -78,7 +79,7 @@ pub(crate) struct WrittenDestination {
     #[serde(default)]
     pub queries: BTreeMap<String, WrittenQuery>,
     #[serde(default)]
-    pub rules: DestinationRules,
+    pub rules: WrittenRules,
 }
 
 #[derive(Deserialize)]
@@ -215,7 +216,7 @@ impl WrittenDestination {
 
     /// The rules including the time zone and the schedules, as the database stores them for all hosts.
     pub fn all_rules(&self, at: &Position<'_>, keys: Option<&KeyPattern>) -> Result<DestinationRules, DocumentError> {
-        let mut rules = self.rules.clone();
+        let mut rules = self.rules.limits();
         if rules.time_zone.is_some() || !rules.schedules.is_empty() {
             return Err(at.fault(
                 &["rules"],

@@ -3,7 +3,7 @@
 use maud::{Markup, html};
 use serde_json::json;
 use waybill_api::requests::fields::job_tag;
-use waybill_api::requests::{decisions, destinations, holds, job_changes, partners, replacements};
+use waybill_api::requests::{decisions, destinations, holds, job_changes, partners, replacements, resends};
 use waybill_operations::destinations::DestinationSummary;
 use waybill_operations::explain::{OfferedStep, Story};
 use waybill_operations::jobs::JobSummary;
@@ -113,6 +113,8 @@ fn form(shown: &JobSummary, action: &Action, is_held: bool, all: &[DestinationSu
         Action::Approve(job) => Form::new::<holds::ApproveJob>("Approve", json!({ "job": job.id })).reason(),
         Action::ReleaseTurn(job) => Form::new::<holds::ReleaseTurn>("Let later jobs pass", json!({ "job": job.id })).reason(),
         Action::Adopt(job) => Form::new::<replacements::AdoptFile>("Adopt the file", json!({ "job": job.id })).reason(),
+        Action::Resend(job) => Form::new::<resends::ResendJob>("Send it again", json!({ "job": job.id })).reason()
+            .with(optional("name", "text", "Another name", "Without it, the file has its first name, which must be free.")),
         Action::StartNow { job, version } => Form::new::<job_changes::EditJob>("Start now", json!({ "job": job.id, "if_match": job_tag(version, "Queued"), "start_now": true })),
         Action::Edit { job, version } => Form::new::<job_changes::EditJob>("Change the job", json!({ "job": job.id, "if_match": job_tag(version, "Queued"), "scope": {} }))
             .with(parameters)

@@ -120,6 +120,7 @@ pub fn place_of(visit: &Visit<'_>, action: &Action) -> (String, &'static str) {
         | Action::Approve(job)
         | Action::ReleaseTurn(job)
         | Action::Adopt(job)
+        | Action::Resend(job)
         | Action::StartNow { job, .. }
         | Action::Edit { job, .. }
         | Action::Reconcile { job, .. }

@@ -17,6 +17,9 @@ use super::JobRecord;
 impl JobRecord {
     pub(super) async fn read_inputs(&self, spool: &Spool) -> Result<JobInputs, AttemptEnd> {
         let mut inputs = JobInputs { serial: self.conditions.serial, file: None };
+        if let Some(kept) = self.conditions.fixed_file() {
+            return Ok(JobInputs { serial: kept.serial, file: None });
+        }
         // The claim assigns the serial number, so the one that was read before it may be out of date.
         if self.conditions.order.is_some() {
             inputs.serial = store::job_conditions(&self.pool, self.job).await.map_err(try_again)?.serial;
@@ -38,9 +41,7 @@ impl JobRecord {
     /// Returns the job to the queue if its export is too small or too late. Policy then ends it or keeps it waiting.
     pub(super) async fn admit_export(&self, size: Size, overwrites: bool) -> Result<(), AttemptEnd> {
         self.rows.get_or_init(|| size.rows);
-        if let Some(why) = self.too_late().await.map_err(try_again)? {
-            return Err(AttemptEnd::Released(ReleaseReason::Withheld { why }));
-        }
+        self.require_time_left().await?;
         if self
             .conditions
             .small
@@ -56,8 +57,17 @@ impl JobRecord {
             None
         };
         let Some(small) = export_size::judge(&self.contract, size, last, overwrites) else { return Ok(()) };
+        if !small.skip && self.keeping.stores_every_file() {
+            self.too_small.get_or_init(|| small.why);
+            return Ok(());
+        }
         store::export_sizes::hold(&self.pool, self.job, self.attempt, &small).await.map_err(try_again)?;
         Err(AttemptEnd::Released(ReleaseReason::Withheld { why: small.why }))
+    }
+
+    pub(super) async fn require_time_left(&self) -> Result<(), AttemptEnd> {
+        let why = self.too_late().await.map_err(try_again)?;
+        why.map_or(Ok(()), |why| Err(AttemptEnd::Released(ReleaseReason::Withheld { why })))
     }
 
     /// Measures the time left by the database's clock, and counts it down by this process's.

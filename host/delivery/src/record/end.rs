@@ -60,6 +60,7 @@ impl JobRecord {
                 self.health.mark_unreachable(self.destination, self.job).await;
             }
             ReleaseReason::NameBusy { .. } | ReleaseReason::Host { remedy: Remedy::AnotherAttempt, .. } => {}
+            ReleaseReason::Withheld { .. } if self.waits_for_store.load(Ordering::SeqCst) => {}
             // Nothing is wrong with the partner, so another host may go on at once.
             ReleaseReason::Withheld { .. } | ReleaseReason::ShuttingDown => backoff = Duration::ZERO,
         }

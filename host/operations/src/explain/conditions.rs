@@ -1,10 +1,12 @@
 //! What a job's deadline, size and place in the order add to its explanation.
 
+use waybill_rules::file_set::FileSet;
 use waybill_rules::job::model::Job;
 use waybill_rules::job::status::Status;
 use waybill_rules::policy::Conditions;
 
 use super::step::Step;
+use super::{file_set, kept_file};
 use crate::action::{Action, JobRef};
 use crate::words::at;
 
@@ -26,10 +28,16 @@ pub(super) fn remarks(job: &Job, conditions: &Conditions) -> impl Iterator<Item 
     ]
     .into_iter()
     .flatten()
+    .chain(file_set::remark(conditions).filter(|_| file_set::incomplete(conditions).is_none()))
+    .chain(kept_file::remarks(conditions))
 }
 
 pub(super) fn awaits_approval(job: &Job, conditions: &Conditions) -> bool {
-    job.status == Status::Queued && conditions.unapproved().is_some_and(|small| !small.skip)
+    // A member is approved with its set, unless it is a replacement.
+    let is_member = job.replaces.is_none() && conditions.set.as_ref().is_some_and(FileSet::is_member);
+    job.status == Status::Queued
+        && (conditions.unapproved().is_some_and(|small| !small.skip)
+            || (conditions.file_to_approve().is_some() && !is_member))
 }
 
 /// The steps of the job's state, with those that its conditions add or take away.
@@ -37,6 +45,7 @@ pub(super) fn steps(job: &Job, conditions: &Conditions, mut steps: Vec<Step>) ->
     if conditions.bars_replacement().is_some() {
         steps.retain(|step| !matches!(step.action, Some(Action::Replace { .. })));
     }
+    kept_file::adjust_steps(job, conditions, &mut steps);
     for step in steps
         .iter_mut()
         .filter(|step| conditions.upload.is_some() && matches!(step.action, Some(Action::Create { .. })))
@@ -56,13 +65,16 @@ pub(super) fn steps(job: &Job, conditions: &Conditions, mut steps: Vec<Step>) ->
     }
     if awaits_approval(job, conditions) {
         steps.retain(|step| !matches!(step.action, Some(Action::Watch(_))));
-        steps.insert(
-            0,
-            Step::new(
-                Action::Approve(job.into()),
-                "If so little is right, approve it. The file is built again, and leaves unless it has become smaller.",
-            ),
-        );
+        let instruction = match conditions.file_to_approve() {
+            Some(kept) if kept.needs_second_person => {
+                "Have a second person look at the file and approve it. Exactly these bytes then leave."
+            }
+            Some(_) => "Look at the file, and approve it if it is right. Exactly these bytes then leave.",
+            None => {
+                "If so little is right, approve it. The file is built again, and leaves unless it has become smaller."
+            }
+        };
+        steps.insert(0, Step::new(Action::Approve(job.into()), instruction));
     }
     steps
 }

@@ -8,6 +8,7 @@
 //!   `trigger`: the files that the partner waits for; `later_looks`: when their server is checked again; `family`: the other jobs
 //!   of the key; `delivery`: the state of the key as a whole
 //! - `held`: a job after a restore; `adoption`: a job that failed on a file that we do not know
+//! - `kept_file`: approvals and resends; `file_set`: a delivery with several files
 //! - `step`: a possible step, with its condition and consequence; `plain_text`: the layout for a terminal
 //!
 //! Only the `async` functions read from the database; the rest is pure.
@@ -25,7 +26,9 @@ mod delivery;
 mod error_text;
 mod evidence;
 mod family;
+pub(crate) mod file_set;
 pub(crate) mod held;
+pub(crate) mod kept_file;
 mod later_looks;
 mod next;
 mod partner_side;
@@ -58,6 +61,7 @@ use time::OffsetDateTime;
 pub use timeline::Line;
 use waybill_rules::job::model::Job;
 use waybill_rules::job::status::Status;
+use waybill_rules::policy::Conditions;
 use waybill_rules::zone::Zone;
 use waybill_store::owed::problems::{self, ProblemOfDelivery};
 use waybill_store::{
@@ -135,18 +139,31 @@ pub struct Record {
     scheduled: Option<OffsetDateTime>,
     /// A sentence that says which rule of the destination makes the job wait.
     ruled: Option<String>,
-    conditions: waybill_rules::policy::Conditions,
+    conditions: Conditions,
     changed_query: Option<changed_query::ChangedQuery>,
     /// What a person has to weigh before replacing the job.
     risk_of_replacing: Option<&'static str>,
     problem: Option<ProblemOfDelivery>,
     family: Family,
     partner: PartnerSide,
+    /// If the job is that of a set: the member that keeps it from going on.
+    member_in_the_way: Option<Box<Record>>,
 }
 
 impl Record {
     /// The job is read before its events. An outcome and its event are one commit, so the events are never behind the state.
     pub(crate) async fn read(pool: &Pool, job: Job) -> Result<Self, StoreError> {
+        let mut record = Box::pin(Self::read_alone(pool, job)).await?;
+        if let Some(id) = file_set::member_in_the_way(&record.job, &record.conditions)
+            && let Some(member) = store::find_job(pool, id).await?
+        {
+            record.member_in_the_way = Some(Box::new(Box::pin(Self::read_alone(pool, member)).await?));
+        }
+        Ok(record)
+    }
+
+    async fn read_alone(pool: &Pool, job: Job) -> Result<Self, StoreError> {
+        let conditions = store::job_conditions(pool, job.id).await?;
         let family = Family::read(pool, &job).await?;
         let destination = store::destination_state(pool, job.destination).await?;
         let disabled_by = match &destination {
@@ -158,7 +175,9 @@ impl Record {
         Ok(Self {
             held,
             may_have_been_replaced: held::may_have_been_replaced(pool, &job).await?,
-            conditions: store::job_conditions(pool, job.id).await?,
+            problem: problem_of(pool, &job, &conditions).await?,
+            conditions,
+            member_in_the_way: None,
             purged_at: store::retention::purged_at(pool, job.id).await?,
             partner: read_partner_side(pool, &job, &family).await?,
             cancellations: store::cancellations_of(pool, job.tenant, job.id).await?,
@@ -174,7 +193,6 @@ impl Record {
             },
             changed_query,
             risk_of_replacing: family.risk_of_replacing(pool, &job).await?,
-            problem: problem_of(pool, &job).await?,
             family,
             job,
         })
@@ -237,8 +255,12 @@ impl Record {
             return held::STATUS.to_owned();
         }
         let because = status_text::because(self.family.events(self.job.id));
-        let status = status_text::status(&self.job, because.as_deref(), &self.queue_reason(), &self.partner);
+        let mut status = status_text::status(&self.job, because.as_deref(), &self.queue_reason(), &self.partner);
+        if let Some(set) = file_set::incomplete(&self.conditions) {
+            status = format!("{} Of the last file: {status}", set.progress());
+        }
         conditions::remarks(&self.job, &self.conditions)
+            .chain(kept_file::comparison(&self.job, &self.family))
             .chain(adoption::remark(&self.job, &self.family))
             .chain(self.key_in_doubt().then(|| held::KEY_IN_DOUBT.to_owned()))
             .fold(status, |text, remark| text + " " + &remark)
@@ -277,8 +299,11 @@ pub(crate) fn delivered_at(job: &Job, events: &[AttemptEvent]) -> Option<OffsetD
     (job.status == Status::Completed).then(|| Sending::of(job, events)).flatten().map(|sending| sending.at)
 }
 
-async fn problem_of(pool: &Pool, job: &Job) -> Result<Option<ProblemOfDelivery>, StoreError> {
-    let problem = problems::of_delivery(pool, job.tenant, &job.delivery_key).await?;
+async fn problem_of(pool: &Pool, job: &Job, conditions: &Conditions) -> Result<Option<ProblemOfDelivery>, StoreError> {
+    // The problem of a member stands under the key of its set.
+    let key =
+        conditions.set.as_ref().and_then(|set| set.files.last()).map_or(&job.delivery_key, |own| &own.delivery_key);
+    let problem = problems::of_delivery(pool, job.tenant, key).await?;
     Ok(problem.filter(|problem| problem.job == Some(job.id)))
 }
 
@@ -342,6 +367,30 @@ pub(crate) async fn acknowledgment_period(
 
 impl Story {
     pub fn of(record: &Record) -> Self {
+        let mut story = Self::of_own_file(record);
+        if record.held || record.key_in_doubt() || record.purged_at.is_some() {
+            return story;
+        }
+        if let Some(set) = file_set::incomplete(&record.conditions) {
+            let headline = format!(
+                "{} of {} files were delivered to {}.",
+                set.delivered(),
+                set.files.len(),
+                record.destination_name()
+            );
+            let own = std::mem::replace(&mut story.headline, headline);
+            story.notes.splice(0..0, (record.job.status != Status::Queued).then_some(own));
+            (story.receipt, story.to_the_partner) = (None, file_set::to_the_partner(set));
+        }
+        if let Some(member) = record.member_in_the_way.as_deref().map(Self::of_own_file) {
+            story.notes = std::iter::once(member.headline).chain(member.notes).collect();
+            story.next.splice(0..0, member.next);
+            (story.recommended, story.dismissal) = (member.recommended, member.dismissal);
+        }
+        story
+    }
+
+    fn of_own_file(record: &Record) -> Self {
         let (job, delivery) = (&record.job, record.delivery());
         let (to_the_partner, mut next) = if record.purged_at.is_some() {
             (purged::to_the_partner(job, &delivery), purged::steps(job, &delivery))

@@ -44,12 +44,14 @@ pub(super) async fn ruled(pool: &Pool, job: &Job) -> Result<Option<String>, Stor
         return Ok(None);
     }
     let Some(read) = store::policy_facts(pool, job.id, None).await? else { return Ok(None) };
-    let rules: DestinationRules = serde_json::from_value(read.rules).unwrap_or_default();
+    let rules = DestinationRules::from_stored(&read.rules).unwrap_or_default();
     let period = rules.rate.map(|rate| Duration::from_secs(rate.seconds.into()));
     let Some(read) = store::policy_facts(pool, job.id, period).await? else { return Ok(None) };
     let facts = read.policy_input(&rules);
     Ok(match policy::decide(&facts, &read.conditions) {
-        Decision::Later { code: "small_export" | "in_order" | "serial_held", sentence, .. } => Some(sentence),
+        Decision::Later {
+            code: "small_export" | "approval" | "in_set" | "in_order" | "serial_held", sentence, ..
+        } => Some(sentence),
         Decision::Later { after, code: "window_closed" | "rate_limited", sentence } => {
             let next = store::clock(pool).await? + after;
             Some(format!("{sentence} It is tried again soon after {}.", at(next)))

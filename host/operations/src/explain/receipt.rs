@@ -15,6 +15,7 @@ use super::alert::Alert;
 use super::cause::cause;
 use super::evidence::{conclusion, text};
 use super::family::concludes;
+use super::kept_file;
 use super::partner_side::{AnswerKind, Awaited, PartnerAnswer};
 use super::sending::Sending;
 use super::status_text::because;
@@ -174,6 +175,9 @@ fn warnings(record: &Record, job: &Job, events: &[AttemptEvent]) -> Vec<String> 
         alert.as_ref().map(Alert::in_short),
         awaited.map(Awaited::sentence),
         may_be_twice.then(|| "It may have been sent more than once under this name.".to_owned()),
+        kept_file::comparison(job, &record.family).filter(|_| kept_file::differs(job, &record.family) == Some(true)),
+        super::file_set::incomplete(&record.conditions)
+            .map(|set| format!("Its set is not complete: {}", set.progress())),
         record.purged_at.map(|at| format!("Its evidence was purged at {at}.")),
     ]
     .into_iter()

@@ -42,9 +42,8 @@ pub fn cancellation(outcome: CancellationOutcome, found: Status) -> String {
             Status::OutcomeUnknown => {
                 "It is too late: delivery was authorized, and it is not known yet whether the file arrived.".to_owned()
             }
-            Status::Queued
-            | Status::Running
-            | Status::Delivering
+            Status::Queued | Status::Running => "It is too late: a file of its set has been cleared to leave.".to_owned(),
+            Status::Delivering
             | Status::Canceled
             | Status::Rejected
             | Status::Stopped

@@ -142,6 +142,8 @@ pub enum Consequence {
     TwiceIfRecordWrong,
     FirstSending,
     SameScope,
+    SendsKeptFile,
+    BuiltAnew,
 }
 
 impl Consequence {
@@ -165,6 +167,8 @@ impl Consequence {
             Self::TwiceIfRecordWrong => {
                 "If the record is wrong and the first file did arrive, the partner has it twice."
             }
+            Self::SendsKeptFile => "It sends the kept file, with the same bytes.",
+            Self::BuiltAnew => "The file is built anew with today's data, so it may differ from the first.",
             Self::FirstSending => "The original was never sent.",
             Self::SameScope => "It also has the same scope: if that caused the failure, the replacement fails too.",
         }

@@ -7,6 +7,7 @@ use std::time::Duration;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
+use waybill_rules::file_set::FileSet;
 use waybill_rules::job::model::Job;
 use waybill_rules::job::status::{CancellationOutcome, Status};
 use waybill_store::{self as store, Cancellation, CancellationRequest, Pool, RecordedCancellation, audit};
@@ -58,9 +59,14 @@ pub struct CanceledDelivery {
 
 /// A request that comes too late is recorded too, and answered as a refusal.
 pub async fn cancel(pool: &Pool, job: JobRef, request: &CancelRequest) -> Result<CancelAnswer, OperationError> {
+    let job = job_of_set(pool, job).await?;
     let recorded = record(pool, job, request).await?;
     let outcome = recorded.outcome;
-    let (delivery, remarks) = Box::pin(cancel_delivery(pool, job, request)).await?;
+    let (mut delivery, mut remarks) = Box::pin(cancel_delivery(pool, job, request)).await?;
+    if let Some(set) = store::job_conditions(pool, job.id).await?.set {
+        delivery.may_be_sent |= set.has_begun;
+        remarks.insert(0, of_a_set(&set));
+    }
     let own = if outcome == CancellationOutcome::AlreadyEnded && delivery.out_of_standing_orders {
         format!("The job had already ended as {}.", recorded.found_status)
     } else {
@@ -79,6 +85,30 @@ pub async fn cancel(pool: &Pool, job: JobRef, request: &CancelRequest) -> Result
             Err(refusal.with("request_id", request.id.to_string()))
         }
     }
+}
+
+/// A set is canceled as a whole, so a request about a member goes to the latest job of its set.
+async fn job_of_set(pool: &Pool, job: JobRef) -> Result<JobRef, OperationError> {
+    let set = store::job_conditions(pool, find(pool, job).await?.id).await?.set.filter(FileSet::is_member);
+    Ok(set.as_ref().and_then(|set| set.files.last()).map_or(job, |own| JobRef { id: own.job, ..job }))
+}
+
+fn of_a_set(set: &FileSet) -> String {
+    if !set.has_begun {
+        return format!("None of the {} files of its set reaches the partner.", set.files.len());
+    }
+    let rest = match set.missing().map(|file| (file.status, &file.kept.name)) {
+        None => String::new(),
+        Some((Status::Failed, name)) => {
+            format!(" {name} has failed, so the set ends there, and the partner has only a part of it.")
+        }
+        Some(_) if set.has_ended() => " The others will not leave.".to_owned(),
+        Some(_) => {
+            " The others follow, so that the partner gets a whole set. If one of them fails, the set ends there."
+                .to_owned()
+        }
+    };
+    set.progress() + &rest
 }
 
 /// Like [`cancel`], for one of many jobs in a request. Each such job needs its own entry in the audit.

@@ -13,6 +13,7 @@ mod read;
 mod receipt;
 mod reconcile;
 mod replace;
+mod resend;
 mod run_now;
 pub mod search;
 mod unsent;
@@ -32,6 +33,7 @@ pub use read::{JobList, JobQuery, JobSummary, find, list, list_by_id, record, sh
 pub use receipt::receipt;
 pub use reconcile::{reconcile, reconciliation_consequence};
 pub use replace::{ReplaceRequest, Replacement, replace};
+pub use resend::{CreatedResend, ResendRequest, resend};
 pub use run_now::{RunNowAnswer, RunNowRequest, run_now};
 pub use unsent::{BulkReplacement, BulkRequest, replace_unsent};
 pub use upload::create_with_file;

@@ -36,11 +36,15 @@ pub async fn show(pool: &Pool, job: JobRef) -> Result<JobSummary, OperationError
     let partner = explain::read_partner_side(pool, &job, &family).await?;
     let awaited = partner.awaited.map(explain::Awaited::sentence);
     let alert = held(pool, &job).await?.or(partner.alert.as_ref().map(Alert::sentence));
-    let waybill_rules::policy::Conditions { rows, serial, deadline, not_after, .. } =
+    let waybill_rules::policy::Conditions { rows, serial, deadline, not_after, kept, resends, resent_by, set, .. } =
         store::job_conditions(pool, job.id).await?;
     Ok(JobSummary {
         rows,
-        serial,
+        serial: serial.or(kept.and_then(|kept| kept.serial)),
+        differs_from_earlier: explain::kept_file::differs(&job, &family),
+        resends: resends.map(|first| first.job),
+        resent_by: resent_by.iter().map(|resend| resend.job).collect(),
+        set: set.map(|set| SetSummary { job: set.job, files: set.files.len(), delivered: set.delivered() }),
         deadline: deadline.map(Timestamp),
         not_after: not_after.map(Timestamp),
         answer: partner.answer,
@@ -246,8 +250,29 @@ pub struct JobSummary {
     pub delivery: Option<explain::Delivery>,
     pub rejection: Option<serde_json::Value>,
     pub replaces: Option<Uuid>,
+    /// Whether this replacement's file has other bytes than the one before it. This and the next three are left out of lists.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub differs_from_earlier: Option<bool>,
+    /// The job whose file this one sends once more.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub resends: Option<Uuid>,
+    /// The jobs that send this one's file once more.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub resent_by: Vec<Uuid>,
+    /// The set that it belongs to.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub set: Option<SetSummary>,
     pub created_at: Timestamp,
     pub created_by: String,
+}
+
+/// How far a set of files has come.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct SetSummary {
+    /// The set's own job, which sends the last file.
+    pub job: Uuid,
+    pub files: usize,
+    pub delivered: usize,
 }
 
 impl JobSummary {
@@ -282,6 +307,10 @@ impl JobSummary {
             delivery: None,
             rejection: job.rejection.clone(),
             replaces: job.replaces,
+            differs_from_earlier: None,
+            resends: None,
+            resent_by: Vec::new(),
+            set: None,
             created_at: Timestamp(job.created_at),
             created_by: job.created_by.clone(),
         }

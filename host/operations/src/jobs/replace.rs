@@ -2,11 +2,13 @@
 
 use uuid::Uuid;
 use waybill_rules::job::model::Job;
+use waybill_rules::policy::Conditions;
 use waybill_store::{self as store, NewReplacement, OpenAttempt, Pool, ReplacementRefused, StoreError};
 
 use super::read::{find, not_found};
 use crate::action::{Action, Input, JobRef};
 use crate::error::OperationError;
+use crate::explain::Consequence;
 use crate::message::Message;
 use crate::server_check::cannot_overwrite;
 use crate::{explain, words};
@@ -26,6 +28,8 @@ pub struct ReplaceRequest {
     pub file_removed: bool,
     /// Refuse if there is anything for a person to weigh.
     pub only_if_unsent: bool,
+    /// Build the file anew, although the first one is kept.
+    pub build_anew: bool,
 }
 
 #[derive(Debug)]
@@ -42,20 +46,51 @@ pub struct Replacement {
 
 /// Replaces a job, or its original if it is a replacement itself.
 pub async fn replace(pool: &Pool, job: JobRef, request: ReplaceRequest) -> Result<Replacement, OperationError> {
-    let job = find(pool, job).await?;
-    super::read::require_history(pool, &job).await?;
-    if let Some(why) = store::job_conditions(pool, job.id).await?.bars_replacement() {
-        return Err(OperationError::conflict("NotReplaceable", Message::new(why).text(" Create a new job instead.")));
+    let mut job = find(pool, job).await?;
+    let mut conditions = store::job_conditions(pool, job.id).await?;
+    let mut notes = Vec::new();
+    if let Some(id) = explain::file_set::member_in_the_way(&job, &conditions) {
+        job = find(pool, JobRef { tenant: job.tenant, id }).await?;
+        conditions = store::job_conditions(pool, id).await?;
     }
+    super::read::require_history(pool, &job).await?;
+    require_a_file(&mut conditions, request.build_anew)?;
+    notes.extend(conditions.set.as_ref().zip(conditions.kept.as_ref()).map(|(set, kept)| {
+        format!("{} This replaces {}, and the rest of the set follows.", set.progress(), kept.name)
+    }));
+    notes.extend(
+        explain::kept_file::source_of_replacement(&conditions).map(|source| Consequence::sentence(source).to_owned()),
+    );
+    notes.extend(conditions.resent_by.iter().map(|resend| {
+        format!(
+            "The file has a resend, {}, which is {}. The partner may have it from there.",
+            resend.delivery_key, resend.status
+        )
+    }));
     let original = JobRef { tenant: job.tenant, id: job.replaces.unwrap_or(job.id) };
     let note = job
         .replaces
         .map(|original| format!("{} is itself a replacement, so its original is replaced: {original}.", job.id));
-    create(pool, &job, original, request, note.iter().cloned().collect()).await.map_err(|mut error| {
+    notes.splice(0..0, note.clone());
+    create(pool, &job, original, request, notes).await.map_err(|mut error| {
         if let (OperationError::Refused(refusal), Some(note)) = (&mut error, note) {
             refusal.message = refusal.message.clone().text(format!("\n{note}"));
         }
         error.with("job", original.id.to_string())
+    })
+}
+
+/// Refuses a replacement that would have nothing to send.
+fn require_a_file(conditions: &mut Conditions, build_anew: bool) -> Result<(), OperationError> {
+    if build_anew && conditions.cannot_be_built() {
+        let text = "A resend and the files of a set are always the bytes that were built at first, so they cannot be built anew. \
+                    Nothing was created.";
+        return Err(OperationError::conflict("NotReplaceable", Message::new(text)));
+    }
+    conditions.replacement_has_file &= !build_anew;
+    let why = conditions.bars_replacement();
+    why.map_or(Ok(()), |why| {
+        Err(OperationError::conflict("NotReplaceable", Message::new(why).text(" Create a new job instead.")))
     })
 }
 
@@ -95,8 +130,12 @@ async fn create(
         overwrite_agreement_ref: request.overwrite_agreement,
         cannot_upload: request.cannot_upload,
     };
-    match store::create_replacement(pool, new).await {
-        Ok(Ok(())) => Ok(Replacement { id, original: original.id, delivery_key, open_attempts, notes, sentence }),
+    match store::create_replacement(pool, new, request.build_anew).await {
+        Ok(Ok(())) => {
+            let conditions = store::job_conditions(pool, id).await?;
+            notes.extend(conditions.file_to_approve().map(waybill_rules::keeping::KeptFile::approval_sentence));
+            Ok(Replacement { id, original: original.id, delivery_key, open_attempts, notes, sentence })
+        }
         Ok(Err(refused)) => Err(refusal(pool, job, original, &refused).await?),
         Err(error) => Err(OperationError::of_write(error, Action::Explain(original))),
     }

@@ -119,7 +119,7 @@ async fn scheduled(
         return Err(moved());
     }
     let terms = store::registered_terms(pool, tenant, state.destination).await?.ok_or_else(moved)?;
-    let rules = DestinationRules::deserialize(&terms.rules)?;
+    let rules = DestinationRules::from_stored(&terms.rules)?;
     let is_reused = terms.contract.get("names_reused") == Some(&true.into());
     if let Some(setting) = terms.name_setting.as_ref().filter(|_| !is_reused) {
         require_own_name(setting, &rules, end, [state.last, next])?;

@@ -49,7 +49,7 @@ pub async fn replace_unsent(
                 overwrite_agreement_ref: None,
                 cannot_upload: None,
             };
-            match store::create_replacement(pool, new).await {
+            match store::create_replacement(pool, new, false).await {
                 Ok(Ok(())) => one.replacement = Some(id),
                 Ok(Err(refused)) => one.refused = Some(refused.to_string()),
                 Err(error) => return Err(OperationError::of_write(error, Action::ListJobs { tenant })),

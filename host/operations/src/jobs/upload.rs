@@ -43,7 +43,7 @@ pub async fn create_with_file(
         create(pool, tenant, request).await
     };
     let created = Box::pin(created).await;
-    if let Err(error) = store::uploads::hand_over(pool, id).await {
+    if let Err(error) = store::uploads::hand_over(pool, &[id]).await {
         tracing::debug!(%error, "an upload is reviewed only in an hour");
     }
     created

@@ -68,6 +68,12 @@ impl Waits {
         if conditions.unapproved().is_some_and(|small| !small.skip) {
             return Ok(Some(Wait::for_a_person("Its export is unusually small, and needs an approval.")));
         }
+        if let Some(kept) = conditions.file_to_approve() {
+            return Ok(Some(Wait::for_a_person(kept.approval_sentence())));
+        }
+        if let Some(wait) = in_set(pool, job, conditions).await? {
+            return Ok(Some(wait));
+        }
         if around.query_changed {
             // A host that still has the job's own query may take it, so this need not wait for a person.
             return Ok(Some(Wait::passing("Its schedule's query has changed since the job was created.")));
@@ -106,8 +112,25 @@ impl Waits {
     }
 }
 
+/// What a job of a set waits for, if an earlier file is missing.
+async fn in_set(pool: &Pool, job: &Job, conditions: &Conditions) -> Result<Option<Wait>, StoreError> {
+    let Some(set) = &conditions.set else { return Ok(None) };
+    let Some(file) = set.missing().filter(|file| file.delivery_key != job.delivery_key) else { return Ok(None) };
+    let says = |what: &str| format!("{} {} {what}.", set.progress(), bounded(&file.kept.name, QUOTED));
+    Ok(Some(match file.status {
+        Status::Failed => Wait {
+            sentence: says("has failed"),
+            needs_a_person: store::awaiting_standing_order(pool, &[file.job]).await?.is_empty(),
+        },
+        Status::OutcomeUnknown => Wait::passing(says("may have arrived")),
+        Status::Queued if file.kept.awaits_approval => Wait::for_a_person(says("needs an approval")),
+        Status::Canceled | Status::Rejected | Status::Stopped => Wait::passing(says("will not leave")),
+        Status::Queued | Status::Running | Status::Delivering | Status::Completed => Wait::passing(says("is next")),
+    }))
+}
+
 async fn window_or_rate(pool: &Pool, job: &Job, around: &Circumstances) -> Result<Option<String>, StoreError> {
-    let rules: DestinationRules = serde_json::from_value(around.rules.clone()).unwrap_or_default();
+    let rules = DestinationRules::from_stored(&around.rules).unwrap_or_default();
     if rules.windows.is_empty() && rules.rate.is_none() {
         return Ok(None);
     }

@@ -1,4 +1,4 @@
-//! What applies to a job besides the terms in its row: its times, its file, its size and its place in the order.
+//! What applies to a job besides the terms in its row: its times, its file, its size, its approval, its set and its place in the order.
 
 use std::time::Duration;
 
@@ -8,8 +8,10 @@ use uuid::Uuid;
 
 use super::evaluate::{Decision, PolicyInput, Rejection, evaluate};
 use crate::export_size::SmallExport;
+use crate::file_set::{FileSet, Turn};
 use crate::job::facts::Sha256;
 use crate::job::status::Status;
+use crate::keeping::{FirstDelivery, KeepingRules, KeptFile, Resend, Upload};
 use crate::zone::Zone;
 
 /// Whatever ends such a wait also wakes the job, so these delays are only a fallback.
@@ -33,16 +35,19 @@ pub struct Conditions {
     pub serial: Option<i64>,
     pub released_by: Option<String>,
     pub order: Option<Order>,
-}
-
-#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
-pub struct Upload {
-    pub id: Uuid,
-    pub in_bucket: bool,
-    pub chunks: i32,
-    pub bytes: u64,
-    pub sha256: Sha256,
-    pub removed: bool,
+    /// The rules in force for keeping files.
+    #[serde(default)]
+    pub keeping: KeepingRules,
+    pub kept: Option<KeptFile>,
+    /// What an approval of the kept file names. For the job of a set, it covers all files.
+    pub checksum_to_approve: Option<Sha256>,
+    /// A replacement would send a kept file. This is known only once the job has passed cutoff 2 or has ended.
+    #[serde(default)]
+    pub replacement_has_file: bool,
+    pub resends: Option<FirstDelivery>,
+    #[serde(default)]
+    pub resent_by: Vec<Resend>,
+    pub set: Option<FileSet>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
@@ -96,8 +101,44 @@ impl Conditions {
     pub fn bars_replacement(&self) -> Option<String> {
         let released =
             self.released_by.as_ref().map(|who| format!("Its turn was released by {who}, so it cannot be replaced."));
-        let removed = self.upload.as_ref().filter(|upload| upload.removed);
-        released.or(removed.map(|_| "Its uploaded file is no longer kept, so it cannot be replaced.".to_owned()))
+        let why = if self.set.as_ref().is_some_and(FileSet::has_ended) {
+            Some("Its set has ended, so it cannot be replaced.")
+        } else if self.replacement_has_file {
+            None
+        } else if self.cannot_be_built() {
+            Some("Its file is no longer kept, so it cannot be replaced.")
+        } else {
+            let removed = self.upload.as_ref().filter(|upload| upload.removed);
+            removed.map(|_| "Its uploaded file is no longer kept, so it cannot be replaced.")
+        };
+        released.or(why.map(str::to_owned))
+    }
+
+    /// The kept file that the job must send, in place of building one.
+    pub fn fixed_file(&self) -> Option<&KeptFile> {
+        self.kept.as_ref().filter(|kept| kept.is_fixed)
+    }
+
+    /// True of a resend and of the files of a set, which must be the bytes that were built before.
+    pub const fn cannot_be_built(&self) -> bool {
+        self.resends.is_some() || self.set.is_some()
+    }
+
+    /// The kept file, if it must not leave before a person has approved it.
+    pub fn file_to_approve(&self) -> Option<&KeptFile> {
+        self.kept.as_ref().filter(|kept| kept.awaits_approval)
+    }
+
+    fn obstacle_of_kept_file(&self) -> Option<Decision> {
+        let later = |code, sentence| Decision::Later { after: UNTIL_WOKEN, code, sentence };
+        match (self.set.as_ref().map_or(Turn::Now, FileSet::turn), self.file_to_approve()) {
+            (Turn::Never(sentence), _) => Some(Decision::Reject(Rejection { code: "set_incomplete", sentence })),
+            (_, Some(kept)) => Some(later("approval", kept.approval_sentence())),
+            (Turn::After(file), None) => {
+                Some(later("in_set", format!("It waits until {} is delivered.", file.kept.name)))
+            }
+            (Turn::Now, None) => None,
+        }
     }
 
     fn obstacle(&self) -> Option<Decision> {
@@ -114,6 +155,9 @@ impl Conditions {
                     sentence: format!("{why} It waits for a person to approve or cancel it."),
                 }
             });
+        }
+        if let Some(decision) = self.obstacle_of_kept_file() {
+            return Some(decision);
         }
         let order = self.order.as_ref()?;
         if let Some(JobAhead { job, delivery_key, status }) = &order.ahead {

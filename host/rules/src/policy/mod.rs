@@ -14,8 +14,9 @@ mod evaluate;
 mod files;
 mod rules;
 
-pub use conditions::{Conditions, Upload, decide};
+pub use crate::keeping::Upload;
+pub use conditions::{Conditions, decide};
 pub use delay::{growing_delay, with_jitter};
 pub use evaluate::{Clock, Decision, DestinationFacts, Load, Pause, PolicyInput, Rejection, State, evaluate, is_probe};
 pub use files::FileTerms;
-pub use rules::{DestinationRules, Rate, RulesError, TimeOfDay, Weekday, Window};
+pub use rules::{DestinationRules, Rate, RulesError, Serial, TimeOfDay, Weekday, Window};

@@ -156,6 +156,15 @@ impl Weekday {
 }
 
 impl DestinationRules {
+    /// Reads the rules as the database stores them, which is together with the rules for keeping files.
+    pub fn from_stored(stored: &serde_json::Value) -> serde_json::Result<Self> {
+        let mut stored = stored.clone();
+        if let Some(table) = stored.as_object_mut() {
+            table.remove("keeping");
+        }
+        serde_json::from_value(stored)
+    }
+
     /// How long until a window is open; zero if one is, or if there are none. `second` is that of the day.
     pub fn opens_in(&self, day: Weekday, second: u32) -> Duration {
         let now = (day.minutes_before() + second / 60) % WEEK;

@@ -15,6 +15,7 @@ mod look;
 mod reconcile;
 mod replace;
 mod replace_unsent;
+mod resend;
 mod show;
 mod watch;
 
@@ -124,12 +125,25 @@ Exit code 0: none of them needs a person any more; 3: no such job; 4: one cannot
     /// delivery key, scope and destination. It checks the partner's server before it sends, and never overwrites a file without
     /// an agreement. If the job is itself a replacement, its original is replaced. Once a key has a replacement, name the job by
     /// its id.
+    ///
+    /// It sends the kept file, if there is one. Otherwise the file is built anew with today's data, and may differ from the
+    /// first. For a set, this replaces the first file that is missing, and the rest follows from the stored files.
     #[command(
-        after_help = "Example:\n  waybill job replace PO-4711 --reason 'the partner lost its inbox' --as ada@example.com\n\n\
+        after_help = "Example:\n  waybill job replace PO-4711 --reason 'their disk was full' --as ada@example.com\n\n\
 Exit code 0: created; 3: no such job; 4: refused, with the reason; 5: result unknown, or the original changed in the \
 meantime: check, then try again."
     )]
     Replace(replace::Replace),
+    /// Send the kept bytes of a delivered file once more, for example because the partner has deleted it.
+    ///
+    /// This is a new delivery. The first one stays Completed, and no new serial number is used. It overwrites nothing, so it
+    /// fails if the partner still has a file of that name. It needs `keep_files` in the destination's rules.
+    #[command(
+        after_help = "Example:\n  waybill job resend PO-4711 --reason 'they deleted it unread' --as ada@example.com --wait\n\n\
+Exit code 0: created (or delivered, with --wait); 3: no such job or file; 4: refused, with the reason; 5: result unknown, \
+check before you try again."
+    )]
+    Resend(resend::Resend),
     /// Adopt the file that a job found under its reused name, so that the next delivery overwrites it.
     ///
     /// Use this for a job that failed as `FinalNameOccupied` after a restore, or after moving from another tool. It needs
@@ -177,6 +191,7 @@ impl JobCommand {
             Self::CancelMany(command) => Box::pin(command.run(backend, output)).await,
             Self::Dismiss(command) => Box::pin(command.run(backend, output)).await,
             Self::Replace(command) => Box::pin(command.run(backend, output)).await,
+            Self::Resend(command) => Box::pin(command.run(backend, output)).await,
             Self::ReplaceUnsent(command) => Box::pin(command.run(backend, output)).await,
             Self::Reconcile(command) => Box::pin(command.run(backend, output)).await,
             Self::Correct(command) => Box::pin(command.run(backend, output)).await,

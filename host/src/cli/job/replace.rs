@@ -28,6 +28,9 @@ pub(in crate::cli) struct Replace {
     /// Refuse if the file may have arrived, a newer one has its name, or the delivery was canceled or is too late.
     #[arg(long)]
     only_if_unsent: bool,
+    /// Build the file anew with today's data, although the first one is kept.
+    #[arg(long)]
+    build_anew: bool,
     #[command(flatten)]
     by: By,
 }
@@ -35,7 +38,9 @@ pub(in crate::cli) struct Replace {
 impl Replace {
     pub async fn run(self, backend: &Backend, output: Output) -> anyhow::Result<Ended> {
         let session = backend.open(Role::Api, &self.target.tenant, Some(&self.by)).await?;
-        let Self { target, reason, cannot_upload, overwrite_agreement, file_removed, only_if_unsent, .. } = self;
+        let Self {
+            target, reason, cannot_upload, overwrite_agreement, file_removed, only_if_unsent, build_anew, ..
+        } = self;
         let created = session
             .call(replacements::ReplaceJob {
                 job: target.job,
@@ -44,6 +49,7 @@ impl Replace {
                 overwrite_agreement,
                 file_removed,
                 only_if_unsent,
+                build_anew,
             })
             .await?;
         for note in &created.about.notes {

@@ -71,7 +71,8 @@ impl PolicyFacts {
         PolicyInput {
             tenant: self.tenant,
             scope: &self.scope,
-            new_key: self.replaces.is_none().then_some(self.delivery_key.as_str()),
+            new_key: (self.replaces.is_none() && !self.conditions.cannot_be_built())
+                .then_some(self.delivery_key.as_str()),
             starts_in: self.starts_in,
             destination: Some(DestinationFacts {
                 tenant: self.destination_tenant,

@@ -6,6 +6,8 @@ WITH matching AS NOT MATERIALIZED (
       AND (cardinality($2::text[]) = 0 OR status = ANY($2))
       AND (cardinality($3::uuid[]) = 0 OR destination_id = ANY($3))
       AND ($5::text IS NULL OR created_by = $5)
+      -- A set is one delivery. Its members are listed if they are asked for by name, or by a state that needs a person.
+      AND (member_of IS NULL OR coalesce($4::text, $11::text) IS NOT NULL OR (status = ANY($2) AND status IN ('Failed', 'OutcomeUnknown')))
       -- The cursor and `before` as one bound, at which the scan begins.
       AND (created_at, id) < (least($6::timestamptz, $10::timestamptz, 'infinity'),
                               CASE WHEN $6 < coalesce($10, 'infinity') THEN $7::uuid ELSE '00000000-0000-0000-0000-000000000000' END)

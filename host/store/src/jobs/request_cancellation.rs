@@ -164,7 +164,14 @@ async fn decide(connection: &mut Connection, request: &CancellationRequest) -> R
         return Ok(Decided::Row(row));
     }
     let status = found.status.parse::<Status>().map_err(|error| sqlx::Error::Decode(error.into()))?;
-    let outcome = outcome(status, found.stop_request_id.is_some());
+    let mut outcome = outcome(status, found.stop_request_id.is_some());
+    if matches!(status, Status::Queued | Status::Running | Status::Failed) {
+        match cancel_members(connection, request).await?.as_str() {
+            "TooLate" if status != Status::Failed => outcome = CancellationOutcome::TooLate,
+            "HistoryUnknown" => return Ok(Decided::HistoryUnknown),
+            _ => {}
+        }
+    }
     // Both promise that nothing was sent, which the lost commits may belie.
     if matches!(outcome, CancellationOutcome::CanceledWhileQueued | CancellationOutcome::StopRequested)
         && !found.history_known
@@ -217,6 +224,20 @@ const fn outcome(found: Status, stop_requested: bool) -> CancellationOutcome {
         Status::Rejected | Status::Stopped | Status::Failed => CancellationOutcome::AlreadyEnded,
         Status::Delivering | Status::Completed | Status::OutcomeUnknown => CancellationOutcome::TooLate,
     }
+}
+
+/// Cancels the members if the job is that of a set, unless one of them may have reached the partner. It is a statement of
+/// its own, so that it sees the members that were created while the job's lock was awaited.
+async fn cancel_members(connection: &mut Connection, request: &CancellationRequest) -> Result<String, sqlx::Error> {
+    sqlx::query_scalar!(
+        r#"-- store::request_cancellation, the members of a set
+           SELECT cancel_members($1, $2, $3) AS "outcome!""#,
+        request.job,
+        request.requested_by,
+        request.reason
+    )
+    .fetch_one(connection)
+    .await
 }
 
 async fn cancel(connection: &mut Connection, request: &CancellationRequest) -> Result<u64, sqlx::Error> {

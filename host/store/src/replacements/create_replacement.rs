@@ -69,10 +69,12 @@ pub struct OpenAttempt {
     pub publish_intended: bool,
 }
 
-/// Creates a replacement with its first wake-up. Unless it returns `Ok`, nothing was written.
+/// Creates a replacement with its first wake-up. It sends the kept file, if there is one, unless it `builds_anew`.
+/// Unless it returns `Ok`, nothing was written.
 pub async fn create_replacement(
     pool: &Pool,
     new: NewReplacement,
+    builds_anew: bool,
 ) -> Result<Result<(), ReplacementRefused>, StoreError> {
     let reason = new.reason.trim().to_owned();
     if reason.is_empty() {
@@ -98,7 +100,8 @@ pub async fn create_replacement(
                 created_by,
                 reason,
                 overwrite_agreement_ref,
-                cannot_upload
+                cannot_upload,
+                builds_anew
             )
             .fetch_optional(&mut *connection)
             .await?;

@@ -11,15 +11,17 @@ original AS (
       AND original.replaces_job_id IS NULL
       AND (original.status = 'OutcomeUnknown'
            OR (original.status = 'Failed' AND original.failure_reason IN ('BuildFailed', 'AttemptsExhausted', 'NotDelivered'))
+           -- A set can be completed in no other way.
+           OR (original.failure_reason = 'FinalNameOccupied' AND set_of(original) IS NOT NULL)
            OR EXISTS (SELECT FROM blocking_file(original) WHERE adopted_by IS NOT NULL))
       AND ($7::text IS NOT NULL OR NOT EXISTS (SELECT FROM open_attempts(original.tenant_id, original.delivery_key)))
     FOR UPDATE OF original),
 created AS (
     INSERT INTO export_jobs (id, tenant_id, status, version, destination_id, scope, priority, delivery_key, replaces_job_id,
                              created_by, replacement_reason, overwrite_agreement_ref, cannot_upload_statement, woken_at,
-                             known_system, known_timeline)
+                             known_system, known_timeline, builds_anew)
     SELECT $1, original.tenant_id, 'Queued', 1, original.destination_id, original.scope, original.priority,
-           original.delivery_key, original.id, $4, $5, $6, $7, clock_timestamp(), here.system, here.timeline
+           original.delivery_key, original.id, $4, $5, $6, $7, clock_timestamp(), here.system, here.timeline, $8
     FROM original, here
     RETURNING id, priority, woken_at),
 message AS (

@@ -17,6 +17,8 @@ WITH settled AS (
           SELECT FROM export_jobs AS job
           WHERE job.tenant_id = original.tenant_id AND job.delivery_key = original.delivery_key
             AND (job.status IN ('Queued', 'Running', 'Delivering', 'OutcomeUnknown')
+                 -- A kept file goes by its own rule, and can be sent again until then.
+                 OR EXISTS (SELECT FROM kept_files JOIN uploads ON uploads.id = upload_id WHERE job_id = job.id AND removed_at IS NULL)
                  OR job.id = turn_holder(job.destination_id)
                  OR (job.status = 'Failed' AND awaits_standing_order(job) IS NOT NULL)
                  OR job.created_at > recent.since

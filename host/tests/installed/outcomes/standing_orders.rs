@@ -145,8 +145,17 @@ async fn no_order_puts_an_older_file_over_a_newer_one() -> anyhow::Result<()> {
     // The order replaces both, and the newer one gets the name first.
     acme.unsent(&version(5)).await?;
     acme.unsent(&version(6)).await?;
+    let upload = acme.hold_close(".part");
     let sweeping = sweeper(&acme)?;
-    acme.becomes(&replacement(&acme, "v5").await?, "Rejected").await?;
+    upload.reached().await?;
+    // The older one must be in the queue when the newer one arrives. A running one is refused at its fence, as below.
+    let (older, newer) = (replacement(&acme, "v5").await?, replacement(&acme, "v6").await?);
+    acme.ok("waybill partner disable acme --reason 'to keep the older one queued'");
+    acme.becomes(&older, "Queued").await?;
+    upload.open();
+    acme.becomes(&newer, "Completed").await?;
+    acme.ok("waybill partner enable acme --reason 'the newer one has arrived'");
+    acme.becomes(&older, "Rejected").await?;
     sweeping.stop();
     partner_has(6);
 

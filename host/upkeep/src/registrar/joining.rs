@@ -6,6 +6,7 @@ use uuid::Uuid;
 use waybill_bundle::{BundleFault, Manifest};
 use waybill_plugin::{Bundle, Destination};
 use waybill_rules::job::status::Role;
+use waybill_rules::keeping::KeepingRules;
 use waybill_store::{JoinOutcome, JoinedDestination, Pool, PresentedVersion, StoreError};
 
 /// Converts a destination into the values of its row.
@@ -13,6 +14,10 @@ pub(super) fn destination_row(bundle: &Bundle, destination: &Destination) -> ser
     let mut manifest = serde_json::to_value(&bundle.manifest)?;
     if let Some((members, digits)) = manifest.as_object_mut().zip(serial_digits(destination)) {
         members.insert("serial_digits".to_owned(), digits.into());
+    }
+    let (mut rules, keeping) = (serde_json::to_value(&destination.rules)?, destination.version().keeping);
+    if let Some(rules) = rules.as_object_mut().filter(|_| keeping != KeepingRules::default()) {
+        rules.insert("keeping".to_owned(), serde_json::to_value(keeping)?);
     }
     Ok(JoinedDestination {
         id: destination.id,
@@ -22,7 +27,7 @@ pub(super) fn destination_row(bundle: &Bundle, destination: &Destination) -> ser
         revision: i32::try_from(bundle.manifest.revision).unwrap_or(i32::MAX),
         manifest,
         contract: serde_json::to_value(&bundle.manifest.contract)?,
-        rules: serde_json::to_value(&destination.rules)?,
+        rules,
         digests: serde_json::to_value(destination.revision_digests(&bundle.manifest))?,
         endpoint: destination.name_space(),
     })

@@ -11,7 +11,6 @@ use waybill_rules::job::model::Job;
 use waybill_rules::job::status::{FailureReason, Status};
 use waybill_store::ComingLook;
 
-use super::Record;
 use super::alert::Alert;
 use super::cause::cause;
 use super::delivery::DeliveryState;
@@ -19,6 +18,7 @@ use super::evidence::text;
 use super::partner_side::{AnswerKind, Awaited, SeenFile};
 use super::receipt::DeliveryReceipt;
 use super::sending::Sending;
+use super::{Record, file_set, kept_file};
 use crate::action::Action;
 use crate::words::{at, bounded, day_and_time, is_generated_key, shortened, stopped, without_commands};
 
@@ -52,6 +52,8 @@ pub(super) fn headline_and_notes(record: &Record, receipt: Option<&DeliveryRecei
         undelivered(record, &file)
     };
     notes.extend(other_jobs(record));
+    notes.extend(file_set::remark(&record.conditions).filter(|_| file_set::incomplete(&record.conditions).is_none()));
+    notes.extend(kept_file::remarks(&record.conditions));
     if record.may_have_been_replaced && receipt.is_none() && !record.key_in_doubt() && record.purged_at.is_none() {
         notes.push("It may have been delivered in the time that a restore or failover has lost.".to_owned());
     }
@@ -93,8 +95,10 @@ struct FileName {
 fn file_name(record: &Record) -> FileName {
     let job = &record.job;
     let built = job.expected.as_ref().or(record.family.jobs().iter().find_map(|other| other.expected.as_ref()));
-    let (subject, object) = match built {
-        Some(file) => (bounded(&file.name, NAME), bounded(&file.name, NAME)),
+    let is_unsent_set = record.conditions.set.as_ref().is_some_and(|set| !set.is_member() && !set.has_begun);
+    let kept = record.conditions.fixed_file().filter(|_| !is_unsent_set);
+    let (subject, object) = match built.map(|file| &file.name).or(kept.map(|kept| &kept.name)) {
+        Some(name) => (bounded(name, NAME), bounded(name, NAME)),
         None if is_generated_key(&job.delivery_key) => {
             let original = record.family.original(job);
             let when = day_and_time(original.created_at, &record.zone, record.conditions.now);

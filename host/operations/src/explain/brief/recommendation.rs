@@ -11,7 +11,7 @@ use crate::explain::delivery::DeliveryState;
 use crate::explain::evidence::text;
 use crate::explain::partner_side::AnswerKind;
 use crate::explain::step::Step;
-use crate::explain::{Record, adoption, error_text};
+use crate::explain::{Record, adoption, error_text, file_set};
 use crate::words::without_commands;
 
 const NOT_TWICE: &str = "Until you know, do not send it another way: they could get it twice.";
@@ -88,6 +88,11 @@ fn choose(record: &Record, steps: &Steps<'_>) -> Option<Advice> {
         && job.status == Status::Failed
     {
         return Some(("Clear this up with the partner before you send anything again.".to_owned(), None));
+    }
+    if record.conditions.set.as_ref().is_some_and(|set| set.has_begun && set.has_ended())
+        && job.status != Status::OutcomeUnknown
+    {
+        return Some((file_set::PARTLY_DELIVERED.to_owned(), None));
     }
     let see_deciding = |advice: &str| Some((advice.to_owned(), Some(Action::Explain(deciding.into()))));
     match (record.delivery().state, deciding.id == job.id) {
@@ -173,7 +178,7 @@ fn failed(record: &Record, steps: &Steps<'_>) -> Option<Advice> {
             Some((advice.to_owned(), (earlier.id != job.id).then(|| Action::Explain(earlier.into()))))
         });
     }
-    if let Some(step) = adoption::step(job, &record.family) {
+    if let Some(step) = adoption::step(job, &record.family).filter(|_| record.conditions.resends.is_none()) {
         let advice = "Find out with the partner whose file that is. If it may be overwritten, adopt it.";
         return Some((advice.to_owned(), step.action));
     }

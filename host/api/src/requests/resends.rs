@@ -1,0 +1,40 @@
+//! A person's decision to send a delivered file once more.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use waybill_operations::jobs;
+use waybill_rules::access::AccessRole;
+
+use super::fields::{Done, Words};
+use crate::operation::{Context, Operation, Result};
+use crate::route::Route;
+
+/// Send the kept bytes of a delivered file once more, as a new delivery.
+///
+/// The first job stays Completed, and no new serial number is used. It overwrites nothing, so it fails if the partner
+/// still has a file of that name. For a set, all files are sent again unless `file` names one.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ResendJob {
+    /// The job's delivery key, its id, or the beginning of that.
+    pub job: String,
+    /// Also why a second copy does no harm.
+    pub reason: Words,
+    /// Another name for the file. One without a folder stays in the folder of the first.
+    pub name: Option<String>,
+    /// The name of the one file of a set that is sent again.
+    pub file: Option<String>,
+}
+
+impl Operation for ResendJob {
+    type Answer = Done<jobs::CreatedResend>;
+    const ROUTE: Route =
+        Route { status: 201, ..Route::post("job.resend", "/jobs/{job}/resends", AccessRole::Replacer) };
+
+    async fn run(self, context: &Context) -> Result<Self::Answer> {
+        let Self { job, reason, name, file } = self;
+        let request = jobs::ResendRequest { by: context.by(), reason: reason.0, name, file };
+        let (created, sentence) = Box::pin(jobs::resend(&context.pool, context.job(&job).await?, request)).await?;
+        Ok(Done::new("Created", sentence, created))
+    }
+}

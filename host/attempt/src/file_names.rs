@@ -1,0 +1,37 @@
+//! The final name of a file, and the other names that follow from it.
+
+use waybill_remote::Names;
+use waybill_rules::job::portable_name;
+use waybill_rules::job::status::FailureReason;
+
+use super::context::AttemptContext;
+use super::early_end::{call_failed, failed};
+use super::record::AttemptEnd;
+
+/// Asks the destination plugin for the name, unless the file has one already.
+pub(super) async fn final_name(context: &AttemptContext, known: Option<String>) -> Result<String, AttemptEnd> {
+    if let Some(name) = known {
+        return Ok(name);
+    }
+    let name = context.bundle.final_name(&context.destination, &context.job, context.stop.token()).await;
+    name.map_err(|error| call_failed(context, "naming", error))
+}
+
+/// Makes every name that this attempt may touch from the manifest's patterns.
+pub(super) fn mint(context: &AttemptContext, final_name: &str) -> Result<Names, AttemptEnd> {
+    let manifest = &context.bundle.manifest;
+    let (key, attempt) = (&context.job.delivery_key, context.job.attempt.to_string());
+    let names = Names::mint(&manifest.contract, Some(&manifest.names.temporary), final_name, key, &attempt)
+        .map_err(|error| failed(FailureReason::BuildFailed, error.to_string()))?;
+    for name in
+        [&names.final_name].into_iter().chain(&names.temporary).chain(names.auxiliary.iter().map(|file| &file.name))
+    {
+        if let Some(why) = portable_name::problem(name).filter(|_| !manifest.contract.any_names) {
+            return Err(failed(
+                FailureReason::BuildFailed,
+                format!("the name {name:?} {why}; {}", portable_name::REMEDY),
+            ));
+        }
+    }
+    Ok(names)
+}

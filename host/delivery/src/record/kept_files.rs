@@ -1,0 +1,118 @@
+//! Stores what an attempt has built, and fetches the kept file of a job that must send exactly that.
+
+use std::sync::atomic::Ordering;
+
+use uuid::Uuid;
+use waybill_attempt::{AttemptEnd, FilePlan, ReleaseReason};
+use waybill_plugin::{BuiltDelivery, OutgoingFile};
+use waybill_rules::job::status::FailureReason;
+use waybill_spool::{Spool, SpoolFile};
+use waybill_store::kept_files::{self, Keeping, KeptOutcome, StoredFile};
+use waybill_store::uploads;
+use waybill_telemetry::log::error_chain;
+use waybill_uploads::UploadError;
+
+use super::JobRecord;
+
+impl JobRecord {
+    pub(super) async fn plan_file(&self, spool: &Spool) -> Result<FilePlan, AttemptEnd> {
+        let Some(kept) = self.conditions.fixed_file() else {
+            let compares_content = self.keeping.same_content_waits;
+            return Ok(FilePlan::Build {
+                compares_content,
+                may_keep: compares_content || self.keeping.stores_every_file(),
+            });
+        };
+        let file = self.uploads.fetch(&self.pool, &kept.content, spool).await.map_err(|error| match error {
+            UploadError::Lost => AttemptEnd::Failed {
+                reason: FailureReason::BuildFailed,
+                cause: "the kept file is missing or damaged where it was stored; nothing was sent".to_owned(),
+            },
+            error => self.wait_for_store("read", &error),
+        })?;
+        self.rows.get_or_init(|| kept.rows);
+        self.require_time_left().await?;
+        Ok(FilePlan::SendKept { file, name: kept.name.clone() })
+    }
+
+    pub(super) async fn keep_files(&self, built: &BuiltDelivery) -> Result<(), AttemptEnd> {
+        let waits_because = self.why_it_waits(built).await.map_err(|error| self.wait_for_store("compared", &error))?;
+        let is_member = built.files.iter().any(|one| one.member.is_some());
+        if !(self.keeping.stores_every_file() || is_member || waits_because.is_some()) {
+            return Ok(());
+        }
+        let mut begun = Vec::new();
+        let outcome = self.store_all(built, waits_because, &mut begun).await;
+        // From now on the content stays only if a job needs it, so a store that was too full gets its room back.
+        if let Err(error) = uploads::hand_over(&self.pool, &begun).await {
+            tracing::debug!(job = %self.job, error = error_chain(&error), "the stored files are reviewed only in an hour");
+        }
+        match outcome.map_err(|error| self.wait_for_store("stored", &error))? {
+            KeptOutcome::Leaves => Ok(()),
+            KeptOutcome::Waits => {
+                let why = match built.files.len() {
+                    1 => "The file is built and kept.".to_owned(),
+                    files => format!("All {files} files of the set are built and kept."),
+                };
+                Err(AttemptEnd::Released(ReleaseReason::Withheld { why }))
+            }
+            KeptOutcome::StopRecorded => Err(AttemptEnd::Stopped { during: "building" }),
+            KeptOutcome::NotOwner => Err(AttemptEnd::Nothing { why: "the job was taken over".to_owned() }),
+        }
+    }
+
+    async fn why_it_waits(&self, built: &BuiltDelivery) -> Result<Option<String>, UploadError> {
+        let mut reasons = Vec::from_iter(self.too_small.get().cloned());
+        if let Some(digest) = built.given
+            && let Some(earlier) = kept_files::note_content(&self.pool, self.job, self.attempt, digest).await?
+        {
+            reasons.push(format!(
+                "It has the same content as the delivery {} (job {}).",
+                earlier.delivery_key, earlier.job
+            ));
+        }
+        Ok((!reasons.is_empty()).then(|| reasons.join(" ")))
+    }
+
+    async fn store_all(
+        &self,
+        built: &BuiltDelivery,
+        waits_because: Option<String>,
+        begun: &mut Vec<Uuid>,
+    ) -> Result<KeptOutcome, UploadError> {
+        let mut files = Vec::new();
+        for OutgoingFile { name, member, part, file, content, is_encrypted, rows, .. } in &built.files {
+            let keeps_clear_text = *is_encrypted && self.keeping.keep_clear_text && content.sha256() != file.sha256();
+            files.push(StoredFile {
+                upload_id: self.store(file, begun).await?,
+                clear_upload_id: if keeps_clear_text { Some(self.store(content, begun).await?) } else { None },
+                name: name.clone().unwrap_or_default(),
+                member: member.clone(),
+                part: *part,
+                row_count: *rows,
+                is_encrypted: *is_encrypted,
+            });
+        }
+        let keeping = Keeping { job: self.job, attempt: self.attempt, files, rules: self.keeping, waits_because };
+        Ok(self.with_retries(|| kept_files::keep(&self.pool, &keeping)).await?)
+    }
+
+    async fn store(&self, file: &SpoolFile, begun: &mut Vec<Uuid>) -> Result<Uuid, UploadError> {
+        // A finished file that leaves unchanged is stored already.
+        if let Some(upload) = self.conditions.upload.as_ref().filter(|upload| upload.sha256 == file.sha256()) {
+            return Ok(upload.id);
+        }
+        let id = Uuid::new_v4();
+        begun.push(id);
+        self.uploads.store(&self.pool, id, file).await.map(|()| id)
+    }
+
+    /// A store that is full or absent is no fault of the job, so the job waits without using up its attempts.
+    fn wait_for_store(&self, done: &str, error: &UploadError) -> AttemptEnd {
+        self.waits_for_store.store(true, Ordering::SeqCst);
+        let why =
+            format!("The file could not be {done}, because the store for kept files failed: {}", error_chain(error));
+        tracing::error!(job = %self.job, why, "the job waits for the store of kept files");
+        AttemptEnd::Released(ReleaseReason::Withheld { why })
+    }
+}

@@ -1,0 +1,109 @@
+//! What a kept file adds to the explanation of a job: its approval, its resends, and whether a replacement has the same bytes.
+
+use waybill_rules::job::model::Job;
+use waybill_rules::job::status::{FailureReason, Status};
+use waybill_rules::policy::Conditions;
+
+use super::family::Family;
+use super::sending::Sending;
+use super::step::{Consequence, Step};
+use crate::action::{Action, JobRef};
+use crate::words::{bounded, counted, shortened, stopped};
+
+/// The most characters of a name or a key.
+const NAME: usize = 200;
+/// The most words that are quoted from a person.
+const QUOTED_WORDS: usize = 20;
+
+/// Sentences about the approval, and about the other deliveries of the same file.
+pub(super) fn remarks(conditions: &Conditions) -> Vec<String> {
+    let approver = conditions.kept.as_ref().and_then(|kept| kept.approved_by.as_ref());
+    let mut remarks = Vec::from_iter(approver.map(|person| format!("{} approved it.", bounded(person, NAME))));
+    remarks.extend(conditions.resends.iter().map(|first| {
+        let reason = stopped(&shortened(&first.reason, QUOTED_WORDS));
+        format!("It is a resend of the delivery {}. Reason: {reason}", bounded(&first.delivery_key, NAME))
+    }));
+    remarks.extend(conditions.resent_by.iter().map(|resend| {
+        let stands = match resend.status {
+            Status::Completed => "was delivered too",
+            Status::Queued | Status::Running | Status::Delivering => "has not ended yet",
+            Status::OutcomeUnknown => "may have arrived too",
+            Status::Failed | Status::Canceled | Status::Rejected | Status::Stopped => "was not delivered",
+        };
+        format!(
+            "{} asked for a resend, {}, which {stands}.",
+            bounded(&resend.by, NAME),
+            bounded(&resend.delivery_key, NAME)
+        )
+    }));
+    remarks
+}
+
+/// The job before this replacement that was authorized last. Both have a file on record.
+fn earlier_file<'a>(job: &Job, family: &'a Family) -> Option<&'a Job> {
+    job.expected.as_ref()?;
+    family.jobs().iter().find(|other| other.created_at < job.created_at && other.expected.is_some())
+}
+
+/// Whether a replacement's file has other bytes than the one before it. `None` unless both were built.
+pub(crate) fn differs(job: &Job, family: &Family) -> Option<bool> {
+    Some(earlier_file(job, family)?.expected.as_ref()?.sha256 != job.expected.as_ref()?.sha256)
+}
+
+/// Says whether a replacement's file is the same as the one before it.
+pub(super) fn comparison(job: &Job, family: &Family) -> Option<String> {
+    if !differs(job, family)? {
+        return Some("The replacement's file has the same checksum as the earlier one.".to_owned());
+    }
+    let rows = |job: &Job| Sending::of(job, family.events(job.id))?.rows;
+    let how = match rows(job).zip(rows(earlier_file(job, family)?)) {
+        Some((now, before)) if now != before => format!("it has {}, and that had {before}", counted(now, "row")),
+        _ => "it has another checksum".to_owned(),
+    };
+    Some(format!("The replacement's file was built anew, and differs from the earlier one: {how}."))
+}
+
+/// Where the file of a replacement would come from. `None` for a job with an uploaded file that is not kept otherwise.
+pub(crate) fn source_of_replacement(conditions: &Conditions) -> Option<Consequence> {
+    if conditions.replacement_has_file {
+        Some(Consequence::SendsKeptFile)
+    } else {
+        conditions.upload.is_none().then_some(Consequence::BuiltAnew)
+    }
+}
+
+pub(super) fn adjust_steps(job: &Job, conditions: &Conditions, steps: &mut Vec<Step>) {
+    for step in steps.iter_mut().filter(|step| matches!(step.action, Some(Action::Replace { .. }))) {
+        step.consequences.extend(source_of_replacement(conditions));
+    }
+    if conditions.cannot_be_built() {
+        // A new job would build and send everything again, with today's data.
+        let is_unsent_set = conditions.resends.is_none()
+            && conditions.set.as_ref().is_some_and(|set| !set.has_begun && set.has_ended());
+        steps.retain(|step| match step.action {
+            Some(Action::Create { .. }) => is_unsent_set,
+            Some(Action::Edit { .. } | Action::StartNow { .. }) => false,
+            Some(Action::Adopt(_)) => conditions.resends.is_none(),
+            _ => true,
+        });
+    }
+    let is_occupied = job.failure_reason == Some(FailureReason::FinalNameOccupied);
+    if is_occupied && conditions.set.is_some() && conditions.bars_replacement().is_none() {
+        let original = JobRef { tenant: job.tenant, id: job.replaces.unwrap_or(job.id) };
+        let instruction = "Have the partner remove the file that is in the way. Then send a replacement, and the rest of the set follows.";
+        steps.retain(|step| !matches!(step.action, Some(Action::Replace { .. })));
+        steps.insert(
+            0,
+            Step::new(Action::Replace { job: original, file_removed: true }, instruction)
+                .then(Consequence::SendsKeptFile),
+        );
+    } else if let Some(first) = conditions.resends.as_ref().filter(|_| is_occupied) {
+        let instruction = "The partner still has a file of that name. Send it again once they have removed it, or under another name.";
+        steps.insert(0, Step::new(Action::Resend(JobRef { tenant: job.tenant, id: first.job }), instruction));
+    }
+    if job.status == Status::Completed && conditions.kept.as_ref().is_some_and(|kept| !kept.content.removed) {
+        let instruction = "If the partner had the file and has lost it, send the same bytes again. This delivery stays as it is. \
+                           If they have processed it already, they get it twice.";
+        steps.push(Step::new(Action::Resend(job.into()), instruction));
+    }
+}

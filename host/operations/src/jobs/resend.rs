@@ -1,0 +1,160 @@
+//! A named person's decision to send a delivered file once more. The first delivery stays as it is.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+use waybill_rules::job::model::Job;
+use waybill_rules::job::names::check_name;
+use waybill_rules::job::portable_name;
+use waybill_rules::policy::Conditions;
+use waybill_store::kept_files::{self, NewResend, ResendOutcome};
+use waybill_store::{self as store, Pool};
+
+use super::read::find;
+use crate::action::{Action, JobRef};
+use crate::error::OperationError;
+use crate::explain::Family;
+use crate::message::Message;
+
+#[derive(Debug, Clone)]
+pub struct ResendRequest {
+    pub by: String,
+    pub reason: String,
+    /// Another name for the file. One without a folder stays in the folder of the first.
+    pub name: Option<String>,
+    /// The name of the one file of a set that is sent again.
+    pub file: Option<String>,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct CreatedResend {
+    /// The new job.
+    #[serde(flatten)]
+    pub job: JobRef,
+    pub delivery_key: String,
+    /// The original job of the delivery that is repeated.
+    pub resends: Uuid,
+    /// The names under which the files leave.
+    pub files: Vec<String>,
+    /// The checksum that a second person must approve first.
+    pub checksum_to_approve: Option<String>,
+}
+
+/// Returns the resend, and what it will do in sentences.
+pub async fn resend(
+    pool: &Pool,
+    job: JobRef,
+    request: ResendRequest,
+) -> Result<(CreatedResend, String), OperationError> {
+    let asked = find(pool, job).await?;
+    let job = match &request.file {
+        Some(name) => file_of(pool, &asked, name).await?,
+        None => asked,
+    };
+    let conditions = store::job_conditions(pool, job.id).await?;
+    let whole_set = request.file.is_none() && conditions.set.as_ref().is_some_and(|set| !set.is_member());
+    let name = match request.name {
+        Some(_) if whole_set => {
+            return Err(OperationError::invalid(
+                "a set has several files, so another name needs the one file that is meant",
+            ));
+        }
+        Some(name) => Some(other_name(pool, &job, &name).await?),
+        None => None,
+    };
+    let new = NewResend { id: Uuid::now_v7(), of: job.id, by: request.by, reason: request.reason, name, whole_set };
+    let written = kept_files::create_resend(pool, &new).await;
+    let (outcome, about) = written.map_err(|error| OperationError::of_write(error, Action::Explain((&job).into())))?;
+    let about = JobRef { tenant: job.tenant, id: about };
+    let (code, text) = match outcome {
+        ResendOutcome::Created => return describe(pool, about).await,
+        ResendOutcome::NotDelivered => (
+            "NotDelivered",
+            "Only a delivered file can be sent again. One that was not delivered needs a replacement. Nothing was created.",
+        ),
+        ResendOutcome::NotKept => (
+            "NotKept",
+            "The file is not kept, so the same bytes cannot be sent again. Nothing was created. A new job builds the file \
+             anew. To keep future files, set `keep_files` under [destination.rules].",
+        ),
+        ResendOutcome::ResendOpen => {
+            ("ResendOpen", "An earlier resend of this file is not settled yet. Nothing was created.")
+        }
+    };
+    Err(OperationError::conflict(code, Message::new(text).see(Action::Explain(about))))
+}
+
+/// Finds the job that sends the file with this name, in the set of `job` or as `job` itself.
+pub(super) async fn file_of(pool: &Pool, job: &Job, name: &str) -> Result<Job, OperationError> {
+    let files = files_of(job.id, &store::job_conditions(pool, job.id).await?);
+    let mut matching: Vec<_> = files.iter().filter(|(_, own)| own == name).collect();
+    if matching.is_empty() {
+        matching.extend(files.iter().filter(|(_, own)| own.rsplit('/').next() == Some(name)));
+    }
+    if let [(id, _)] = matching[..] {
+        return find(pool, JobRef { tenant: job.tenant, id: *id }).await;
+    }
+    let names: Vec<_> = files.into_iter().map(|(_, name)| name).collect();
+    let has = if names.is_empty() {
+        "It has no kept file".to_owned()
+    } else {
+        format!("Its files are: {}", names.join(", "))
+    };
+    Err(OperationError::not_found(
+        "NoSuchFile",
+        Message::new(format!("The delivery has no single file named {name:?}. {has}.")),
+    ))
+}
+
+fn files_of(job: Uuid, conditions: &Conditions) -> Vec<(Uuid, String)> {
+    match &conditions.set {
+        Some(set) => set.files.iter().map(|file| (file.job, file.kept.name.clone())).collect(),
+        None => conditions.kept.iter().map(|kept| (job, kept.name.clone())).collect(),
+    }
+}
+
+/// Checks the name that a person has chosen, and gives it the folder of the first file if it has none.
+async fn other_name(pool: &Pool, job: &Job, typed: &str) -> Result<String, OperationError> {
+    let family = Family::read(pool, job).await?;
+    let first = family.jobs().iter().find_map(|one| one.expected.as_ref());
+    let name = match first.and_then(|file| file.name.rsplit_once('/')).filter(|_| !typed.contains('/')) {
+        Some((folder, _)) => format!("{folder}/{typed}"),
+        None => typed.to_owned(),
+    };
+    check_name(&name).map_err(|error| OperationError::invalid(format!("the name cannot be used: {error}")))?;
+    let terms = store::registered_terms(pool, job.tenant, job.destination).await?;
+    let takes_any = terms.is_some_and(|terms| terms.contract.get("any_names") == Some(&true.into()));
+    match portable_name::problem(&name).filter(|_| !takes_any) {
+        Some(why) => Err(OperationError::invalid(format!("the name {name:?} {why}; choose another"))),
+        None => Ok(name),
+    }
+}
+
+async fn describe(pool: &Pool, created: JobRef) -> Result<(CreatedResend, String), OperationError> {
+    let (job, conditions) = (find(pool, created).await?, store::job_conditions(pool, created.id).await?);
+    let files: Vec<_> = files_of(job.id, &conditions).into_iter().map(|(_, name)| name).collect();
+    let what = match &files[..] {
+        [name] => format!("the same bytes again, as {name}"),
+        all => format!("the same {} files again", all.len()),
+    };
+    let mut sentence = format!(
+        "Job {} sends {what}. The first delivery stays as it is. It overwrites nothing: if the partner still has a file of that \
+         name, it fails.",
+        job.id
+    );
+    let waits = conditions.file_to_approve().is_some();
+    if waits {
+        sentence.push_str(" A second person must approve it first, because the partner gets the file a second time.");
+    }
+    if store::installation_is_held(pool).await? {
+        sentence.push_str(" The database was restored or failed over, so it is held back like every job.");
+    }
+    let resend = CreatedResend {
+        job: created,
+        delivery_key: job.delivery_key,
+        resends: conditions.resends.map(|first| first.job).unwrap_or_default(),
+        files,
+        checksum_to_approve: conditions.checksum_to_approve.filter(|_| waits).map(|checksum| checksum.to_string()),
+    };
+    Ok((resend, sentence))
+}

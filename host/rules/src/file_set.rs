@@ -1,0 +1,88 @@
+//! A set is one delivery with several files. Its own job builds them all and sends the last one. Each earlier file is
+//! sent by a job of its own, a member. A file leaves only when all files before it are delivered.
+
+use serde::Deserialize;
+use uuid::Uuid;
+
+use crate::job::status::{FailureReason, Status};
+use crate::keeping::KeptFile;
+
+/// A set, as one of its jobs sees it.
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+pub struct FileSet {
+    /// The set's original job, whose key people know.
+    pub job: Uuid,
+    /// The place of the asking job's file, from 1.
+    pub place: usize,
+    /// A file has reached the partner, or may have.
+    pub has_begun: bool,
+    /// The person who has canceled or dismissed the set.
+    pub given_up_by: Option<String>,
+    /// The files in the order in which they leave.
+    pub files: Vec<SetFile>,
+}
+
+/// One file of a set, with the job that says how it stands.
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+pub struct SetFile {
+    pub job: Uuid,
+    pub delivery_key: String,
+    pub status: Status,
+    pub failure_reason: Option<FailureReason>,
+    /// After a restore, a person has closed the job as delivered.
+    pub is_forgotten: bool,
+    pub kept: KeptFile,
+}
+
+/// What the other files of its set mean for a queued job.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Turn<'a> {
+    Now,
+    After(&'a SetFile),
+    /// The file will not leave, for the reason in this sentence.
+    Never(String),
+}
+
+impl FileSet {
+    /// True if the asking job is a member, and not the set's own job.
+    pub fn is_member(&self) -> bool {
+        self.place < self.files.len()
+    }
+
+    pub fn delivered(&self) -> usize {
+        self.files.iter().filter(|file| file.status == Status::Completed).count()
+    }
+
+    /// For example "2 of 5 files were delivered."
+    pub fn progress(&self) -> String {
+        let (delivered, all) = (self.delivered(), self.files.len());
+        format!("{delivered} of {all} files {} delivered.", if delivered == 1 { "was" } else { "were" })
+    }
+
+    /// The first file that is not delivered.
+    pub fn missing(&self) -> Option<&SetFile> {
+        self.files.iter().find(|file| file.status != Status::Completed)
+    }
+
+    /// True if a file will never leave, so that the set cannot be completed.
+    pub fn has_ended(&self) -> bool {
+        self.files.iter().any(|file| matches!(file.status, Status::Canceled | Status::Rejected | Status::Stopped))
+    }
+
+    pub fn turn(&self) -> Turn<'_> {
+        let before = self.files.iter().take(self.place.saturating_sub(1)).find(|file| file.status != Status::Completed);
+        if self.files.last().is_some_and(|last| last.is_forgotten) {
+            return Turn::Never("After a restore, a person recorded that the partner has the whole set.".to_owned());
+        }
+        match (before, &self.given_up_by) {
+            (Some(file), Some(person)) if file.status == Status::Failed => {
+                Turn::Never(format!("{} was not delivered, and {person} gave up the rest of the set.", file.kept.name))
+            }
+            _ if self.has_ended() => {
+                Turn::Never("Its set has ended, because another of its files will not leave.".to_owned())
+            }
+            (Some(file), _) => Turn::After(file),
+            (None, _) => Turn::Now,
+        }
+    }
+}

@@ -1,0 +1,125 @@
+//! Kept files: the rules under which a built file is stored, and what is recorded about such a file.
+
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use time::OffsetDateTime;
+use uuid::Uuid;
+
+use crate::job::facts::Sha256;
+use crate::job::status::Status;
+
+/// The longest time for which `keep_files` may keep a file.
+const LONGEST: Duration = Duration::from_hours(24 * 3660);
+
+/// What `[destination.rules]` says about keeping and approving files.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct KeepingRules {
+    /// How long a file is kept after it was sent. Without this, a file is stored only while its delivery needs it.
+    pub keep_seconds: Option<u64>,
+    /// The content of an encrypted file is kept too.
+    pub keep_clear_text: bool,
+    /// A second person must approve each file.
+    pub approval: bool,
+    /// A file with the content of an earlier delivery waits for an approval.
+    pub same_content_waits: bool,
+}
+
+impl KeepingRules {
+    /// Reads the value of `keep_files`.
+    pub fn seconds_of(text: &str) -> Result<u64, String> {
+        let keep = humantime::parse_duration(text.trim())
+            .ok()
+            .filter(|keep| (1..=LONGEST.as_secs()).contains(&keep.as_secs()));
+        keep.map(|keep| keep.as_secs()).ok_or_else(|| {
+            format!("`keep_files` must be a duration of up to ten years, such as \"30d\", and {text:?} is not; to keep no files, leave it out")
+        })
+    }
+
+    /// Joins the rules in force with those of a host's own bundle, which may be another version. Whatever either asks
+    /// for is done, except that clear text is kept only if both say so.
+    #[must_use]
+    pub fn with(self, other: Self) -> Self {
+        Self {
+            keep_seconds: self.keep_seconds.max(other.keep_seconds),
+            keep_clear_text: self.keep_clear_text && other.keep_clear_text,
+            approval: self.approval || other.approval,
+            same_content_waits: self.same_content_waits || other.same_content_waits,
+        }
+    }
+
+    /// True if every built file is stored.
+    pub const fn stores_every_file(self) -> bool {
+        self.keep_seconds.is_some() || self.approval
+    }
+}
+
+/// Stored content: a file that came with a job, or one that a job has built.
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+pub struct Upload {
+    pub id: Uuid,
+    pub in_bucket: bool,
+    pub chunks: i32,
+    pub bytes: u64,
+    pub sha256: Sha256,
+    pub removed: bool,
+}
+
+/// The file that a job has built or sends again.
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[expect(clippy::struct_excessive_bools, reason = "each is one recorded fact")]
+pub struct KeptFile {
+    /// The final name.
+    pub name: String,
+    /// `None` for a finished file, and for a list of the files of a set.
+    pub rows: Option<u64>,
+    pub serial: Option<i64>,
+    /// The bytes as they leave.
+    pub content: Upload,
+    /// The content before the host encrypted it. It is kept only under `keep_clear_text`.
+    pub clear_text: Option<Upload>,
+    pub is_encrypted: bool,
+    /// The job sends exactly this file. Otherwise each of its attempts builds a new one.
+    pub is_fixed: bool,
+    #[serde(with = "time::serde::rfc3339")]
+    pub built_at: OffsetDateTime,
+    /// When `keep_files` lets it go. `None` until it has been sent.
+    #[serde(default, with = "time::serde::rfc3339::option")]
+    pub kept_until: Option<OffsetDateTime>,
+    /// The file must not leave before a person approves it. This stays true if its job ends without an approval.
+    pub awaits_approval: bool,
+    pub needs_second_person: bool,
+    /// In sentences: the file is small, or has the content of another delivery.
+    pub waits_because: Option<String>,
+    pub approved_by: Option<String>,
+    #[serde(default, with = "time::serde::rfc3339::option")]
+    pub approved_at: Option<OffsetDateTime>,
+}
+
+impl KeptFile {
+    /// Says why the file waits, and for whom.
+    pub fn approval_sentence(&self) -> String {
+        let who = if self.needs_second_person { "a second person" } else { "a person" };
+        let because = self.waits_because.as_ref().map(|why| format!("{why} ")).unwrap_or_default();
+        format!("{because}It waits for {who} to approve it.")
+    }
+}
+
+/// The delivery whose file a resend sends once more.
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+pub struct FirstDelivery {
+    pub job: Uuid,
+    pub delivery_key: String,
+    /// Why it is sent again.
+    pub reason: String,
+}
+
+/// A later delivery of the same file.
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+pub struct Resend {
+    pub job: Uuid,
+    pub delivery_key: String,
+    pub status: Status,
+    pub by: String,
+}

@@ -1,0 +1,46 @@
+//! A person lets a kept file leave.
+
+use serde::Deserialize;
+use uuid::Uuid;
+use waybill_rules::job::facts::Sha256;
+
+use super::outcome::outcome;
+use crate::database::error::StoreError;
+use crate::database::pools::Pool;
+use crate::database::statement::run;
+
+/// What came of an approval. Only `Approved` has changed anything.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
+pub enum Approval {
+    Approved,
+    /// The job has no kept file that waits. A member is approved with its set.
+    NotWaiting,
+    /// A second person is needed, and nothing proves the caller's name.
+    NotIdentified,
+    /// The caller has created or edited a job of this delivery.
+    SamePerson,
+    /// A second person must name the checksum.
+    ChecksumMissing,
+    /// The file that waits has another checksum than the one that was named.
+    OtherChecksum,
+}
+
+/// Approves a job's kept file, or all files of its set. `is_identified` says that a token or a sign-in proves the name.
+pub async fn approve(
+    pool: &Pool,
+    job: Uuid,
+    by: &str,
+    is_identified: bool,
+    checksum: Option<Sha256>,
+) -> Result<Approval, StoreError> {
+    let checksum = checksum.map(|checksum| checksum.0.to_vec());
+    let query = sqlx::query_scalar!(
+        r#"-- store::approve_kept_file
+           SELECT approve_kept_file($1, $2, $3, $4) AS "outcome!""#,
+        job,
+        by,
+        is_identified,
+        checksum
+    );
+    outcome("approve_kept_file", run!(pool, "approve_kept_file", query.fetch_one)?)
+}

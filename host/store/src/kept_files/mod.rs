@@ -1,0 +1,15 @@
+//! Files that jobs have built and that are stored: keeping them, approving them, sending them again and removing them.
+//! Their content is in [`crate::uploads`]. What is known about one is part of its job's conditions.
+
+mod approve;
+mod keep;
+mod outcome;
+mod remove;
+mod resend;
+
+pub use approve::{Approval, approve};
+pub use keep::{
+    EarlierContent, FileOfLastSet, Keeping, KeptOutcome, StoredFile, files_of_last_set, keep, note_content,
+};
+pub use remove::{Removal, remove};
+pub use resend::{NewResend, ResendOutcome, create_resend};
