@@ -1,8 +1,10 @@
-//! Wraps a file in gzip, then in OpenPGP's signature and encryption. No plugin sees a private key.
+//! Wraps a file in gzip or a ZIP archive, then in OpenPGP's signature and encryption. No plugin sees a private key or a
+//! password.
 //!
 //! Any program that follows RFC 4880 can read the message: it is signed in one pass, inside a packet with a
 //! modification detection code. Wrapping streams the file and blocks the thread.
 
+mod archive;
 mod keys;
 mod message;
 mod recipient;
@@ -12,6 +14,7 @@ use std::io::{Read, Write};
 
 use time::OffsetDateTime;
 
+pub use crate::archive::{Archive, ArchiveEntry, is_zip};
 pub use crate::keys::KeyError;
 pub use crate::recipient::{Recipient, check_readable, recipients};
 pub use crate::signer::Signer;
@@ -34,7 +37,7 @@ pub enum Compression {
     Zlib,
 }
 
-/// What an OpenPGP message says about the file in it.
+/// What an OpenPGP message or a ZIP archive says about the file in it.
 pub struct FileLabel {
     /// The name under which the message is delivered.
     pub final_name: String,
@@ -64,13 +67,25 @@ impl Envelope {
 }
 
 impl FileLabel {
+    /// The name without its folders, OpenPGP's extension and `.zip`.
+    pub fn unzipped_name(&self) -> &str {
+        without_extension(self.decrypted_name(), &["zip"])
+    }
+
+    fn decrypted_name(&self) -> &str {
+        without_extension(self.final_name.rsplit('/').next().unwrap_or_default(), &["pgp", "gpg", "asc"])
+    }
+
     /// The name without its folders and OpenPGP's extension, in the 255 bytes that a message has for it.
     fn inner_name(&self) -> &str {
-        let name = self.final_name.rsplit('/').next().unwrap_or_default();
-        let is_openpgp = |extension: &str| ["pgp", "gpg", "asc"].iter().any(|one| one.eq_ignore_ascii_case(extension));
-        let name = name.rsplit_once('.').filter(|(_, extension)| is_openpgp(extension)).map_or(name, |(stem, _)| stem);
+        let name = self.decrypted_name();
         name.get(..name.floor_char_boundary(u8::MAX.into())).unwrap_or_default()
     }
+}
+
+fn without_extension<'a>(name: &'a str, extensions: &[&str]) -> &'a str {
+    let is_listed = |extension: &str| extensions.iter().any(|one| one.eq_ignore_ascii_case(extension));
+    name.rsplit_once('.').filter(|(_, extension)| is_listed(extension)).map_or(name, |(stem, _)| stem)
 }
 
 /// True if these bytes are a whole gzip file that unpacks to nothing.

@@ -62,7 +62,7 @@ pub async fn build_delivery(
         member: None,
         part: None,
         content_bytes: content_bytes(&content).await?,
-        is_encrypted: destination.setting("recipients").is_some(),
+        is_encrypted: destination.encrypts(),
         rows: (!destination.sends_unchanged()).then_some(built.rows),
         file: built.file,
         content,

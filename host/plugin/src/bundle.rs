@@ -124,10 +124,12 @@ impl Bundle {
         let origin = if destination.sends_unchanged() {
             Origin::Upload
         } else {
-            Origin::Builder { may_encrypt: self.prepared.declarations.builder_may_read("recipients") }
+            let may_read = |setting| self.prepared.declarations.builder_may_read(setting);
+            Origin::Builder { may_encrypt: may_read("recipients"), may_compress: may_read("compress") }
         };
         let mut label = FileLabel { final_name: String::new(), date: job.created_at };
-        if uses_openpgp(destination) && self.prepared.destination.is_some() {
+        let needs_name = uses_openpgp(destination) || destination.zips() || destination.zip_password.is_some();
+        if needs_name && self.prepared.destination.is_some() {
             label.final_name = self.final_name(destination, job, stop).await?;
         }
         let file = seal(destination, built.file, label, origin, self.manifest.limits.output_bytes(), stop).await?;
@@ -165,7 +167,7 @@ impl Bundle {
             });
         }
         let mut state = self.state("build", destination, job).with_building(source, output, self.manifest.reads_all);
-        state.marks_numerics = self.manifest.builder.builtin().is_some_and(|one| one.name == "template");
+        state.builtin_builder = self.manifest.builder.builtin().map(|one| one.name);
         state.input.clone_from(&destination.inputs.file);
         let bounds = Bounds { timeout: self.manifest.limits.build(), limit: "build_seconds", stop: Some(stop) };
         let (state, rows) = run(self.store(state), bounds, |mut store| async move {

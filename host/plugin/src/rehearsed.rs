@@ -42,6 +42,7 @@ impl Bundle {
             unfiltered_queries: BTreeSet::new(),
             time_zone: None,
             signing_key: None,
+            zip_password: None,
             digests: Digests {
                 builder: placeholder(),
                 destination: placeholder(),

@@ -141,8 +141,8 @@ async fn build(
 ) -> Result<Result<BuiltFile, CallError>, RehearsalError> {
     let draft = runner.spool.create(runner.bundle.manifest.limits.output_bytes())?;
     let job = runner::job(&runner.case, attempt);
-    // Encrypted bytes differ every time, so the content is compared instead.
-    if destination.envelope().is_ok_and(|envelope| envelope.is_openpgp()) {
+    // Encrypted bytes differ every time, and nobody can review an archive, so the content is compared instead.
+    if destination.zips() || destination.envelope().is_ok_and(|envelope| envelope.is_openpgp()) {
         return Ok(runner.bundle.build_content(destination, &job, draft).await);
     }
     Ok(runner.bundle.build(destination, &job, draft, &CancellationToken::new()).await)

@@ -66,11 +66,17 @@ fn key_ends(destination: &Destination) -> Vec<Expiry> {
         at: at.map(Timestamp),
         unusable,
     };
-    match destination.envelope() {
+    let mut all = match destination.envelope() {
         Ok(envelope) => {
             let ends = envelope.recipients.iter().map(|one| one.expires).chain(envelope.signer.map(|one| one.expires));
             ends.flatten().map(|end| expiry(Some(end), None)).collect()
         }
         Err(error) => vec![expiry(error.expired, error.expired.is_none().then_some(error.why))],
-    }
+    };
+    all.extend(destination.archive().err().map(|error| Expiry {
+        what: format!("the ZIP password of {}", destination.name),
+        at: None,
+        unusable: Some(error.why),
+    }));
+    all
 }

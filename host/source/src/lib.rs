@@ -54,9 +54,10 @@ pub trait Rows: Send {
     /// Returns at most `most` rows. An empty batch marks the end, and every later batch is empty too.
     fn next(&mut self, most: u32) -> BoxFuture<'_, Result<Vec<Vec<Value>>, SourceError>>;
 
-    /// Whether the column at this index, which arrives as text, is a `numeric` in the database. `None` if unknown.
+    /// What a column of the type `text` is in the database: `decimal`, `date`, or `string` for anything else. `None` if
+    /// unknown.
     #[doc(hidden)]
-    fn is_numeric(&self, _column: usize) -> Option<bool> {
+    fn exact_type(&self, _column: usize) -> Option<&'static str> {
         None
     }
 

@@ -54,8 +54,12 @@ impl Rows for PostgresRows {
         &self.columns
     }
 
-    fn is_numeric(&self, column: usize) -> Option<bool> {
-        self.decoders.get(column).map(|decoder| *decoder == Decoder::Numeric)
+    fn exact_type(&self, column: usize) -> Option<&'static str> {
+        self.decoders.get(column).map(|decoder| match decoder {
+            Decoder::Numeric => "decimal",
+            Decoder::Date => "date",
+            _ => "string",
+        })
     }
 
     fn next(&mut self, most: u32) -> BoxFuture<'_, Result<Vec<Vec<Value>>, SourceError>> {

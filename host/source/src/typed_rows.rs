@@ -6,7 +6,7 @@ use crate::{Column, Value};
 
 pub(crate) type Table = (Vec<Column>, Vec<Vec<Value>>);
 
-const TYPES: [&str; 8] = ["boolean", "integer", "float", "decimal", "text", "bytes", "timestamp", "json"];
+const TYPES: [&str; 9] = ["boolean", "integer", "float", "decimal", "text", "bytes", "date", "timestamp", "json"];
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("line {line}: {what}")]
@@ -58,6 +58,8 @@ fn read(value: Json, column: &Column, missing: &str) -> Result<Value, String> {
             Value::Bytes(bytes.map_err(|error| wrong(&format!("base64 text ({error})")))?)
         }
         ("bytes", _) => return Err(wrong("base64 text")),
+        ("date", Json::String(text)) if is_date(text.trim()) => Value::Text(text.trim().to_owned()),
+        ("date", _) => return Err(wrong("a day like 2026-03-02")),
         ("timestamp", Json::String(text)) => Value::Text(
             super::value::timestamp_as_read(&text)
                 .ok_or_else(|| wrong("it like 2026-03-02T08:15:00, with Z if it has a zone"))?,
@@ -66,6 +68,10 @@ fn read(value: Json, column: &Column, missing: &str) -> Result<Value, String> {
         ("json", value) => Value::Text(value.to_string()),
         _ => return Err(wrong("text in quotes")),
     })
+}
+
+fn is_date(text: &str) -> bool {
+    text.len() == 10 && time::Date::parse(text, time::macros::format_description!("[year]-[month]-[day]")).is_ok()
 }
 
 /// True for a number as PostgreSQL writes a `numeric`.

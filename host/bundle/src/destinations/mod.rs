@@ -46,6 +46,8 @@ pub struct DestinationEntry {
     /// The time zone in which the queries run. Without one, they run in their database's own.
     pub time_zone: Option<String>,
     pub signing_key: Option<SigningKey>,
+    /// Where the password of its ZIP archives is stored.
+    pub zip_password: Option<waybill_remote::SecretRef>,
     pub digests: Digests,
     /// The digests that the manifest has with either kind of line ends.
     pub manifest_spellings: Vec<String>,
@@ -163,6 +165,12 @@ fn destination(
     }
     let (signing_key, rules) =
         (one.signing(at, shared.directory)?, one.all_rules(at, shared.manifest.names.key.as_ref())?);
+    let zip_password = at.password(
+        "zip_password",
+        one.zip_password_file.as_deref(),
+        one.zip_password_env.as_deref(),
+        shared.directory,
+    )?;
     let expected_files = one.expected_files(at)?;
     let keeping = one.rules.keeping().map_err(|(key, why)| at.fault(&["rules", key], why))?;
     let time_zone = one.time_zone.clone().map(String::from);
@@ -214,6 +222,7 @@ fn destination(
         settings: settings.into_iter().collect(),
         rules,
         signing_key,
+        zip_password,
         manifest_spellings: shared.spellings.clone(),
         queries,
         unfiltered_queries,

@@ -30,6 +30,8 @@ pub(crate) struct WrittenDestination {
     pub signing_key_env: Option<String>,
     pub signing_passphrase_file: Option<PathBuf>,
     pub signing_passphrase_env: Option<String>,
+    pub zip_password_file: Option<PathBuf>,
+    pub zip_password_env: Option<String>,
     // The endpoint's keys are not a flattened struct, because serde would then accept unknown keys.
     pub host: Option<String>,
     pub port: Option<u16>,

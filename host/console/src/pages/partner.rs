@@ -100,8 +100,8 @@ pub(super) async fn page(visit: &Visit<'_>, typed: &str) -> Result<Page> {
     Ok(Page::new(&summary.name, body).live(5))
 }
 
-const fn is_openpgp(key: &KeyFacts) -> bool {
-    matches!(key.purpose, KeyPurpose::Encryption | KeyPurpose::Signing | KeyPurpose::Openpgp)
+const fn protects_file(key: &KeyFacts) -> bool {
+    matches!(key.purpose, KeyPurpose::Encryption | KeyPurpose::Signing | KeyPurpose::Openpgp | KeyPurpose::ZipPassword)
 }
 
 fn recent_days(visit: &Visit<'_>, last: &LastDays) -> Markup {
@@ -126,7 +126,7 @@ fn file(profile: &DestinationProfile, setup: Option<&DestinationSetup>, visit: &
             dt { "Name" } dd { code { (name) } }
             dt { "Format" } dd { @if profile.builds_files() { (profile.builder.trim_start_matches("builtin:")) } @else { "finished files" } }
             @if let Some(zone) = &profile.time_zone { dt { "Time zone" } dd { (zone) } }
-            @for key in setup.iter().flat_map(|setup| &setup.keys).filter(|key| is_openpgp(key)) { (key_row(visit, key)) }
+            @for key in setup.iter().flat_map(|setup| &setup.keys).filter(|key| protects_file(key)) { (key_row(visit, key)) }
             @if setup.is_some() && queries.is_none() && profile.builds_files() { dt { "Query" } dd.faint { "Needs the role operator." } }
         }
         @for (name, sql) in queries.into_iter().flatten() {
@@ -145,7 +145,7 @@ fn server(profile: &DestinationProfile, setup: Option<&DestinationSetup>, visit:
         dt { "Address" } dd { @if let Some(address) = address { code { (address) } } @else { "a directory on the host" } }
         @if let Some(setup) = setup {
             dt { "Folder" } dd { @if setup.folder == "." { "the login's own" } @else { code { (setup.folder) } } }
-            @for key in setup.keys.iter().filter(|key| !is_openpgp(key)) { (key_row(visit, key)) }
+            @for key in setup.keys.iter().filter(|key| !protects_file(key)) { (key_row(visit, key)) }
         }
     } }
 }

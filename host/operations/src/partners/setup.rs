@@ -52,6 +52,7 @@ pub enum KeyPurpose {
     Signing,
     /// The keys for encryption and signing, if one of them cannot be used.
     Openpgp,
+    ZipPassword,
 }
 
 impl KeyPurpose {
@@ -65,6 +66,7 @@ impl KeyPurpose {
             Self::Encryption => "Encrypted to",
             Self::Signing => "Signed with",
             Self::Openpgp => "OpenPGP keys",
+            Self::ZipPassword => "ZIP password",
         }
     }
 }
@@ -88,7 +90,7 @@ pub async fn setup(
     };
     let mut keys = ssh_keys(destination).await;
     let own = destination.clone();
-    keys.extend(tokio::task::spawn_blocking(move || openpgp_keys(&own)).await?);
+    keys.extend(tokio::task::spawn_blocking(move || zip_password(&own).into_iter().chain(openpgp_keys(&own))).await?);
     for key in keys.iter_mut().filter(|_| !for_operator) {
         key.kept_in = None;
         key.problem = key.problem.as_ref().map(|_| "it cannot be used; an operator can see why".to_owned());
@@ -142,6 +144,15 @@ fn place(secret: &SecretRef) -> String {
         }
         SecretRef::KeyEnv(name) | SecretRef::PasswordEnv(name) | SecretRef::StoreKeyEnv(name) => format!("${name}"),
     }
+}
+
+/// This blocks while it reads the password.
+fn zip_password(destination: &Destination) -> Option<KeyFacts> {
+    Some(KeyFacts {
+        kept_in: Some(place(destination.zip_password.as_ref()?)),
+        problem: destination.archive().err().map(|error| error.why),
+        ..KeyFacts::new(KeyPurpose::ZipPassword, None)
+    })
 }
 
 /// This blocks while it reads the keys.

@@ -1,4 +1,4 @@
-//! The findings about a destination's next login key, and about its OpenPGP keys for encryption and signing.
+//! The findings about a destination's next login key, its ZIP password, and its OpenPGP keys for encryption and signing.
 
 use waybill_plugin::Destination;
 use waybill_remote::{ConnectError, Endpoint, Finding, FindingStatus, Session, SessionLimits};
@@ -22,6 +22,16 @@ pub(super) async fn next_login_key(destination: &Destination) -> Option<Finding>
         Err(error) => (FindingStatus::NotShown, error.to_string(), None),
     };
     Some(Finding { about: "next login key".to_owned(), stands, sentence, next: next.map(str::to_owned) })
+}
+
+/// Returns `None` if the destination has no ZIP password. This blocks while it reads the password.
+pub(super) fn zip_password(destination: &Destination) -> Option<Finding> {
+    let password = destination.zip_password.as_ref()?;
+    let (stands, sentence) = match destination.archive() {
+        Ok(_) => (FindingStatus::Agrees, format!("archives are encrypted with AES-256, by the {password}")),
+        Err(error) => (FindingStatus::Contradicts, error.why),
+    };
+    Some(Finding { about: "ZIP password".to_owned(), stands, sentence, next: None })
 }
 
 /// Returns `None` if the destination does not use OpenPGP. This blocks while it reads the keys.

@@ -75,7 +75,8 @@ pub async fn check(
         report.findings.extend(super::keys::next_login_key(destination).await);
     }
     let own = destination.clone();
-    if let Some(keys) = tokio::task::spawn_blocking(move || super::keys::finding(&own)).await? {
+    let findings = tokio::task::spawn_blocking(move || [super::keys::zip_password(&own), super::keys::finding(&own)]);
+    for keys in findings.await?.into_iter().flatten() {
         if keys.stands == FindingStatus::Contradicts && report.refusal.is_none() {
             (report.outcome, report.refusal, report.problem) =
                 ("NotPossible", Some(RefusalKind::Conflict), Some(keys.sentence));

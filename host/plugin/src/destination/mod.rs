@@ -43,6 +43,8 @@ pub struct Destination {
     pub digests: Digests,
     pub(crate) source: Arc<dyn OpenQuery>,
     pub(crate) signing_key: Option<SigningKey>,
+    /// Where the password of its ZIP archives is stored.
+    pub zip_password: Option<waybill_remote::SecretRef>,
     /// Set only in the copy that one attempt works with.
     pub(crate) inputs: JobInputs,
     /// Set only in a rehearsal, which measures the calls into plugins.
@@ -86,6 +88,7 @@ impl Destination {
             digests: entry.digests,
             source: Arc::new(queries),
             signing_key: entry.signing_key,
+            zip_password: entry.zip_password,
             inputs: JobInputs::default(),
             meter: None,
             ready_file: None,

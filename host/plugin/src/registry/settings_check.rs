@@ -9,6 +9,7 @@ use waybill_rules::job::model::ClaimedJob;
 use crate::bundle::{Bundle, plugin_job};
 use crate::destination::Destination;
 use crate::destination::job_inputs::JobInputs;
+use crate::destination::sealing::entry_name;
 use crate::sandbox::bindings::settings::Declaration;
 use crate::sandbox::call::{Bounds, run};
 use crate::sandbox::call_error::CallError;
@@ -71,6 +72,9 @@ async fn declared(bundle: &Bundle, part: Part) -> Result<Option<Vec<Declaration>
 async fn try_settings<'a>(bundle: &'a Bundle, destination: &'a Destination) -> Result<(), (&'a str, String)> {
     for (name, value) in &destination.settings {
         bundle.setting_fault(name, value).map_or(Ok(()), |what| Err((name.as_str(), what)))?;
+    }
+    if destination.zips() {
+        entry_name(destination.setting("zip_entry"), "name").map_err(|what| ("zip_entry", what))?;
     }
     let mut required =
         bundle.prepared.declarations.required().chain(bundle.must_encrypt(destination).then_some("recipients"));

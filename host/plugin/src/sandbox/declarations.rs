@@ -4,12 +4,13 @@ use crate::sandbox::bindings::settings::{Declaration, Kind};
 use waybill_bundle::nearest;
 
 /// Names that other tools use for a setting, each with Waybill's name.
-const SYNONYMS: [(&str, &str); 6] = [
+const SYNONYMS: [(&str, &str); 7] = [
     ("separator", "delimiter"),
     ("sep", "delimiter"),
     ("charset", "encoding"),
     ("compression", "compress"),
     ("gzip", "compress"),
+    ("zip", "compress"),
     ("newline", "line_ending"),
 ];
 
@@ -64,7 +65,8 @@ impl Declarations {
 fn of_host() -> Vec<Declaration> {
     let choice = |words: &[&str]| Kind::Choice(words.iter().map(|word| (*word).to_owned()).collect());
     [
-        ("compress", choice(&["none", "gzip"])),
+        ("compress", choice(&["none", "gzip", "zip"])),
+        ("zip_entry", Kind::Text),
         ("recipients", Kind::Text),
         ("armor", Kind::Flag),
         ("openpgp_compression", choice(&["none", "zip", "zlib"])),

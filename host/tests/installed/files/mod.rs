@@ -1,5 +1,6 @@
 //! The content of delivered files: queries, built-in builders, templates and encryption.
 
+mod archives;
 mod builtins;
 pub mod formats;
 pub mod openpgp;

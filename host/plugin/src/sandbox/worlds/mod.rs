@@ -63,9 +63,9 @@ pub(crate) struct State {
     queries: usize,
     /// Builders only: a query that is not read to its end is a fault.
     reads_all: bool,
-    /// The template builder computes with values, so it is told which `text` columns are exact numbers (`decimal`) and
-    /// which are known not to be (`string`). Other builders keep the word `text` that they were written for.
-    pub(crate) marks_numerics: bool,
+    /// The builder's name if it is built in. The builders `template` and `xlsx` are told what a `text` column really
+    /// holds. Other builders keep the word `text` that they were written for.
+    pub(crate) builtin_builder: Option<&'static str>,
     /// Queries that the plugin dropped before their end. They stay open and count towards the limit.
     dropped_early: Vec<crate::sandbox::resources::OpenRows>,
     /// The first failed host call. A fault of the host replaces a fault of the data.
@@ -100,7 +100,7 @@ impl State {
             queries: 0,
             source_wait: SourceWait::default(),
             reads_all: true,
-            marks_numerics: false,
+            builtin_builder: None,
             dropped_early: Vec::new(),
             fault: None,
         }

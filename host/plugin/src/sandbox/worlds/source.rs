@@ -66,11 +66,12 @@ impl HostRows for State {
     async fn columns(&mut self, rows: Resource<OpenRows>) -> wasmtime::Result<Vec<Column>> {
         let rows = &self.table.get(&rows)?.rows;
         let columns = rows.columns().iter().enumerate().map(|(index, column)| {
-            let of = match (column.of.as_str(), self.marks_numerics, rows.is_numeric(index)) {
-                ("text", true, Some(true)) => "decimal",
-                ("text", true, Some(false)) => "string",
-                ("decimal", false, _) => "text",
-                (of, ..) => of,
+            let exact = rows.exact_type(index).filter(|_| column.of == "text").unwrap_or(&column.of);
+            let of = match (exact, self.builtin_builder) {
+                ("date", Some("template")) => "string",
+                (_, Some("template" | "xlsx")) => exact,
+                ("decimal" | "date" | "string", _) => "text",
+                _ => exact,
             };
             Column { name: column.name.clone(), of: of.to_owned() }
         });

@@ -56,9 +56,13 @@ impl FileOptions {
 
     /// The setting that makes each file's name.
     pub fn name(&self, partner: &str) -> String {
-        let gzip = if self.option("compress") == Some("gzip") { ".gz" } else { "" };
+        let packed = match self.option("compress") {
+            Some("gzip") => ".gz",
+            Some("zip") => ".zip",
+            _ => "",
+        };
         let pgp = if self.option("recipients").is_some() { ".pgp" } else { "" };
-        self.file_name.clone().unwrap_or_else(|| format!("{partner}-{{date}}-{{key}}.{}{gzip}{pgp}", self.ending()))
+        self.file_name.clone().unwrap_or_else(|| format!("{partner}-{{date}}-{{key}}.{}{packed}{pgp}", self.ending()))
     }
 
     pub fn ask_for_format(&mut self, prompt: Prompt) -> anyhow::Result<()> {

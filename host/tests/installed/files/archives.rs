@@ -1,0 +1,48 @@
+//! ZIP archives, judged by 7-Zip.
+
+use waybill_tests::installation::CSV;
+use waybill_tests::sftp_partner::KEEPS;
+use waybill_tests::{CommandOutput, SftpPartner};
+
+const MANIFEST: &str = "partners/acme/partner.toml";
+const DESTINATIONS: &str = "partners/acme/destinations.toml";
+
+/// Runs 7-Zip, whose program has another name in newer versions of Debian.
+#[track_caller]
+pub fn seven_zip(acme: &SftpPartner, arguments: &str) -> CommandOutput {
+    acme.run(&format!("PATH=$PATH:/usr/bin; LC_ALL=C.UTF-8 $(command -v 7zz || command -v 7z) {arguments} </dev/null"))
+}
+
+fn fetch(acme: &SftpPartner, name: &str) -> anyhow::Result<()> {
+    Ok(std::fs::write(acme.path("got"), acme.server.read(name).unwrap())?)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn an_archive_has_the_files_name_and_local_time_and_is_the_same_when_built_again() -> anyhow::Result<()> {
+    let acme = SftpPartner::new(&[KEEPS]).await?;
+    acme.edit(MANIFEST, "{key}.csv", "größe-{key}.csv.zip");
+    acme.edit(MANIFEST, "[options]", "[options]\ncompress = 'zip'\nzip_entry = '../{name}'");
+    acme.run("waybill plugin inspect partners/acme").says(4, &["partner.toml line", "\"zip_entry\" must be"]);
+    acme.edit(MANIFEST, "zip_entry = '../{name}'", "");
+    acme.edit(DESTINATIONS, "[[destination]]", "[[destination]]\ntime_zone = 'Asia/Kolkata'");
+    let _host = acme.host().await?;
+    acme.run("waybill destination preview acme").says(0, &[".csv.zip", "Jürg"]);
+
+    let failed = acme.unsent("a").await?;
+    acme.becomes(&acme.replace(&failed, ""), "Completed").await?;
+    let digests = "SELECT DISTINCT sha256[1] FROM export_attempt_events, regexp_match(detail::text, '[0-9a-f]{64}') AS sha256 WHERE kind = 'DeliveryAuthorized'";
+    assert_eq!(acme.count(&format!("({digests}) AS built")), 1);
+    let minute = "to_char(min(created_at) AT TIME ZONE 'Asia/Kolkata', 'YYYY-MM-DD HH24:MI')";
+    let created = acme.ok(&format!("psql $DB -Atc \"SELECT {minute} FROM export_jobs\"")).stdout;
+    fetch(&acme, "/größe-a.csv.zip")?;
+    let modified = format!("Modified = {}", created.trim());
+    seven_zip(&acme, "l -slt got").says(0, &["Path = größe-a.csv\n", &modified, "UTF8", "Encrypted = -"]);
+    assert_eq!(seven_zip(&acme, "x -so got").says(0, &[]).stdout, CSV);
+
+    // A finished file is packed even if it is an archive itself.
+    acme.ok("mv got file");
+    acme.delivered("b --file file").await?;
+    fetch(&acme, "/größe-b.csv.zip")?;
+    seven_zip(&acme, "x -so got >inner; cmp inner file").says(0, &[]);
+    Ok(())
+}
