@@ -17,6 +17,8 @@ pub(super) struct ReadyFile {
     pub file: SpoolFile,
     /// The final name, if the file has one already.
     pub name: Option<String>,
+    /// `None` for a finished file, and for a list of the files of a set.
+    pub rows: Option<u64>,
     /// The values that the builder received, which must be redacted from what a plugin reports.
     pub handed: Arc<RedactionSet>,
 }
@@ -31,12 +33,16 @@ pub(super) async fn prepare(
         context.destination = context.destination.for_job(inputs).into();
     }
     let ready = match unless_stopped(&context, record.plan(&context.resources.spool)).await? {
-        FilePlan::SendKept { file, name } => ReadyFile { file, name: Some(name), handed: Arc::default() },
+        FilePlan::SendKept { file, name, rows } => ReadyFile { file, name: Some(name), rows, handed: Arc::default() },
         FilePlan::Build { compares_content, may_keep } => {
             let built = build(&context, compares_content).await?;
             admit_and_keep(&context, record, built, may_keep).await?
         }
     };
+    // A list has no rows, and its auxiliary files can say so. Nobody has counted those of a finished file.
+    if let Some(rows) = ready.rows.or((!context.bundle.manifest.members().is_empty()).then_some(0)) {
+        context.destination = context.destination.for_file(rows).into();
+    }
     Ok((context, ready))
 }
 
@@ -74,7 +80,7 @@ async fn admit_and_keep(
         unless_stopped(context, record.keep(&built)).await?;
     }
     match <[_; 1]>::try_from(built.files) {
-        Ok([one]) => Ok(ReadyFile { file: one.file, name: one.name, handed: built.handed }),
+        Ok([one]) => Ok(ReadyFile { file: one.file, name: one.name, rows: one.rows, handed: built.handed }),
         Err(_) => Err(failed(
             FailureReason::BuildFailed,
             "a set of files can be sent only by a host that stores them".to_owned(),

@@ -131,7 +131,7 @@ pub enum FilePlan {
     /// The builder makes it. With `may_keep`, the file is named at once and passed to [`AttemptRecord::keep`].
     Build { compares_content: bool, may_keep: bool },
     /// The job must send exactly these bytes under this name.
-    SendKept { file: waybill_spool::SpoolFile, name: String },
+    SendKept { file: waybill_spool::SpoolFile, name: String, rows: Option<u64> },
 }
 
 /// A file of an earlier set.

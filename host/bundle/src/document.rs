@@ -76,12 +76,12 @@ impl<'t> Document<'t> {
 
     /// The byte range of the value under a path of keys.
     pub(crate) fn span(&self, path: &[&str]) -> Option<Range<usize>> {
-        let (last, tables) = path.split_last()?;
-        let table = tables.iter().try_fold(self.tree.get_ref(), |table, key| match entry(table, key)?.get_ref() {
-            DeValue::Table(inner) => Some(inner),
-            _ => None,
-        });
-        Some(entry(table?, last)?.span())
+        self.value_at(path).map(Spanned::span)
+    }
+
+    /// The string under a path of keys and array positions.
+    pub(crate) fn text_at(&self, path: &[&str]) -> Option<&str> {
+        self.value_at(path)?.get_ref().as_str()
     }
 
     pub(crate) fn table(&self) -> &DeTable<'t> {

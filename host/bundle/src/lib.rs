@@ -11,6 +11,7 @@ pub mod files;
 mod manifest;
 mod part;
 mod read;
+mod text_template;
 
 pub use conflicts::{BundleIdentity, check_conflicts};
 pub use destinations::version::SINGLE_QUERY_BUILDERS;
@@ -20,9 +21,12 @@ pub use destinations::{DestinationEntry, FILE as DESTINATIONS_FILE, carries_pass
 pub use document::{DocumentError, nearest, with_fix};
 pub use error::{BundleError, BundleFault};
 pub use manifest::component_file::ComponentFile;
+pub use manifest::component_file::member::{DataMember, FileList, MOST_FILES, Member, MemberContent, Split};
 pub use manifest::limits::Limits;
+pub use manifest::member_names::asks_for_zip;
 pub use manifest::option_files::{option_file_names, parse_with_files};
 pub use manifest::pins::repinned;
 pub use manifest::{FILE as MANIFEST_FILE, Manifest, NamePatterns};
 pub use part::Part;
 pub use read::{ComponentBytes, DocumentTexts, declared_tenants, read_component, read_text};
+pub use text_template::{JobValues, TextTemplate};

@@ -66,6 +66,16 @@ pub struct DocumentTexts {
 }
 
 impl DocumentTexts {
+    /// A fault at the line where the member with this index gets the setting `name`, or else at the member itself.
+    pub fn member_fault(&self, member: usize, name: &str, what: String) -> BundleFault {
+        let located = Document::parse(manifest::FILE, &self.manifest, true).map(|manifest| {
+            let at = member.to_string();
+            let table = if manifest.has(&["member", &at, "files", name]) { "files" } else { "options" };
+            manifest.fault(&["member", &at, table, name], what)
+        });
+        BundleFault::Document(located.unwrap_or_else(|fault| fault))
+    }
+
     /// A fault at the line where the destination with this index gets the setting `name`.
     pub fn setting_fault(&self, destination: usize, name: &str, what: String) -> BundleFault {
         let locate = || -> Result<DocumentError, DocumentError> {

@@ -151,15 +151,17 @@ fn each_answer(visit: &Visit<'_>, sentence: &str, answers: &[Value]) -> Markup {
     }
 }
 
-fn preview(visit: &Visit<'_>, file: &Preview) -> Markup {
+fn preview(visit: &Visit<'_>, preview: &Preview) -> Markup {
     html! {
-        p { b { code { (file.name) } } small { (file.size()) ". Nothing was sent." } }
-        @if let Some(lines) = file.lines.as_ref().filter(|lines| !lines.is_empty()) {
-            pre.excerpt tabindex="0" role="group" aria-label="The first lines" {
-                @for line in lines { span { (line) "\n" } }
-                @if file.has_more { span.faint { "…" } }
+        @for file in preview.files() {
+            p { b { code { (file.name) } } small { (file.size()) ". Nothing was sent." } }
+            @if let Some(lines) = file.lines.as_ref().filter(|lines| !lines.is_empty()) {
+                pre.excerpt tabindex="0" role="group" aria-label="The first lines" {
+                    @for line in lines { span { (line) "\n" } }
+                    @if file.has_more { span.faint { "…" } }
+                }
             }
         }
-        @for note in file.notes() { small { (prose(visit, &note)) } }
+        @for note in preview.notes() { small { (prose(visit, &note)) } }
     }
 }

@@ -97,7 +97,7 @@ pub fn is_gzip(start: &[u8]) -> bool {
     start.starts_with(&[0x1f, 0x8b, 8])
 }
 
-/// True if a file begins with armor, or with a session key for a recipient (RFC 9580, 4.2 and 5.1).
+/// True if a file begins with armor, or with a session key for a recipient or a password (RFC 9580, 4.2, 5.1, 5.3).
 pub fn is_encrypted(start: &[u8]) -> bool {
     let version = match start {
         [0xc1, 0..192, version, ..]
@@ -106,6 +106,7 @@ pub fn is_encrypted(start: &[u8]) -> bool {
         | [0x85, _, _, version, ..]
         | [0xc1, 255, _, _, _, _, version, ..]
         | [0x86, _, _, _, _, version, ..] => *version,
+        [0xc3 | 0x8c, _, 4, 1..=13, 0..=4, ..] | [0xc3 | 0x8c, _, 5 | 6, ..] => return true,
         _ => return start.starts_with(b"-----BEGIN PGP MESSAGE-----"),
     };
     matches!(version, 3 | 6)

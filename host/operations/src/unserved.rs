@@ -24,7 +24,8 @@ impl Loader {
     }
 
     pub async fn load(&self, directory: &Path, manifest: &Manifest) -> Result<Bundle, BundleFault> {
-        let is_builtin = manifest.builder.builtin().and(manifest.destination.builtin()).is_some();
+        let is_builtin = manifest.builder.builtin().and(manifest.destination.builtin()).is_some()
+            && manifest.member_builders().iter().all(|one| one.builtin().is_some());
         match self.hosts.as_ref().unwrap_or(&self.own).load_compiled(directory).await.map_err(|error| error.fault) {
             Err(BundleFault::NotCompiled { .. }) if is_builtin => {
                 self.own.load_one(directory).await.map_err(|error| error.fault)

@@ -1,17 +1,20 @@
 //! Builds everything that one job sends: a single file, or the files of a set.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use tokio_util::sync::CancellationToken;
 use waybill_rules::job::facts::Sha256;
 use waybill_rules::job::model::ClaimedJob;
-use waybill_spool::{Spool, SpoolFile};
+use waybill_spool::Spool;
 
 use crate::bundle::Bundle;
 use crate::destination::Destination;
-use crate::destination::sealing::content_bytes;
+use crate::destination::given_rows::GivenRows;
+use crate::outgoing_file::OutgoingFile;
 use crate::sandbox::call_error::CallError;
 use crate::sandbox::worlds::RedactionSet;
+use crate::set::{SetOptions, build_set};
 
 /// What a job has built.
 #[derive(Debug, Clone)]
@@ -25,26 +28,6 @@ pub struct BuiltDelivery {
     pub given: Option<Sha256>,
 }
 
-/// One built file.
-#[derive(Debug, Clone)]
-pub struct OutgoingFile {
-    /// The final name. Only a member is named while it is built.
-    pub name: Option<String>,
-    /// The member's name as `partner.toml` writes it.
-    pub member: Option<String>,
-    /// The number of this part of a member that is split, from 1.
-    pub part: Option<u32>,
-    /// The bytes that leave.
-    pub file: SpoolFile,
-    /// The content before the host compressed, signed or encrypted it.
-    pub content: SpoolFile,
-    /// The size of the content, in which an empty gzip file counts as 0.
-    pub content_bytes: u64,
-    pub is_encrypted: bool,
-    /// `None` for a finished file, and for a list of the other files.
-    pub rows: Option<u64>,
-}
-
 /// Builds the job's files from one snapshot. `wants_digest` asks for [`BuiltDelivery::given`].
 pub async fn build_delivery(
     bundle: &Bundle,
@@ -54,19 +37,25 @@ pub async fn build_delivery(
     wants_digest: bool,
     stop: &CancellationToken,
 ) -> Result<BuiltDelivery, CallError> {
-    let draft =
-        spool.create(bundle.manifest.limits.output_bytes()).map_err(|error| CallError::host(error.to_string()))?;
-    let (built, content) = bundle.build_sealed(destination, job, draft, stop).await?;
-    let file = OutgoingFile {
-        name: None,
-        member: None,
-        part: None,
-        content_bytes: content_bytes(&content).await?,
-        is_encrypted: destination.encrypts(),
-        rows: (!destination.sends_unchanged()).then_some(built.rows),
-        file: built.file,
-        content,
+    let given_rows = wants_digest.then(GivenRows::default);
+    let destination = match &given_rows {
+        Some(rows) => Cow::Owned(destination.clone().with_source(rows.watching(Arc::clone(&destination.source)))),
+        None => Cow::Borrowed(destination),
     };
-    let given = destination.inputs.file.as_ref().map(SpoolFile::sha256).filter(|_| wants_digest);
-    Ok(BuiltDelivery { files: vec![file], handed: built.handed, given })
+    let limit_bytes = bundle.manifest.limits.output_bytes();
+    let (files, handed) = if bundle.manifest.members().is_empty() {
+        let draft = spool.create(limit_bytes).map_err(|error| CallError::host(error.to_string()))?;
+        let (built, content) = bundle.build_sealed(&destination, job, draft, stop).await?;
+        let rows = (!destination.sends_unchanged()).then_some(built.rows);
+        (vec![OutgoingFile::new(&destination, built.file, content, rows).await?], built.handed)
+    } else {
+        let options = SetOptions { limit_bytes, keeps_content: destination.version().keeping.keep_clear_text };
+        let set = build_set(bundle, &destination, job, spool, options, stop).await?;
+        (set.archive.map_or(set.members, |archive| vec![archive]), set.handed)
+    };
+    let given = match given_rows {
+        Some(rows) => rows.digest(destination.inputs.file.as_ref()).await?,
+        None => None,
+    };
+    Ok(BuiltDelivery { files, handed, given })
 }

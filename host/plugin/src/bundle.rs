@@ -3,6 +3,7 @@
 //! Each call creates a `State`, which decides what the plugin can reach, runs the plugin, and checks the result. Only
 //! `deliver` gets a writer. A stop request ends neither `deliver` nor `observe`.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use tokio_util::sync::CancellationToken;
@@ -17,6 +18,7 @@ use waybill_spool::{Draft, SpoolError, SpoolFile};
 
 use crate::destination::Destination;
 use crate::destination::job_inputs::FileAsQuery;
+use crate::destination::open_query::OpenQuery;
 use crate::destination::sealing::{Origin, content_bytes, seal, uses_openpgp};
 use crate::sandbox::bindings::types;
 use crate::sandbox::call;
@@ -25,9 +27,10 @@ use crate::sandbox::call_error::CallError;
 use crate::sandbox::declarations::Declarations;
 use crate::sandbox::measure::Usage;
 use crate::sandbox::reported::{PluginReport, bounded_name};
+use crate::sandbox::source_wait::SourceWait;
 use crate::sandbox::versions::{BuilderWorld, Delivery, DestinationWorld};
 use crate::sandbox::worlds::{self, CallIdentity, RedactionSet, State};
-use waybill_bundle::Manifest;
+use waybill_bundle::{ComponentFile, DataMember, Manifest, Member};
 
 pub struct Bundle {
     /// The name of its directory.
@@ -46,6 +49,33 @@ pub(crate) struct Prepared {
     pub warnings: Vec<String>,
     pub builder: Option<Arc<dyn BuilderWorld>>,
     pub destination: Option<Arc<dyn DestinationWorld>>,
+    /// The builders that members use, by their files.
+    pub member_builders: BTreeMap<String, MemberBuilder>,
+}
+
+pub(crate) struct MemberBuilder {
+    pub world: Arc<dyn BuilderWorld>,
+    pub declarations: Declarations,
+}
+
+/// The builder of one call: the bundle's own, or that of a member.
+pub(crate) struct ChosenBuilder<'a> {
+    world: Arc<dyn BuilderWorld>,
+    component: &'a ComponentFile,
+    declarations: &'a Declarations,
+    reads_all: bool,
+    source_wait: SourceWait,
+}
+
+impl ChosenBuilder<'_> {
+    pub fn origin(&self) -> Origin {
+        origin_of(self.declarations)
+    }
+}
+
+fn origin_of(declarations: &Declarations) -> Origin {
+    let may_read = |setting| declarations.builder_may_read(setting);
+    Origin::Builder { may_encrypt: may_read("recipients"), may_compress: may_read("compress") }
 }
 
 #[derive(Debug, Clone)]
@@ -113,20 +143,11 @@ impl Bundle {
         output: Draft,
         stop: &CancellationToken,
     ) -> Result<(BuiltFile, SpoolFile), CallError> {
-        if self.must_encrypt(destination) && destination.setting("recipients").is_none() {
-            return Err(CallError::Failed {
-                kind: crate::FailureKind::Invalid,
-                text: "the setting \"recipients\" is missing".to_owned(),
-            });
-        }
+        self.require_recipients(destination)?;
         let built = self.content(destination, job, output, stop).await?;
         let content = built.file.clone();
-        let origin = if destination.sends_unchanged() {
-            Origin::Upload
-        } else {
-            let may_read = |setting| self.prepared.declarations.builder_may_read(setting);
-            Origin::Builder { may_encrypt: may_read("recipients"), may_compress: may_read("compress") }
-        };
+        let origin =
+            if destination.sends_unchanged() { Origin::Upload } else { origin_of(&self.prepared.declarations) };
         let mut label = FileLabel { final_name: String::new(), date: job.created_at };
         let needs_name = uses_openpgp(destination) || destination.zips() || destination.zip_password.is_some();
         if needs_name && self.prepared.destination.is_some() {
@@ -138,10 +159,38 @@ impl Bundle {
 
     /// True if the builder or the final name implies that the file must be encrypted.
     pub(crate) fn must_encrypt(&self, destination: &Destination) -> bool {
-        let name = self.manifest.names.final_name.to_string().to_lowercase();
-        let is_named_so = matches!(name.rsplit('.').next(), Some("pgp" | "gpg")) && !destination.queries.is_empty();
+        let is_named_so =
+            is_openpgp_name(&self.manifest.names.final_name.to_string()) && !destination.queries.is_empty();
         let is_builtin = self.manifest.builder.builtin().map(|builtin| builtin.name);
         is_builtin == Some("openpgp") || (is_builtin.is_some() && is_named_so && destination.signing_key.is_none())
+    }
+
+    /// The same for a member, with its own copy of the destination. In an archive, the archive may be encrypted instead.
+    pub(crate) fn must_encrypt_member(member: &Member, destination: &Destination, is_archive: bool) -> bool {
+        // The host writes a list, as a built-in builder would.
+        let builtin = member.data().map_or(Some("list"), |data| data.builder.builtin().map(|builtin| builtin.name));
+        let is_named_so = is_openpgp_name(member.name.as_str()) && destination.signing_key.is_none();
+        (builtin == Some("openpgp") && !is_archive) || (builtin.is_some() && is_named_so)
+    }
+
+    pub(crate) fn require_recipients(&self, destination: &Destination) -> Result<(), CallError> {
+        if self.must_encrypt(destination) { has_recipients(destination) } else { Ok(()) }
+    }
+
+    pub(crate) fn builder_of<'a>(
+        &'a self,
+        data: &'a DataMember,
+        source_wait: SourceWait,
+    ) -> Result<ChosenBuilder<'a>, CallError> {
+        let MemberBuilder { world, declarations } = (self.prepared.member_builders.get(&data.builder.file))
+            .ok_or_else(|| CallError::host("the member's builder is not loaded"))?;
+        Ok(ChosenBuilder {
+            world: Arc::clone(world),
+            component: &data.builder,
+            declarations,
+            reads_all: data.reads_all,
+            source_wait,
+        })
     }
 
     async fn content(
@@ -151,13 +200,15 @@ impl Bundle {
         output: Draft,
         stop: &CancellationToken,
     ) -> Result<BuiltFile, CallError> {
+        if !self.manifest.members().is_empty() {
+            return Err(CallError::host("the bundle has members, so it builds a set and not a single file"));
+        }
         if let Some(file) = destination.inputs.file.clone().filter(|_| destination.sends_unchanged()) {
             return Ok(BuiltFile { file, rows: 0, handed: Arc::default() });
         }
         let Some(world) = self.prepared.builder.clone() else {
             return supplied_file(destination, output).await;
         };
-        let plugin_job = plugin_job(destination, job)?;
         let mut source = destination.source.snapshot().unwrap_or_else(|| Arc::clone(&destination.source));
         if let Some(file) = destination.inputs.file.clone() {
             source = Arc::new(FileAsQuery {
@@ -166,8 +217,29 @@ impl Bundle {
                 others: source,
             });
         }
-        let mut state = self.state("build", destination, job).with_building(source, output, self.manifest.reads_all);
-        state.builtin_builder = self.manifest.builder.builtin().map(|one| one.name);
+        let builder = ChosenBuilder {
+            world,
+            component: &self.manifest.builder,
+            declarations: &self.prepared.declarations,
+            reads_all: self.manifest.reads_all,
+            source_wait: SourceWait::default(),
+        };
+        self.run_builder(builder, destination, job, source, output, stop).await
+    }
+
+    pub(crate) async fn run_builder(
+        &self,
+        builder: ChosenBuilder<'_>,
+        destination: &Destination,
+        job: &ClaimedJob,
+        source: Arc<dyn OpenQuery>,
+        output: Draft,
+        stop: &CancellationToken,
+    ) -> Result<BuiltFile, CallError> {
+        let (plugin_job, world) = (plugin_job(destination, job)?, builder.world);
+        let mut state = self.state("build", destination, job).with_building(source, output, builder.reads_all);
+        state.builtin_builder = builder.component.builtin().map(|one| one.name);
+        state.source_wait = builder.source_wait;
         state.input.clone_from(&destination.inputs.file);
         let bounds = Bounds { timeout: self.manifest.limits.build(), limit: "build_seconds", stop: Some(stop) };
         let (state, rows) = run(self.store(state), bounds, |mut store| async move {
@@ -335,6 +407,18 @@ impl Bundle {
     }
 }
 
+fn is_openpgp_name(name: &str) -> bool {
+    matches!(name.to_lowercase().rsplit('.').next(), Some("pgp" | "gpg"))
+}
+
+pub(crate) fn has_recipients(destination: &Destination) -> Result<(), CallError> {
+    let missing = || CallError::Failed {
+        kind: crate::FailureKind::Invalid,
+        text: "the setting \"recipients\" is missing".to_owned(),
+    };
+    destination.setting("recipients").map(drop).ok_or_else(missing)
+}
+
 /// Writes the file that a rehearsal supplies for a bundle without a builder.
 async fn supplied_file(destination: &Destination, mut output: Draft) -> Result<BuiltFile, CallError> {
     let failed = |error: SpoolError| CallError::host(error.to_string());
@@ -347,7 +431,11 @@ async fn supplied_file(destination: &Destination, mut output: Draft) -> Result<B
 
 pub(crate) fn plugin_job(destination: &Destination, job: &ClaimedJob) -> Result<types::Job, CallError> {
     let local = destination.rules.time_zone.clone().unwrap_or_default().rfc_3339(job.created_at);
-    let extra = [("local-time", Some(local)), ("serial", destination.inputs.serial.map(|serial| serial.to_string()))];
+    let extra = [
+        ("local-time", Some(local)),
+        ("serial", destination.inputs.serial.map(|serial| serial.to_string())),
+        ("part", destination.part.map(|part| part.to_string())),
+    ];
     let extra = extra
         .into_iter()
         .filter_map(|(name, value)| Some(types::Setting { name: name.to_owned(), value: value? }))
@@ -362,5 +450,7 @@ fn delivery(
     reader: &Reader,
 ) -> Result<Delivery, CallError> {
     let auxiliary = reader.names().auxiliary.iter().map(|declared| declared.name.clone()).collect();
-    Ok(Delivery { job: plugin_job(destination, job)?, expected: worlds::file_facts(expected), auxiliary })
+    let mut job = plugin_job(destination, job)?;
+    job.extra.extend(destination.rows.map(|rows| types::Setting { name: "rows".to_owned(), value: rows.to_string() }));
+    Ok(Delivery { job, expected: worlds::file_facts(expected), auxiliary })
 }

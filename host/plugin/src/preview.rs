@@ -1,21 +1,22 @@
-//! Builds and names a file exactly as an attempt does, for a job that does not exist.
+//! Builds and names a delivery's files exactly as an attempt does, for a job that does not exist.
 
 use futures::future::BoxFuture;
 use tokio_util::sync::CancellationToken;
 use waybill_rules::job::model::ClaimedJob;
-use waybill_spool::{Draft, SpoolFile};
+use waybill_spool::Spool;
 
 use crate::bundle::Bundle;
 use crate::destination::Destination;
+use crate::outgoing_file::OutgoingFile;
 use crate::sandbox::call_error::CallError;
+use crate::set::{SetOptions, build_set};
 
-pub struct PreviewedFile {
-    pub name: String,
-    pub rows: u64,
-    /// The size of the file as it would be sent.
-    pub bytes: u64,
-    /// The file before the host compresses, signs or encrypts it.
-    pub content: SpoolFile,
+/// Each file has its name and its content.
+pub struct PreviewedFiles {
+    /// The one file that leaves, unless the members leave one by one.
+    pub single: Option<OutgoingFile>,
+    /// The files of a set, or those in its archive.
+    pub members: Vec<OutgoingFile>,
 }
 
 /// No plugin that runs here can reach the partner's server.
@@ -23,14 +24,22 @@ pub fn build_preview<'a>(
     bundle: &'a Bundle,
     destination: &'a Destination,
     job: &'a ClaimedJob,
-    output: Draft,
-) -> BoxFuture<'a, Result<PreviewedFile, CallError>> {
+    spool: &'a Spool,
+    limit_bytes: u64,
+) -> BoxFuture<'a, Result<PreviewedFiles, CallError>> {
     Box::pin(async move {
         let stop = CancellationToken::new();
         // Encryption runs on its own thread, which must end too if the caller stops waiting.
         let _stop_on_drop = stop.clone().drop_guard();
-        let name = bundle.final_name(destination, job, &stop).await?;
+        if !bundle.manifest.members().is_empty() {
+            let options = SetOptions { limit_bytes, keeps_content: true };
+            let set = build_set(bundle, destination, job, spool, options, &stop).await?;
+            return Ok(PreviewedFiles { single: set.archive, members: set.members });
+        }
+        let name = Some(bundle.final_name(destination, job, &stop).await?);
+        let output = spool.create(limit_bytes).map_err(|error| CallError::host(error.to_string()))?;
         let (built, content) = bundle.build_sealed(destination, job, output, &stop).await?;
-        Ok(PreviewedFile { name, rows: built.rows, bytes: built.file.bytes(), content })
+        let file = OutgoingFile::new(destination, built.file, content, Some(built.rows)).await?;
+        Ok(PreviewedFiles { single: Some(OutgoingFile { name, ..file }), members: Vec::new() })
     })
 }

@@ -74,6 +74,7 @@ impl Bundle {
             spellings: Vec::new(),
             manifest: &self.manifest,
             builder: none,
+            member_builders: BTreeMap::new(),
             destination: none,
             directory,
         };

@@ -5,19 +5,19 @@ use uuid::Uuid;
 use waybill_bundle::Part;
 use waybill_plugin::{BuiltFile, CallError, Destination};
 use waybill_remote::Names;
-use waybill_rules::job::facts::FileFacts;
 use waybill_rules::job::model::{ClaimedJob, Replacement};
 use waybill_spool::SpoolFile;
 
 use super::case::Case;
+use super::kept_bytes::KeptBytes;
 use super::report::Check;
 use super::runner::{self, CaseRunner, Run};
-use super::{RehearsalError, golden};
+use super::{RehearsalError, golden, set_checks};
 
-/// The results of the checks, and the file to deliver if one was built and named.
+/// The results of the checks, and the files to deliver if they were built and named.
 pub(super) struct CheckResults {
     pub checks: Vec<Check>,
-    pub expected: Option<FileFacts>,
+    pub files: Vec<KeptBytes>,
 }
 
 /// Builds and names the file, and compares both with what the case expects.
@@ -28,62 +28,83 @@ pub(super) async fn check(
 ) -> Result<CheckResults, RehearsalError> {
     let CaseRunner { bundle, case, .. } = runner;
     let mut checks = Vec::new();
-    let file = match build(runner, destination, runner::FIRST_ATTEMPT).await? {
-        Ok(BuiltFile { file, .. }) if !bundle.manifest.has(Part::Builder) || destination.sends_unchanged() => {
-            checks.push(Check::good("file", format!("{} bytes, taken from the case", file.bytes())));
-            Some(file)
-        }
-        Ok(BuiltFile { file, rows, .. }) => {
-            checks.push(Check::good("build", format!("{rows} rows, {} bytes", file.bytes())));
-            Some(file)
-        }
-        Err(error) => {
-            checks.push(Check::bad("build", error.with_places()));
-            None
-        }
-    };
-    if let Some(file) = file.as_ref().filter(|_| bundle.manifest.has(Part::Builder)) {
-        checks.push(repeatable(runner, destination, file).await?);
-        if let Some(golden) = &case.golden {
-            checks.push(golden::compare("golden file", "the built file", golden, &bytes(file).await?, bless)?);
+    let mut files = Vec::new();
+    let mut single = None;
+    if bundle.manifest.members().is_empty() {
+        single = single_file(runner, destination, bless, &mut checks).await?;
+    } else if let Some(set) = set_checks::check(runner, destination, bless, &mut checks).await? {
+        match set.archive {
+            Some(archive) => single = Some((archive.file, archive.rows)),
+            None => files.clone_from(runner.members.get_or_init(|| set.members.iter().map(KeptBytes::of).collect())),
         }
     }
     if !bundle.manifest.has(Part::Destination) {
         let says =
             "none: the bundle has only a builder (`part` in partner.toml), so the file is neither named nor delivered";
         checks.push(Check::good("deliveries", says.to_owned()));
-        return Ok(CheckResults { checks, expected: None });
+        return Ok(CheckResults { checks, files: Vec::new() });
     }
-    let name = match name(runner, destination).await {
-        Ok(name) => {
-            checks.push(named(case, &name));
-            Some(name)
+    if bundle.manifest.members().is_empty() || destination.zips() {
+        match name(runner, destination).await {
+            Ok(name) => {
+                checks.push(named(case, &name));
+                files.extend(single.map(|(file, rows)| KeptBytes { name, file, rows }));
+            }
+            Err(why) => checks.push(Check::bad("final name", why)),
         }
-        Err(why) => {
-            checks.push(Check::bad("final name", why));
-            None
-        }
-    };
-    let (Some(file), Some(name)) = (file, name) else { return Ok(CheckResults { checks, expected: None }) };
-    let manifest = &bundle.manifest;
-    let attempt = runner::FIRST_ATTEMPT.to_string();
-    let minted = Names::mint(&manifest.contract, Some(&manifest.names.temporary), &name, &case.key, &attempt);
-    let expected = match minted {
-        Ok(_) => Some(FileFacts { name, bytes: file.bytes(), sha256: file.sha256() }),
-        Err(error) => {
-            checks.push(Check::bad("names", error.to_string()));
-            None
-        }
-    };
-    Ok(CheckResults { checks, expected })
+    } else if case.final_name.is_some() {
+        let says = "the files of a set have their own names; replace `final_name` with a [[member]] for each file";
+        checks.push(Check::bad("final name", says.to_owned()));
+    }
+    let (manifest, attempt) = (&bundle.manifest, runner::FIRST_ATTEMPT.to_string());
+    let mint = |name: &str| Names::mint(&manifest.contract, Some(&manifest.names.temporary), name, &case.key, &attempt);
+    if let Some(error) = files.iter().find_map(|file| mint(&file.name).err()) {
+        checks.push(Check::bad("names", error.to_string()));
+        files.clear();
+    }
+    Ok(CheckResults { checks, files })
 }
 
-/// Compares the auxiliary files of the run without a fault with their golden files.
-pub(super) fn beside(case: &Case, run: &Run, bless: bool) -> Result<Vec<Check>, RehearsalError> {
+/// Builds the file of a bundle without members. Returns it with its rows, if it could be built.
+async fn single_file(
+    runner: &CaseRunner,
+    destination: &Destination,
+    bless: bool,
+    checks: &mut Vec<Check>,
+) -> Result<Option<(SpoolFile, Option<u64>)>, RehearsalError> {
+    let CaseRunner { bundle, case, .. } = runner;
+    let file = match build(runner, destination, runner::FIRST_ATTEMPT).await? {
+        Ok(BuiltFile { file, rows, .. }) if !bundle.manifest.has(Part::Builder) || destination.sends_unchanged() => {
+            checks.push(Check::good("file", format!("{} bytes, taken from the case", file.bytes())));
+            Some((file, (!destination.sends_unchanged()).then_some(rows)))
+        }
+        Ok(BuiltFile { file, rows, .. }) => {
+            checks.push(Check::good("build", format!("{rows} rows, {} bytes", file.bytes())));
+            Some((file, Some(rows)))
+        }
+        Err(error) => {
+            checks.push(Check::bad("build", error.with_places()));
+            None
+        }
+    };
+    if let Some((file, _)) = file.as_ref().filter(|_| bundle.manifest.has(Part::Builder)) {
+        checks.push(repeatable(runner, destination, file).await?);
+        if let Some(golden) = &case.golden {
+            checks.push(golden::compare("golden file", "the built file", golden, &golden::bytes(file).await?, bless)?);
+        }
+    }
+    Ok(file)
+}
+
+/// Compares the auxiliary files of the runs without a fault with their golden files. In a set, each name is looked for
+/// among the auxiliary files of each file, in their order.
+pub(super) fn beside(case: &Case, runs: &[Run], bless: bool) -> Result<Vec<Check>, RehearsalError> {
     const NAME: &str = "file beside";
-    let sha256 = run.expected.sha256.to_string();
+    let Some(first) = runs.first() else { return Ok(Vec::new()) };
     let checked = case.beside.iter().map(|one| {
-        let name = one.name.fill(&run.names, &sha256);
+        let name_in = |run: &Run| one.name.fill(&run.names, &run.expected.sha256.to_string());
+        let run = runs.iter().find(|run| run.truth.beside.contains_key(&name_in(run))).unwrap_or(first);
+        let name = name_in(run);
         match run.truth.beside.get(&name) {
             Some(Some(bytes)) => golden::compare(NAME, &name, &one.golden, bytes, bless),
             Some(None) => Ok(Check::bad(NAME, format!("{name} was never written"))),
@@ -162,7 +183,7 @@ async fn repeatable(
             Check::good("repeatable", "two attempts build the same file".to_owned())
         }
         Ok(second) => {
-            let differ = golden::difference(&bytes(first).await?, &bytes(&second.file).await?);
+            let differ = golden::difference(&golden::bytes(first).await?, &golden::bytes(&second.file).await?);
             Check::bad(
                 "repeatable",
                 format!(
@@ -172,17 +193,4 @@ async fn repeatable(
         }
         Err(error) => Check::bad("repeatable", format!("the second build failed: {}", error.with_places())),
     })
-}
-
-async fn bytes(file: &SpoolFile) -> Result<Vec<u8>, RehearsalError> {
-    const BLOCK: usize = 1 << 20;
-    let mut bytes = Vec::new();
-    while (bytes.len() as u64) < file.bytes() {
-        let block = file.read_at(bytes.len() as u64, BLOCK).await?;
-        if block.is_empty() {
-            break;
-        }
-        bytes.extend_from_slice(&block);
-    }
-    Ok(bytes)
 }

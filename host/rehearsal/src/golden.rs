@@ -6,6 +6,7 @@ use std::io::Read as _;
 use std::path::Path;
 
 use flate2::read::MultiGzDecoder;
+use waybill_spool::SpoolFile;
 
 use super::RehearsalError;
 use super::report::Check;
@@ -55,6 +56,19 @@ pub(super) fn compare(
         }
         Err(error) => Err(failed(error)),
     }
+}
+
+pub(super) async fn bytes(file: &SpoolFile) -> Result<Vec<u8>, RehearsalError> {
+    const BLOCK: usize = 1 << 20;
+    let mut bytes = Vec::new();
+    while (bytes.len() as u64) < file.bytes() {
+        let block = file.read_at(bytes.len() as u64, BLOCK).await?;
+        if block.is_empty() {
+            break;
+        }
+        bytes.extend_from_slice(&block);
+    }
+    Ok(bytes)
 }
 
 /// Unpacks a gzip file, so that its golden file can be read and reviewed.

@@ -5,7 +5,8 @@
 //! and the names, and delivers each case once under every fault. For this, [`waybill_attempt`] runs against a
 //! [simulated server](waybill_simulated), with its record in memory and under the manifest's limits. The report says
 //! what the plugin did, what the host concluded, and whether the server's log agrees. An unknown outcome never counts
-//! as false; the result of a later look is reported beside it.
+//! as false; the result of a later look is reported beside it. The files of a set are built once and delivered as kept
+//! bytes, and so is one resend of each case.
 //!
 //! A bundle fails if a conclusion is false, if a call traps, hangs or exceeds a limit, or if the plugin makes a
 //! forbidden request or reports something other than the host observes. It also fails if its file or final name is not
@@ -17,11 +18,13 @@
 
 mod case;
 mod checks;
+mod deliveries;
 mod fault;
 mod findings;
 mod golden;
 mod injection;
 mod junit;
+mod kept_bytes;
 mod later;
 mod loaded;
 mod record;
@@ -29,18 +32,18 @@ mod report;
 mod rows;
 mod runner;
 mod sessions;
+mod set_checks;
 mod template;
 mod terms;
 mod truth;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use case::Case;
 pub use case::CaseFault;
 pub use fault::{Fault, Oddity, Request, Trouble};
-use futures::StreamExt as _;
 use futures::future::BoxFuture;
 pub use junit::{JunitError, untested_junit};
 use loaded::{LoadedBundle, Waits};
@@ -55,8 +58,6 @@ use waybill_remote::{ConnectError, RemoteError};
 use waybill_simulated::SimulatedError;
 use waybill_spool::SpoolError;
 
-/// The number of concurrent deliveries. They mostly wait for loopback.
-const AT_ONCE: usize = 4;
 /// The fault name that selects all recorded sessions.
 const SESSIONS: &str = "sessions";
 
@@ -207,7 +208,6 @@ async fn rehearse_case(
     options: &Options,
 ) -> Result<CaseReport, RehearsalError> {
     let (began, bundle) = (Instant::now(), &loaded.bundle);
-    let contract = &bundle.manifest.contract;
     let runner = loaded.runner(case.clone())?;
     let sessions = sessions.iter().filter(|session| session.header.case == case.name && options.sessions());
     let sessions: Vec<&Session> = sessions.collect();
@@ -215,32 +215,13 @@ async fn rehearse_case(
     let mut checked = checks::check(&runner, &runner.destination(0, "", meter.clone()), options.bless).await?;
     let mut measured = meter.calls();
     let (mut faults, mut replayed) = (Vec::new(), Vec::new());
-    if let Some(expected) = &checked.expected {
-        let all = options.faults()?;
-        let excluded = |fault| injection::excluded(fault, contract, &runner.case);
-        let placed: Vec<Fault> = all.iter().copied().filter(|fault| excluded(*fault).is_none()).collect();
-        options.tell(Progress::Case { name: &runner.case.name, deliveries: placed.len() + sessions.len() });
-        let deliveries = futures::stream::iter(placed.into_iter().map(|fault| runner.run(fault, expected)));
-        let mut deliveries = deliveries.buffered(AT_ONCE);
-        let mut made = BTreeMap::new();
-        while let Some(run) = deliveries.next().await {
-            let run = run?;
-            options.tell(Progress::Delivered);
-            if run.fault == Fault::Odd(Oddity::Plain) && !run.was_cut_short() {
-                checked.checks.extend(checks::beside(&runner.case, &run, options.bless)?);
-            }
-            made.insert(run.fault, findings::report(&run, &runner.case.expects));
-            measured.extend(run.calls);
-        }
-        faults = all
-            .into_iter()
-            .filter_map(|fault| match excluded(fault) {
-                Some(why) => Some(findings::excluded(fault, why)),
-                None => made.remove(&fault),
-            })
-            .collect();
+    if let Some(first) = checked.files.first() {
+        let made = deliveries::deliver_all(&runner, &checked.files, sessions.len(), options).await?;
+        checked.checks.extend(made.checks);
+        measured.extend(made.calls);
+        faults = made.faults;
         for session in sessions {
-            let (report, calls) = sessions::replay(&runner, session, expected).await?;
+            let (report, calls) = sessions::replay(&runner, session, &first.facts()).await?;
             options.tell(Progress::Delivered);
             replayed.push(report);
             measured.extend(calls);
@@ -253,7 +234,7 @@ async fn rehearse_case(
         name: runner.case.name.clone(),
         passed,
         seconds: began.elapsed().as_secs_f64(),
-        final_name: checked.expected.map(|expected| expected.name),
+        final_name: checked.files.first().map(|first| first.name.clone()),
         checks: checked.checks,
         faults,
         sessions: replayed,

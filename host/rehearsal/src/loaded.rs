@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use tokio::sync::Mutex;
@@ -88,6 +88,7 @@ impl LoadedBundle {
             spool: Spool::open(&self.own.path("spool"))?,
             password: self.own.path("password"),
             proofs: Mutex::new(BTreeMap::new()),
+            members: OnceLock::new(),
         })
     }
 

@@ -6,7 +6,7 @@ use futures::future::BoxFuture;
 use tokio::time::Instant;
 use uuid::Uuid;
 use waybill_attempt::{
-    AttemptEnd, AttemptRecord, Authorization, DeliveryResult, EarlierAttempt, FinalNameLocation, KnownServer,
+    AttemptEnd, AttemptRecord, Authorization, DeliveryResult, EarlierAttempt, FilePlan, FinalNameLocation, KnownServer,
     LastWrite, RecordError,
 };
 use waybill_remote::{CheckResult, Fence, FenceRefused, Journal, ServerFacts, ServerProof};
@@ -15,6 +15,8 @@ use waybill_rules::job::facts::FileFacts;
 use waybill_rules::job::on_record::{AttemptOnRecord, KeyHistory};
 use waybill_rules::job::status::{FailureReason, Status};
 use waybill_rules::job::verdict::Conclusion;
+
+use super::kept_bytes::KeptBytes;
 
 /// How far the attempt came.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -43,6 +45,8 @@ pub(super) struct MemoryRecord {
     proof: ServerProof,
     /// What was delivered last under a reused name.
     last: Option<FileFacts>,
+    /// The attempt sends this file, and does not build one.
+    kept_bytes: Option<KeptBytes>,
     kept: Mutex<RecordState>,
 }
 
@@ -86,7 +90,11 @@ impl MemoryRecord {
         proof: ServerProof,
         last: Option<FileFacts>,
     ) -> Self {
-        Self { seen: Box::new(seen), faults, proof, last, kept: Mutex::default() }
+        Self { seen: Box::new(seen), faults, proof, last, kept_bytes: None, kept: Mutex::default() }
+    }
+
+    pub fn sending(self, kept_bytes: Option<KeptBytes>) -> Self {
+        Self { kept_bytes, ..self }
     }
 
     pub fn phase(&self) -> Phase {
@@ -152,6 +160,11 @@ impl Journal for MemoryRecord {
 }
 
 impl AttemptRecord for MemoryRecord {
+    fn plan<'a>(&'a self, _: &'a waybill_spool::Spool) -> BoxFuture<'a, Result<FilePlan, AttemptEnd>> {
+        let build = FilePlan::Build { compares_content: false, may_keep: false };
+        Box::pin(async { Ok(self.kept_bytes.as_ref().map_or(build, KeptBytes::plan)) })
+    }
+
     fn authorize<'a>(&'a self, expected: &'a FileFacts, _: &'a FinalNameLocation) -> BoxFuture<'a, Authorization> {
         Box::pin(async move {
             if self.faults.stop_requested {

@@ -22,7 +22,7 @@ pub struct CaseReport {
     pub name: String,
     pub passed: bool,
     pub seconds: f64,
-    /// The final name, if the file could be built and named.
+    /// The final name, if the file could be built and named. For a set, that of its first file.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub final_name: Option<String>,
     /// The checks of the built file and the names.

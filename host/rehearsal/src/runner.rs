@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use sha2::Digest as _;
@@ -25,6 +25,7 @@ use super::RehearsalError;
 use super::case::{Acknowledgment, Case, Moment};
 use super::fault::{Fault, Oddity, Trouble};
 use super::injection::{self, Injection, Naming, RunParts};
+use super::kept_bytes::KeptBytes;
 use super::later::{self, LaterLook};
 use super::record::{MemoryRecord, Outcome, RecordFaults, RecordState};
 use super::rows::{RequiredParameters, RowFiles};
@@ -47,6 +48,16 @@ pub(super) struct CaseRunner {
     pub password: PathBuf,
     /// The result of the server check for each kind of server, made without a fault.
     pub proofs: Mutex<BTreeMap<Naming, ServerProof>>,
+    /// The files of a set, once they are built. As in a host, their attempts send these bytes.
+    pub members: OnceLock<Vec<KeptBytes>>,
+}
+
+/// The server of a run that has ended, for the deliveries that follow it.
+pub(super) struct UsedServer {
+    pub server: Arc<SftpServer>,
+    proof: ServerProof,
+    /// The names of the case's acknowledgments.
+    pub answers: Vec<String>,
 }
 
 /// The result of one delivery.
@@ -105,7 +116,12 @@ impl CaseRunner {
         destination.for_job(self.case.inputs.clone())
     }
 
-    pub async fn run(&self, fault: Fault, expected: &FileFacts) -> Result<Run, RehearsalError> {
+    /// The file of the set that has this name, if the case is about a set.
+    pub fn member(&self, name: &str) -> Option<KeptBytes> {
+        self.members.get()?.iter().find(|file| file.name == name).cloned()
+    }
+
+    pub async fn run(&self, fault: Fault, expected: &FileFacts) -> Result<(Run, UsedServer), RehearsalError> {
         let began = Instant::now();
         let contract = &self.bundle.manifest.contract;
         let job = job(&self.case, Uuid::new_v4());
@@ -123,7 +139,8 @@ impl CaseRunner {
         };
         let replaces = last.is_some() && contract.overwrites_last.is_some();
         let counted = Arc::clone(&server);
-        let record = Arc::new(MemoryRecord::new(move || counted.log().len(), faults, proof, last));
+        let record = MemoryRecord::new(move || counted.log().len(), faults, proof.clone(), last);
+        let record = Arc::new(record.sending(self.member(&expected.name)));
         let stop = StopSignal::new();
         self.acknowledge_when_published(&server, &record, &names);
         let scene = RunParts { server: &server, record: &record, names: &names, naming, replaces, stop: &stop };
@@ -177,7 +194,10 @@ impl CaseRunner {
         }
         let foreign = injection::foreign(fault, &names).filter(|_| placed.has_occurred());
         let truth = Truth::of(&server, &names, expected, &kept, foreign);
-        Ok(Run {
+        let moments = [Moment::Published, Moment::Later].into_iter();
+        let answers = moments.flat_map(|moment| answers(&self.case.acknowledgments, &names, expected, moment));
+        let used = UsedServer { server, proof, answers: answers.map(|answer| answer.name).collect() };
+        let run = Run {
             fault,
             expected: expected.clone(),
             names,
@@ -188,7 +208,36 @@ impl CaseRunner {
             kept: record.kept(),
             calls: meter.calls(),
             took: began.elapsed(),
-        })
+        };
+        Ok((run, used))
+    }
+
+    /// Delivers kept bytes to a server that was used before, as a job of its own and without a new fault.
+    pub async fn send_kept(
+        &self,
+        used: &UsedServer,
+        file: &KeptBytes,
+    ) -> Result<(Outcome, Vec<CallMeasurement>), RehearsalError> {
+        let (server, job) = (&used.server, ClaimedJob { id: Uuid::new_v4(), ..job(&self.case, Uuid::new_v4()) });
+        let names = self.names(&file.name, &job)?;
+        self.make_directories(server, &names)?;
+        server.clear_hooks();
+        injection::hide(server, &self.case);
+        injection::apply_concessions(server, &self.bundle.manifest.contract, &names);
+        let record = MemoryRecord::new(|| 0, RecordFaults::default(), used.proof.clone(), None);
+        let (record, meter) = (Arc::new(record.sending(Some(file.clone()))), Meter::default());
+        let sessions = SessionCache::new(SessionLimits::default(), Duration::from_secs(60));
+        let work = AttemptContext {
+            job,
+            bundle: Arc::clone(&self.bundle),
+            destination: Arc::new(self.destination(server.port(), server.host_key(), meter.clone())),
+            resources: SharedResources { spool: self.spool.clone(), sessions: sessions.clone() },
+            stop: StopSignal::new(),
+        };
+        attempt::run(&work, Arc::clone(&record) as Arc<dyn AttemptRecord>).await;
+        sessions.close().await;
+        let unfinished = Outcome::Nothing { why: "the attempt did not finish".to_owned() };
+        Ok((record.kept().concluded.unwrap_or(unfinished), meter.calls()))
     }
 
     fn names(&self, final_name: &str, job: &ClaimedJob) -> Result<Names, RehearsalError> {

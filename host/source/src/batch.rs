@@ -32,6 +32,26 @@ impl Batch {
         self.text.len() + size_of_val(self.cells.as_slice())
     }
 
+    /// Each value's case and text, row after row.
+    pub fn values(&self) -> impl Iterator<Item = (u8, &str)> {
+        self.cells.iter().scan(0, |start, cell| {
+            let end = (cell >> 3) as usize;
+            Some(((cell & 7) as u8, self.text.get(std::mem::replace(start, end)..end).unwrap_or_default()))
+        })
+    }
+
+    /// A copy of the values at these positions.
+    #[must_use]
+    pub fn slice(&self, values: std::ops::Range<usize>) -> Self {
+        let end_of =
+            |count: usize| count.checked_sub(1).and_then(|last| self.cells.get(last)).map_or(0, |cell| cell >> 3);
+        let (start, end) = (end_of(values.start), end_of(values.end));
+        Self {
+            text: self.text.get(start as usize..end as usize).unwrap_or_default().to_owned(),
+            cells: self.cells.get(values).unwrap_or_default().iter().map(|cell| cell - (start << 3)).collect(),
+        }
+    }
+
     pub fn rows(&self, columns: usize) -> Vec<Vec<Value>> {
         let mut start = 0;
         let mut value = |cell: &u32| {

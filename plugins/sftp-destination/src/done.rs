@@ -5,7 +5,7 @@
 //! | --- | --- | --- |
 //! | `done_file` | the name of the file that is written after the publish, over `{final}`, `{final.stem}`, `{final.extension}`, `{final.name}`, `{final.name.stem}` and `{key}`: the text that the manifest declares | no such file |
 //! | `done_content` | `empty`; `sha256`: one line as `sha256sum` writes and checks it; or `text` | `empty` |
-//! | `done_text` | that text, over the same placeholders, `{bytes}`, `{sha256}`, `{date}`, `{time}` and `{serial}`; a brace that stands for itself is doubled | |
+//! | `done_text` | that text, over the same placeholders, `{bytes}`, `{sha256}`, `{rows}` (not for a finished file), `{date}`, `{time}` and `{serial}`; a brace that stands for itself is doubled | |
 //! | `before_file`, `before_content`, `before_text` | the same for a file that is written before the publish, which the manifest declares `before_publish` | no such file |
 
 use std::fmt::Write as _;
@@ -34,8 +34,8 @@ enum Content {
 }
 
 const NAME: [&str; 6] = ["final", "final.stem", "final.extension", "final.name", "final.name.stem", "key"];
-const TEXT: [&str; 8] =
-    ["final", "final.stem", "final.extension", "final.name", "final.name.stem", "key", "bytes", "sha256"];
+const TEXT: [&str; 9] =
+    ["final", "final.stem", "final.extension", "final.name", "final.name.stem", "key", "bytes", "sha256", "rows"];
 
 impl Beside {
     /// The file of a delivery that is written then, where the settings want one.
@@ -58,7 +58,15 @@ impl Beside {
             Content::Empty => vec![],
             // The digest, two blanks, and the name without its directory.
             Content::Sha256 => format!("{}  {}\n", parts.sha256, base_name(&expected.name)).into_bytes(),
-            Content::Text => parts.fill(&Template::parse_for(job, text, job.required(text)?, &TEXT)?).into_bytes(),
+            Content::Text => {
+                let template = Template::parse_for(job, text, job.required(text)?, &TEXT)?;
+                if template.has("rows") && parts.rows.is_none() {
+                    return Err(Failure::Invalid(format!(
+                        "the setting {text:?} has {{rows}}, but the rows of a finished file are not counted; set upload = \"input\", so that the builder reads the file"
+                    )));
+                }
+                parts.fill(&template).into_bytes()
+            }
         };
         Ok(Some(Self { name, bytes, setting: file }))
     }
@@ -94,6 +102,7 @@ struct Parts<'a> {
     expected: &'a FileFacts,
     bytes: String,
     sha256: String,
+    rows: Option<&'a str>,
 }
 
 impl<'a> Parts<'a> {
@@ -103,7 +112,8 @@ impl<'a> Parts<'a> {
             // Writing to a String has no way to fail.
             let _ = write!(sha256, "{byte:02x}");
         }
-        Self { job, expected, bytes: expected.bytes.to_string(), sha256 }
+        let rows = job.extra.iter().find(|one| one.name == "rows").map(|one| one.value.as_str());
+        Self { job, expected, bytes: expected.bytes.to_string(), sha256, rows }
     }
 
     fn fill(&self, template: &Template) -> String {
@@ -117,6 +127,7 @@ impl<'a> Parts<'a> {
             "final.name.stem" => base_name(stem),
             "bytes" => &self.bytes,
             "sha256" => &self.sha256,
+            "rows" => self.rows.unwrap_or_default(),
             _ => &self.job.delivery_key,
         })
     }
@@ -191,7 +202,7 @@ mod tests {
             (vec![("done_file", "{final}.done"), ("done_content", "text")], "\"done_text\" is missing"),
             (
                 vec![("done_file", "{final}.done"), ("done_content", "text"), ("done_text", "{rows}")],
-                "no placeholder {rows}",
+                "the rows of a finished file are not counted",
             ),
         ] {
             let failure = done(&settings).unwrap_err();

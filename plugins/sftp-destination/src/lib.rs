@@ -34,7 +34,10 @@ impl Destination for Sftp {
 
     fn check(job: &Job) -> Result<(), Failure> {
         let file = FileFacts { name: names::final_name(job)?, bytes: 0, sha256: Vec::new() };
-        [When::Before, When::Done].into_iter().try_for_each(|when| Beside::of(job, &file, when).map(drop))
+        // Only a delivery has a number of rows.
+        let mut job = job.clone();
+        job.extra.push(Setting { name: "rows".to_owned(), value: "0".to_owned() });
+        [When::Before, When::Done].into_iter().try_for_each(|when| Beside::of(&job, &file, when).map(drop))
     }
 
     fn final_name(job: &Job) -> Result<String, Failure> {

@@ -77,6 +77,7 @@ impl Builder for TemplateBuilder {
             tenant => job.tenant.as_str(),
             time => job.local_time(),
             serial => job.serial().map_or(Value::UNDEFINED, Value::from),
+            part => job.extra.iter().find(|one| one.name == "part").and_then(|one| one.value.parse::<u32>().ok()).map_or(Value::UNDEFINED, Value::from),
             scope => Value::from_pairs(job.scope.iter().map(|entry| (entry.name.as_str(), entry.value.as_str()))),
         };
         let mut lines = Lines::new(job, charset(job)?, &format, output)?;

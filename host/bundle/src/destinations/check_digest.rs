@@ -13,6 +13,7 @@ use waybill_rules::job::facts::Sha256;
 use waybill_rules::job::names::{NamePattern, Parts};
 
 use crate::destinations::endpoint;
+use crate::manifest::member_names::asks_for_zip;
 use crate::manifest::{Manifest, NamePatterns};
 
 impl NamePatterns {
@@ -28,9 +29,14 @@ impl NamePatterns {
 impl Manifest {
     /// The folders of the partner's acknowledgments, except those that depend on the delivery.
     pub fn answers_folders(&self) -> BTreeSet<String> {
+        let finals = self.final_patterns(asks_for_zip(self.options.iter()));
+        finals.iter().flat_map(|final_name| self.answers_folders_of(final_name)).collect()
+    }
+
+    fn answers_folders_of(&self, final_name: &NamePattern) -> BTreeSet<String> {
         // This character occurs in no real name. It marks the parts that depend on the delivery.
         const VARIABLE: &str = "\u{1}";
-        let final_name = self.names.final_name.to_string();
+        let final_name = final_name.to_string();
         let folder = final_name.rsplit_once('/').map(|(folder, _)| folder);
         let final_name = match folder {
             Some(folder) if !folder.contains(['{', '*']) => format!("{folder}/{VARIABLE}"),
@@ -52,6 +58,8 @@ struct Digested<'a> {
     account: Option<String>,
     names: [String; 2],
     answers: BTreeSet<String>,
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    member_folders: BTreeSet<&'a str>,
 }
 
 pub(crate) fn digest(manifest: &Manifest, endpoint: &Endpoint) -> Result<String, serde_json::Error> {
@@ -61,7 +69,9 @@ pub(crate) fn digest(manifest: &Manifest, endpoint: &Endpoint) -> Result<String,
     };
     let names = [manifest.names.final_name.to_string(), manifest.names.temporary.to_string()];
     let endpoint = endpoint::Digested::of(endpoint);
-    canonical_digest(&Digested { endpoint, account, names, answers: manifest.answers_folders() })
+    let member_folders =
+        manifest.members().iter().filter_map(|one| Some(one.name.as_str().rsplit_once('/')?.0)).collect();
+    canonical_digest(&Digested { endpoint, account, names, answers: manifest.answers_folders(), member_folders })
 }
 
 /// The SHA-256 of a value's JSON, with sorted keys.

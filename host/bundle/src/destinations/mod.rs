@@ -5,6 +5,7 @@
 mod access;
 mod check_digest;
 mod endpoint;
+mod members;
 mod ssh_account;
 pub(crate) mod version;
 pub(crate) mod written;
@@ -163,7 +164,7 @@ fn destination(
             "`tenant_name` must have 1 to 64 characters in one line, no blanks around them, and be no UUID",
         ));
     }
-    let (signing_key, rules) =
+    let (signing_key, mut rules) =
         (one.signing(at, shared.directory)?, one.all_rules(at, shared.manifest.names.key.as_ref())?);
     let zip_password = at.password(
         "zip_password",
@@ -193,23 +194,29 @@ fn destination(
     }
     let mut settings = shared.manifest.options.clone();
     settings.extend(one.settings);
-    // Only in this case is it certain that every job runs this query with its scope.
-    if queries.len() == 1 && shared.manifest.builder.builtin().is_some() && !settings.contains_key("parameters") {
-        for (index, schedule) in rules.schedules.iter().enumerate() {
-            let mut needed = queries.values().flat_map(|query| waybill_source::parameters(&query.sql));
-            if let Some(name) = needed.find(|name| schedule.parameters().all(|given| given != *name)) {
-                return Err(at.fault(
-                    &["schedule", &index.to_string(), "name"],
-                    format!(
-                        "the query needs :{name}, but this schedule gives only period_start, period_end and its `scope`"
-                    ),
-                ));
-            }
+    members::apply(shared.manifest, &settings, &queries, &mut rules, at)?;
+    let version = DestinationVersion::of(shared, entry, &settings, &queries)
+        .map_err(|error| at.fault(&[], format!("its digest could not be computed: {error}")))?;
+    // Only in these cases is it certain that every job runs the queries with its scope.
+    let needed: Vec<&str> = if !shared.manifest.members().is_empty() {
+        version.required_parameters.iter().flatten().map(String::as_str).collect()
+    } else if queries.len() == 1 && shared.manifest.builder.builtin().is_some() && !settings.contains_key("parameters")
+    {
+        queries.values().flat_map(|query| waybill_source::parameters(&query.sql)).collect()
+    } else {
+        Vec::new()
+    };
+    for (index, schedule) in rules.schedules.iter().enumerate() {
+        if let Some(name) = needed.iter().find(|name| schedule.parameters().all(|given| given != **name)) {
+            return Err(at.fault(
+                &["schedule", &index.to_string(), "name"],
+                format!(
+                    "the query needs :{name}, but this schedule gives only period_start, period_end and its `scope`"
+                ),
+            ));
         }
     }
     let digests = digests(shared, &one.name, one.tenant, &endpoint, &settings, &queries, time_zone.as_deref())
-        .map_err(|error| at.fault(&[], format!("its digest could not be computed: {error}")))?;
-    let version = DestinationVersion::of(shared, entry, &settings, &queries)
         .map_err(|error| at.fault(&[], format!("its digest could not be computed: {error}")))?;
     Ok(DestinationEntry {
         version: DestinationVersion { expected_files, keeping, ..version },
@@ -291,7 +298,11 @@ fn digests(
         queries: queries.iter().map(|(name, query)| (name.as_str(), query.sql.as_str())).collect(),
     };
     Ok(Digests {
-        builder: shared.builder.to_string(),
+        builder: if shared.member_builders.is_empty() {
+            shared.builder.to_string()
+        } else {
+            canonical_digest(&(shared.builder, &shared.member_builders))?
+        },
         destination: shared.destination.to_string(),
         manifest: manifest.sha256.to_string(),
         settings: canonical_digest(&digested)?,

@@ -27,6 +27,7 @@ fn read(text: &str) -> Result<Vec<DestinationEntry>, DocumentError> {
         spellings: Vec::new(),
         manifest: &manifest,
         builder: Sha256([1; 32]),
+        member_builders: BTreeMap::new(),
         destination: Sha256([2; 32]),
         directory: Path::new("/partners/acme"),
     };

@@ -14,6 +14,7 @@ use waybill_source::Query;
 
 use crate::destinations::check_digest::canonical_digest;
 use crate::manifest::Manifest;
+use crate::manifest::component_file::ComponentFile;
 
 /// The built-in builders that open exactly one query, and give it nothing but the job's scope.
 pub const SINGLE_QUERY_BUILDERS: [&str; 5] = ["csv", "xml", "json-lines", "fixed-width", "openpgp"];
@@ -42,6 +43,10 @@ pub struct DestinationVersion {
     pub expected_files: Option<ExpectedFiles>,
     /// The rules for keeping and approving its files.
     pub keeping: KeepingRules,
+    /// The digest of all builders that are files of the bundle, if members have builders of their own.
+    pub builders_digest: Option<String>,
+    /// The names of the members, as `partner.toml` writes them.
+    pub member_names: Vec<String>,
 }
 
 /// What all destinations of a bundle share.
@@ -51,6 +56,8 @@ pub struct BundleFacts<'a> {
     pub spellings: Vec<String>,
     pub builder: Sha256,
     pub destination: Sha256,
+    /// The digests of the members' builders that are not the bundle's own, by their files.
+    pub member_builders: BTreeMap<String, Sha256>,
     /// Relative paths of secrets and addresses start here.
     pub directory: &'a Path,
 }
@@ -85,18 +92,35 @@ impl DestinationVersion {
         ] {
             description.extend(file.builtin().is_none().then(|| (key.to_owned(), digest.to_string())));
         }
+        let is_file =
+            |name: &str| manifest.member_builders().iter().any(|one| one.file == name && one.builtin().is_none());
+        let own_files: Vec<_> = shared.member_builders.iter().filter(|(name, _)| is_file(name)).collect();
+        description
+            .extend(own_files.iter().map(|(name, digest)| (format!("builder component {name}"), digest.to_string())));
+        let builders = (manifest.builder.builtin().is_none().then_some(shared.builder), own_files);
         let texts: BTreeMap<_, _> = queries.iter().map(|(name, query)| (name, &query.sql)).collect();
         let parameters: BTreeSet<_> = texts.values().flat_map(|sql| waybill_source::parameters(sql)).collect();
-        let only_query = queries
-            .get(settings.get("query").map_or("rows", String::as_str))
-            .filter(|_| manifest.builder.builtin().is_some_and(|one| SINGLE_QUERY_BUILDERS.contains(&one.name)));
-        let typed: BTreeSet<_> = only_query.iter().flat_map(|one| waybill_source::typed_parameters(&one.sql)).collect();
+        let reads = query_reads(manifest, settings);
+        let known: Option<Vec<_>> =
+            reads.iter().map(|read| Some((read.only_query(queries)?, read.parameters))).collect();
+        let typed: BTreeSet<_> =
+            known.iter().flatten().flat_map(|(one, _)| waybill_source::typed_parameters(&one.sql)).collect();
+        let query_digest = if manifest.members().is_empty() {
+            canonical_digest(&(&texts, settings.get("query"), settings.get("parameters")))?
+        } else {
+            canonical_digest(&(
+                &texts,
+                reads.iter().map(|read| (read.query, read.parameters)).collect::<BTreeSet<_>>(),
+            ))?
+        };
         Ok(Self {
-            required_parameters: only_query.map(|query| required_parameters(query, settings)),
+            required_parameters: known.as_deref().map(required_parameters),
+            builders_digest: (!shared.member_builders.is_empty()).then(|| canonical_digest(&builders)).transpose()?,
             typed_parameters: typed.into_iter().map(str::to_owned).collect(),
             query_texts: texts.iter().map(|(name, sql)| ((*name).clone(), (*sql).clone())).collect(),
             digest: canonical_digest(&(manifest.revision, &entry))?,
-            query_digest: canonical_digest(&(&texts, settings.get("query"), settings.get("parameters")))?,
+            query_digest,
+            member_names: manifest.members().iter().map(|member| member.name.as_str().to_owned()).collect(),
             parameters: parameters.into_iter().map(str::to_owned).collect(),
             description,
             expected_files: None,
@@ -105,10 +129,42 @@ impl DestinationVersion {
     }
 }
 
+/// A query that a builder is told to read.
+struct QueryRead<'a> {
+    builder: &'a ComponentFile,
+    query: &'a str,
+    /// The setting `parameters`.
+    parameters: Option<&'a String>,
+}
+
+impl QueryRead<'_> {
+    /// The query, if the builder is known to read nothing else.
+    fn only_query<'q>(&self, queries: &'q BTreeMap<String, Query>) -> Option<&'q Query> {
+        queries
+            .get(self.query)
+            .filter(|_| self.builder.builtin().is_some_and(|one| SINGLE_QUERY_BUILDERS.contains(&one.name)))
+    }
+}
+
+/// One entry for a single file, or one for each member with a query.
+fn query_reads<'a>(manifest: &'a Manifest, settings: &'a BTreeMap<String, String>) -> Vec<QueryRead<'a>> {
+    let parameters = settings.get("parameters");
+    if manifest.members().is_empty() {
+        let query = settings.get("query").map_or("rows", String::as_str);
+        return vec![QueryRead { builder: &manifest.builder, query, parameters }];
+    }
+    let reads = manifest.members().iter().filter_map(|member| {
+        let (data, own) = (member.data()?, member.options.get("parameters"));
+        Some(QueryRead { builder: &data.builder, query: &data.query, parameters: own.or(parameters) })
+    });
+    reads.collect()
+}
+
 /// The builder fails if the scope lacks a parameter of its query, or one that the setting `parameters` names.
-fn required_parameters(query: &Query, settings: &BTreeMap<String, String>) -> Vec<String> {
-    let named = settings.get("parameters").into_iter().flat_map(|names| names.split(',')).map(str::trim);
-    let all: BTreeSet<_> = waybill_source::parameters(&query.sql).chain(named).collect();
+fn required_parameters(reads: &[(&Query, Option<&String>)]) -> Vec<String> {
+    let named = reads.iter().filter_map(|(_, names)| *names).flat_map(|names| names.split(',')).map(str::trim);
+    let all: BTreeSet<_> =
+        reads.iter().flat_map(|(query, _)| waybill_source::parameters(&query.sql)).chain(named).collect();
     all.into_iter().filter(|name| !name.is_empty()).map(str::to_owned).collect()
 }
 
@@ -143,6 +199,7 @@ fn shown(key: &str, value: &Value, destination: Option<&Value>) -> serde_json::R
     let may_be_secret = match key.split('.').collect::<Vec<_>>()[..] {
         ["settings", ..]
         | ["partner", "toml", "options", ..]
+        | ["partner", "toml", "builder", "members"]
         | ["schedule", _, "scope", ..]
         | ["queries", .., "sql" | "url"] => true,
         _ if key.ends_with("_env") => !is_variable,

@@ -1,5 +1,7 @@
 //! Where a bundle's component comes from: a file beside the manifest, or the program itself.
 
+pub(crate) mod member;
+
 use serde::{Deserialize, Serialize};
 use waybill_builtins::Builtin;
 use waybill_rules::job::facts::Sha256;
@@ -16,6 +18,9 @@ pub struct ComponentFile {
     pub file: String,
     /// Pins the file's bytes.
     pub sha256: Option<Sha256>,
+    /// Only the manifest's builder has any. They are kept here because the fields of `Manifest` are released.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) members: Vec<member::Member>,
 }
 
 impl ComponentFile {
@@ -32,9 +37,27 @@ pub(crate) struct WrittenComponent {
     pub sha256: Option<Sha256>,
 }
 
+#[derive(Default, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct WrittenBuilder {
+    builtin: Option<String>,
+    file: Option<String>,
+    sha256: Option<Sha256>,
+    reads_all: Option<bool>,
+}
+
+impl WrittenBuilder {
+    /// Returns the component and the value of `reads_all`. `table` is the path of its table.
+    pub fn check(self, table: &[&str], document: &Document<'_>) -> Result<(ComponentFile, bool), DocumentError> {
+        let Self { builtin, file, sha256, reads_all } = self;
+        let component = WrittenComponent { builtin, file, sha256 }.check(Part::Builder, table, document)?;
+        Ok((component, reads_all.unwrap_or(true)))
+    }
+}
+
 impl WrittenComponent {
-    pub fn check(self, part: Part, document: &Document<'_>) -> Result<ComponentFile, DocumentError> {
-        let fault = |key, what: &str| Err(document.fault(&[part.name(), key], what));
+    pub fn check(self, part: Part, table: &[&str], document: &Document<'_>) -> Result<ComponentFile, DocumentError> {
+        let fault = |key: &str, what: &str| Err(document.fault(&[table, &[key]].concat(), what));
         let file = match (self.builtin, self.file) {
             (Some(_), Some(_)) => return fault("file", "there are two plugins: keep either `builtin` or `file`"),
             (Some(_), None) if self.sha256.is_some() => {
@@ -69,6 +92,6 @@ impl WrittenComponent {
             }
             (None, Some(file)) => file,
         };
-        Ok(ComponentFile { file, sha256: self.sha256 })
+        Ok(ComponentFile { file, sha256: self.sha256, members: Vec::new() })
     }
 }

@@ -4,6 +4,7 @@
 
 pub(crate) mod component_file;
 pub(crate) mod limits;
+pub(crate) mod member_names;
 pub(crate) mod option_files;
 mod patterns;
 pub(crate) mod pins;
@@ -21,7 +22,8 @@ use waybill_rules::job::names::{NamePattern, Parts};
 use waybill_rules::job::portable_name;
 
 use crate::document::{Document, DocumentError};
-use crate::manifest::component_file::{ComponentFile, WrittenComponent};
+use crate::manifest::component_file::member::{self, WrittenMember};
+use crate::manifest::component_file::{ComponentFile, WrittenBuilder, WrittenComponent};
 use crate::manifest::limits::{Limits, RANGES};
 use crate::manifest::patterns::{Final, overlap};
 use crate::part::Part;
@@ -84,15 +86,8 @@ struct Written {
     /// Read by `option_files`.
     #[serde(default, rename = "files")]
     _files: BTreeMap<String, String>,
-}
-
-#[derive(Default, Deserialize)]
-#[serde(deny_unknown_fields)]
-struct WrittenBuilder {
-    builtin: Option<String>,
-    file: Option<String>,
-    sha256: Option<Sha256>,
-    reads_all: Option<bool>,
+    #[serde(default)]
+    member: Vec<WrittenMember>,
 }
 
 /// The tables that may occur only once, each with a hint for the message if it is repeated.
@@ -120,15 +115,23 @@ impl Manifest {
         for (path, what) in ONE_TABLE {
             document.is_one_table(path, what)?;
         }
+        if document.has(&["member", "name"]) {
+            return Err(document.fault(&["member"], "write each member as `[[member]]`, with double brackets"));
+        }
         let written: Written = document.read()?;
-        let WrittenBuilder { builtin, file, sha256, reads_all } = written.builder;
+        let (mut builder, reads_all) = written.builder.check(&["builder"], &document)?;
+        let members = member::checked(written.member, &builder, reads_all, &document)?;
+        // A bundle whose members all name their builders needs no `[builder]`.
+        if let Some(first) = members.iter().find_map(|one| one.data()).filter(|_| !document.has(&["builder"])) {
+            builder = first.builder.clone();
+        }
         let manifest = Self {
             partner: written.partner,
             revision: written.revision,
             part: written.part,
-            builder: WrittenComponent { builtin, file, sha256 }.check(Part::Builder, &document)?,
-            reads_all: reads_all.unwrap_or(true),
-            destination: written.destination.check(Part::Destination, &document)?,
+            builder: ComponentFile { members, ..builder },
+            reads_all,
+            destination: written.destination.check(Part::Destination, &["destination"], &document)?,
             contract: written.contract,
             names: written.names,
             limits: written.limits,
@@ -137,12 +140,17 @@ impl Manifest {
         };
         manifest.check_identity(&document)?;
         manifest.check_limits(&document)?;
-        manifest.check_names(&document)?;
-        manifest.check_auxiliary(&document)?;
+        manifest.check_final(&document)?;
+        if manifest.members().is_empty() {
+            manifest.check_against_final(&document)?;
+        } else if manifest.has(Part::Builder) {
+            manifest.check_set(&manifest.options, &document)?;
+        } else {
+            return Err(document.fault(&["part"], "a bundle without a builder cannot build members; remove `part`"));
+        }
         if let Some((key, what)) = waybill_rules::export_size::contradiction(&manifest.contract) {
             return Err(document.fault(&["contract", key], what));
         }
-        manifest.check_acknowledgment(&document)?;
         Ok(manifest)
     }
 
@@ -201,8 +209,8 @@ impl Manifest {
         Err(document.fault(&path, what))
     }
 
-    fn check_names(&self, document: &Document<'_>) -> Result<(), DocumentError> {
-        let NamePatterns { final_name, temporary, key: _ } = &self.names;
+    fn check_final(&self, document: &Document<'_>) -> Result<(), DocumentError> {
+        let final_name = &self.names.final_name;
         let text = final_name.to_string();
         if final_name.names_the_attempt() || text.contains("{final") {
             let what = format!(
@@ -224,6 +232,18 @@ impl Manifest {
             );
             return Err(document.fault(&["names", "final"], what));
         }
+        Ok(())
+    }
+
+    /// Checks the other names, none of which may be mistaken for a final name.
+    fn check_against_final(&self, document: &Document<'_>) -> Result<(), DocumentError> {
+        self.check_temporary(document)?;
+        self.check_auxiliary(document)?;
+        self.check_acknowledgment(document)
+    }
+
+    fn check_temporary(&self, document: &Document<'_>) -> Result<(), DocumentError> {
+        let NamePatterns { final_name, temporary, key: _ } = &self.names;
         if !temporary.names_the_attempt() {
             let what = format!(
                 "the temporary name {temporary:?} must contain {{attempt}}, so that two attempts never write the same file",

@@ -1,4 +1,4 @@
-//! A manifest together with the files under its `[files]`, each of which is the value of an option.
+//! A manifest together with the files under its `[files]` and its members' `files`, each of which is the value of an option.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -17,8 +17,10 @@ const TOGETHER_BYTES: usize = 4 << 20;
 pub fn parse_with_files(directory: &Path, text: &str) -> Result<(Manifest, Vec<String>), DocumentError> {
     let plain = text.replace("\r\n", "\n");
     let (mut manifest, mut contents) = (Manifest::parse(&plain)?, String::new());
-    for (option, file) in named(&plain) {
-        let content = if manifest.options.contains_key(&option) {
+    for OptionFile { member, option, file } in named(&plain) {
+        let own = member.and_then(|index| manifest.builder.members.get_mut(index));
+        let options = own.map_or(&mut manifest.options, |member| &mut member.options);
+        let content = if options.contains_key(&option) {
             Err(format!("is for `{option}`, which is under [options] too; keep one"))
         } else {
             read(directory, &file)
@@ -28,9 +30,11 @@ pub fn parse_with_files(directory: &Path, text: &str) -> Result<(Manifest, Vec<S
             fits.then_some(content).ok_or_else(|| "is too much: together, [files] can have at most 4 MiB".to_owned())
         });
         match content {
-            Ok(content) => contents.extend(["\0", manifest.options.entry(option).or_insert(content)]),
+            Ok(content) => contents.extend(["\0", options.entry(option).or_insert(content)]),
             Err(why) => {
-                return Err(Document::parse(FILE, text, true)?.fault(&["files", &option], format!("{file} {why}")));
+                let at = member.map(|index| index.to_string());
+                let path: Vec<&str> = at.iter().flat_map(|at| ["member", at]).chain(["files", &option]).collect();
+                return Err(Document::parse(FILE, text, true)?.fault(&path, format!("{file} {why}")));
             }
         }
     }
@@ -41,13 +45,27 @@ pub fn parse_with_files(directory: &Path, text: &str) -> Result<(Manifest, Vec<S
 
 /// The files that a host may read for this manifest. A manifest that cannot be read has none.
 pub fn option_file_names(text: &str) -> Vec<String> {
-    named(text).into_values().filter(|name| is_allowed(name)).collect()
+    named(text).into_iter().map(|one| one.file).filter(|name| is_allowed(name)).collect()
 }
 
-/// The name of each option with the name of its file.
-fn named(text: &str) -> BTreeMap<String, String> {
-    let table = text.parse::<toml::Table>().ok().and_then(|mut all| all.remove("files"));
-    table.and_then(|files| files.try_into().ok()).unwrap_or_default()
+/// An option whose value is in a file.
+struct OptionFile {
+    /// The position of the member whose option it is.
+    member: Option<usize>,
+    option: String,
+    file: String,
+}
+
+fn named(text: &str) -> Vec<OptionFile> {
+    let all = text.parse::<toml::Table>().unwrap_or_default();
+    let members = all.get("member").and_then(toml::Value::as_array).into_iter().flatten();
+    let of_members = members.enumerate().map(|(index, member)| (Some(index), member.get("files")));
+    let tables = [(None, all.get("files"))].into_iter().chain(of_members);
+    let files = tables.flat_map(|(member, table)| {
+        let files: BTreeMap<String, String> = table.and_then(|table| table.clone().try_into().ok()).unwrap_or_default();
+        files.into_iter().map(move |(option, file)| OptionFile { member, option, file })
+    });
+    files.collect()
 }
 
 /// Plugins see these files, and operators keep secrets in the same directory. So only two endings are read.

@@ -6,13 +6,23 @@ use waybill_rules::job::facts::Sha256;
 
 use crate::document::{Document, DocumentError};
 use crate::manifest;
+use crate::part::Part;
 
 /// Replaces the pinned digests in a manifest's text and changes nothing else. Each component is given by its table's
-/// name. One that is not pinned stays unpinned.
+/// name. One that is not pinned stays unpinned. The builder's digest also goes to each member that pins `builder.wasm`.
 pub fn repinned(text: &str, components: &[(&str, Sha256)]) -> Result<String, DocumentError> {
     let document = Document::parse(manifest::FILE, text, true)?;
     let mut pins: Vec<_> =
         components.iter().filter_map(|(table, sha256)| Some((document.span(&[table, "sha256"])?, *sha256))).collect();
+    for (_, sha256) in components.iter().filter(|(table, _)| *table == Part::Builder.name()) {
+        let members = (0..usize::MAX).map(|index| index.to_string()).take_while(|at| document.has(&["member", at]));
+        let with_that_file = members.filter(|at| {
+            document.text_at(&["member", at, "builder", "file"]).is_none_or(|file| file == Part::Builder.component())
+        });
+        pins.extend(
+            with_that_file.filter_map(|at| Some((document.span(&["member", &at, "builder", "sha256"])?, *sha256))),
+        );
+    }
     // Replacing from the end keeps the earlier spans valid.
     pins.sort_by_key(|(span, _)| Reverse(span.start));
     let mut text = text.to_owned();

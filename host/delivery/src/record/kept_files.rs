@@ -32,7 +32,7 @@ impl JobRecord {
         })?;
         self.rows.get_or_init(|| kept.rows);
         self.require_time_left().await?;
-        Ok(FilePlan::SendKept { file, name: kept.name.clone() })
+        Ok(FilePlan::SendKept { file, name: kept.name.clone(), rows: kept.rows })
     }
 
     pub(super) async fn keep_files(&self, built: &BuiltDelivery) -> Result<(), AttemptEnd> {

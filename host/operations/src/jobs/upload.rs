@@ -28,7 +28,9 @@ pub async fn create_with_file(
     if !terms.takes_files {
         return Err(OperationError::conflict(
             "FilesRefused",
-            Message::new("this destination's rules have `files = false`; nothing was created"),
+            Message::new(
+                "this destination takes no finished files, because its rules have `files = false` or it gets sets; nothing was created",
+            ),
         ));
     }
     if let Some(key) = &request.delivery_key {

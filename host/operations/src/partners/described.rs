@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 
 use serde::Serialize;
-use waybill_bundle::{Limits, Manifest};
+use waybill_bundle::{Limits, Manifest, Member, MemberContent, Split};
 use waybill_plugin::ExaminedBundle;
 use waybill_rules::job::contract::{Contract, SmallExportRule};
 use waybill_rules::job::names::NamePattern;
@@ -15,6 +15,8 @@ pub struct Described {
     pub manifest: Option<Manifest>,
     /// The contract, with one sentence for each promise.
     pub contract: Vec<String>,
+    /// The files of a set, in their order, with one sentence for each member.
+    pub members: Vec<String>,
     pub components: Vec<Component>,
     /// Settings that are allowed, but usually a mistake.
     pub notes: Vec<String>,
@@ -37,6 +39,7 @@ pub fn describe(examined: &ExaminedBundle) -> Described {
         bundle: examined.bundle.clone(),
         manifest: examined.manifest.clone(),
         contract: examined.manifest.as_ref().map(|manifest| contract_in_words(&manifest.contract)).unwrap_or_default(),
+        members: examined.manifest.iter().flat_map(Manifest::members).map(member_in_words).collect(),
         components: examined
             .components
             .iter()
@@ -67,6 +70,9 @@ impl Described {
             if let Some(key) = &manifest.names.key {
                 line("", &format!("delivery keys match {key}"));
             }
+            for (index, member) in self.members.iter().enumerate() {
+                line(if index == 0 { "members" } else { "" }, member);
+            }
             line("limits", &limits(&manifest.limits));
             for (index, promise) in self.contract.iter().enumerate() {
                 line(if index == 0 { "contract" } else { "" }, promise);
@@ -90,6 +96,23 @@ impl Described {
         }
         format!("bundle {}\n{text}", self.bundle)
     }
+}
+
+fn member_in_words(member: &Member) -> String {
+    let content = match &member.content {
+        MemberContent::Data(data) => {
+            let split = match data.split {
+                Some(Split::Rows(rows)) => format!(", in parts of up to {rows} rows"),
+                Some(Split::Bytes(bytes)) => format!(", in parts of up to {bytes} bytes"),
+                None => String::new(),
+            };
+            format!("the query {}, built by {}{split}", data.query, data.builder.file)
+        }
+        MemberContent::List(list) if list.line.is_some() => "a list of the data files".to_owned(),
+        MemberContent::List(_) if member.templates().count() > 1 => "a summary of the set".to_owned(),
+        MemberContent::List(_) => "an empty trigger".to_owned(),
+    };
+    format!("{}: {content}", member.name.as_str())
 }
 
 /// Names the imports from the plugin interface. A language's runtime imports all of WASI, which says nothing about the plugin.

@@ -13,7 +13,7 @@ pub(crate) use described::contract_in_words;
 pub use described::{Described, describe};
 pub use find::{find, load};
 pub use list::{PartnerSummary, list};
-pub use preview::{Preview, PreviewOptions, preview};
+pub use preview::{Preview, PreviewOptions, PreviewedFile, preview};
 pub use sample::{Sample, sample};
 pub use setup::{DestinationSetup, KeyFacts, KeyPurpose, setup};
 pub use show::{PartnerDetails, show};

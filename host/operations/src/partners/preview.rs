@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Semaphore;
-use waybill_plugin::{CallError, Destination, JobInputs, LimitKind, ServedDestination, build_preview};
+use waybill_plugin::{CallError, JobInputs, LimitKind, OutgoingFile, ServedDestination, build_preview};
 use waybill_rules::job::remedy::Remedy;
 use waybill_spool::{Spool, SpoolError};
 use waybill_store::Timestamp;
@@ -34,6 +34,28 @@ pub struct PreviewOptions {
 
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 pub struct Preview {
+    /// The file that would be sent. For a set, this is its archive or else its first file.
+    #[serde(flatten)]
+    pub file: PreviewedFile,
+    /// All files of a set, in their order. Only the first part of a split member has lines.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub members: Vec<PreviewedFile>,
+    /// The members leave together, in one archive.
+    #[serde(default)]
+    pub is_archive: bool,
+    /// The schedule whose next file this is, with the rows that exist now.
+    pub schedule: Option<String>,
+    /// The time of that run.
+    pub run_at: Option<Timestamp>,
+    pub delivery_key: String,
+    /// The next serial number. The preview does not use it up.
+    pub serial: Option<i64>,
+    /// The parameters with which the file was built.
+    pub scope: BTreeMap<String, String>,
+}
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize, JsonSchema)]
+pub struct PreviewedFile {
     /// The name under which the partner would find the file.
     pub name: String,
     /// The size of the file as it would be sent.
@@ -45,25 +67,18 @@ pub struct Preview {
     pub has_more: bool,
     /// The host compresses, signs or encrypts the content before it is sent.
     pub is_wrapped: bool,
-    /// The schedule whose next file this is, with the rows that exist now.
-    pub schedule: Option<String>,
-    /// The time of that run.
-    pub run_at: Option<Timestamp>,
-    pub delivery_key: String,
-    /// The next serial number. The preview does not use it up.
-    pub serial: Option<i64>,
-    /// The parameters with which the file was built.
-    pub scope: BTreeMap<String, String>,
-    /// The whole content in Base64, if it was asked for.
+    /// The host writes this file, as a list of the other files of its set or as their trigger.
+    #[serde(default)]
+    pub is_list: bool,
+    /// The whole content in Base64, if it was asked for. Of a set, each member has its own.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub content: Option<String>,
 }
 
 impl Preview {
-    /// The rows and the size, such as `2 rows, 28 bytes`.
-    pub fn size(&self) -> String {
-        let amount = |count, one: &str| format!("{} {one}{}", grouped(count), if count == 1 { "" } else { "s" });
-        format!("{}, {}", amount(self.rows, "row"), amount(self.bytes, "byte"))
+    /// The files whose content is shown: the members of a set, or the single file.
+    pub fn files(&self) -> &[PreviewedFile] {
+        if self.members.is_empty() { std::slice::from_ref(&self.file) } else { &self.members }
     }
 
     /// Sentences about what the lines do and do not show.
@@ -71,20 +86,68 @@ impl Preview {
         let run = self.schedule.as_ref().zip(self.run_at).map(|(name, at)| {
             format!("This is the file of the schedule {name} for its run at {at}, with the rows that exist now.")
         });
-        let wrapped =
-            self.is_wrapped.then_some("The content is shown as it is before it is compressed, signed or encrypted.");
-        let binary = self.lines.is_none().then_some("The content is not text, so it is not shown.");
-        run.into_iter().chain(wrapped.into_iter().chain(binary).map(str::to_owned)).collect()
+        let set = match self.members.len() {
+            0 => None,
+            _ if self.is_archive => {
+                Some(format!("These files leave together in the archive {} ({}).", self.file.name, self.file.size()))
+            }
+            1 => None,
+            files => Some(format!("These {files} files leave as one set, in this order.")),
+        };
+        let wrapped = (self.files().iter().any(|file| file.is_wrapped))
+            .then_some("The content is shown as it is before it is compressed, signed or encrypted.");
+        let binary = (self.files().iter().any(|file| file.lines.is_none())).then_some(if self.members.is_empty() {
+            "The content is not text, so it is not shown."
+        } else {
+            "Content that is not text is not shown."
+        });
+        run.into_iter().chain(set).chain(wrapped.into_iter().chain(binary).map(str::to_owned)).collect()
     }
 
     pub fn in_words(&self) -> String {
-        let mut lines = vec![format!("{}: {}", self.name, self.size()), String::new()];
-        lines.extend(self.lines.iter().flatten().map(|line| format!("  {line}")));
-        lines.extend(self.has_more.then(|| "  …".to_owned()));
-        lines.push(String::new());
+        let mut lines = Vec::new();
+        for file in self.files() {
+            lines.extend([format!("{}: {}", file.name, file.size()), String::new()]);
+            if self.members.is_empty() || file.lines.as_ref().is_some_and(|lines| !lines.is_empty()) {
+                lines.extend(file.lines.iter().flatten().map(|line| format!("  {line}")));
+                lines.extend(file.has_more.then(|| "  …".to_owned()));
+                lines.push(String::new());
+            }
+        }
         lines.extend(self.notes());
         lines.push("Nothing was sent, and no job was created.".to_owned());
         lines.join("\n")
+    }
+}
+
+impl PreviewedFile {
+    async fn of(
+        file: &OutgoingFile,
+        encoding: Option<&String>,
+        options: PreviewOptions,
+    ) -> Result<Self, OperationError> {
+        let read = async |most| file.content.read_at(0, most).await.map_err(|error| unavailable(&error));
+        let content =
+            if options.with_content { Some(data_encoding::BASE64.encode(&read(usize::MAX).await?)) } else { None };
+        let text = as_text(&read(HEAD_BYTES).await?, encoding);
+        let is_whole = file.content.bytes() <= HEAD_BYTES as u64;
+        Ok(Self {
+            name: file.name.clone().unwrap_or_default(),
+            bytes: file.file.bytes(),
+            rows: file.rows.unwrap_or(0),
+            lines: text.as_ref().map(|text| text.lines().take(options.lines).map(shown_line).collect()),
+            has_more: text.is_some_and(|text| !is_whole || text.lines().count() > options.lines),
+            is_wrapped: file.file.sha256() != file.content.sha256(),
+            is_list: file.rows.is_none(),
+            content,
+        })
+    }
+
+    /// The rows and the size, such as `2 rows, 28 bytes`.
+    pub fn size(&self) -> String {
+        let amount = |count, one: &str| format!("{} {one}{}", grouped(count), if count == 1 { "" } else { "s" });
+        let bytes = amount(self.bytes, "byte");
+        if self.is_list { bytes } else { format!("{}, {bytes}", amount(self.rows, "row")) }
     }
 
     /// `None` if the content was not asked for, or has been damaged.
@@ -99,7 +162,9 @@ pub async fn preview(
     options: PreviewOptions,
 ) -> Result<Preview, OperationError> {
     let ServedDestination { bundle, destination } = served;
-    if bundle.manifest.builder.builtin().is_some_and(|builtin| builtin.name == "file") {
+    if bundle.manifest.members().is_empty()
+        && bundle.manifest.builder.builtin().is_some_and(|builtin| builtin.name == "file")
+    {
         let text = "this destination gets only finished files, so there is no file to build";
         return Err(OperationError::conflict("NothingToBuild", Message::new(text)));
     }
@@ -114,42 +179,46 @@ pub async fn preview(
 
     // The file has no name in this directory, and is gone when the preview ends.
     let own_limit = bundle.manifest.limits.output_bytes();
-    let draft = Spool::open(&std::env::temp_dir())
-        .and_then(|spool| spool.create(own_limit.min(MOST_MIB << 20)))
-        .map_err(|error| unavailable(&error))?;
+    let spool = Spool::open(&std::env::temp_dir()).map_err(|error| unavailable(&error))?;
     let numbered = destination.for_job(JobInputs { serial: trial.serial, file: None });
-    let file = bounded("the file was not built", build_preview(bundle, &numbered, &job, draft))
-        .await?
-        .map_err(|error| not_built(&error, own_limit))?;
+    let building = build_preview(bundle, &numbered, &job, &spool, own_limit.min(MOST_MIB << 20));
+    let built = bounded("the file was not built", building).await?.map_err(|error| not_built(&error, own_limit))?;
 
-    let read = async |most| file.content.read_at(0, most).await.map_err(|error| unavailable(&error));
-    if options.with_content && file.content.bytes() > MOST_CONTENT_MIB << 20 {
+    let saved = if built.members.is_empty() { built.single.as_slice() } else { &built.members };
+    if options.with_content && saved.iter().map(|one| one.content.bytes()).sum::<u64>() > MOST_CONTENT_MIB << 20 {
         return Err(too_large(&format!("a preview can save at most {MOST_CONTENT_MIB} MiB")));
     }
-    let content =
-        if options.with_content { Some(data_encoding::BASE64.encode(&read(usize::MAX).await?)) } else { None };
-    let text = as_text(&read(HEAD_BYTES).await?, destination);
-    let is_whole = file.content.bytes() <= HEAD_BYTES as u64;
+    let encoding = destination.settings.iter().find(|(name, _)| name == "encoding").map(|(_, label)| label);
+    let mut members = Vec::new();
+    for file in &built.members {
+        let member = bundle.manifest.members().iter().find(|one| Some(one.name.as_str()) == file.member.as_deref());
+        let encoding = member.and_then(|one| one.data().and(one.options.get("encoding").or(encoding)));
+        // The first part shows what all parts look like.
+        let lines = if file.part.is_some_and(|part| part > 1) { 0 } else { options.lines };
+        members.push(PreviewedFile::of(file, encoding, PreviewOptions { lines, ..options }).await?);
+    }
+    let file = match &built.single {
+        Some(file) => {
+            let with_content = options.with_content && members.is_empty();
+            PreviewedFile::of(file, encoding, PreviewOptions { with_content, ..options }).await?
+        }
+        None => PreviewedFile { content: None, ..members.first().cloned().unwrap_or_default() },
+    };
     Ok(Preview {
-        lines: text.as_ref().map(|text| text.lines().take(options.lines).map(shown_line).collect()),
-        has_more: text.is_some_and(|text| !is_whole || text.lines().count() > options.lines),
-        is_wrapped: file.bytes != file.content.bytes(),
-        name: file.name,
-        bytes: file.bytes,
-        rows: file.rows,
+        file,
+        is_archive: built.single.is_some() && !members.is_empty(),
+        members,
         run_at: trial.schedule.as_ref().map(|_| trial.at.into()),
         schedule: trial.schedule,
         delivery_key: trial.key,
         serial: trial.serial,
         scope: trial.scope,
-        content,
     })
 }
 
 /// Decodes the content by the setting `encoding`. Returns `None` if it does not look like text.
-fn as_text(head: &[u8], destination: &Destination) -> Option<String> {
-    let named = destination.settings.iter().find(|(name, _)| name == "encoding");
-    let encoding = named.and_then(|(_, label)| encoding_rs::Encoding::for_label(label.as_bytes()));
+fn as_text(head: &[u8], encoding: Option<&String>) -> Option<String> {
+    let encoding = encoding.and_then(|label| encoding_rs::Encoding::for_label(label.as_bytes()));
     let (text, ..) = encoding.unwrap_or(encoding_rs::UTF_8).decode(head);
     let undecoded = text.matches(char::REPLACEMENT_CHARACTER).count();
     (!text.contains('\0') && undecoded * 10 <= text.chars().count()).then(|| text.into_owned())

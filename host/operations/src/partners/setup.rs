@@ -18,7 +18,7 @@ pub struct DestinationSetup {
     /// The account and its SFTP server, or the store and its bucket. Null for a directory.
     pub server: Option<String>,
     pub folder: String,
-    /// The setting that makes each file's name, if the bundle has one.
+    /// The setting that makes each file's name, if the bundle has one. For a set, the names of its members.
     pub file_name: Option<String>,
     pub keys: Vec<KeyFacts>,
     /// The text of each query, by its name. Null without the role operator.
@@ -100,7 +100,12 @@ pub async fn setup(
     Ok(DestinationSetup {
         server,
         folder,
-        file_name: destination.settings.iter().find(|(name, _)| name == "name").map(|(_, value)| value.clone()),
+        file_name: match &destination.version().member_names {
+            names if names.is_empty() || destination.zips() => {
+                destination.settings.iter().find(|(name, _)| name == "name").map(|(_, value)| value.clone())
+            }
+            names => Some(names.join(", ")),
+        },
         keys,
         queries: for_operator.then(|| destination.version().query_texts.clone()),
         destinations_file: file(DESTINATIONS_FILE),

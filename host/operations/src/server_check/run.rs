@@ -112,7 +112,7 @@ enum Reached {
 
 /// Logs in, observes the folders, and tests the server on scratch files.
 async fn reach(destination: &Destination, manifest: &Manifest) -> Reached {
-    let scratch = match scratch(manifest) {
+    let scratch = match scratch(manifest, destination) {
         Ok(scratch) => scratch,
         Err(error) => return Reached::Nothing { problem: error.to_string(), again: false },
     };
@@ -154,8 +154,13 @@ fn absent(manifest: &Manifest, directory: &str) -> String {
 }
 
 /// Names for scratch files, in the folder that a delivery's temporary files would use.
-fn scratch(manifest: &Manifest) -> Result<ScratchNames, Box<dyn std::error::Error + Send + Sync>> {
-    let pattern = NamePattern::parse(&manifest.names.final_name.to_string().replace('*', "check"))?;
+fn scratch(
+    manifest: &Manifest,
+    destination: &Destination,
+) -> Result<ScratchNames, Box<dyn std::error::Error + Send + Sync>> {
+    let finals = manifest.final_patterns(destination.zips());
+    let pattern =
+        NamePattern::parse(&finals.first().unwrap_or(&manifest.names.final_name).to_string().replace('*', "check"))?;
     let final_name = pattern.mint(Parts { key: "check", attempt: "check", final_name: "check" })?;
     Ok(ScratchNames::mint(&manifest.names.temporary, &final_name)?)
 }

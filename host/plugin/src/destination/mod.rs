@@ -1,5 +1,7 @@
 //! A destination at run time: its entry from `destinations.toml`, its open queries, and what one job brings along.
 
+mod for_member;
+pub(crate) mod given_rows;
 pub(crate) mod job_inputs;
 pub(crate) mod open_query;
 pub(crate) mod sealing;
@@ -47,6 +49,12 @@ pub struct Destination {
     pub zip_password: Option<waybill_remote::SecretRef>,
     /// Set only in the copy that one attempt works with.
     pub(crate) inputs: JobInputs,
+    /// This is the copy with which one member is built.
+    is_for_member: bool,
+    /// Set only in the copy with which one part of a split member is built: its number, from 1.
+    pub(crate) part: Option<u32>,
+    /// Set only in the copy with which a file is sent: its number of rows.
+    pub(crate) rows: Option<u64>,
     /// Set only in a rehearsal, which measures the calls into plugins.
     pub(crate) meter: Option<Meter>,
     /// Set only in the rehearsal of a bundle without a builder: the file to deliver.
@@ -67,7 +75,8 @@ pub struct RevisionDigests {
 impl Destination {
     pub(crate) fn new(entry: DestinationEntry, manifest: &Manifest) -> Self {
         let names = entry.queries.keys().cloned().collect();
-        let single_query = manifest.builder.builtin().is_some_and(|one| SINGLE_QUERY_BUILDERS.contains(&one.name));
+        let single_query = manifest.members().is_empty()
+            && manifest.builder.builtin().is_some_and(|one| SINGLE_QUERY_BUILDERS.contains(&one.name));
         let queries = Queries::new(entry.tenant, entry.queries)
             .one_for_each_build(single_query)
             .in_time_zone(entry.time_zone)
@@ -90,6 +99,9 @@ impl Destination {
             signing_key: entry.signing_key,
             zip_password: entry.zip_password,
             inputs: JobInputs::default(),
+            is_for_member: false,
+            part: None,
+            rows: None,
             meter: None,
             ready_file: None,
             manifest_spellings: entry.manifest_spellings,
@@ -101,6 +113,12 @@ impl Destination {
     #[must_use]
     pub fn for_job(&self, inputs: JobInputs) -> Self {
         Self { inputs, ..self.clone() }
+    }
+
+    /// A copy that tells the destination plugin how many rows the file has.
+    #[must_use]
+    pub fn for_file(&self, rows: u64) -> Self {
+        Self { rows: Some(rows), ..self.clone() }
     }
 
     /// Replaces the source of its rows, for rehearsals and tests.
@@ -194,6 +212,9 @@ impl Destination {
                 digest.clone_from(&component.file);
             }
         }
+        if let Some(all) = &self.version.builders_digest {
+            digests.builder.clone_from(all);
+        }
         RevisionDigests { digests, manifest_spellings: self.manifest_spellings.clone() }
     }
 
@@ -202,12 +223,16 @@ impl Destination {
         let fixed_folder = |name: &str| {
             Some(name.rsplit_once('/').unwrap_or_default().0.to_owned()).filter(|folder| !folder.contains(['{', '*']))
         };
-        let (final_name, contract) = (manifest.names.final_name.to_string(), &manifest.contract);
+        let finals: Vec<_> = manifest.final_patterns(self.zips()).iter().map(ToString::to_string).collect();
+        let (final_name, contract) = (finals.first().cloned().unwrap_or_default(), &manifest.contract);
         let may_make = ["yes", "true"].into_iter().any(|word| self.setting_is("make_directories", word));
         let folders = waybill_remote::CheckFolders {
             of_temporaries: fixed_folder(&manifest.names.temporary.to_string().replace("{final}", &final_name)),
-            of_finals: fixed_folder(&final_name)
-                .filter(|_| !contract.exclusive_create && contract.whole_at_close.is_none()),
+            of_finals: finals
+                .iter()
+                .filter_map(|name| fixed_folder(name))
+                .filter(|_| !contract.exclusive_create && contract.whole_at_close.is_none())
+                .collect(),
             may_make,
             // A destination plugin that is not built in may create the folder without any setting.
             must_exist: !may_make && !contract.is_hidden() && manifest.destination.builtin().is_some(),

@@ -164,7 +164,7 @@ impl Destination {
     /// A password without `compress = "zip"` is refused here and not when the bundle is loaded, because the bundle's
     /// earlier version would then go on sending clear text.
     pub fn archive(&self) -> Result<Archive, KeyError> {
-        if self.zip_password.is_some() && !self.zips() {
+        if self.zip_password.is_some() && !self.zips() && !self.seals_by_member() {
             return Err(KeyError::new(
                 "there is a ZIP password, but no archive that it could protect; add the setting compress = \"zip\", or remove zip_password_file or zip_password_env",
             ));

@@ -113,10 +113,20 @@ pub fn examine(directory: &Path, with_destinations: bool) -> Result<ExaminedBund
         |part, file| if manifest.has(part) { examined.component(&engine, directory, file, part) } else { None };
     let builder = component(Part::Builder, &manifest.builder);
     let destination = component(Part::Destination, &manifest.destination);
+    let mut member_builders = BTreeMap::new();
+    for file in manifest
+        .member_builders()
+        .into_iter()
+        .filter(|one| (&one.file, one.sha256) != (&manifest.builder.file, manifest.builder.sha256))
+    {
+        member_builders.extend(component(Part::Builder, file).map(|sha256| (file.file.clone(), sha256)));
+    }
+    member_builders.remove(&manifest.builder.file);
     if with_destinations {
         let none = Sha256([0; 32]);
         let (builder, destination) = (builder.unwrap_or(none), destination.unwrap_or(none));
-        let described = BundleFacts { manifest: &manifest, spellings, builder, destination, directory };
+        let described =
+            BundleFacts { manifest: &manifest, spellings, builder, destination, member_builders, directory };
         match read_text(directory, DESTINATIONS_FILE)
             .and_then(|text| parse_destinations(&text, &described).map_err(BundleFault::Document))
         {

@@ -3,6 +3,7 @@
 //! Compiling runs on low-priority threads, so that it does not delay deliveries or the renewal of leases. It cannot be
 //! canceled; only the size limit on the file bounds its duration.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -10,13 +11,13 @@ use tokio::time::Instant;
 use wasmtime::Engine;
 use wasmtime::component::{Component, Linker};
 use waybill_bundle::{
-    BundleError, BundleFacts, BundleFault, BundleIdentity, ComponentBytes, ComponentFile, DESTINATIONS_FILE,
-    DocumentTexts, Limits, MANIFEST_FILE, Part, parse_destinations, parse_with_files, read_component, read_text,
+    BundleError, BundleFacts, BundleFault, BundleIdentity, ComponentBytes, DESTINATIONS_FILE, DocumentTexts, Limits,
+    MANIFEST_FILE, Part, parse_destinations, parse_with_files, read_component, read_text,
 };
 use waybill_rules::job::facts::Sha256;
 
 use super::settings_check;
-use crate::bundle::{Bundle, Prepared};
+use crate::bundle::{Bundle, MemberBuilder, Prepared};
 use crate::destination::Destination;
 use crate::error::PluginError;
 use crate::sandbox::cache::Cache;
@@ -175,12 +176,17 @@ fn load_bundle(
     let read = |part, file| manifest.has(part).then(|| read_component(directory, file)).transpose();
     let builder = read(Part::Builder, &manifest.builder)?;
     let destination = read(Part::Destination, &manifest.destination)?;
+    let others = manifest.member_builders().into_iter().map(|file| read_component(directory, file));
+    let others: BTreeMap<_, _> =
+        others.map(|read| read.map(|read| (read.file.clone(), read))).collect::<Result<_, _>>()?;
+    let others: Vec<_> = others.into_values().filter(|read| read.file != manifest.builder.file).collect();
     let sha256 = |read: &Option<ComponentBytes>| read.as_ref().map_or(Sha256([0; 32]), |read| read.sha256);
     let described = BundleFacts {
         manifest: &manifest,
         spellings,
         builder: sha256(&builder),
         destination: sha256(&destination),
+        member_builders: others.iter().map(|read| (read.file.clone(), read.sha256)).collect(),
         directory,
     };
     let entries = match &destinations_text {
@@ -189,19 +195,27 @@ fn load_bundle(
     };
     let destinations = entries.into_iter().map(|entry| Arc::new(Destination::new(entry, &manifest))).collect();
 
-    let warnings = [&builder, &destination].into_iter().flatten();
+    let warnings = [&builder, &destination].into_iter().flatten().chain(&others);
     let warnings = warnings.filter_map(|read| frozen_javascript::warning(&read.file, &read.bytes)).collect();
-    let builder = builder
-        .map(|read| {
-            shared.builders.get_or_link(read.sha256, || {
-                let (compiled, version) = shared.compile(read, Part::Builder, name, compiling)?;
-                let prepared = shared
-                    .linker(&compiled, Part::Builder, version)
-                    .and_then(|linker| versions::builder(version, linker.instantiate_pre(&compiled)?));
-                prepared.map_err(|error| types_differ(&manifest.builder, Part::Builder, &error))
-            })
+    let link_builder = |read: ComponentBytes| {
+        let file = read.file.clone();
+        shared.builders.get_or_link(read.sha256, || {
+            let (compiled, version) = shared.compile(read, Part::Builder, name, compiling)?;
+            let prepared = shared
+                .linker(&compiled, Part::Builder, version)
+                .and_then(|linker| versions::builder(version, linker.instantiate_pre(&compiled)?));
+            prepared.map_err(|error| types_differ(&file, Part::Builder, &error))
         })
-        .transpose()?;
+    };
+    let builder = builder.map(link_builder).transpose()?;
+    let mut worlds = Vec::from_iter(builder.clone().map(|world| (manifest.builder.file.clone(), world)));
+    for read in others {
+        worlds.push((read.file.clone(), link_builder(read)?));
+    }
+    let member_builders = (worlds.into_iter())
+        .filter(|(file, _)| manifest.member_builders().iter().any(|used| used.file == *file))
+        .map(|(file, world)| (file, MemberBuilder { world, declarations: Declarations::default() }))
+        .collect();
     let destination = destination
         .map(|read| {
             shared.destinations.get_or_link(read.sha256, || {
@@ -209,7 +223,7 @@ fn load_bundle(
                 let prepared = shared
                     .linker(&compiled, Part::Destination, version)
                     .and_then(|linker| versions::destination(version, linker.instantiate_pre(&compiled)?));
-                prepared.map_err(|error| types_differ(&manifest.destination, Part::Destination, &error))
+                prepared.map_err(|error| types_differ(&manifest.destination.file, Part::Destination, &error))
             })
         })
         .transpose()?;
@@ -224,15 +238,16 @@ fn load_bundle(
             warnings,
             builder,
             destination,
+            member_builders,
         },
     };
     Ok((bundle, DocumentTexts { manifest: text, destinations: destinations_text.unwrap_or_default() }))
 }
 
-fn types_differ(file: &ComponentFile, world: Part, error: &wasmtime::Error) -> BundleFault {
+fn types_differ(file: &str, world: Part, error: &wasmtime::Error) -> BundleFault {
     let chain: Vec<String> = error.chain().map(|cause| component::one_line(&cause.to_string())).collect();
     BundleFault::Component {
-        file: file.file.clone(),
+        file: file.to_owned(),
         what: format!(
             "does not match the world `{}`, so it was built from a modified copy of the plugin interface ({}); build it against the released wit folder",
             world.name(),

@@ -13,97 +13,205 @@ use crate::destination::sealing::entry_name;
 use crate::sandbox::bindings::settings::Declaration;
 use crate::sandbox::call::{Bounds, run};
 use crate::sandbox::call_error::CallError;
+use crate::sandbox::declarations::Declarations;
 use crate::sandbox::measure::Usage;
 use crate::sandbox::versions::Configurable;
 use crate::sandbox::worlds::{CallIdentity, State};
-use waybill_bundle::Part;
-use waybill_bundle::{BundleFault, DocumentTexts};
+use waybill_bundle::{BundleFault, DocumentTexts, Member, Part};
 
 /// The timeout is short, because other bundles wait to be loaded.
 const BOUNDS: Bounds<'static> =
     Bounds { timeout: Duration::from_secs(20), limit: "at load, whatever call_seconds says", stop: None };
 
+/// The name of a setting, and what is wrong with it.
+type SettingFault = (String, String);
+
 pub(crate) async fn check(mut bundle: Bundle, texts: &DocumentTexts) -> Result<Bundle, BundleFault> {
-    bundle.prepared.declarations.builder = declared(&bundle, Part::Builder).await?;
-    bundle.prepared.declarations.destination = declared(&bundle, Part::Destination).await?;
+    let of_part = async |part| declared(&bundle, plugin(&bundle, part), file(&bundle, part)).await;
+    bundle.prepared.declarations =
+        Declarations { builder: of_part(Part::Builder).await?, destination: of_part(Part::Destination).await? };
+    let mut of_members = Vec::new();
+    for (file, builder) in &bundle.prepared.member_builders {
+        of_members.push(declared(&bundle, Some(builder.world.clone()), file).await?);
+    }
+    for (builder, declared) in bundle.prepared.member_builders.values_mut().zip(of_members) {
+        builder.declarations = Declarations::of_builder(declared);
+    }
+    for (index, member) in bundle.manifest.members().iter().enumerate() {
+        for (name, value) in &member.options {
+            if let Some(what) = bundle.option_fault(member, name, value) {
+                return Err(texts.member_fault(index, name, about(member, &what)));
+            }
+        }
+    }
     for (name, value) in bundle.manifest.options.iter().filter(|_| bundle.destinations.is_empty()) {
         if let Some(what) = bundle.setting_fault(name, value) {
             return Err(texts.setting_fault(0, name, what));
         }
     }
     for (index, destination) in bundle.destinations.iter().enumerate() {
-        try_settings(&bundle, destination).await.map_err(|(name, what)| texts.setting_fault(index, name, what))?;
+        try_settings(&bundle, destination).await.map_err(|(name, what)| texts.setting_fault(index, &name, what))?;
+        for (position, member) in bundle.manifest.members().iter().enumerate() {
+            try_member(&bundle, destination, member).await.map_err(|(name, what)| {
+                if destination.setting(&name).is_some() && !member.options.contains_key(&name) {
+                    texts.setting_fault(index, &name, about(member, &what))
+                } else {
+                    texts.member_fault(position, &name, about(member, &what))
+                }
+            })?;
+        }
     }
     Ok(bundle)
+}
+
+fn about(member: &Member, what: &str) -> String {
+    format!("for the member {:?}, {what}", member.name.as_str())
 }
 
 impl Bundle {
     /// What is wrong with a setting's name or type.
     pub fn setting_fault(&self, name: &str, value: &str) -> Option<String> {
-        self.prepared.declarations.fault(name, value)
+        let (own, of_members) = (&self.prepared.declarations, self.prepared.member_builders.values());
+        if self.manifest.members().is_empty() {
+            return own.fault(name, value);
+        }
+        // The host itself packs the members into their archive, whatever their builders know of compression.
+        if name == "compress" && Declarations::of_builder(Some(Vec::new())).fault(name, value).is_none() {
+            return None;
+        }
+        // One builder that takes the setting is enough here. Each member is then checked with what it really gets.
+        let fault = own.fault(name, value)?;
+        of_members.map(|builder| &builder.declarations).all(|one| one.fault(name, value).is_some()).then_some(fault)
+    }
+
+    /// What is wrong with one of a member's own options.
+    fn option_fault(&self, member: &Member, name: &str, value: &str) -> Option<String> {
+        let of_host = Declarations::of_builder(Some(Vec::new()));
+        let declarations = self.declarations_of(member).unwrap_or(&of_host);
+        let of_destination = self.prepared.declarations.destination.iter().flatten().any(|one| one.name == name);
+        if of_destination && !declarations.knows(name) {
+            return Some(format!(
+                "the setting {name:?} belongs to the destination plugin, and is the same for all files; set it under [options]"
+            ));
+        }
+        declarations.fault(name, value).map(|what| what.replace("this bundle's settings", "this member's settings"))
+    }
+
+    /// The declarations of a member's builder. A list has none.
+    fn declarations_of(&self, member: &Member) -> Option<&Declarations> {
+        Some(&self.prepared.member_builders.get(&member.data()?.builder.file)?.declarations)
     }
 
     /// A sentence for each plugin whose settings cannot be checked, or that should be built again.
     pub fn warnings(&self) -> Vec<String> {
         let (declared, manifest) = (&self.prepared.declarations, &self.manifest);
+        let of_members = self.prepared.member_builders.iter().filter(|(file, _)| **file != manifest.builder.file);
         [(Part::Builder, &declared.builder), (Part::Destination, &declared.destination)]
         .into_iter()
-        .filter(|(part, declared)| manifest.has(*part) && declared.is_none())
-        .map(|(part, _)| format!("{} does not declare its settings, so a misspelt one goes unnoticed; plugins for the interface 0.3.0 can", file(self, part)))
+        .filter(|(part, _)| manifest.has(*part))
+        .map(|(part, declared)| (file(self, part), declared))
+        .chain(of_members.map(|(file, builder)| (file.as_str(), &builder.declarations.builder)))
+        .filter(|(_, declared)| declared.is_none())
+        .map(|(file, _)| format!("{file} does not declare its settings, so a misspelt one goes unnoticed; plugins for the interface 0.3.0 can"))
         .chain(self.prepared.warnings.iter().cloned())
         .collect()
     }
 }
 
-async fn declared(bundle: &Bundle, part: Part) -> Result<Option<Vec<Declaration>>, BundleFault> {
-    let Some(plugin) = plugin(bundle, part) else { return Ok(None) };
+async fn declared(
+    bundle: &Bundle,
+    plugin: Option<Arc<dyn Configurable>>,
+    file: &str,
+) -> Result<Option<Vec<Declaration>>, BundleFault> {
+    let Some(plugin) = plugin else { return Ok(None) };
     let called = run(store(bundle, "settings"), BOUNDS, |mut store| async move {
         let answer = plugin.settings(&mut store).await;
         (store, answer.map(Ok))
     });
     let fault = |error| BundleFault::Component {
-        file: file(bundle, part).to_owned(),
+        file: file.to_owned(),
         what: format!("could not declare its settings: {error}"),
     };
     Ok(called.await.map_err(fault)?.1)
 }
 
-/// Checks a destination's settings. The error holds the setting's name and what is wrong with it.
-async fn try_settings<'a>(bundle: &'a Bundle, destination: &'a Destination) -> Result<(), (&'a str, String)> {
+/// Checks a destination's settings. Where there are members, `try_member` checks those of the builders.
+async fn try_settings(bundle: &Bundle, destination: &Destination) -> Result<(), SettingFault> {
     for (name, value) in &destination.settings {
-        bundle.setting_fault(name, value).map_or(Ok(()), |what| Err((name.as_str(), what)))?;
+        bundle.setting_fault(name, value).map_or(Ok(()), |what| Err((name.clone(), what)))?;
     }
+    check_zip_entry(destination)?;
+    let declarations = &bundle.prepared.declarations;
+    let recipients = bundle.must_encrypt(destination).then_some("recipients");
+    if bundle.manifest.members().is_empty() {
+        require(destination, declarations.required().chain(recipients))?;
+        for plugin in Part::ALL.into_iter().filter_map(|part| plugin(bundle, part)) {
+            try_plugin(bundle, plugin, destination).await?;
+        }
+        return Ok(());
+    }
+    let mut destination = destination.clone();
     if destination.zips() {
-        entry_name(destination.setting("zip_entry"), "name").map_err(|what| ("zip_entry", what))?;
+        require(&destination, recipients.into_iter())?;
+    } else if destination.setting("name").is_none() {
+        // The members have names of their own, but a destination plugin may insist on this setting.
+        destination.settings.push(("name".to_owned(), "{key}.csv".to_owned()));
     }
-    let mut required =
-        bundle.prepared.declarations.required().chain(bundle.must_encrypt(destination).then_some("recipients"));
-    if let Some(name) = required.find(|name| destination.setting(name).is_none_or(str::is_empty)) {
-        return Err((
-            name,
-            format!(
-                "the setting {name:?} is missing: set it in the manifest's [options] or in the destination's settings"
-            ),
-        ));
+    let required = declarations.destination.iter().flatten().filter(|one| one.required);
+    require(&destination, required.map(|one| one.name.as_str()))?;
+    match plugin(bundle, Part::Destination) {
+        Some(plugin) => try_plugin(bundle, plugin, &destination).await,
+        None => Ok(()),
     }
-    let numbered = destination
-        .for_job(JobInputs { serial: destination.rules.serial.map(|serial| serial.first.into()), file: None });
-    for plugin in Part::ALL.into_iter().filter_map(|part| plugin(bundle, part)) {
-        let job = plugin_job(&numbered, &sample_job(destination)).map_err(|error| ("", error.to_string()))?;
-        let called = run(store(bundle, "check"), BOUNDS, |mut store| async move {
-            let answer = plugin.check(&mut store, &job).await;
-            (store, answer)
-        });
-        called.await.map_err(|error| {
-            let what = if let CallError::Failed { text, .. } = error { text } else { error.to_string() };
-            let named = destination
-                .settings
-                .iter()
-                .filter_map(|(name, _)| Some((what.find(&format!("{name:?}"))?, name.as_str())));
-            (named.min().map_or("", |(_, name)| name), what)
-        })?;
+}
+
+/// Checks the settings that a member gets at this destination.
+async fn try_member(bundle: &Bundle, destination: &Destination, member: &Member) -> Result<(), SettingFault> {
+    let mut own = destination.for_member(member);
+    own.part = member.name.has("part").then_some(1);
+    check_zip_entry(&own)?;
+    require(&own, Bundle::must_encrypt_member(member, &own, destination.zips()).then_some("recipients").into_iter())?;
+    let Some(builder) = member.data().and_then(|data| bundle.prepared.member_builders.get(&data.builder.file)) else {
+        return Ok(());
+    };
+    for (name, value) in own.settings.iter().filter(|(name, _)| builder.declarations.knows(name)) {
+        builder.declarations.fault(name, value).map_or(Ok(()), |what| Err((name.clone(), what)))?;
+    }
+    require(&own, builder.declarations.required())?;
+    try_plugin(bundle, builder.world.clone(), &own).await
+}
+
+fn check_zip_entry(destination: &Destination) -> Result<(), SettingFault> {
+    if destination.zips() {
+        entry_name(destination.setting("zip_entry"), "name").map_err(|what| ("zip_entry".to_owned(), what))?;
     }
     Ok(())
+}
+
+fn require<'a>(destination: &Destination, mut names: impl Iterator<Item = &'a str>) -> Result<(), SettingFault> {
+    let Some(name) = names.find(|name| destination.setting(name).is_none_or(str::is_empty)) else { return Ok(()) };
+    let what =
+        format!("the setting {name:?} is missing: set it in the manifest's [options] or in the destination's settings");
+    Err((name.to_owned(), what))
+}
+
+async fn try_plugin(
+    bundle: &Bundle,
+    plugin: Arc<dyn Configurable>,
+    destination: &Destination,
+) -> Result<(), SettingFault> {
+    let numbered = destination
+        .for_job(JobInputs { serial: destination.rules.serial.map(|serial| serial.first.into()), file: None });
+    let job = plugin_job(&numbered, &sample_job(destination)).map_err(|error| (String::new(), error.to_string()))?;
+    let called = run(store(bundle, "check"), BOUNDS, |mut store| async move {
+        let answer = plugin.check(&mut store, &job).await;
+        (store, answer)
+    });
+    called.await.map(drop).map_err(|error| {
+        let what = if let CallError::Failed { text, .. } = error { text } else { error.to_string() };
+        let named = destination.settings.iter().filter_map(|(name, _)| Some((what.find(&format!("{name:?}"))?, name)));
+        (named.min().map(|(_, name)| name.clone()).unwrap_or_default(), what)
+    })
 }
 
 fn plugin(bundle: &Bundle, part: Part) -> Option<Arc<dyn Configurable>> {

@@ -16,6 +16,7 @@ use crate::sandbox::call_error::{CallError, Fault, HostTrap, LimitKind};
 use crate::sandbox::component::one_line;
 use crate::sandbox::exception::exception_first;
 use crate::sandbox::reported::bounded_lines;
+use crate::sandbox::source_wait::SourceWait;
 use crate::sandbox::worlds::{State, too_large, typed_failure};
 
 /// The most bytes that one host call or return value may carry out of a plugin. Wasmtime's default is 128 MiB. The
@@ -89,14 +90,7 @@ where
         done = with_permit => done,
     };
     let Ok((store, outcome)) = done else {
-        if let Some(silence) = source_wait.silence(bounds.timeout) {
-            return Err(CallError::host(format!(
-                "the query's database had sent nothing for {} s when `{}` was used up",
-                silence.as_secs(),
-                bounds.limit
-            )));
-        }
-        return Err(CallError::TimedOut { seconds: bounds.timeout.as_secs(), limit: bounds.limit });
+        return Err(timed_out(&source_wait, bounds.timeout, bounds.limit));
     };
     let mut state = store.into_data();
     // A truncated file is a failure, even if the plugin reports success.
@@ -110,6 +104,17 @@ where
         },
         Ok(Err(failure)) => Err(failed(&state, bounds.stop, failure)),
         Err(error) => Err(trapped(&mut state, &error)),
+    }
+}
+
+/// The error for a time limit that was used up. `limit` is its name in the manifest.
+pub(crate) fn timed_out(source_wait: &SourceWait, timeout: Duration, limit: &'static str) -> CallError {
+    match source_wait.silence(timeout) {
+        Some(silence) => CallError::host(format!(
+            "the query's database had sent nothing for {} s when `{limit}` was used up",
+            silence.as_secs()
+        )),
+        None => CallError::TimedOut { seconds: timeout.as_secs(), limit },
     }
 }
 

@@ -39,6 +39,19 @@ impl CallError {
         Self::Host { what: what.into(), remedy: Remedy::AnotherAttempt }
     }
 
+    /// The same error, whose text begins with the file that it is about.
+    pub(crate) fn about(mut self, subject: &str) -> Self {
+        match &mut self {
+            Self::Failed { text, .. }
+            | Self::Trapped { message: text }
+            | Self::Limit { detail: text, .. }
+            | Self::Broke { what: text }
+            | Self::Host { what: text, .. } => *text = format!("{subject}: {text}"),
+            Self::Stopped | Self::TimedOut { .. } => {}
+        }
+        self
+    }
+
     /// The message together with the stack trace of a trap, for the plugin's author.
     pub fn with_places(&self) -> String {
         match self {

@@ -22,6 +22,16 @@ pub(crate) struct Declarations {
 }
 
 impl Declarations {
+    /// The settings of one builder and of the host, without those of the destination plugin.
+    pub const fn of_builder(builder: Option<Vec<Declaration>>) -> Self {
+        Self { builder, destination: Some(Vec::new()) }
+    }
+
+    /// True if a plugin or the host declares this setting.
+    pub fn knows(&self, name: &str) -> bool {
+        self.of_plugins().chain(&of_host()).any(|one| one.name == name)
+    }
+
     pub fn builder_may_read(&self, name: &str) -> bool {
         self.builder.as_ref().is_none_or(|all| all.iter().any(|one| one.name == name))
     }

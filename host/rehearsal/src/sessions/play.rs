@@ -50,7 +50,10 @@ pub(super) async fn play(
     let sessions = SessionCache::new(SessionLimits::default(), IDLE);
     sessions.give_back(destination.id, &destination.endpoint, over.clone()).await;
     let asked = session.clone();
-    let record = Arc::new(MemoryRecord::new(move || asked.asked(), RecordFaults::default(), proof, None));
+    let record = Arc::new(
+        MemoryRecord::new(move || asked.asked(), RecordFaults::default(), proof, None)
+            .sending(runner.member(&expected.name)),
+    );
     let work = AttemptContext {
         job: runner::job(&runner.case, ids.attempt),
         bundle: Arc::clone(&runner.bundle),

@@ -14,6 +14,7 @@ use waybill_rules::job::facts::{FileFacts, Found};
 
 use super::file::{FOLDER, Header, Ids, Session, file_name};
 use super::play::{self, SessionRun, play};
+use crate::kept_bytes::KeptBytes;
 use crate::loaded::{LoadedBundle, Waits};
 use crate::report::{CaseReport, Report, SessionReport};
 use crate::runner::CaseRunner;
@@ -101,7 +102,9 @@ pub async fn record(
     let checked = checks::check(&runner, &runner.destination(0, "", meter.clone()), options.bless).await?;
     let mut measured = meter.calls();
     let (mut sessions, mut final_name) = (Vec::new(), None);
-    if let Some(expected) = checked.expected.filter(|_| checked.checks.iter().all(|check| check.passed)) {
+    if let Some(expected) =
+        checked.files.first().map(KeptBytes::facts).filter(|_| checked.checks.iter().all(|check| check.passed))
+    {
         let server =
             remote::Session::open(&account, &SessionLimits::default()).await.map_err(RehearsalError::NotReached)?;
         let held = record_at_server(&runner, &server, &entry, &expected, options, against).await;

@@ -1,6 +1,7 @@
 //! The part of the server check that verifies the folders. It writes no scratch file into the folder of the final
 //! names, because the partner may act on any file there.
 
+use std::collections::BTreeSet;
 use std::os::unix::fs::MetadataExt as _;
 
 use waybill_rules::job::facts::Found;
@@ -8,12 +9,13 @@ use waybill_rules::job::facts::Found;
 use crate::error::RemoteError;
 use crate::session::Session;
 
-/// The folders of the temporary and the final names. A folder is `None` if it depends on the delivery, and empty if it
+/// The folders of the temporary and the final names. A folder is left out if it depends on the delivery, and empty if it
 /// is the destination's directory.
 #[derive(Debug, Default)]
 pub struct CheckFolders {
     pub of_temporaries: Option<String>,
-    pub of_finals: Option<String>,
+    /// The members of a set can be in several.
+    pub of_finals: BTreeSet<String>,
     /// The setting `make_directories`.
     pub may_make: bool,
     /// The folder of the final names has to exist already: no plugin creates it, and the server does not hide it.
@@ -32,9 +34,13 @@ impl CheckFolders {
                 }
             }
         }
-        let Some(folder) = self.of_finals.as_ref().filter(|_| self.of_finals != self.of_temporaries) else {
-            return Ok(());
-        };
+        for folder in self.of_finals.iter().filter(|folder| Some(*folder) != self.of_temporaries.as_ref()) {
+            self.check_folder_of_finals(session, folder).await?;
+        }
+        Ok(())
+    }
+
+    async fn check_folder_of_finals(&self, session: &Session, folder: &str) -> Result<(), RemoteError> {
         let refuse = |what: &str| {
             Err(RemoteError::Refused {
                 code: None,

@@ -1,11 +1,13 @@
 //! `waybill destination preview`: builds a destination's file without sending it.
 
 use std::io::Write as _;
-use std::os::unix::fs::OpenOptionsExt as _;
-use std::path::PathBuf;
+use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
+use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
 use waybill_api::requests::partners::PreviewFile;
+use waybill_operations::partners::PreviewedFile;
+use waybill_rules::job::names::check_name;
 
 use crate::cli::arguments::{By, Tenant, pair};
 use crate::cli::backend::Backend;
@@ -27,7 +29,8 @@ pub(in crate::cli) struct Preview {
     /// How many lines to show, up to 100.
     #[arg(long, default_value_t = 10)]
     lines: u8,
-    /// Save the content in this new file, as it is before compression and encryption. It can have up to 4 MiB.
+    /// Save the content in this new file, as it is before compression and encryption. It can have up to 4 MiB. The
+    /// files of a set are saved in a new directory of this name.
     #[arg(long, value_name = "FILE")]
     output: Option<PathBuf>,
     #[command(flatten)]
@@ -49,14 +52,40 @@ impl Preview {
         let mut preview = backend.ask(&self.tenant, Some(&self.by), request).await?;
         let mut text = preview.in_words();
         if let Some(path) = &self.output {
-            let content = preview.decoded_content().context("the host's answer lacks the file's content")?;
-            let file = std::fs::File::options().write(true).create_new(true).mode(0o600).open(path);
-            file.and_then(|mut file| file.write_all(&content))
-                .with_context(|| format!("{} cannot be created", path.display()))?;
-            preview.content = None;
+            if preview.members.is_empty() {
+                save(&mut preview.file, path)?;
+            } else {
+                save_set(&mut preview.members, path)?;
+            }
             text += &format!(" The content is in {}.", path.display());
         }
         output.answer(&preview, || text)?;
         Ok(Ended::Done)
     }
+}
+
+/// Moves the content out of the answer and into a new file.
+fn save(file: &mut PreviewedFile, path: &Path) -> anyhow::Result<()> {
+    let content = file.decoded_content().context("the host's answer lacks the file's content")?;
+    file.content = None;
+    let created = std::fs::File::options().write(true).create_new(true).mode(0o600).open(path);
+    created
+        .and_then(|mut created| created.write_all(&content))
+        .with_context(|| format!("{} cannot be created", path.display()))
+}
+
+fn save_set(files: &mut [PreviewedFile], directory: &Path) -> anyhow::Result<()> {
+    let create = |path: &Path, with_parents| {
+        let created = std::fs::DirBuilder::new().recursive(with_parents).mode(0o700).create(path);
+        created.with_context(|| format!("the directory {} cannot be created", path.display()))
+    };
+    create(directory, false)?;
+    for file in files {
+        // The name comes from a host, and must not lead out of the directory.
+        check_name(&file.name)?;
+        let path = directory.join(&file.name);
+        create(path.parent().unwrap_or(directory), true)?;
+        save(file, &path)?;
+    }
+    Ok(())
 }

@@ -33,7 +33,8 @@ pub(super) fn outdated(bundle: &Path) -> Vec<String> {
             Part::Builder => &manifest.builder,
             Part::Destination => &manifest.destination,
         });
-        if named.and_then(waybill_bundle::ComponentFile::builtin).is_some() {
+        let is_a_members = manifest.iter().flat_map(Manifest::member_builders).any(|one| one.file == component);
+        if named.and_then(waybill_bundle::ComponentFile::builtin).is_some() && !is_a_members {
             if bundle.join(component).exists() {
                 said.push(format!(
                     "{component} is not used; to use it, remove `builtin` under [{part}] in partner.toml"

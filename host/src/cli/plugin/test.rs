@@ -55,6 +55,10 @@ DIR contains partner.toml, builder.wasm, destination.wasm (partner.toml can name
   name = \"{final}.done\"
   golden = \"golden/contacts.csv.done\"
 
+  [[member]]                               # for a set, in place of final_name and golden: each file, in order
+  name = \"orders-K-1001.csv\"
+  golden = \"golden/orders.csv\"
+
   [server]                                 # how the partner's server differs from OpenSSH
   hard_links = false
   collects = true                          # the partner takes the file immediately

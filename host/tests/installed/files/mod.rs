@@ -3,6 +3,7 @@
 mod archives;
 mod builtins;
 pub mod formats;
+mod members;
 pub mod openpgp;
 mod sources;
 mod templates;

@@ -1,7 +1,7 @@
 //! The examples of `destinations.toml` that lie beside the shipped bundles: an operator copies one, and what it says is what a
 //! host reads.
 
-use waybill_bundle::Limits;
+use waybill_bundle::{Limits, Manifest, Member};
 use waybill_plugin::examine_all;
 use waybill_tests::files::copy;
 use waybill_tests::{BundleDirectory, repository};
@@ -37,8 +37,10 @@ fn plg_01_every_shipped_example_is_read_with_its_bundle_and_beside_the_others() 
         for destination in &examined.destinations {
             let of = format!("{}, {}", examined.bundle, destination.name);
             // What the plugins ask for is there, and nothing is described that nobody asks for.
-            let asked: Vec<&String> =
-                destination.settings.iter().filter(|(name, _)| name == "query").map(|(_, value)| value).collect();
+            let members = examined.manifest.iter().flat_map(Manifest::members).filter_map(Member::data);
+            let named = destination.settings.iter().filter(|(name, _)| name == "query").map(|(_, value)| value);
+            let mut asked: Vec<&String> = named.chain(members.map(|member| &member.query)).collect();
+            asked.sort();
             assert_eq!(asked, destination.queries.iter().collect::<Vec<_>>(), "{of}");
         }
     }

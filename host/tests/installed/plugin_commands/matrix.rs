@@ -149,6 +149,16 @@ fn plg_06_the_payment_bundles_pass() -> anyhow::Result<()> {
     ["sepa", "nacha"].into_iter().try_for_each(passes_with_golden_files)
 }
 
+/// The first and the last file meet the fault, and the case ends with a resend.
+#[test]
+fn plg_06_larkspur_delivers_each_file_of_its_set() -> anyhow::Result<()> {
+    let report = under("larkspur", "plain,cut-before-link")?;
+    let checks = list(&report, "cases").iter().flat_map(|case| list(case, "checks"));
+    let names: Vec<&str> = checks.filter_map(|check| part(check, "name").as_str()).collect();
+    assert_eq!((names.iter().filter(|name| **name == "golden file").count(), names.last()), (4, Some(&"resend")));
+    Ok(())
+}
+
 /// A bundle of which nothing is recorded would be shipped untested.
 #[test]
 fn plg_06_every_shipped_bundle_is_rehearsed() -> anyhow::Result<()> {

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use uuid::Uuid;
 use waybill_bundle::{BundleFault, Manifest};
+use waybill_bundle::{Member, TextTemplate};
 use waybill_plugin::{Bundle, Destination};
 use waybill_rules::job::status::Role;
 use waybill_rules::keeping::KeepingRules;
@@ -12,7 +13,7 @@ use waybill_store::{JoinOutcome, JoinedDestination, Pool, PresentedVersion, Stor
 /// Converts a destination into the values of its row.
 pub(super) fn destination_row(bundle: &Bundle, destination: &Destination) -> serde_json::Result<JoinedDestination> {
     let mut manifest = serde_json::to_value(&bundle.manifest)?;
-    if let Some((members, digits)) = manifest.as_object_mut().zip(serial_digits(destination)) {
+    if let Some((members, digits)) = manifest.as_object_mut().zip(serial_digits(bundle, destination)) {
         members.insert("serial_digits".to_owned(), digits.into());
     }
     let (mut rules, keeping) = (serde_json::to_value(&destination.rules)?, destination.version().keeping);
@@ -33,10 +34,12 @@ pub(super) fn destination_row(bundle: &Bundle, destination: &Destination) -> ser
     })
 }
 
-/// Returns the smallest N of any `{serial:N}` in the destination's settings. It is stored with the manifest, so that a
+/// Returns the smallest N of any `{serial:N}` in the destination's settings and members. It is stored with the manifest, so that a
 /// host without the bundle can refuse a number that would fail every job.
-fn serial_digits(destination: &Destination) -> Option<u8> {
-    let placeholders = destination.settings.iter().flat_map(|(_, value)| value.split("{serial:").skip(1));
+fn serial_digits(bundle: &Bundle, destination: &Destination) -> Option<u8> {
+    let of_members = bundle.manifest.members().iter().flat_map(Member::templates).map(TextTemplate::as_str);
+    let texts = destination.settings.iter().map(|(_, value)| value.as_str()).chain(of_members);
+    let placeholders = texts.flat_map(|text| text.split("{serial:").skip(1));
     placeholders.filter_map(|rest| rest.split_once('}')?.0.parse().ok()).min()
 }
 
@@ -130,6 +133,9 @@ pub fn registration_problem(manifest: &Manifest, destination: &Destination, join
 /// Returns the file that the digest named `part` covers.
 fn file_of<'a>(manifest: &'a Manifest, part: &'a str) -> &'a str {
     match part {
+        "builder" if manifest.member_builders().iter().any(|one| one.file != manifest.builder.file) => {
+            "a member's builder"
+        }
         "builder" => &manifest.builder.file,
         "destination" => &manifest.destination.file,
         "manifest" if manifest.options.contains_key("template") || manifest.options.contains_key("recipients") => {
@@ -155,7 +161,9 @@ pub(super) fn warn_of_weaknesses(bundle: &Bundle) {
     for warning in bundle.warnings().into_iter().chain(of_schedules) {
         tracing::warn!(bundle = bundle.directory, "{warning}");
     }
-    for component in [&bundle.manifest.builder, &bundle.manifest.destination] {
+    let manifest = &bundle.manifest;
+    let of_members = manifest.member_builders().into_iter().filter(|one| one.file != manifest.builder.file);
+    for component in [&manifest.builder, &manifest.destination].into_iter().chain(of_members) {
         if component.sha256.is_none() && component.builtin().is_none() {
             tracing::warn!(
                 bundle = bundle.directory,

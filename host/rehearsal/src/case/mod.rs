@@ -30,6 +30,10 @@
 //! name = "{final}.done"
 //! golden = "golden/contacts.csv.done"     # `--bless` writes it too
 //!
+//! [[member]]                              # for a set: each of its files, in their order
+//! name = "orders-K-1001.csv"
+//! golden = "golden/orders.csv"
+//!
 //! [server]                                # how the partner's server differs from OpenSSH
 //! hard_links = false                      # it has none, so that files are published by a rename
 //! collects = true                         # the partner takes our file at once
@@ -79,6 +83,7 @@ pub(super) struct Case {
     pub rows: BTreeMap<String, FileRows>,
     pub acknowledgments: Vec<Acknowledgment>,
     pub beside: Vec<AuxiliaryFile>,
+    pub members: Vec<ExpectedMember>,
     /// The previous delivery's file, which is still there under the same name.
     pub last: Option<Vec<u8>>,
     pub server: Server,
@@ -147,6 +152,13 @@ pub(super) struct AuxiliaryFile {
     pub golden: PathBuf,
 }
 
+/// A file of a set, and the golden file with its expected content.
+#[derive(Debug, Clone)]
+pub(super) struct ExpectedMember {
+    pub name: String,
+    pub golden: Option<PathBuf>,
+}
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(super) enum Moment {
@@ -190,6 +202,8 @@ struct Written {
     acknowledgment: Vec<WrittenAcknowledgment>,
     #[serde(default)]
     beside: Vec<WrittenAuxiliaryFile>,
+    #[serde(default)]
+    member: Vec<WrittenMember>,
     last: Option<Spanned<String>>,
     #[serde(default)]
     server: Server,
@@ -210,6 +224,13 @@ struct WrittenAcknowledgment {
 struct WrittenAuxiliaryFile {
     name: Spanned<String>,
     golden: Spanned<String>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct WrittenMember {
+    name: String,
+    golden: Option<Spanned<String>>,
 }
 
 #[derive(Deserialize)]
@@ -306,6 +327,10 @@ fn read(tests: &Path, path: &Path) -> Result<Case, CaseFault> {
         Ok(AuxiliaryFile { name: filled(&one.name, Template::name)?, golden: below(&one.golden)? })
     };
     let beside = written.beside.iter().map(file_beside).collect::<Result<_, _>>()?;
+    let member = |one: &WrittenMember| -> Result<ExpectedMember, CaseFault> {
+        Ok(ExpectedMember { name: one.name.clone(), golden: one.golden.as_ref().map(below).transpose()? })
+    };
+    let members = written.member.iter().map(member).collect::<Result<_, _>>()?;
     let content = |named: &Option<Spanned<String>>| {
         let Some(named) = named else { return Ok(None) };
         let at = |what| fault(named.span().start, what);
@@ -329,6 +354,7 @@ fn read(tests: &Path, path: &Path) -> Result<Case, CaseFault> {
         rows,
         acknowledgments,
         beside,
+        members,
         last,
         server: written.server,
         expects: written.expects,
@@ -370,7 +396,7 @@ fn line_at(text: &str, offset: usize) -> usize {
 }
 
 impl Case {
-    /// Checks that the manifest accepts the case's key, and that the case has a file if the bundle has no builder.
+    /// Checks that the manifest accepts the case's key, and that the case describes what the bundle builds.
     pub fn suits(&self, manifest: &Manifest) -> Result<(), CaseFault> {
         let fault = |line, what| Err(CaseFault { file: format!("{}.toml", self.name), line, what });
         if let Some(pattern) = manifest.names.key.as_ref().filter(|pattern| !pattern.accepts(&self.key)) {
@@ -380,7 +406,12 @@ impl Case {
             );
             return fault(self.key_line, what);
         }
+        let is_set = !manifest.members().is_empty();
         let what = match (manifest.has(Part::Builder), &self.file) {
+            _ if is_set && self.golden.is_some() => {
+                "the bundle builds a set: replace `golden` with a [[member]] for each file, with its `name` and `golden`"
+            }
+            _ if !is_set && !self.members.is_empty() => "partner.toml has no members: use `final_name` and `golden`",
             (true, _) | (false, Some(_)) => return Ok(()),
 
             (false, None) => {
@@ -392,91 +423,4 @@ impl Case {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn case(text: &str) -> Result<Case, CaseFault> {
-        let tests = tempfile::tempdir().unwrap();
-        std::fs::create_dir(tests.path().join("rows")).unwrap();
-        std::fs::write(tests.path().join("rows/good.jsonl"), "[{\"name\":\"n\",\"of\":\"integer\"}]\n[1]\n").unwrap();
-        std::fs::write(tests.path().join("rows/bad.jsonl"), "[{\"name\":\"n\",\"of\":\"integer\"}]\n[\"x\"]\n")
-            .unwrap();
-        std::fs::write(tests.path().join("one.toml"), text).unwrap();
-        all(tests.path()).map(|mut cases| cases.remove(0))
-    }
-
-    #[test]
-    fn plg_06_a_case_is_read_with_its_defaults() {
-        let read = case("key = 'K'\n[rows]\ncontacts = 'rows/good.jsonl'\n[scope]\ncountry = 'DE'\n").unwrap();
-        assert_eq!((read.name.as_str(), read.created_at, read.repeatable), ("one", CREATED_AT, true));
-        assert_eq!(read.rows["contacts"].count(), 1);
-        assert_eq!(read.scope["country"], "DE");
-        let scope =
-            case("key = 'K'\n[scope]\nday = '2026-03-02'\nmost = 2\nshare = 0.5\nall = true\nin = ['a', { b = 1 }]");
-        let expected =
-            serde_json::json!({ "day": "2026-03-02", "most": 2, "share": 0.5, "all": true, "in": ["a", { "b": 1 }] });
-        assert_eq!(scope.unwrap().scope, expected);
-        assert_eq!(case("key = 'K'\ncreated_at = 2026-05-06T07:08:09Z").unwrap().created_at.year(), 2026);
-        assert!(case("key = 'K'\ncreated_at = '2026-05-06T07:08:09Z'").is_ok());
-    }
-
-    #[test]
-    fn plg_06_each_fault_of_a_case_is_told_with_file_and_line() {
-        for (text, told) in [
-            (
-                "key = 'K'\nfinalname = 'x'",
-                "tests/one.toml line 2: unknown key `finalname`; did you mean `final_name`?",
-            ),
-            ("[scope]\na = 1", "tests/one.toml line 1: the key `key` is missing; add it"),
-            ("key = 'K'\ncreated_at = 'today'", "tests/one.toml line 2: created_at \"today\" is not a point in time"),
-            ("key = 'K'\nlast = 'none.csv'", "tests/one.toml line 2: tests/none.csv cannot be read"),
-            (
-                "key = 'K'\n[server]\nrenames = false",
-                "tests/one.toml line 3: unknown key `renames`; the known keys are ",
-            ),
-            (
-                "key = 'K'\n[scope]\na = 1\nday = 2026-03-02",
-                "tests/one.toml line 4: the scope's \"day\": the date 2026-03-02",
-            ),
-            (
-                "key = 'K'\n[scope]\ndays = ['x', 08:15:00]",
-                "tests/one.toml line 3: the scope's \"days\": the date 08:15:00",
-            ),
-            ("key = 'K'\n[scope]\nmost = inf", "tests/one.toml line 3: the scope's \"most\": the number inf"),
-            (
-                "key = 'K'\n[[acknowledgment]]\nwhen = 'later'\nname = '{fina}.ok'",
-                "tests/one.toml line 4: \"{fina}.ok\" has an unknown placeholder {fina}",
-            ),
-            (
-                "key = 'K'\n[[acknowledgment]]\nwhen = 'later'\nname = 'a'\ntext = 'of {id}'",
-                "tests/one.toml line 5: \"of {id}\" has an unknown placeholder {id}",
-            ),
-            (
-                "key = 'K'\n[[beside]]\nname = '*.done'\ngolden = 'x'",
-                "tests/one.toml line 3: \"*.done\" must name a single file",
-            ),
-            (
-                "key = 'K'\n[expects]\nat_once = 'Completed(checksums)'",
-                "tests/one.toml line 3: \"Completed(checksums)\" is not a possible outcome; the outcomes are Completed(acknowledged_attempt), ",
-            ),
-            (
-                "key = 'K'\n[expects]\nlater = 'Complete'",
-                "tests/one.toml line 3: \"Complete\" is not a possible outcome; ",
-            ),
-            ("key = 'K'\n[[beside]]\nname = 'a.done'", "tests/one.toml line 2: the key `golden` is missing; add it"),
-            (
-                "key = 'K'\n[[beside]]\nname = 'a.done'\ngolden = '/x'",
-                "tests/one.toml line 4: \"/x\" is outside tests/",
-            ),
-            ("key = 'K'\ngolden = '../x'", "tests/one.toml line 2: \"../x\" is outside tests/"),
-            ("key = 'K'\n[rows]\ncontacts = 'rows/none.jsonl'", "tests/one.toml line 3: the rows of \"contacts\""),
-            (
-                "key = 'K'\n[rows]\ncontacts = 'rows/bad.jsonl'",
-                "tests/rows/bad.jsonl line 2: column \"n\" has the type integer",
-            ),
-        ] {
-            let fault = case(text).unwrap_err().to_string();
-            assert!(fault.starts_with(told), "{text:?}: {fault}");
-        }
-    }
-}
+mod tests;

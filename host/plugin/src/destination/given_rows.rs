@@ -1,0 +1,157 @@
+//! A digest of the rows that builders read, which is the same in whatever order a query returns them.
+//!
+//! Each row is hashed by itself, and the hashes of each query are added up. That finds a person's mistake; it is not
+//! meant to withstand somebody who constructs rows with the same sum.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use futures::future::BoxFuture;
+use sha2::Digest as _;
+use waybill_rules::job::facts::Sha256;
+use waybill_source::{Batch, Column, Rows, SourceError, Value};
+use waybill_spool::SpoolFile;
+
+use crate::destination::open_query::OpenQuery;
+use crate::destination::sealing::content_bytes;
+use crate::sandbox::call_error::CallError;
+
+/// The sum for each query that has returned a row. Clones share the sums.
+#[derive(Clone, Default)]
+pub(crate) struct GivenRows(Arc<Mutex<BTreeMap<String, [u128; 2]>>>);
+
+impl GivenRows {
+    /// The same queries, whose rows are added to these sums as they are read.
+    pub fn watching(&self, source: Arc<dyn OpenQuery>) -> Arc<dyn OpenQuery> {
+        Arc::new(WatchedQueries { source, given: self.clone() })
+    }
+
+    /// The digest of the rows and the job's file, or `None` if both are empty. A file alone has its own checksum.
+    pub async fn digest(&self, file: Option<&SpoolFile>) -> Result<Option<Sha256>, CallError> {
+        let file = match file {
+            Some(file) if content_bytes(file).await? > 0 => Some(file.sha256()),
+            Some(_) | None => None,
+        };
+        let sums = self.sums();
+        if sums.is_empty() {
+            return Ok(file);
+        }
+        let mut hash = sha2::Sha256::new_with_prefix(file.map_or([0; 32], |file| file.0));
+        for (query, sum) in sums.iter() {
+            hash.update((query.len() as u64).to_le_bytes());
+            hash.update(query);
+            hash.update(sum.map(u128::to_le_bytes).as_flattened());
+        }
+        Ok(Some(Sha256(hash.finalize().into())))
+    }
+
+    fn add(&self, query: &str, batch: &Batch, columns: usize) {
+        if batch.cells.is_empty() {
+            return;
+        }
+        let mut sums = self.sums();
+        let sum = sums.entry(query.to_owned()).or_default();
+        let (mut values, mut row) = (batch.values(), Vec::new());
+        for _ in 0..batch.cells.len() / columns.max(1) {
+            row.clear();
+            for (case, text) in values.by_ref().take(columns) {
+                // No text has the byte 0xff, so it marks the end of a value without doubt.
+                row.extend_from_slice(text.as_bytes());
+                row.extend_from_slice(&[0xff, case]);
+            }
+            let hash: [u8; 32] = sha2::Sha256::digest(&row).into();
+            for (half, bytes) in sum.iter_mut().zip(hash.as_chunks().0) {
+                *half = half.wrapping_add(u128::from_le_bytes(*bytes));
+            }
+        }
+    }
+
+    fn sums(&self) -> MutexGuard<'_, BTreeMap<String, [u128; 2]>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+struct WatchedQueries {
+    source: Arc<dyn OpenQuery>,
+    given: GivenRows,
+}
+
+impl OpenQuery for WatchedQueries {
+    fn open<'a>(
+        &'a self,
+        query: &'a str,
+        parameters: &'a [(String, String)],
+    ) -> BoxFuture<'a, Result<Box<dyn Rows>, SourceError>> {
+        Box::pin(async move {
+            let rows = self.source.open(query, parameters).await?;
+            Ok(Box::new(WatchedRows { query: query.to_owned(), rows, given: self.given.clone() }) as Box<dyn Rows>)
+        })
+    }
+
+    fn snapshot(&self) -> Option<Arc<dyn OpenQuery>> {
+        self.source.snapshot().map(|snapshot| self.given.watching(snapshot))
+    }
+}
+
+struct WatchedRows {
+    query: String,
+    rows: Box<dyn Rows>,
+    given: GivenRows,
+}
+
+impl Rows for WatchedRows {
+    fn columns(&self) -> &[Column] {
+        self.rows.columns()
+    }
+
+    fn exact_type(&self, column: usize) -> Option<&'static str> {
+        self.rows.exact_type(column)
+    }
+
+    fn next(&mut self, most: u32) -> BoxFuture<'_, Result<Vec<Vec<Value>>, SourceError>> {
+        Box::pin(async move {
+            let rows = self.rows.next(most).await?;
+            self.given.add(&self.query, &Batch::of(&rows), self.rows.columns().len());
+            Ok(rows)
+        })
+    }
+
+    fn next_batch(&mut self) -> BoxFuture<'_, Result<Batch, SourceError>> {
+        Box::pin(async move {
+            let batch = self.rows.next_batch().await?;
+            self.given.add(&self.query, &batch, self.rows.columns().len());
+            Ok(batch)
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    async fn digest(queries: &[(&str, &[[Option<&str>; 2]])]) -> Option<Sha256> {
+        let given = GivenRows::default();
+        for (query, rows) in queries {
+            let value = |text: Option<&str>| text.map_or(Value::Null, |text| Value::Text(text.to_owned()));
+            let rows: Vec<_> = rows.iter().map(|row| row.map(value).to_vec()).collect();
+            given.add(query, &Batch::of(&rows), 2);
+        }
+        given.digest(None).await.unwrap()
+    }
+
+    #[tokio::test]
+    async fn only_the_order_of_rows_does_not_count() {
+        let (one, two) = ([Some("ab"), Some("")], [Some("c"), Some("d")]);
+        let first = digest(&[("a", &[one, two])]).await;
+        assert_eq!(digest(&[("a", &[two]), ("b", &[]), ("a", &[one])]).await, first);
+        assert_eq!(digest(&[("a", &[])]).await, None);
+        for other in [
+            digest(&[("b", &[one, two])]).await,
+            digest(&[("a", &[one, two, two, two])]).await,
+            digest(&[("a", &[[Some("ab"), None], two])]).await,
+            digest(&[("a", &[[Some("a"), Some("b")], two])]).await,
+        ] {
+            assert!(other.is_some() && other != first);
+        }
+    }
+}

@@ -1,0 +1,51 @@
+//! One built file, as it leaves.
+
+use waybill_spool::SpoolFile;
+
+use crate::destination::Destination;
+use crate::destination::sealing::content_bytes;
+use crate::sandbox::call_error::CallError;
+
+/// One built file.
+#[derive(Debug, Clone)]
+pub struct OutgoingFile {
+    /// The final name. Only a member, or the archive of all members, is named while it is built.
+    pub name: Option<String>,
+    /// The member's name as `partner.toml` writes it.
+    pub member: Option<String>,
+    /// The number of this part of a member that is split, from 1.
+    pub part: Option<u32>,
+    /// The bytes that leave.
+    pub file: SpoolFile,
+    /// The content before the host compressed, signed or encrypted it. A set holds many files at once, so there this is
+    /// the same as `file` unless somebody is going to read it.
+    pub content: SpoolFile,
+    /// The size of the content, in which an empty gzip file counts as 0.
+    pub content_bytes: u64,
+    pub is_encrypted: bool,
+    /// `None` for a finished file, and for a list of the other files.
+    pub rows: Option<u64>,
+}
+
+impl OutgoingFile {
+    /// A file without a name, which was sealed as this destination says.
+    pub(crate) async fn new(
+        destination: &Destination,
+        file: SpoolFile,
+        content: SpoolFile,
+        rows: Option<u64>,
+    ) -> Result<Self, CallError> {
+        // A builder may encrypt by itself, and a finished file may come encrypted.
+        let start = content.read_at(0, 32).await.map_err(|error| CallError::host(error.to_string()))?;
+        Ok(Self {
+            name: None,
+            member: None,
+            part: None,
+            content_bytes: content_bytes(&content).await?,
+            is_encrypted: destination.encrypts() || waybill_envelope::is_encrypted(&start),
+            file,
+            content,
+            rows,
+        })
+    }
+}

@@ -1,0 +1,49 @@
+//! Makes one file of a set: runs a member's builder, and seals the content as that member's settings say.
+
+use std::sync::Arc;
+
+use waybill_bundle::DataMember;
+use waybill_envelope::FileLabel;
+use waybill_spool::{Draft, SpoolFile};
+
+use super::SetBuild;
+use crate::destination::Destination;
+use crate::destination::open_query::OpenQuery;
+use crate::destination::sealing::{Origin, seal};
+use crate::outgoing_file::OutgoingFile;
+use crate::sandbox::call_error::CallError;
+
+impl SetBuild<'_> {
+    /// Calls the builder once. `destination` is the member's own copy, and `limit_bytes` applies to the content.
+    pub(super) async fn data_file(
+        &mut self,
+        data: &DataMember,
+        destination: &Destination,
+        source: Arc<dyn OpenQuery>,
+        name: &str,
+        limit_bytes: u64,
+    ) -> Result<OutgoingFile, CallError> {
+        let builder = self.bundle.builder_of(data, self.source_wait.clone())?;
+        let (origin, draft) = (builder.origin(), self.draft(limit_bytes)?);
+        let built = self.bundle.run_builder(builder, destination, self.job, source, draft, &self.stop).await?;
+        self.handed = built.handed;
+        self.sealed(destination, built.file, name, origin, Some(built.rows)).await
+    }
+
+    pub(super) async fn sealed(
+        &self,
+        destination: &Destination,
+        content: SpoolFile,
+        name: &str,
+        origin: Origin,
+        rows: Option<u64>,
+    ) -> Result<OutgoingFile, CallError> {
+        let label = FileLabel { final_name: name.to_owned(), date: self.job.created_at };
+        let file = seal(destination, content.clone(), label, origin, self.bytes_left, &self.stop).await?;
+        OutgoingFile::new(destination, file, content, rows).await
+    }
+
+    pub(super) fn draft(&self, limit_bytes: u64) -> Result<Draft, CallError> {
+        self.spool.create(limit_bytes.min(self.bytes_left)).map_err(|error| CallError::host(error.to_string()))
+    }
+}

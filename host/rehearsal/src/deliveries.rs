@@ -1,0 +1,133 @@
+//! Delivers the files of a case under the faults, and makes the deliveries that follow at the same server: the next
+//! file of a set, and a resend.
+
+use futures::StreamExt as _;
+use waybill_plugin::CallMeasurement;
+use waybill_rules::job::verdict::Conclusion;
+
+use super::fault::{Fault, Oddity};
+use super::kept_bytes::KeptBytes;
+use super::record::Outcome;
+use super::report::{Check, FaultReport};
+use super::runner::{CaseRunner, Run, UsedServer};
+use super::{Options, Progress, RehearsalError, checks, findings, injection};
+
+/// The number of concurrent deliveries. They mostly wait for loopback.
+const AT_ONCE: usize = 4;
+const PLAIN: Fault = Fault::Odd(Oddity::Plain);
+
+#[derive(Default)]
+pub(super) struct Deliveries {
+    pub faults: Vec<FaultReport>,
+    pub checks: Vec<Check>,
+    pub calls: Vec<CallMeasurement>,
+}
+
+/// The first and the last file meet every fault. Those between them are sent by the same steps, so each is delivered
+/// once, without a fault.
+pub(super) async fn deliver_all(
+    runner: &CaseRunner,
+    files: &[KeptBytes],
+    sessions: usize,
+    options: &Options,
+) -> Result<Deliveries, RehearsalError> {
+    let (faults, mut planned) = (options.faults()?, Vec::new());
+    for (index, file) in files.iter().enumerate() {
+        let meets_all = index == 0 || index + 1 == files.len();
+        planned.extend(faults.iter().filter(|fault| meets_all || **fault == PLAIN).map(|fault| (index, file, *fault)));
+    }
+    let excluded = |fault| injection::excluded(fault, &runner.bundle.manifest.contract, &runner.case);
+    let placed = planned.iter().filter(|(.., fault)| excluded(*fault).is_none()).count();
+    options.tell(Progress::Case { name: &runner.case.name, deliveries: placed + sessions });
+    let mut deliveries = Vec::new();
+    for (index, file, fault) in planned {
+        deliveries.push(async move {
+            match excluded(fault) {
+                Some(why) => Ok((findings::excluded(fault, why), None)),
+                None => deliver(runner, file, files.get(index + 1), fault, index == 0).await,
+            }
+            .map(|delivered| (file, delivered))
+        });
+    }
+    let (mut deliveries, mut all) = (futures::stream::iter(deliveries).buffered(AT_ONCE), Deliveries::default());
+    let mut plain_runs = Vec::new();
+    while let Some(delivered) = deliveries.next().await {
+        let (file, (mut report, made)) = delivered?;
+        if runner.members.get().is_some() {
+            report.words = format!("{}: {}", file.name, report.words);
+            report.wrong = report.wrong.iter().map(|what| format!("{}: {what}", file.name)).collect();
+        }
+        all.faults.push(report);
+        let Some((mut run, resend)) = made else { continue };
+        options.tell(Progress::Delivered);
+        all.checks.extend(resend);
+        let is_whole = run.fault == PLAIN && !run.was_cut_short();
+        all.calls.append(&mut run.calls);
+        plain_runs.extend(is_whole.then_some(run));
+    }
+    all.checks.splice(..0, checks::beside(&runner.case, &plain_runs, options.bless)?);
+    Ok(all)
+}
+
+/// Returns the report, with the run and the check of its resend.
+async fn deliver(
+    runner: &CaseRunner,
+    file: &KeptBytes,
+    next: Option<&KeptBytes>,
+    fault: Fault,
+    with_resend: bool,
+) -> Result<(FaultReport, Option<(Run, Option<Check>)>), RehearsalError> {
+    let (run, server) = runner.run(fault, &file.facts()).await?;
+    let mut report = findings::report(&run, &runner.case.expects);
+    // A host sends the next file of a set once it has recorded this one as delivered.
+    let is_completed = matches!(run.concluded, Outcome::By(Conclusion::Completed(_)))
+        || run.later.as_ref().is_some_and(|later| matches!(later.conclusion, Conclusion::Completed(_)));
+    if let Some(next) = next.filter(|_| is_completed) {
+        let concluded = runner.send_kept(&server, next).await?.0;
+        let has_followed = server.server.times_written(&next.name) > 0;
+        if has_followed && !run.truth.whole {
+            report.wrong.push(format!("{} followed this file, although {}", next.name, run.truth.sentence()));
+        } else if !has_followed && fault == PLAIN {
+            report.wrong.push(format!("{} could not follow this file: {}", next.name, concluded.because()));
+        }
+    }
+    let resend = if with_resend && fault == PLAIN && report.wrong.is_empty() {
+        Some(resend(runner, &server, &run, file).await?)
+    } else {
+        None
+    };
+    Ok((report, Some((run, resend))))
+}
+
+/// Sends the kept bytes once more, after the partner has removed the first delivery.
+async fn resend(
+    runner: &CaseRunner,
+    used: &UsedServer,
+    first: &Run,
+    file: &KeptBytes,
+) -> Result<Check, RehearsalError> {
+    const NAME: &str = "resend";
+    let server = &used.server;
+    for name in [&file.name].into_iter().chain(first.names.auxiliary.iter().map(|auxiliary| &auxiliary.name)) {
+        server.collect(name);
+    }
+    for name in &used.answers {
+        server.collect(name);
+    }
+    let (written, appeared) = (server.times_written(&file.name), server.appearances(&file.name).len());
+    let (concluded, calls) = runner.send_kept(used, file).await?;
+    let has_arrived = server.appearances(&file.name).iter().skip(appeared).any(|one| one.sha256 == file.file.sha256());
+    let mut wrong: Vec<String> = calls.iter().filter_map(|call| findings::call_failure(call, true)).collect();
+    wrong.extend(calls.iter().flat_map(findings::forbidden));
+    if !has_arrived || !matches!(concluded, Outcome::By(Conclusion::Completed(_) | Conclusion::Unknown(_))) {
+        wrong.push(format!("the host concluded {}: {}", concluded.name(), concluded.because()));
+    }
+    if server.times_written(&file.name) > written + 1 {
+        wrong.push("the final name was created more than once".to_owned());
+    }
+    Ok(if wrong.is_empty() {
+        Check::good(NAME, "the kept bytes were delivered again, after the partner had removed the file".to_owned())
+    } else {
+        Check::bad(NAME, format!("the kept bytes could not be delivered again: {}", wrong.join("; ")))
+    })
+}
