@@ -152,12 +152,15 @@ CREATE TABLE api_tokens (
     grants jsonb DEFAULT '[]'::jsonb NOT NULL,
     -- token: made by an admin; session: made by a sign-in; link: can be exchanged for a session, once.
     kind text DEFAULT 'token'::text NOT NULL,
+    -- False for a sign-in link whose name somebody merely typed, and for the session that it starts.
+    proves_name boolean DEFAULT true NOT NULL,
     CONSTRAINT api_tokens_kind_check CHECK ((kind = ANY (ARRAY['token'::text, 'session'::text, 'link'::text]))),
     CONSTRAINT ck_api_tokens_sha256 CHECK ((octet_length(sha256) = 32))
 );
 ALTER TABLE api_tokens ADD CONSTRAINT api_tokens_pkey PRIMARY KEY (id);
 ALTER TABLE api_tokens ADD CONSTRAINT api_tokens_sha256_key UNIQUE (sha256);
-GRANT INSERT (id, name, sha256, tenant_id, roles, created_by, expires_at, grants, kind) ON api_tokens TO waybill_api;
+GRANT INSERT (id, name, sha256, tenant_id, roles, created_by, expires_at, grants, kind, proves_name) ON api_tokens TO
+    waybill_api;
 GRANT SELECT ON api_tokens TO waybill_api;
 GRANT UPDATE (revoked_at, last_used_at) ON api_tokens TO waybill_api;
 
@@ -1436,14 +1439,22 @@ CREATE TABLE uploads (
     -- When to ask again whether it is needed. Null once its content is gone.
     review_at timestamp with time zone,
     -- Since when no job may rely on it.
-    removed_at timestamp with time zone
+    removed_at timestamp with time zone,
+    -- The name that an uploaded file had at its sender, without folders.
+    name text,
+    -- That name without differences of case.
+    folded_name text,
+    -- Just before its job was created. A search for a name that is used often reads only the newest.
+    named_at timestamp with time zone
 );
 ALTER TABLE uploads ADD CONSTRAINT uploads_pkey PRIMARY KEY (id);
+CREATE INDEX ix_uploads_name ON uploads USING btree (folded_name, named_at) WHERE (folded_name IS NOT NULL);
 CREATE INDEX ix_uploads_review ON uploads USING btree (review_at) WHERE (review_at IS NOT NULL);
 GRANT INSERT (id, in_bucket, review_at) ON uploads TO waybill_api, waybill_worker;
 GRANT SELECT ON uploads TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
     waybill_worker;
-GRANT UPDATE (chunks, bytes, sha256, review_at) ON uploads TO waybill_api, waybill_worker;
+GRANT UPDATE (chunks, bytes, sha256, review_at) ON uploads TO waybill_worker;
+GRANT UPDATE (chunks, bytes, sha256, review_at, name, folded_name, named_at) ON uploads TO waybill_api;
 
 -- The queue of the PostgreSQL broker. A row is a hint; settling deletes it.
 CREATE TABLE wakeups (
@@ -2038,7 +2049,7 @@ BEGIN
     is_second := needs_second_person(kept);
     IF is_second AND NOT is_identified THEN
         RETURN 'NotIdentified';
-    ELSIF is_second AND lower(person) IN (SELECT lower(author) FROM unnest(authors_of(own)) AS author) THEN
+    ELSIF is_second AND EXISTS (SELECT FROM unnest(authors_of(own)) AS author WHERE is_same_person(person, author)) THEN
         RETURN 'SamePerson';
     ELSIF is_second AND checksum IS NULL THEN
         RETURN 'ChecksumMissing';
@@ -3473,6 +3484,11 @@ REVOKE ALL ON FUNCTION is_owed(key deliveries) FROM PUBLIC;
 GRANT ALL ON FUNCTION is_owed TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
     waybill_worker;
 
+-- True of two spellings of one name, such as Ada.Byron and ada_byron@example.com.
+CREATE FUNCTION public.is_same_person(one text, other text) RETURNS boolean
+    LANGUAGE sql STABLE
+    RETURN (SELECT ((first.person = second.person) AND COALESCE((first.domain = second.domain), true)) FROM public.plain_name(is_same_person.one) first(person, domain), public.plain_name(is_same_person.other) second(person, domain));
+
 -- True if the host has not stopped, and gave a sign of life in the last 30 seconds.
 CREATE FUNCTION public.is_still_served(served public.served_versions) RETURNS boolean
     LANGUAGE sql STABLE
@@ -4068,6 +4084,19 @@ BEGIN
     NEW.destination_id := (SELECT destination_id FROM public.export_jobs WHERE id = NEW.job_id);
     RETURN NEW;
 END $$;
+
+-- A person's name without case, blanks, dots, hyphens, underscores, a leading DOMAIN\ and a +tag, and its mail domain.
+CREATE FUNCTION public.plain_name(spelt text, OUT person text, OUT domain text) RETURNS record
+    LANGUAGE plpgsql STABLE
+    AS $_$
+BEGIN
+    IF getdatabaseencoding() = 'UTF8' THEN
+        spelt := normalize(spelt, NFKC);
+    END IF;
+    spelt := lower(coalesce(substring(spelt FROM '<([^<>]+@[^<>]+)>'), spelt));
+    domain := nullif(trim(split_part(spelt, '@', 2)), '');
+    person := regexp_replace(split_part(spelt, '@', 1), '^.*\\|(?<=.)\+.*$|[[:space:]._-]', '', 'g');
+END $_$;
 
 -- Takes a publish fence that a host saw committed. If the database has forgotten it, records a restore and answers
 -- true.
@@ -4667,7 +4696,7 @@ END $$;
 REVOKE ALL ON FUNCTION upload_is_needed(upload uuid, keep interval) FROM PUBLIC;
 
 -- Says whose token this is, and notes its use once a minute. Hosts without the API need it to guard their metrics.
-CREATE FUNCTION public.use_token(digest bytea) RETURNS TABLE(id uuid, name text, grants jsonb, valid boolean)
+CREATE FUNCTION public.use_token(digest bytea) RETURNS TABLE(id uuid, name text, grants jsonb, valid boolean, proves_name boolean)
     LANGUAGE plpgsql SECURITY DEFINER
     SET search_path TO 'pg_catalog', 'public', 'pg_temp'
     AS $$
@@ -4681,6 +4710,7 @@ BEGIN
     id := token.id;
     name := token.name;
     grants := token.grants;
+    proves_name := token.proves_name;
     valid := token.revoked_at IS NULL AND coalesce(token.expires_at > clock_timestamp(), true);
     IF valid AND coalesce(token.last_used_at < clock_timestamp() - interval '1 minute', true) THEN
         UPDATE api_tokens SET last_used_at = clock_timestamp() WHERE sha256 = digest;

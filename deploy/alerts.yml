@@ -27,6 +27,11 @@ groups:
         for: 2m
         labels: { severity: critical }
         annotations: { summary: "Files wait for a person: {{ $labels.check }}." }
+      - alert: WaybillApprovalWaits
+        expr: max(waybill_doctor_findings{check="approval"}) > 0
+        for: 30m
+        labels: { severity: warning }
+        annotations: { summary: "Built files wait for an approval." }
       - alert: WaybillOutcomeUnknown
         expr: >-
           max by (tenant, destination) (waybill_jobs{state="OutcomeUnknown"}) > 0

@@ -260,7 +260,7 @@ BEGIN
     is_second := needs_second_person(kept);
     IF is_second AND NOT is_identified THEN
         RETURN 'NotIdentified';
-    ELSIF is_second AND lower(person) IN (SELECT lower(author) FROM unnest(authors_of(own)) AS author) THEN
+    ELSIF is_second AND EXISTS (SELECT FROM unnest(authors_of(own)) AS author WHERE is_same_person(person, author)) THEN
         RETURN 'SamePerson';
     ELSIF is_second AND checksum IS NULL THEN
         RETURN 'ChecksumMissing';

@@ -111,6 +111,42 @@ export async function phoneCall(page) {
   await sees(page, DECIDED.Reason);
 }
 
+export async function approval(page) {
+  await open(page, 'pay');
+  const checksum = await page.locator('#kept .checksum').innerText();
+  await sees(page.locator('#kept'), '2 rows');
+  await accessible(page);
+  await press(page, 'Preview');
+  await sees(page.getByRole('dialog'), '2,Jürg');
+  await accessible(page);
+  await page.keyboard.press('Escape');
+  const [file] = await Promise.all([page.waitForEvent('download'), follow(page, /^Download$/)]);
+  assert.equal(file.suggestedFilename(), 'pay.csv');
+  assert.match(await readFile(await file.path(), 'utf8'), /2,Jürg/);
+  await press(page, 'Approve');
+  await sees(page.getByRole('dialog'), checksum);
+  await confirm(page, { Reason: 'The totals agree' }, new RegExp(`^Done.*${checksum}`));
+  await becomes(page, 'Completed');
+}
+
+/** The person who asks for the resend cannot approve it. The token of the one who can is in `approver.token`. */
+export async function resend(page) {
+  await open(page, 'pay');
+  const checksum = await page.locator('#kept .checksum').innerText();
+  await act(page, 'Send it again', { Reason: 'They deleted it unread' }, /second person must approve/);
+  await follow(page, 'resend 1');
+  await becomes(page, 'pay/resend-1');
+  await act(page, 'Approve', { Reason: 'It is urgent' }, /Somebody else must approve it/);
+  await page.context().clearCookies({ name: 'waybill_session' });
+  await page.reload();
+  await signIn(page, await readFile('approver.token', 'utf8'));
+  await becomes(page, 'pay/resend-1');
+  await act(page, 'Approve', { Reason: 'They have not booked it' }, new RegExp(`^Done.*${checksum}`));
+  await becomes(page, 'Completed');
+  await follow(page, 'the first delivery');
+  await sees(page, /pay\/resend-1, which was delivered too/);
+}
+
 export async function cancellations(page) {
   const [, seen, unseen, gone] = await Promise.all(['plain', 'seen', 'unseen', 'gone'].map((key) => queue(page, key)));
   await open(page, 'plain');

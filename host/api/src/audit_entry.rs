@@ -11,7 +11,10 @@ use crate::requests::fields::MOST_WORDS;
 use crate::route::Route;
 
 /// The fields in which a person states something besides the reason, by operation. None of them holds a tenant's data.
-const STATEMENTS: [(&str, &[&str]); 10] = [
+const STATEMENTS: [(&str, &[&str]); 13] = [
+    ("job.approve", &["checksum"]),
+    ("job.download", &["file", "clear_text"]),
+    ("job.preview", &["file"]),
     ("job.reconcile", &["outcome", "evidence"]),
     ("job.correct", &["to", "evidence"]),
     ("job.replace", &["cannot_upload", "overwrite_agreement", "file_removed", "only_if_unsent"]),

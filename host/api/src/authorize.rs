@@ -47,15 +47,20 @@ pub(crate) async fn tenant_of_job(pool: &Pool, grants: &Grants, input: &Map<Stri
 }
 
 pub(crate) fn require_role(route: &Route, caller: &Caller, tenant: Option<Uuid>) -> Result<()> {
-    let (allowed, over) = match route.scope {
-        Scope::Tenant => (caller.grants.allow(route.role, tenant), "this tenant"),
-        Scope::Granted => (caller.grants.tenants(route.role).is_none_or(|tenants| !tenants.is_empty()), "a tenant"),
-        Scope::Installation => (caller.grants.allow(route.role, None), "all tenants"),
+    let has = |role| match route.scope {
+        Scope::Tenant => caller.grants.allow(role, tenant),
+        Scope::Granted => caller.grants.tenants(role).is_none_or(|tenants| !tenants.is_empty()),
+        Scope::Installation => caller.grants.allow(role, None),
     };
-    if allowed {
+    if has(route.role) || route.other_role.is_some_and(has) {
         return Ok(());
     }
-    let (action, role, name) = (route.name, route.role.as_str(), &caller.name);
+    let over = match route.scope {
+        Scope::Tenant => "this tenant",
+        Scope::Granted => "a tenant",
+        Scope::Installation => "all tenants",
+    };
+    let (action, role, name) = (route.name, route.roles(), &caller.name);
     Err(forbidden(
         "Forbidden",
         format!("{action} needs the role {role} for {over}, which {name} does not have; ask an admin"),

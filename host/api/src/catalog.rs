@@ -4,8 +4,8 @@ use waybill_operations::OperationError;
 
 use crate::operation::{Endpoint, Result};
 use crate::requests::{
-    access, audit, bulk, database, decisions, destinations, holds, installation, job_changes, job_reads, notifications,
-    outbox, overview, owed, partners, periods, replacements, resends, schedules, serial,
+    access, audit, bulk, database, decisions, destinations, holds, installation, job_changes, job_reads, kept_files,
+    notifications, outbox, overview, owed, partners, periods, replacements, resends, schedules, serial,
 };
 
 /// All operations, in the order in which the API's documentation lists them.
@@ -26,6 +26,10 @@ pub static ENDPOINTS: &[Endpoint] = &[
     Endpoint::of::<job_reads::JobEvents>(),
     Endpoint::of::<job_reads::DownloadHistory>(),
     Endpoint::of::<job_reads::FollowEvents>(),
+    Endpoint::of::<kept_files::ListKeptFiles>(),
+    Endpoint::of::<kept_files::PreviewKeptFile>(),
+    Endpoint::of::<kept_files::DownloadKeptFile>(),
+    Endpoint::of::<kept_files::RemoveKeptFile>(),
     Endpoint::of::<replacements::ReplaceJob>(),
     Endpoint::of::<resends::ResendJob>(),
     Endpoint::of::<replacements::AdoptFile>(),

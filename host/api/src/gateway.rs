@@ -5,6 +5,7 @@ use std::sync::Arc;
 use futures::future::BoxFuture;
 use serde_json::{Map, Value};
 use tokio::sync::Notify;
+use waybill_operations::jobs::kept::Download;
 use waybill_operations::{OperationError, RefusalKind, jobs};
 use waybill_plugin::Registry;
 use waybill_rules::access::AccessRole;
@@ -76,7 +77,16 @@ impl Gateway {
     }
 
     /// The file is read only once the caller is admitted.
-    pub fn perform_with(&self, mut call: Call, file: Option<Content>) -> BoxFuture<'_, Result<Value>> {
+    pub fn perform_with(&self, call: Call, file: Option<Content>) -> BoxFuture<'_, Result<Value>> {
+        Box::pin(async move { Ok(self.exchange(call, file).await?.0) })
+    }
+
+    /// Performs a request whose answer is a file. Its entry is in the audit when this returns.
+    pub async fn download(&self, call: Call) -> Result<Download> {
+        self.exchange(call, None).await?.1.ok_or_else(|| OperationError::invalid("this operation gives no file"))
+    }
+
+    fn exchange(&self, mut call: Call, file: Option<Content>) -> BoxFuture<'_, Result<(Value, Option<Download>)>> {
         Box::pin(async move {
             let endpoint = catalog::find(call.operation)?;
             let route = &endpoint.route;
@@ -85,11 +95,12 @@ impl Gateway {
             let mut entry = Entry::of(route, &call.caller, &call.input);
             let result = match self.admit(route, &mut call, &mut entry.request).await {
                 Ok(Admission { context, doubt }) if is_recorded => {
-                    let context = Context { file: file.map(|file| (file, self.uploads.clone())).into(), ..context };
-                    self.write(endpoint, &context, call.input.clone().into(), &entry, doubt).await
+                    let context = Context { file: file.into(), ..context };
+                    let answer = self.write(endpoint, &context, call.input.clone().into(), &entry, doubt).await;
+                    answer.map(|answer| (answer, context.download.into_inner()))
                 }
                 Ok(Admission { context, doubt }) => {
-                    self.run(endpoint, &context, call.input.clone().into(), doubt).await
+                    self.run(endpoint, &context, call.input.clone().into(), doubt).await.map(|answer| (answer, None))
                 }
                 Err(OperationError::Refused(refusal)) if is_recorded || refusal.kind == RefusalKind::Forbidden => {
                     entry.record(&self.pool, Some(&refusal.code)).await?;
@@ -153,7 +164,9 @@ impl Gateway {
             idempotency_key: call.idempotency_key.clone(),
             partners: self.partners.clone(),
             registry: None,
+            uploads: self.uploads.clone(),
             file: None.into(),
+            download: None.into(),
         };
         Ok(Admission { context, doubt })
     }

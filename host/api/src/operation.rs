@@ -12,7 +12,7 @@ use waybill_bundle::Limits;
 use waybill_operations::bundles::Bundles;
 use waybill_operations::{JobRef, OperationError, jobs};
 use waybill_plugin::{Registry, ServedDestination};
-use waybill_rules::access::Grants;
+use waybill_rules::access::{AccessRole, Grants};
 use waybill_store::Pool;
 use waybill_uploads::{Content, Uploads};
 
@@ -32,6 +32,9 @@ pub trait Operation: Serialize + DeserializeOwned + JsonSchema + Send {
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Caller {
     pub name: String,
+    /// A token or a sign-in proves the name. A name that was typed after `--as` proves nothing, also if it came with a link.
+    #[serde(default)]
+    pub is_identified: bool,
     pub grants: Grants,
     pub origin: String,
     pub request_id: String,
@@ -55,13 +58,22 @@ pub struct Context {
     pub partners: PartnersDirectory,
     /// What the worker serves, if the request runs on one.
     pub registry: Option<Registry>,
-    /// The file that came with the request, and the store for it.
-    pub file: tokio::sync::Mutex<Option<(Content, Uploads)>>,
+    /// The store of uploads and kept files.
+    pub uploads: Uploads,
+    /// The file that came with the request.
+    pub file: tokio::sync::Mutex<Option<Content>>,
+    /// The file that goes with the answer.
+    pub download: tokio::sync::Mutex<Option<jobs::kept::Download>>,
 }
 
 impl Context {
     pub fn by(&self) -> String {
         self.caller.name.clone()
+    }
+
+    /// True if the caller has this role for the request's tenant.
+    pub fn has_role(&self, role: AccessRole) -> bool {
+        self.caller.grants.allow(role, Some(self.tenant))
     }
 
     /// The job that a field names. The gateway has already made a whole id of the field `job`. Any other field is taken to name a

@@ -46,7 +46,9 @@ impl Request {
             caller: self.caller,
             tenant: self.tenant,
             idempotency_key: None,
+            uploads: waybill_uploads::Uploads::default(),
             file: None.into(),
+            download: None.into(),
             partners: partners.clone(),
             registry,
         };

@@ -12,6 +12,8 @@ pub struct Route {
     /// The path below `/v1`. `{field}` stands for that field of the request.
     pub path: &'static str,
     pub role: AccessRole,
+    /// Another role that is enough. The operation may ask for one of the two in some cases.
+    pub other_role: Option<AccessRole>,
     pub scope: Scope,
     /// The database login with the fewest rights that can run the operation.
     pub login: Role,
@@ -27,6 +29,8 @@ pub struct Route {
     pub atomic: bool,
     /// True if the request's body is a file, and its fields are in the query string.
     pub takes_file: bool,
+    /// True if the body of the response is a file.
+    pub gives_file: bool,
     /// True of a read that is recorded in the audit, as every change is.
     pub audited: bool,
 }
@@ -52,6 +56,7 @@ impl Route {
             method: "POST",
             path,
             role,
+            other_role: None,
             scope: Scope::Tenant,
             login: Role::Api,
             status: 200,
@@ -60,8 +65,16 @@ impl Route {
             confidential: false,
             atomic: false,
             takes_file: false,
+            gives_file: false,
             audited: false,
         }
+    }
+
+    /// The roles of which a caller needs one, in words.
+    pub fn roles(&self) -> String {
+        self.other_role
+            .iter()
+            .fold(self.role.as_str().to_owned(), |first, other| format!("{first} or {}", other.as_str()))
     }
 
     pub fn has_json_body(&self) -> bool {

@@ -24,8 +24,16 @@ pub async fn issue(pool: &Pool, new: &NewToken<'_>) -> Result<IssuedToken, Store
 }
 
 /// Issues a link that signs in once and within an hour. Returns its path at any host with the console, and when it ends.
-pub async fn issue_link(pool: &Pool, name: &str, grants: &Grants, by: &str) -> Result<(String, Timestamp), StoreError> {
-    let link = NewToken { name, kind: TokenKind::Link, grants, by, lasts: std::time::Duration::from_hours(1) };
+/// `proves_name` says that the link is for a person whose name a token or a sign-in has proven.
+pub async fn issue_link(
+    pool: &Pool,
+    name: &str,
+    proves_name: bool,
+    grants: &Grants,
+    by: &str,
+) -> Result<(String, Timestamp), StoreError> {
+    let link =
+        NewToken { name, kind: TokenKind::Link, proves_name, grants, by, lasts: std::time::Duration::from_hours(1) };
     let issued = issue(pool, &link).await?;
     Ok((format!("/login/link?token={}", issued.token), issued.expires_at))
 }

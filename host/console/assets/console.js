@@ -87,6 +87,7 @@ function submit(form) {
     notice(form, `The file has more than ${picker.dataset.mostMib} MiB, which is this destination's limit.`);
     return;
   }
+  if (file) fields.set('file_name', file.name);
   // A second click sends the same key, so that the host does the work once.
   form.dataset.key ??= crypto.getRandomValues(new Uint32Array(4)).join('-');
   const request = new XMLHttpRequest();
@@ -131,6 +132,8 @@ async function clicked(button) {
     putSelectionInto(dialog);
     explainTimes(dialog);
     dialog.showModal();
+    const form = dialog.querySelector('form');
+    if (form && 'onOpening' in form.dataset) submit(form);
   } else if ('close' in button.dataset) {
     dialog?.close();
   } else if ('copy' in button.dataset && button.previousElementSibling) {

@@ -2,8 +2,9 @@
 
 use maud::{Markup, html};
 use serde_json::{Map, Value};
-use waybill_api::requests::{access, bulk, job_changes, partners, periods};
+use waybill_api::requests::{access, bulk, job_changes, kept_files, partners, periods, resends};
 use waybill_api::{ENDPOINTS, Operation, Route};
+use waybill_operations::jobs::kept::Previews;
 use waybill_operations::partners::Preview;
 use waybill_operations::{OperationError, words};
 use waybill_rules::schedule::PERIOD;
@@ -20,9 +21,14 @@ use crate::widgets::{copyable, findings};
 /// Performs the action, and returns the result to show in the form. A refusal is shown like any other result.
 pub async fn perform(visit: &Visit<'_>, name: &str, key: String, file: Option<Content>) -> String {
     let performed = async {
-        let route = ENDPOINTS.iter().map(|endpoint| &endpoint.route).find(|route| route.name == name && route.writes());
+        let is_action = |route: &Route| route.writes() || route.name == kept_files::PreviewKeptFile::ROUTE.name;
+        let route =
+            ENDPOINTS.iter().map(|endpoint| &endpoint.route).find(|route| route.name == name && is_action(route));
         let route = route.ok_or_else(|| OperationError::invalid("there is no such action"))?;
-        let call = waybill_api::Call { idempotency_key: Some(key), ..visit.call(route.name, input(visit, route)?) };
+        let call = waybill_api::Call {
+            idempotency_key: route.writes().then_some(key),
+            ..visit.call(route.name, input(visit, route)?)
+        };
         answer(visit, route, &visit.gateway.perform_with(call, file).await?)
     };
     let markup =
@@ -53,7 +59,7 @@ fn input(visit: &Visit<'_>, route: &Route) -> Result<Map<String, Value>> {
             }
             _ if name.starts_with("jobs.") => drop(jobs.insert(name.replacen("jobs.", "", 1), value.into())),
             ("roles", _) => roles.push(value),
-            ("file_removed", _) => drop(input.insert(name.to_owned(), true.into())),
+            ("file_removed" | "build_anew", _) => drop(input.insert(name.to_owned(), true.into())),
             ("expires_in_seconds" | "last", _) => {
                 input.insert(name.to_owned(), value.parse::<u64>().map_or(value.into(), Value::from));
             }
@@ -94,6 +100,8 @@ fn answer(visit: &Visit<'_>, route: &Route, answer: &Value) -> Result<Markup> {
         each_answer(visit, field("sentence"), answers)
     } else if route.name == partners::PreviewFile::ROUTE.name {
         preview(visit, &serde_json::from_value(answer.clone())?)
+    } else if route.name == kept_files::PreviewKeptFile::ROUTE.name {
+        kept_previews(visit, &serde_json::from_value(answer.clone())?)
     } else if route.name == partners::CheckServer::ROUTE.name {
         let check: partners::ServerCheck = serde_json::from_value(answer.clone())?;
         html! {
@@ -112,6 +120,7 @@ fn answer(visit: &Visit<'_>, route: &Route, answer: &Value) -> Result<Markup> {
             }
             @if is_pending { p.faint { "The page will show the result." } }
             @if !field("replacement").is_empty() { p { a href=(visit.job_link(field("replacement"))) { "Open the replacement" } } }
+            @if route.name == resends::ResendJob::ROUTE.name { p { a href=(visit.job_link(field("job"))) { "Open the resend" } } }
         }
     })
 }
@@ -155,13 +164,30 @@ fn preview(visit: &Visit<'_>, preview: &Preview) -> Markup {
     html! {
         @for file in preview.files() {
             p { b { code { (file.name) } } small { (file.size()) ". Nothing was sent." } }
-            @if let Some(lines) = file.lines.as_ref().filter(|lines| !lines.is_empty()) {
-                pre.excerpt tabindex="0" role="group" aria-label="The first lines" {
-                    @for line in lines { span { (line) "\n" } }
-                    @if file.has_more { span.faint { "…" } }
-                }
-            }
+            (first_lines(visit, file.lines.as_deref(), file.has_more, &[]))
         }
         @for note in preview.notes() { small { (prose(visit, &note)) } }
+    }
+}
+
+fn kept_previews(visit: &Visit<'_>, previews: &Previews) -> Markup {
+    html! {
+        @for file in &previews.files {
+            p { b { code { (file.name) } } small { (file.size()) ", SHA-256 " code.checksum { (file.sha256) } } }
+            (first_lines(visit, file.lines.as_deref(), file.has_more, &file.notes))
+        }
+        @if previews.left_out > 0 { p.note.warn { "The set has " (words::counted(previews.left_out as u64, "more file")) ". Preview them one by one." } }
+    }
+}
+
+fn first_lines(visit: &Visit<'_>, lines: Option<&[String]>, has_more: bool, notes: &[String]) -> Markup {
+    html! {
+        @if let Some(lines) = lines.filter(|lines| !lines.is_empty()) {
+            pre.excerpt tabindex="0" role="group" aria-label="The first lines" {
+                @for line in lines { span { (line) "\n" } }
+                @if has_more { span.faint { "…" } }
+            }
+        }
+        @for note in notes { small { (prose(visit, note)) } }
     }
 }

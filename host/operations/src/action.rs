@@ -38,8 +38,17 @@ pub enum Action {
     Cancel(JobRef),
     /// Says that nobody needs to act on a file that was not delivered.
     Dismiss(JobRef),
-    /// Lets a small export leave, or a scheduled job use a changed query.
-    Approve(JobRef),
+    /// Lets a kept file or a small export leave, or a scheduled job use a changed query.
+    Approve {
+        #[serde(flatten)]
+        job: JobRef,
+        /// The checksum of the kept file, or of the set, that waits.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        checksum: Option<String>,
+        /// Only a second person can approve it, with a token or a sign-in.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        by_second_person: bool,
+    },
     /// Lets later jobs pass.
     ReleaseTurn(JobRef),
     /// Declares that the file which this job failed on is ours to replace.
@@ -119,6 +128,9 @@ pub enum Input {
     CannotUpload,
     OverwriteAgreement,
     FileRemoved,
+    Checksum,
+    /// The name of one file of a set.
+    FileOfSet,
     /// The person's name, for the record.
     Actor,
 }
@@ -136,10 +148,11 @@ impl Action {
             Self::Look(_) | Self::StartNow { .. } | Self::ResumeDestination { .. } | Self::CheckServer { .. } => {
                 vec![Input::Actor]
             }
+            Self::Approve { by_second_person: true, .. } => vec![Input::Reason],
             Self::Edit { .. } => vec![Input::Scope, Input::Actor],
             Self::Cancel(_)
             | Self::Dismiss(_)
-            | Self::Approve(_)
+            | Self::Approve { .. }
             | Self::ReleaseTurn(_)
             | Self::Adopt(_)
             | Self::Resend(_)

@@ -38,7 +38,10 @@ fn known_part(action: &Action) -> String {
         Action::Watch(job) => on("watch", job),
         Action::Look(job) => on("look", job),
         Action::Dismiss(job) => on("dismiss", job),
-        Action::Approve(job) => on("approve", job),
+        Action::Approve { job, checksum: None, .. } => on("approve", job),
+        Action::Approve { job, checksum: Some(checksum), .. } => {
+            format!("{} --checksum {checksum}", on("approve", job))
+        }
         Action::ReleaseTurn(job) => on("release", job),
         Action::Adopt(job) => on("adopt", job),
         Action::Resend(job) => on("resend", job),
@@ -91,6 +94,8 @@ const fn option(input: Input) -> (&'static str, &'static str) {
         Input::CannotUpload => ("--cannot-upload", "WORDS"),
         Input::OverwriteAgreement => ("--overwrite-agreement", "REF"),
         Input::FileRemoved => ("--file-removed", ""),
+        Input::Checksum => ("--checksum", "SHA256"),
+        Input::FileOfSet => ("--file", "NAME"),
         Input::Actor => ("--as", "YOU"),
     }
 }
@@ -105,7 +110,8 @@ pub fn document(value: &impl serde::Serialize) -> serde_json::Result<Value> {
 fn respell_times(key: &str, value: &mut Value) {
     match value {
         Value::String(text)
-            if ["at", "until", "not_before", "not_after", "deadline"].contains(&key) || key.ends_with("_at") =>
+            if ["at", "until", "kept_until", "not_before", "not_after", "deadline"].contains(&key)
+                || key.ends_with("_at") =>
         {
             if let Ok(time) = waybill_store::Timestamp::try_from(text.clone()) {
                 *text = time.to_string();

@@ -1,11 +1,14 @@
 //! A destination as the database knows it, so that a host without its bundle can show it.
 
+use std::time::Duration;
+
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use uuid::Uuid;
 use waybill_bundle::NamePatterns;
 use waybill_rules::job::contract::Contract;
+use waybill_rules::keeping::KeepingRules;
 use waybill_rules::policy::DestinationRules;
 use waybill_rules::zone::Zone;
 use waybill_store::{self as store, Pool};
@@ -13,6 +16,7 @@ use waybill_store::{self as store, Pool};
 use crate::destinations::{self, DestinationSummary};
 use crate::error::OperationError;
 use crate::server_check::{self, CheckSummary};
+use crate::words::counted;
 
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 pub struct DestinationProfile {
@@ -42,6 +46,47 @@ pub struct DestinationProfile {
     pub numbered: bool,
     /// When it expects a file from another program, in a sentence.
     pub expected: Option<String>,
+    #[serde(default)]
+    pub keeping: Keeping,
+}
+
+/// What `[destination.rules]` says about keeping and approving files.
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct Keeping {
+    /// How long a file is kept after it was sent. Null without `keep_files`.
+    pub keep_files_seconds: Option<u64>,
+    pub keep_clear_text: bool,
+    pub approval: bool,
+    /// True under `same_content = "wait"`.
+    pub same_content_waits: bool,
+}
+
+impl Keeping {
+    fn of(stored_rules: &Value) -> serde_json::Result<Self> {
+        let KeepingRules { keep_seconds, keep_clear_text, approval, same_content_waits } =
+            stored_rules.get("keeping").map(KeepingRules::deserialize).transpose()?.unwrap_or_default();
+        Ok(Self { keep_files_seconds: keep_seconds, keep_clear_text, approval, same_content_waits })
+    }
+
+    /// A label and a few words for each of the four rules.
+    pub fn in_words(&self) -> [(&'static str, String); 4] {
+        const DAY: u64 = 86_400;
+        let either = |is_set, set: &str, unset: &str| if is_set { set } else { unset }.to_owned();
+        let kept = match self.keep_files_seconds {
+            None => "none after their delivery".to_owned(),
+            Some(seconds) if seconds % DAY == 0 => format!("for {} after sending", counted(seconds / DAY, "day")),
+            Some(seconds) => format!("for {} after sending", humantime::format_duration(Duration::from_secs(seconds))),
+        };
+        [
+            ("Kept files", kept),
+            (
+                "Clear text",
+                either(self.keep_clear_text, "kept beside an encrypted file", "not kept of an encrypted file"),
+            ),
+            ("Approval", either(self.approval, "a second person approves each file", "no second person is needed")),
+            ("Same content", either(self.same_content_waits, "waits for an approval", "is delivered")),
+        ]
+    }
 }
 
 impl DestinationProfile {
@@ -82,6 +127,7 @@ pub async fn read(pool: &Pool, tenant: Uuid, typed: &str) -> Result<DestinationP
             .is_some_and(|file| !file.starts_with("builtin:")),
         output_mib: manifest("/limits/output_mib").as_u64().unwrap_or_default(),
         takes_files: rules.files != Some(false),
+        keeping: Keeping::of(&terms.rules)?,
         numbered: rules.serial.is_some(),
         expected: store::owed::expected_files::of_destination(pool, id).await?.map(|expected| {
             let (cron, zone) = (expected.cron, expected.time_zone.unwrap_or_default());

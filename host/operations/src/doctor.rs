@@ -180,6 +180,10 @@ impl Examination {
                 "These exports are empty or much smaller than expected. `waybill job approve` or cancel them.",
             ),
             (
+                "approval",
+                "These files are built, and leave once a person approves them. `waybill job explain` says why each waits, and who can approve it.",
+            ),
+            (
                 "unclear_answer",
                 "Such a file may be a refusal. Read it, and correct the job's record or [contract.acknowledgment]. The finding ends when a check no longer finds the file, or a week after the last check.",
             ),

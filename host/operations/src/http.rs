@@ -23,7 +23,7 @@ pub fn request(action: &Action) -> String {
         Action::Watch(job) => on("GET", job, "/events"),
         Action::Look(job) => on("POST", job, "/looks"),
         Action::Dismiss(job) => format!("POST /v1/dismissals?tenant={}", job.tenant),
-        Action::Approve(job) => on("POST", job, "/approvals"),
+        Action::Approve { job, .. } => on("POST", job, "/approvals"),
         Action::ReleaseTurn(job) => on("POST", job, "/releases"),
         Action::Adopt(job) => on("POST", job, "/adoptions"),
         Action::Resend(job) => on("POST", job, "/resends"),
@@ -60,6 +60,8 @@ const fn field(input: Input) -> &'static str {
         Input::CannotUpload => "cannot_upload",
         Input::OverwriteAgreement => "overwrite_agreement",
         Input::FileRemoved => "file_removed",
+        Input::Checksum => "checksum",
+        Input::FileOfSet => "file",
         Input::Actor => "Authorization",
     }
 }

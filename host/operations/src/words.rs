@@ -142,6 +142,17 @@ pub fn shortened(text: &str, most_words: usize) -> String {
     bounded(&if words.next().is_some() { kept + "…" } else { kept }, most_words * 12)
 }
 
+/// A line of a file as a preview shows it.
+/// Control characters other than tabs become their pictures, because some formats use them as separators.
+pub(crate) fn shown_line(line: &str) -> String {
+    const LONGEST_LINE: usize = 1000;
+    let pictured = |character: char| match character {
+        '\0'..' ' if character != '\t' => char::from_u32(0x2400 + u32::from(character)).unwrap_or(' '),
+        other => other,
+    };
+    line.chars().take(LONGEST_LINE).map(pictured).chain(line.chars().nth(LONGEST_LINE).map(|_| '…')).collect()
+}
+
 /// `1 time`, `2 times`.
 pub fn counted(count: impl Into<u64>, one: &str) -> String {
     match count.into() {

@@ -4,7 +4,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-/// Every role may read. `admin` may do everything.
+/// Every role may read. `approver` includes `downloader`, and `admin` may do everything.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum AccessRole {
@@ -13,12 +13,22 @@ pub enum AccessRole {
     Operator,
     Replacer,
     Reconciler,
+    Downloader,
+    Approver,
     Admin,
 }
 
 impl AccessRole {
-    pub const ALL: [Self; 6] =
-        [Self::Reader, Self::Creator, Self::Operator, Self::Replacer, Self::Reconciler, Self::Admin];
+    pub const ALL: [Self; 8] = [
+        Self::Reader,
+        Self::Creator,
+        Self::Operator,
+        Self::Replacer,
+        Self::Reconciler,
+        Self::Downloader,
+        Self::Approver,
+        Self::Admin,
+    ];
 
     pub const fn as_str(self) -> &'static str {
         match self {
@@ -27,12 +37,17 @@ impl AccessRole {
             Self::Operator => "operator",
             Self::Replacer => "replacer",
             Self::Reconciler => "reconciler",
+            Self::Downloader => "downloader",
+            Self::Approver => "approver",
             Self::Admin => "admin",
         }
     }
 
     fn includes(self, other: Self) -> bool {
-        self == other || self == Self::Admin || other == Self::Reader
+        self == other
+            || self == Self::Admin
+            || other == Self::Reader
+            || (self, other) == (Self::Approver, Self::Downloader)
     }
 }
 

@@ -64,6 +64,10 @@ pub struct Upload {
     pub bytes: u64,
     pub sha256: Sha256,
     pub removed: bool,
+    #[serde(default, with = "time::serde::rfc3339::option")]
+    pub removed_at: Option<OffsetDateTime>,
+    /// The name that an uploaded file had at its sender.
+    pub name: Option<String>,
 }
 
 /// The file that a job has built or sends again.

@@ -77,7 +77,8 @@ pub(super) fn own(text: &str) -> Result<String, String> {
 }
 
 pub(super) fn job_name(text: &str) -> Result<String, String> {
-    match check_delivery_key(text) {
+    // The key of a member or a resend has a slash.
+    match check_delivery_key(text).or_else(|why| text.split('/').try_for_each(check_delivery_key).map_err(|_| why)) {
         Ok(()) => Ok(text.to_owned()),
         Err(_) if waybill_operations::ids::range(text).is_ok() => Ok(text.trim().to_owned()),
         Err(why) => Err(format!("it is no job's id, and no delivery key either, because it {why}")),

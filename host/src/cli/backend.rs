@@ -9,8 +9,10 @@ use waybill_api::requests::audit::{ExportAudit, ReadAudit};
 use waybill_api::requests::destinations::ListDestinations;
 use waybill_api::requests::installation::ListTenants;
 use waybill_api::requests::job_reads::DownloadHistory;
+use waybill_api::requests::kept_files::{DownloadKeptFile, PreviewKeptFile};
 use waybill_api::requests::partners::{PreviewFile, TryQuery};
 use waybill_api::{Call, Caller, Gateway, Operation, Route};
+use waybill_operations::jobs::kept::Download;
 use waybill_rules::access::Grants;
 use waybill_rules::job::status::Role;
 use waybill_service::app;
@@ -23,12 +25,13 @@ use super::names::{self, Names};
 use super::profiles::{self, Profile};
 
 /// The operations whose answers are records or rows, which are printed as they are stored.
-const RECORDS: [&str; 5] = [
+const RECORDS: [&str; 6] = [
     DownloadHistory::ROUTE.name,
     ReadAudit::ROUTE.name,
     ExportAudit::ROUTE.name,
     TryQuery::ROUTE.name,
     PreviewFile::ROUTE.name,
+    PreviewKeptFile::ROUTE.name,
 ];
 
 pub(super) struct Backend {
@@ -85,8 +88,13 @@ impl Backend {
         let pool = Box::pin(app::connect(&self.config, embedded, login)).await?;
         self.pool.get_or_init(|| pool.clone());
         let origin = waybill_store::audit::own_origin(&pool).await?;
-        let caller =
-            Caller { name, grants: Grants::everything(), origin, request_id: uuid::Uuid::new_v4().to_string() };
+        let caller = Caller {
+            name,
+            is_identified: false,
+            grants: Grants::everything(),
+            origin,
+            request_id: uuid::Uuid::new_v4().to_string(),
+        };
         let gateway = Gateway::direct(pool, self.config.partners_directory(), self.config.uploads()?);
         Ok(Session {
             channel: Channel::Database(Box::new(gateway), caller),
@@ -176,6 +184,18 @@ impl Session {
         }
         serde_json::from_value(result?)
             .context("the request was done, but its answer cannot be read; use the host's version of this program")
+    }
+
+    pub async fn download(&self, request: DownloadKeptFile) -> anyhow::Result<Download> {
+        let (route, input, tenant) =
+            (DownloadKeptFile::ROUTE, serde_json::from_value(json!(request))?, self.tenant.clone());
+        Ok(match &self.channel {
+            Channel::Api(client) => Box::pin(client.download(&route, input, tenant.as_deref())).await?,
+            Channel::Database(gateway, caller) => {
+                let call = Call { operation: route.name, input, tenant, idempotency_key: None, caller: caller.clone() };
+                gateway.download(call).await?
+            }
+        })
     }
 
     /// If the names cannot be read, the commands keep their ids, with which they work just as well.

@@ -1,7 +1,8 @@
-//! `waybill job approve`, `job release`, `job adopt` and `destination serial`.
+//! `waybill job approve`, `job release`, `job adopt`, `job remove-file` and `destination serial`.
 
 use waybill_api::requests::fields::Words;
 use waybill_api::requests::holds::{ApproveJob, ReleaseTurn};
+use waybill_api::requests::kept_files::RemoveKeptFile;
 use waybill_api::requests::replacements::AdoptFile;
 use waybill_api::requests::serial::{NumberDecision, ShowSerial, StateSerial};
 use waybill_operations::Action;
@@ -22,9 +23,26 @@ pub(super) struct WaitingJob {
     by: By,
 }
 
+#[derive(Debug, clap::Args)]
+pub(super) struct Approve {
+    #[command(flatten)]
+    waiting: WaitingJob,
+    /// The checksum of the kept file or set that you have looked at, as `job files` shows it. A second person must name it.
+    #[arg(long, value_name = "SHA256")]
+    checksum: Option<String>,
+}
+
+impl Approve {
+    pub async fn run(self, backend: &Backend, output: Output) -> anyhow::Result<Ended> {
+        let WaitingJob { target, reason, by } = self.waiting;
+        let request = ApproveJob { job: target.job, reason: Words(reason), checksum: self.checksum };
+        output.done(&backend.ask(&target.tenant, Some(&by), request).await?, "")
+    }
+}
+
 impl WaitingJob {
-    pub async fn approve(self, backend: &Backend, output: Output) -> anyhow::Result<Ended> {
-        let request = ApproveJob { job: self.target.job, reason: Words(self.reason) };
+    pub async fn remove_file(self, backend: &Backend, output: Output) -> anyhow::Result<Ended> {
+        let request = RemoveKeptFile { job: self.target.job, reason: Words(self.reason) };
         output.done(&backend.ask(&self.target.tenant, Some(&self.by), request).await?, "")
     }
 

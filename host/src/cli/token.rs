@@ -22,7 +22,7 @@ pub(super) enum TokenCommand {
         /// Who or what it is for. Its actions are recorded under this name.
         #[arg(value_parser = words)]
         name: String,
-        /// reader, creator, operator, replacer, reconciler or admin. Repeat for several.
+        /// reader, creator, operator, replacer, reconciler, downloader, approver or admin. Repeat for several.
         #[arg(long, required = true, value_delimiter = ',', value_parser = word::<AccessRole>)]
         role: Vec<AccessRole>,
         /// A tenant's name or id. Repeat for several. Not needed while there is only one.

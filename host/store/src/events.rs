@@ -16,8 +16,8 @@ use crate::owed::problems::FileState;
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 pub struct Event {
     /// `job.queued`, `job.running`, `job.delivering`, `job.ended`, `job.outcome_unknown`, `job.contradicted`,
-    /// `job.deadline_missed`, `destination.needs_attention`, `schedule.period_open`, `problem.opened`, `problem.closed`,
-    /// `incident.opened` or `incident.closed`.
+    /// `job.deadline_missed`, `job.awaits_approval`, `destination.needs_attention`, `schedule.period_open`, `problem.opened`,
+    /// `problem.closed`, `incident.opened` or `incident.closed`.
     #[serde(rename = "type")]
     pub kind: String,
     pub timestamp: Timestamp,
@@ -38,6 +38,12 @@ pub struct EventData {
     /// The number of the standing order that will replace this failed job, or may still do so. Do not create a new job then.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub awaits_standing_order: Option<i64>,
+    /// The set's own job, if this job is a member that sends one of its files.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub member_of: Option<Uuid>,
+    /// The job whose file this one sends once more.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub resends: Option<Uuid>,
     /// What contradicts the record, or what needs attention.
     pub why: Option<String>,
     pub destination_name: Option<String>,

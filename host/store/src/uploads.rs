@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use uuid::Uuid;
+use waybill_rules::job::names::fold_name;
 use waybill_rules::policy::Upload;
 
 use crate::database::error::StoreError;
@@ -40,6 +41,18 @@ pub async fn complete(pool: &Pool, upload: &Upload) -> Result<(), StoreError> {
         &upload.sha256.0
     );
     run!(pool, "complete_upload", query.execute).map(drop)
+}
+
+/// Records the name that an uploaded file had at its sender.
+pub async fn name(pool: &Pool, id: Uuid, name: &str) -> Result<(), StoreError> {
+    let query = sqlx::query!(
+        "-- store::name_upload
+         UPDATE uploads SET name = $2, folded_name = $3, named_at = clock_timestamp() WHERE id = $1",
+        id,
+        name,
+        fold_name(name)
+    );
+    run!(pool, "name_upload", query.execute).map(drop)
 }
 
 /// Their request or attempt is done with them. From now on they are kept only if a job needs them.

@@ -23,7 +23,7 @@ pub use crate::settings::UploadSettings;
 const CHUNK_BYTES: u32 = 4 << 20;
 const SILENCE: Duration = Duration::from_mins(1);
 
-/// The body of an incoming upload. The stream fails if the transfer is interrupted.
+/// The bytes of a file on their way in or out. The stream fails if the transfer is interrupted.
 pub struct Content {
     pub announced_bytes: Option<u64>,
     pub stream: BoxStream<'static, std::io::Result<Bytes>>,
@@ -100,6 +100,8 @@ impl Uploads {
             bytes,
             sha256: Sha256(hash.finalize().into()),
             removed: false,
+            removed_at: None,
+            name: None,
         };
         uploads::complete(pool, &upload).await?;
         Ok(upload)
@@ -121,6 +123,8 @@ impl Uploads {
             bytes: file.bytes(),
             sha256: file.sha256(),
             removed: false,
+            removed_at: None,
+            name: None,
         };
         Ok(uploads::complete(pool, &upload).await?)
     }
@@ -128,13 +132,25 @@ impl Uploads {
     pub async fn fetch(&self, pool: &Pool, upload: &Upload, spool: &Spool) -> Result<SpoolFile, UploadError> {
         let (bucket, mut draft) = (self.session(upload.in_bucket).await?, spool.create(u64::MAX)?);
         for number in 0..upload.chunks {
-            let chunk = match &bucket {
-                None => uploads::chunk(pool, upload.id, number).await?,
-                Some(bucket) => unless_absent(bucket.read(&object(upload.id, number), 0, CHUNK_BYTES).await)?,
-            };
-            draft.write(&chunk.ok_or(UploadError::Lost)?).await?;
+            draft.write(&read_chunk(pool, bucket.as_ref(), upload.id, number).await?).await?;
         }
         Some(draft.finish().await?).filter(|file| file.sha256() == upload.sha256).ok_or(UploadError::Lost)
+    }
+
+    /// Streams stored content. The first chunk is read at once, so that most failures come before any byte is given. The last
+    /// chunk is given only if the whole has its digest, so damaged content never looks complete.
+    pub async fn read(&self, pool: &Pool, upload: &Upload) -> Result<Content, UploadError> {
+        let (bucket, hash) = (self.session(upload.in_bucket).await?, sha2::Sha256::new());
+        let mut reader = Reader { pool: pool.clone(), bucket, upload: upload.clone(), hash, next: 0 };
+        let first = reader.next_chunk().await?;
+        let rest = futures::stream::try_unfold(reader, |mut reader| async move {
+            let chunk = reader.next_chunk().await.map_err(std::io::Error::other)?;
+            Ok(chunk.map(|chunk| (chunk, reader)))
+        });
+        Ok(Content {
+            announced_bytes: Some(upload.bytes),
+            stream: futures::stream::iter(first.map(Ok)).chain(rest).boxed(),
+        })
     }
 
     /// Removes what no job can need any more.
@@ -156,6 +172,39 @@ impl Uploads {
         }
         Ok(Some(Session::connect(self.bucket.as_ref().ok_or(UploadError::NoBucket)?, &SessionLimits::default()).await?))
     }
+}
+
+struct Reader {
+    pool: Pool,
+    bucket: Option<Session>,
+    upload: Upload,
+    hash: sha2::Sha256,
+    next: i32,
+}
+
+impl Reader {
+    async fn next_chunk(&mut self) -> Result<Option<Bytes>, UploadError> {
+        if self.next >= self.upload.chunks {
+            return Ok(None);
+        }
+        let chunk = read_chunk(&self.pool, self.bucket.as_ref(), self.upload.id, self.next).await?;
+        self.hash.update(&chunk);
+        self.next += 1;
+        // The last chunk of an upload can be empty, and then the one before it completes the content.
+        let is_whole = u64::from(self.next.unsigned_abs()) * u64::from(CHUNK_BYTES) >= self.upload.bytes;
+        if is_whole && Sha256(self.hash.clone().finalize().into()) != self.upload.sha256 {
+            return Err(UploadError::Lost);
+        }
+        Ok(Some(chunk.into()))
+    }
+}
+
+async fn read_chunk(pool: &Pool, bucket: Option<&Session>, id: Uuid, number: i32) -> Result<Vec<u8>, UploadError> {
+    let chunk = match bucket {
+        None => uploads::chunk(pool, id, number).await?,
+        Some(bucket) => unless_absent(bucket.read(&object(id, number), 0, CHUNK_BYTES).await)?,
+    };
+    chunk.ok_or(UploadError::Lost)
 }
 
 async fn add_chunk(

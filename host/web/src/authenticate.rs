@@ -22,7 +22,7 @@ pub(crate) async fn caller(
     action: Option<&'static str>,
 ) -> Result<Caller, Problem> {
     let (actor, why) = match bearer(site, headers).await? {
-        Some(Bearer { valid: true, id, name, grants }) => {
+        Some(Bearer { valid: true, id, name, grants, proves_name }) => {
             let too_many = |_| {
                 Problem::new(
                     429,
@@ -33,6 +33,7 @@ pub(crate) async fn caller(
             site.by_token.check_key(&id).map_err(too_many)?;
             return Ok(Caller {
                 name,
+                is_identified: proves_name,
                 grants: grants.0,
                 origin: format!("{}, token {id}", visit.address),
                 request_id: visit.request_id.clone(),

@@ -13,7 +13,7 @@ use waybill_api::{Call, Operation, Route};
 use crate::input::{Fields, text};
 use crate::problem::Problem;
 use crate::site::{Site, Visit};
-use crate::{authenticate, event_stream};
+use crate::{authenticate, download, event_stream};
 
 pub(crate) async fn handle(
     site: Arc<Site>,
@@ -33,6 +33,9 @@ pub(crate) async fn handle(
             return Err(problem);
         }
     };
+    if route.gives_file {
+        return download::respond(site, call).await;
+    }
     let place = file.as_ref().map(|_| site.place_for_upload()).transpose()?;
     if route.name == FollowEvents::ROUTE.name
         && text(&parts.headers, "accept").is_some_and(|types| types.contains("text/event-stream"))

@@ -7,15 +7,18 @@ use reqwest::{Method, RequestBuilder, StatusCode, header};
 use serde_json::{Map, Value};
 use url::Url;
 use waybill_api::{Route, Scope};
+use waybill_operations::jobs::kept::Download;
 use waybill_operations::{Message, OperationError, RefusalKind};
 use waybill_telemetry::log::error_chain;
 use waybill_uploads::Content;
 
+use crate::download;
 use crate::input::IF_MATCH;
 use crate::problem::ProblemDocument;
 use crate::settings::{SettingError, protected_url};
 
 const TRIES: usize = 3;
+const ANSWER_WITHIN_SECONDS: u64 = 150;
 
 pub struct Client {
     http: reqwest::Client,
@@ -31,7 +34,7 @@ impl Client {
             ));
         }
         Ok(Self {
-            http: http_client(150)?,
+            http: http_client(ANSWER_WITHIN_SECONDS)?,
             base: protected_url("the server's address", server)?,
             token: token.trim().to_owned(),
         })
@@ -107,6 +110,26 @@ impl Client {
             }
             tokio::time::sleep(Duration::from_secs(1)).await;
         }
+    }
+
+    /// Asks for a file. The request is not repeated, because each one is in the audit.
+    pub async fn download(
+        &self,
+        route: &Route,
+        input: Map<String, Value>,
+        tenant: Option<&str>,
+    ) -> Result<Download, OperationError> {
+        let sent = self.request(route, input, tenant, "").timeout(Duration::from_hours(24)).send();
+        let response = tokio::time::timeout(Duration::from_secs(ANSWER_WITHIN_SECONDS), sent)
+            .await
+            .map_err(|_| self.unavailable("it did not answer in time"))?
+            .map_err(|error| self.unavailable(&error_chain(&error.without_url())))?;
+        let status = response.status();
+        let foreign = || self.unavailable(&format!("it answered {status}, and not as Waybill does"));
+        if status.is_success() {
+            return download::received(response).ok_or_else(foreign);
+        }
+        Err(OperationError::Refused(response.json::<ProblemDocument>().await.map_err(|_| foreign())?.into()))
     }
 
     fn request(&self, route: &Route, mut input: Map<String, Value>, tenant: Option<&str>, key: &str) -> RequestBuilder {

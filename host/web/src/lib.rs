@@ -21,6 +21,7 @@ mod problem;
 // What is served besides the API's operations.
 mod console;
 mod docs_page;
+mod download;
 mod event_stream;
 mod health;
 mod oidc;

@@ -79,7 +79,10 @@ fn operation(endpoint: &Endpoint, schemas: &mut SchemaGenerator) -> Value {
         ("operationId", json!(route.name)),
         ("tags", json!([route.name.split('.').next()])),
         ("summary", json!(summary)),
-        ("description", json!(format!("{more} Needs the role `{}`{over}.", route.role.as_str()).trim())),
+        (
+            "description",
+            json!(format!("{more} Needs the role `{}`{over}.", route.roles().replace(" or ", "` or `")).trim()),
+        ),
         ("parameters", json!(parameters)),
         ("responses", responses),
     ]);
@@ -116,7 +119,12 @@ fn parameter(name: &str, place: &str, required: bool, mut schema: Value) -> Valu
 
 fn responses(route: &Route, answer: &Value, is_edit: bool) -> Value {
     let mut content = BTreeMap::from([("application/json", json!({ "schema": answer }))]);
-    if route.name == FollowEvents::ROUTE.name {
+    if route.gives_file {
+        content = BTreeMap::from([(
+            "application/octet-stream",
+            json!({ "schema": { "type": "string", "format": "binary" } }),
+        )]);
+    } else if route.name == FollowEvents::ROUTE.name {
         content.insert("text/event-stream", json!({}));
     }
     let successes = [route.status].into_iter().chain(route.pending.first().map(|_| 202));

@@ -21,6 +21,8 @@ const STRANGERS_PER_MINUTE: NonZeroU32 = NonZeroU32::MIN.saturating_add(59);
 pub(crate) const MOST_STREAMS: usize = 128;
 /// Each upload holds a chunk of its file in memory.
 const MOST_UPLOADS: usize = 32;
+/// So does each download.
+const MOST_DOWNLOADS: usize = 16;
 
 pub(crate) struct Site {
     pub settings: Http,
@@ -31,6 +33,7 @@ pub(crate) struct Site {
     pub by_address: DefaultKeyedRateLimiter<IpAddr>,
     pub streams: Arc<Semaphore>,
     uploads: Arc<Semaphore>,
+    downloads: Arc<Semaphore>,
     /// The tasks of connections, and of writes whose clients may have disconnected.
     pub tasks: TaskTracker,
     pub stop: CancellationToken,
@@ -64,6 +67,7 @@ impl Site {
             by_address: RateLimiter::keyed(Quota::per_minute(STRANGERS_PER_MINUTE)),
             streams: Arc::new(Semaphore::new(MOST_STREAMS)),
             uploads: Arc::new(Semaphore::new(MOST_UPLOADS)),
+            downloads: Arc::new(Semaphore::new(MOST_DOWNLOADS)),
             tasks: TaskTracker::new(),
             settings: settings.clone(),
             gateway,
@@ -74,6 +78,11 @@ impl Site {
     pub fn place_for_upload(&self) -> Result<tokio::sync::OwnedSemaphorePermit, Problem> {
         let busy = |_| Problem::new(429, "Busy", "this host is receiving as many files as it can; try again");
         Arc::clone(&self.uploads).try_acquire_owned().map_err(busy)
+    }
+
+    pub fn place_for_download(&self) -> Result<tokio::sync::OwnedSemaphorePermit, Problem> {
+        let busy = |_| Problem::new(429, "Busy", "this host is giving as many files as it can; try again");
+        Arc::clone(&self.downloads).try_acquire_owned().map_err(busy)
     }
 
     /// True if browsers reach this host over TLS.

@@ -47,7 +47,8 @@ const SELECT: &[(&str, &[Role], &str)] = &[
     ("findings", &[Api, Reader], ""),
     ("acknowledged_findings", &[Api, Worker, Recovery, Reader], ""),
     ("event_data", &[Api, Dispatcher, Reader], ""),
-    ("upload_chunks", &[Worker], ""),
+    ("upload_chunks", &[Api, Worker], ""),
+    ("kept_files", BUT_DISPATCHER, ""),
     ("_sqlx_migrations", ALL, ""),
     ("hosts", ALL, ""),
     ("export_jobs", BUT_DISPATCHER, ""),
@@ -83,8 +84,8 @@ const SELECT: &[(&str, &[Role], &str)] = &[
 
 const INSERT: &[(&str, &[Role], &str)] = &[
     ("adopted_files", &[Api], "destination_id name folded_name bytes sha256 seen_at reason adopted_by"),
-    ("uploads", &[Api], "id in_bucket review_at"),
-    ("upload_chunks", &[Api], "upload_id number content"),
+    ("uploads", &[Api, Worker], "id in_bucket review_at"),
+    ("upload_chunks", &[Api, Worker], "upload_id number content"),
     ("deliveries", &[Api], "upload_id not_after deadline"),
     ("small_exports", &[Worker], "job_id version size skip why"),
     (
@@ -123,9 +124,9 @@ const INSERT: &[(&str, &[Role], &str)] = &[
     ("idempotency_keys", &[Api], "tenant_id key operation fingerprint started_by answered_at answer"),
     ("restores", &[Corrector], "statement declared_by"),
     ("standing_orders", &[Api], "destination_id times reason ordered_by"),
-    ("api_tokens", &[Api], "id name sha256 tenant_id roles grants kind created_by expires_at"),
+    ("api_tokens", &[Api], "id name sha256 tenant_id roles grants kind created_by expires_at proves_name"),
     ("audit", &[Api, Worker, Corrector], "tenant_id actor action target detail origin outcome request_id"),
-    ("export_jobs", &[Api], "trace_parent"),
+    ("export_jobs", &[Api], "trace_parent builds_anew"),
     ("hosts", &[Api, Worker, Recovery], "report"),
     ("worker_requests", &[Api], "id request subject"),
     ("webhooks", &[Dispatcher], "name types tenant_id kind"),
@@ -134,7 +135,8 @@ const INSERT: &[(&str, &[Role], &str)] = &[
 ];
 
 const UPDATE: &[(&str, &[Role], &str)] = &[
-    ("uploads", &[Api], "chunks bytes sha256 review_at"),
+    ("uploads", &[Api, Worker], "chunks bytes sha256 review_at"),
+    ("uploads", &[Api], "name folded_name named_at"),
     ("schedules", &[Api], "since last_occurrence known_system known_timeline"),
     ("export_jobs", &[Worker], "row_count"),
     ("small_exports", &[Worker], "version size skip why approved_by"),

@@ -85,6 +85,7 @@ impl Operation for CreateToken {
             grants: &Grants::of(&self.roles, &tenants),
             by: &context.caller.name,
             lasts,
+            proves_name: true,
         };
         Ok(secret::issue(&context.pool, &new).await?)
     }
@@ -172,7 +173,8 @@ impl Operation for CreateSignInLink {
             OperationError::conflict("NoConsole", Message::new(text))
         })?;
         let caller = &context.caller;
-        let (path, expires_at) = secret::issue_link(&context.pool, &caller.name, &caller.grants, &caller.name).await?;
+        let (path, expires_at) =
+            secret::issue_link(&context.pool, &caller.name, caller.is_identified, &caller.grants, &caller.name).await?;
         Ok(SignInLink { console, path, expires_at })
     }
 }

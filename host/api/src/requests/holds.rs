@@ -1,4 +1,4 @@
-//! Letting jobs go on that wait for a person: a small export, or a key that holds up the order.
+//! Letting jobs go on that wait for a person: a file that needs an approval, or a key that holds up the order.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -10,38 +10,39 @@ use super::fields::{Done, Words};
 use crate::operation::{Context, Operation, Result};
 use crate::route::Route;
 
-/// Let an export leave that is empty or smaller than its contract expects.
+/// Approve a kept file, a small export, or the changed query of a scheduled job.
 ///
-/// The file is built again, and waits again if it has become smaller. If the job is a scheduled one whose query has
-/// changed, this approves the query that is in force instead.
+/// Of a kept file, exactly the approved bytes leave. With `approval = true`, the caller needs the role `approver` and a
+/// token or a sign-in, must name the checksum, and must not have created or edited the job. A small export that is not
+/// kept is built again, and waits again if it has become smaller. A changed query needs the role `operator`.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ApproveJob {
     /// The job's delivery key, its id, or the beginning of that.
     pub job: String,
     pub reason: Words,
+    /// The `checksum_to_approve` of the job's kept files. If anything else waits, nothing is approved.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub checksum: Option<String>,
 }
 
 impl Operation for ApproveJob {
     type Answer = Done<JobRef>;
-    const ROUTE: Route = Route::post("job.approve", "/jobs/{job}/approvals", AccessRole::Operator);
+    const ROUTE: Route = Route {
+        other_role: Some(AccessRole::Approver),
+        ..Route::post("job.approve", "/jobs/{job}/approvals", AccessRole::Operator)
+    };
 
     async fn run(self, context: &Context) -> Result<Self::Answer> {
-        let job = released(context, &self.job).await?;
-        if !store::scheduled_jobs::approve_queries(&context.pool, &[job.id]).await?.is_empty() {
-            return Ok(Done::new("Approved", "It is built with the query that is in force.", job));
-        }
-        match store::export_sizes::approve(&context.pool, job.id, &context.by()).await? {
-            Some(why) => Ok(Done::new(
-                "Approved",
-                format!("{why} It is built again, and leaves unless it has become smaller."),
-                job,
-            )),
-            None => Err(OperationError::conflict(
-                "NotWaiting",
-                Message::new("The job does not wait for an approval.").see(Action::Explain(job)),
-            )),
-        }
+        let job = context.job(&self.job).await?;
+        let request = jobs::ApprovalRequest {
+            by: context.by(),
+            is_identified: context.caller.is_identified,
+            is_approver: context.has_role(AccessRole::Approver),
+            is_operator: context.has_role(AccessRole::Operator),
+            checksum: self.checksum,
+        };
+        Ok(Done::new("Approved", Box::pin(jobs::approve(&context.pool, job, &request)).await?, job))
     }
 }
 

@@ -98,6 +98,8 @@ pub struct SendFile {
     pub delivery_key: Option<String>,
     /// In hex. A file with another digest makes no job.
     pub sha256: Option<String>,
+    /// The name that the file has at your end. It is shown and can be searched, and does not name the file at the partner.
+    pub file_name: Option<String>,
     /// For plugins that read it; each as `name=value`.
     #[serde(default)]
     pub scope: Vec<String>,
@@ -115,7 +117,8 @@ impl Operation for SendFile {
     const ROUTE: Route = Route { name: "job.send_file", path: "/files", takes_file: true, ..CreateJob::ROUTE };
 
     async fn run(self, context: &Context) -> Result<Self::Answer> {
-        let Self { destination, delivery_key, sha256, scope, not_before, deadline, not_after, priority } = self;
+        let Self { destination, delivery_key, sha256, file_name, scope, not_before, deadline, not_after, priority } =
+            self;
         let scope: Option<_> = scope
             .iter()
             .map(|entry| entry.split_once('=').map(|(name, value)| (name.to_owned(), value.to_owned())))
@@ -123,10 +126,9 @@ impl Operation for SendFile {
         let scope = scope.ok_or_else(|| OperationError::invalid("write each scope as name=value"))?;
         let request = CreateJob { destination, scope, delivery_key, not_before, deadline, not_after, priority }
             .checked(context)?;
-        let (file, uploads) =
-            context.file.lock().await.take().ok_or_else(|| OperationError::invalid("the file is missing"))?;
-        let made =
-            jobs::create_with_file(&context.pool, &uploads, context.tenant, request, file, sha256.as_deref()).await?;
+        let content = context.file.lock().await.take().ok_or_else(|| OperationError::invalid("the file is missing"))?;
+        let file = jobs::SentFile { content, sha256, name: file_name };
+        let made = jobs::create_with_file(&context.pool, &context.uploads, context.tenant, request, file).await?;
         Ok(CreatedJob { job: JobRef { tenant: context.tenant, id: made.job }, delivery_key: made.delivery_key })
     }
 }

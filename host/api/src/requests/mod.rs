@@ -11,6 +11,7 @@ pub mod holds;
 pub mod installation;
 pub mod job_changes;
 pub mod job_reads;
+pub mod kept_files;
 pub mod notifications;
 pub mod outbox;
 pub mod overview;

@@ -159,7 +159,8 @@ pub struct PreviewFile {
     /// How many, from 1 to 100; 10 by default.
     #[schemars(range(min = 1, max = 100))]
     pub lines: Option<u8>,
-    /// Also return the whole content, up to 4 MiB, as it is before compression and encryption.
+    /// Also return the whole content, up to 4 MiB, as it is before compression and encryption. This also needs the role
+    /// `downloader`.
     #[serde(default)]
     pub with_content: bool,
 }
@@ -174,6 +175,13 @@ impl Operation for PreviewFile {
         let lines @ 1..=100 = lines.unwrap_or(10) else {
             return Err(OperationError::invalid("lines must be from 1 to 100"));
         };
+        if with_content && !context.has_role(AccessRole::Downloader) {
+            let text = format!(
+                "the whole content also needs the role downloader, which {} does not have; ask an admin",
+                context.by()
+            );
+            return Err(crate::authorize::forbidden("Forbidden", text));
+        }
         let served = if let Some(served) = context.served(&typed) {
             served
         } else {

@@ -10,7 +10,7 @@ use waybill_operations::words::without_commands;
 use waybill_rules::zone::Zone;
 
 use super::job_actions::{self, Actions};
-use super::{audit, evidence, receipt};
+use super::{audit, evidence, kept_files, receipt};
 use crate::layout::Page;
 use crate::visit::{Result, Visit};
 use crate::widgets::table::{Cell, Table};
@@ -38,6 +38,7 @@ pub(super) async fn page(visit: &Visit<'_>, typed: &str) -> Result<Page> {
                 span.faint { "to " a href=(visit.destination_link(job.destination)) { (destination.summary.name) } }
             }
             (verdict(visit, &story, &actions))
+            (kept_files::card(visit, job, &actions.resend()))
             div.columns.wide-first {
                 div.stack {
                     (folded("actions", "Other actions", &html! {
@@ -113,11 +114,16 @@ fn details(visit: &Visit<'_>, job: &JobSummary, story: &Story, destination: &Des
         dl {
             dt { "Partner" } dd { (destination.summary.partner) }
             @if let Some(file) = &job.file { dt { "File" } dd { code { (file) } } }
+            @if let Some(name) = &job.uploaded_as { dt { "Uploaded as" } dd { code { (name) } } }
             @if let Some(rows) = job.rows { dt { "Rows" } dd { (number(rows)) } }
             @if let Some(serial) = job.serial { dt { "Number" } dd { (serial) } }
             @for (name, at) in [("Created", Some(job.created_at)), ("Delivered", delivered), ("Not before", job.not_before), ("Deadline", job.deadline), ("Not after", job.not_after)] {
                 @if let Some(at) = at { dt { (name) } dd { (times(visit, at, destination.zone().as_ref())) } }
             }
+            @if let Some(differs) = job.differs_from_earlier { dt { "Content" } dd { @if differs { "differs from the earlier file" } @else { "the same as the earlier file" } } }
+            @if let Some(set) = job.set.as_ref().filter(|set| set.job != job.job) { dt { "Set" } dd { a href=(visit.job_link(set.job)) { (set.delivered) " of " (set.files) " delivered" } } }
+            @if let Some(first) = job.resends { dt { "Resend of" } dd { a href=(visit.job_link(first)) { "the first delivery" } } }
+            @for (number, resend) in (1..).zip(&job.resent_by) { dt { "Sent again" } dd { a href=(visit.job_link(resend)) { "resend " (number) } } }
             dt { "Created by" } dd { (job.created_by) }
             @for line in job_actions::scope_lines(job) { dt { "Parameter" } dd { code { (line) } } }
             dt { "Attempts" } dd { (job.attempts) }

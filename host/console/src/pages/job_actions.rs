@@ -3,13 +3,14 @@
 use maud::{Markup, html};
 use serde_json::json;
 use waybill_api::requests::fields::job_tag;
-use waybill_api::requests::{decisions, destinations, holds, job_changes, partners, replacements, resends};
+use waybill_api::requests::{decisions, destinations, holds, job_changes, partners, replacements};
 use waybill_operations::destinations::DestinationSummary;
-use waybill_operations::explain::{OfferedStep, Story};
+use waybill_operations::explain::{Consequence, OfferedStep, Story};
 use waybill_operations::jobs::JobSummary;
 use waybill_operations::words::without_commands;
 use waybill_operations::{Action, Input, Outcome};
 
+use super::kept_files;
 use crate::visit::Visit;
 use crate::widgets::form::{Form, optional};
 use crate::widgets::text::{label, place_of, prose};
@@ -51,12 +52,35 @@ impl Actions<'_> {
         html! { @if self.story.dismissal.is_some() { div.buttons { span.faint { "Is it no longer needed?" } (super::attention::dismiss(self.job.job).button(self.visit)) } } }
     }
 
-    /// Every possible step but the recommended one.
+    /// The button that sends this job's kept files again, if that is possible.
+    pub fn resend(&self) -> Markup {
+        let step = self.story.next.iter().find(|step| self.is_own_resend(step));
+        html! { @if let Some((step, action)) = step.and_then(|step| Some((step, step.action.as_ref()?))) { (self.button(action, &means(step))) } }
+    }
+
+    fn is_own_resend(&self, step: &OfferedStep) -> bool {
+        matches!(step.action, Some(Action::Resend(job)) if job.id == self.job.job)
+    }
+
+    /// True if a replacement would send the kept file, and could build a new one instead.
+    fn can_build_anew(&self) -> bool {
+        let sends_kept_file =
+            self.story.next.iter().any(|step| step.consequences.contains(&Consequence::SendsKeptFile));
+        sends_kept_file && self.job.set.is_none() && self.job.resends.is_none()
+    }
+
+    /// Every possible step that has no button elsewhere on the page.
     pub fn others(&self) -> Markup {
-        let recommended = self.story.recommended.as_ref().and_then(|recommended| recommended.action.as_ref());
+        // *Send it now* has no dialog, so the replacement is listed too if its dialog has a choice.
+        let recommended = self
+            .story
+            .recommended
+            .as_ref()
+            .filter(|recommended| !(recommended.is_first_sending && self.can_build_anew()));
+        let recommended = recommended.and_then(|recommended| recommended.action.as_ref());
         html! {
             ul.rows {
-                @for step in self.story.next.iter().filter(|step| recommended.is_none() || step.action.as_ref() != recommended) {
+                @for step in self.story.next.iter().filter(|step| !self.is_own_resend(step) && (recommended.is_none() || step.action.as_ref() != recommended)) {
                     li {
                         div { (prose(self.visit, &means(step))) }
                         @if let Some(action) = &step.action { (self.button(action, &means(step))) }
@@ -68,7 +92,7 @@ impl Actions<'_> {
 
     fn button(&self, action: &Action, means: &str) -> Markup {
         let is_held = self.story.next.iter().any(|step| step.action == Some(Action::AcceptLoss));
-        match (action, form(self.job, action, is_held, self.destinations)) {
+        match (action, form(self, action, is_held)) {
             // A look changes nothing at the partner, and the page shows what it finds.
             (Action::Look(_), Some(form)) if !is_held => self.at_once("look", &form),
             (_, Some(form)) => form.means(means).button(self.visit),
@@ -99,7 +123,8 @@ pub(super) fn scope_lines(job: &JobSummary) -> impl Iterator<Item = String> {
 }
 
 /// The form for an action. `None` if the action is done on another page.
-fn form(shown: &JobSummary, action: &Action, is_held: bool, all: &[DestinationSummary]) -> Option<Form> {
+fn form(page: &Actions<'_>, action: &Action, is_held: bool) -> Option<Form> {
+    let (shown, all) = (page.job, page.destinations);
     let parameters = html! { label { "Parameters" textarea name="scope" rows="3" { (scope_lines(shown).collect::<Vec<_>>().join("\n")) } small { "name=value, one a line." } } };
     let decision = |form: Form| {
         form.reason().required("evidence", "Evidence", "Where it can be found: a ticket, an email, the partner's log.")
@@ -110,11 +135,11 @@ fn form(shown: &JobSummary, action: &Action, is_held: bool, all: &[DestinationSu
         Action::Look(job) => Form::new::<job_changes::RequestLook>("Look at the partner", json!({ "job": job.id })),
         Action::Cancel(job) => Form::new::<job_changes::CancelJob>(match shown.status.as_str() { "Queued" => "Cancel the job", "Running" => "Request cancellation", _ => "Cancel the delivery" }, json!({ "job": job.id })).reason(),
         Action::Dismiss(job) => super::attention::dismiss(job.id),
-        Action::Approve(job) => Form::new::<holds::ApproveJob>("Approve", json!({ "job": job.id })).reason(),
+        Action::Approve { job, checksum: None, .. } => Form::new::<holds::ApproveJob>("Approve", json!({ "job": job.id })).reason(),
+        Action::Approve { job, checksum: Some(ref checksum), by_second_person } => kept_files::approval(page.visit, shown, job.id, checksum, by_second_person),
         Action::ReleaseTurn(job) => Form::new::<holds::ReleaseTurn>("Let later jobs pass", json!({ "job": job.id })).reason(),
         Action::Adopt(job) => Form::new::<replacements::AdoptFile>("Adopt the file", json!({ "job": job.id })).reason(),
-        Action::Resend(job) => Form::new::<resends::ResendJob>("Send it again", json!({ "job": job.id })).reason()
-            .with(optional("name", "text", "Another name", "Without it, the file has its first name, which must be free.")),
+        Action::Resend(job) => kept_files::resend(json!({ "job": job.id }), shown.kept_files.len() > 1),
         Action::StartNow { job, version } => Form::new::<job_changes::EditJob>("Start now", json!({ "job": job.id, "if_match": job_tag(version, "Queued"), "start_now": true })),
         Action::Edit { job, version } => Form::new::<job_changes::EditJob>("Change the job", json!({ "job": job.id, "if_match": job_tag(version, "Queued"), "scope": {} }))
             .with(parameters)
@@ -139,6 +164,7 @@ fn form(shown: &JobSummary, action: &Action, is_held: bool, all: &[DestinationSu
         }
         Action::Replace { job, file_removed } => Form::new::<replacements::ReplaceJob>("Send a replacement", json!({ "job": job.id })).reason().with(html! {
             label.check { input type="checkbox" name="file_removed" required[file_removed]; (label(Input::FileRemoved)) }
+            @if page.can_build_anew() { label.check { input type="checkbox" name="build_anew"; "Build the file anew with today's data, in place of the kept one" } }
             (optional("cannot_upload", "text", label(Input::CannotUpload), "Needed only if one might. If you are wrong, the partner may get the file twice."))
             (optional("overwrite_agreement", "text", label(Input::OverwriteAgreement), "Where it is written down. Without it, nothing is overwritten."))
         }),

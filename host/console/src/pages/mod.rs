@@ -9,6 +9,7 @@ mod health;
 mod job;
 mod job_actions;
 mod jobs;
+mod kept_files;
 mod new_job;
 mod parameters;
 mod partner;

@@ -127,6 +127,7 @@ fn file(profile: &DestinationProfile, setup: Option<&DestinationSetup>, visit: &
             dt { "Format" } dd { @if profile.builds_files() { (profile.builder.trim_start_matches("builtin:")) } @else { "finished files" } }
             @if let Some(zone) = &profile.time_zone { dt { "Time zone" } dd { (zone) } }
             @for key in setup.iter().flat_map(|setup| &setup.keys).filter(|key| protects_file(key)) { (key_row(visit, key)) }
+            @for (label, words) in profile.keeping.in_words() { dt { (label) } dd { (words) } }
             @if setup.is_some() && queries.is_none() && profile.builds_files() { dt { "Query" } dd.faint { "Needs the role operator." } }
         }
         @for (name, sql) in queries.into_iter().flatten() {

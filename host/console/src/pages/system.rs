@@ -126,9 +126,11 @@ const fn may(role: AccessRole) -> &'static str {
     match role {
         AccessRole::Reader => "sees jobs and partners",
         AccessRole::Creator => "creates jobs",
-        AccessRole::Operator => "cancels, disables, approves",
-        AccessRole::Replacer => "sends replacements",
+        AccessRole::Operator => "cancels, disables, approves small exports",
+        AccessRole::Replacer => "sends replacements and resends",
         AccessRole::Reconciler => "settles and corrects outcomes",
+        AccessRole::Downloader => "previews and downloads kept files",
+        AccessRole::Approver => "downloads files, and approves as a second person",
         AccessRole::Admin => "does all of these",
     }
 }

@@ -16,16 +16,36 @@ pub struct Form {
     known: Value,
     consequence: String,
     fields: Vec<Markup>,
+    /// Why this visitor cannot send it, although the route's role allows that.
+    barred: Option<&'static str>,
+    is_sent_on_opening: bool,
 }
 
 impl Form {
     /// `known` holds the request's fields that the page fills in, without asking the person.
     pub fn new<O: Operation>(title: &str, known: Value) -> Self {
-        Self { route: O::ROUTE, title: title.to_owned(), known, consequence: String::new(), fields: Vec::new() }
+        Self {
+            route: O::ROUTE,
+            title: title.to_owned(),
+            known,
+            consequence: String::new(),
+            fields: Vec::new(),
+            barred: None,
+            is_sent_on_opening: false,
+        }
     }
 
     pub fn means(self, consequence: &str) -> Self {
         Self { consequence: consequence.to_owned(), ..self }
+    }
+
+    pub fn barred(self, why: Option<&'static str>) -> Self {
+        Self { barred: why, ..self }
+    }
+
+    /// For a request that only reads: the click that opens the dialog also sends it.
+    pub fn sent_on_opening(self) -> Self {
+        Self { is_sent_on_opening: true, ..self }
     }
 
     pub fn with(mut self, field: Markup) -> Self {
@@ -63,7 +83,7 @@ impl Form {
 
     pub fn inline(&self, visit: &Visit<'_>) -> Markup {
         html! {
-            form method="post" action=(visit.link(&format!("/actions/{}", self.route.name), &[])) data-action autocomplete="off" {
+            form method="post" action=(visit.link(&format!("/actions/{}", self.route.name), &[])) data-action data-on-opening[self.is_sent_on_opening] autocomplete="off" {
                 input type="hidden" name="known" value=(self.known);
                 div.fields { @if !self.consequence.is_empty() { p { (prose(visit, &self.consequence)) } } @for field in &self.fields { (field) } }
                 div.answer role="status" {}
@@ -77,10 +97,11 @@ impl Form {
     }
 
     fn obstacle(&self, visit: &Visit<'_>) -> Option<String> {
-        Some(match Refusal::from(visit.obstacle(&self.route)?).code.as_str() {
+        let Some(refused) = visit.obstacle(&self.route) else { return self.barred.map(str::to_owned) };
+        Some(match Refusal::from(refused).code.as_str() {
             "ReadOnly" => "This host is read-only.".to_owned(),
             "CorrectionsOff" => "Needs a host with [http] corrections.".to_owned(),
-            _ => format!("Needs the role {}.", self.route.role.as_str()),
+            _ => self.barred.map_or_else(|| format!("Needs the role {}.", self.route.roles()), str::to_owned),
         })
     }
 }

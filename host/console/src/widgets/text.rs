@@ -117,7 +117,7 @@ pub fn place_of(visit: &Visit<'_>, action: &Action) -> (String, &'static str) {
         | Action::Look(job)
         | Action::Cancel(job)
         | Action::Dismiss(job)
-        | Action::Approve(job)
+        | Action::Approve { job, .. }
         | Action::ReleaseTurn(job)
         | Action::Adopt(job)
         | Action::Resend(job)
@@ -153,6 +153,8 @@ pub const fn label(input: Input) -> &'static str {
         Input::CannotUpload => "Why no earlier attempt can still upload",
         Input::OverwriteAgreement => "The partner's agreement to overwrite",
         Input::FileRemoved => "The partner has removed the file",
+        Input::Checksum => "Checksum",
+        Input::FileOfSet => "File",
         Input::Actor => "Your name",
     }
 }

@@ -44,7 +44,8 @@ impl ChangedQuery {
         let words = format!(
             "If the current query is right for its period, approve it.{caution} `waybill schedule approve-query` does that for all waiting jobs of a schedule."
         );
-        steps.retain(|step| !matches!(step.action, Some(Action::Watch(_) | Action::Approve(_))));
-        steps.insert(0, Step::new(Action::Approve(job.into()), &words));
+        steps.retain(|step| !matches!(step.action, Some(Action::Watch(_) | Action::Approve { .. })));
+        steps
+            .insert(0, Step::new(Action::Approve { job: job.into(), checksum: None, by_second_person: false }, &words));
     }
 }

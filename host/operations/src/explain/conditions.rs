@@ -67,14 +67,24 @@ pub(super) fn steps(job: &Job, conditions: &Conditions, mut steps: Vec<Step>) ->
         steps.retain(|step| !matches!(step.action, Some(Action::Watch(_))));
         let instruction = match conditions.file_to_approve() {
             Some(kept) if kept.needs_second_person => {
-                "Have a second person look at the file and approve it. Exactly these bytes then leave."
+                "Have a second person look at the file and approve it, with their own token or sign-in. Exactly these bytes then leave. \
+                 `waybill job preview` shows its first lines."
             }
-            Some(_) => "Look at the file, and approve it if it is right. Exactly these bytes then leave.",
+            Some(_) => {
+                "Look at the file, and approve it if it is right. Exactly these bytes then leave. \
+                 `waybill job preview` shows its first lines."
+            }
             None => {
                 "If so little is right, approve it. The file is built again, and leaves unless it has become smaller."
             }
         };
-        steps.insert(0, Step::new(Action::Approve(job.into()), instruction));
+        let kept = conditions.file_to_approve();
+        let action = Action::Approve {
+            job: job.into(),
+            checksum: kept.and(conditions.checksum_to_approve).map(String::from),
+            by_second_person: kept.is_some_and(|kept| kept.needs_second_person),
+        };
+        steps.insert(0, Step::new(action, instruction));
     }
     steps
 }

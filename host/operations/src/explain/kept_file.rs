@@ -15,10 +15,12 @@ const NAME: usize = 200;
 /// The most words that are quoted from a person.
 const QUOTED_WORDS: usize = 20;
 
-/// Sentences about the approval, and about the other deliveries of the same file.
+/// Sentences about the approval, about the upload's own name, and about the other deliveries of the same file.
 pub(super) fn remarks(conditions: &Conditions) -> Vec<String> {
     let approver = conditions.kept.as_ref().and_then(|kept| kept.approved_by.as_ref());
     let mut remarks = Vec::from_iter(approver.map(|person| format!("{} approved it.", bounded(person, NAME))));
+    let uploaded = conditions.upload.as_ref().and_then(|upload| upload.name.as_ref());
+    remarks.extend(uploaded.map(|name| format!("It was uploaded as {}.", bounded(name, NAME))));
     remarks.extend(conditions.resends.iter().map(|first| {
         let reason = stopped(&shortened(&first.reason, QUOTED_WORDS));
         format!("It is a resend of the delivery {}. Reason: {reason}", bounded(&first.delivery_key, NAME))

@@ -1,12 +1,14 @@
 //! What can be done with a tenant's jobs. Each file asks the store for one transition, and says what came of it.
 
 mod adopt;
+mod approve;
 mod cancel;
 mod correct;
 mod create;
 mod decision;
 mod edit;
 mod held;
+pub mod kept;
 mod look;
 mod naming;
 mod read;
@@ -21,6 +23,7 @@ mod upload;
 mod waiting;
 
 pub use adopt::{AdoptedFile, adopt};
+pub use approve::{ApprovalRequest, approve};
 pub use cancel::{CancelAnswer, CancelRequest, CanceledDelivery, cancel, cancel_one_of_many};
 pub use correct::{correct, correction_consequence};
 pub use create::{CreateRequest, check_key, create};
@@ -36,5 +39,5 @@ pub use replace::{ReplaceRequest, Replacement, replace};
 pub use resend::{CreatedResend, ResendRequest, resend};
 pub use run_now::{RunNowAnswer, RunNowRequest, run_now};
 pub use unsent::{BulkReplacement, BulkRequest, replace_unsent};
-pub use upload::create_with_file;
+pub use upload::{SentFile, create_with_file};
 pub use waiting::{Wait, wait_of};

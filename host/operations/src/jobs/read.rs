@@ -7,6 +7,7 @@ use waybill_rules::job::model::Job;
 use waybill_rules::job::status::Status;
 use waybill_store::{self as store, AttemptEvent, JobFilter, Pool, Timestamp};
 
+use super::kept::summary::KeptFileSummary;
 use super::search;
 use super::waiting::{Waits, wait_of};
 use crate::action::{Action, JobRef};
@@ -36,9 +37,23 @@ pub async fn show(pool: &Pool, job: JobRef) -> Result<JobSummary, OperationError
     let partner = explain::read_partner_side(pool, &job, &family).await?;
     let awaited = partner.awaited.map(explain::Awaited::sentence);
     let alert = held(pool, &job).await?.or(partner.alert.as_ref().map(Alert::sentence));
-    let waybill_rules::policy::Conditions { rows, serial, deadline, not_after, kept, resends, resent_by, set, .. } =
-        store::job_conditions(pool, job.id).await?;
+    let conditions = store::job_conditions(pool, job.id).await?;
+    let kept_files = KeptFileSummary::all_of(&job, &conditions);
+    let waybill_rules::policy::Conditions {
+        rows,
+        serial,
+        deadline,
+        not_after,
+        kept,
+        resends,
+        resent_by,
+        set,
+        upload,
+        ..
+    } = conditions;
     Ok(JobSummary {
+        kept_files,
+        uploaded_as: upload.and_then(|upload| upload.name),
         rows,
         serial: serial.or(kept.and_then(|kept| kept.serial)),
         differs_from_earlier: explain::kept_file::differs(&job, &family),
@@ -250,7 +265,7 @@ pub struct JobSummary {
     pub delivery: Option<explain::Delivery>,
     pub rejection: Option<serde_json::Value>,
     pub replaces: Option<Uuid>,
-    /// Whether this replacement's file has other bytes than the one before it. This and the next three are left out of lists.
+    /// Whether this replacement's file has other bytes than the one before it. This and the next five are left out of lists.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub differs_from_earlier: Option<bool>,
     /// The job whose file this one sends once more.
@@ -262,6 +277,12 @@ pub struct JobSummary {
     /// The set that it belongs to.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub set: Option<SetSummary>,
+    /// Its kept file. The job of a set has all files of the set.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub kept_files: Vec<KeptFileSummary>,
+    /// The name that its uploaded file had at the sender.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub uploaded_as: Option<String>,
     pub created_at: Timestamp,
     pub created_by: String,
 }
@@ -311,6 +332,8 @@ impl JobSummary {
             resends: None,
             resent_by: Vec::new(),
             set: None,
+            kept_files: Vec::new(),
+            uploaded_as: None,
             created_at: Timestamp(job.created_at),
             created_by: job.created_by.clone(),
         }

@@ -9,15 +9,26 @@ use super::create::{CreateRequest, create, earlier_creation, first_answer, forbi
 use crate::error::{OperationError, RefusalKind};
 use crate::message::Message;
 
+/// The most characters of an upload's own name.
+const LONGEST_NAME: usize = 255;
+
+/// An incoming file, with what its sender says about it.
+pub struct SentFile {
+    pub content: Content,
+    pub sha256: Option<String>,
+    /// Its name at the sender. It does not make a repeated request a different one.
+    pub name: Option<String>,
+}
+
 /// The job is created only once its whole file is durable, and has the digest that was named.
 pub async fn create_with_file(
     pool: &Pool,
     uploads: &Uploads,
     tenant: Uuid,
     mut request: CreateRequest,
-    content: Content,
-    sha256: Option<&str>,
+    file: SentFile,
 ) -> Result<store::RecordedCreation, OperationError> {
+    let (content, sha256, name) = (file.content, file.sha256.as_deref(), own_name(file.name.as_deref())?);
     // A repeated request is only compared with the first one, so no rule that has changed since applies to it.
     if let Some(earlier) = earlier_creation(pool, tenant, &request).await? {
         let digest = waybill_uploads::digest(content, earlier.file_bytes).await.map_err(refusal)?;
@@ -41,6 +52,9 @@ pub async fn create_with_file(
         let upload =
             uploads.receive(pool, id, content, terms.output_mib.unsigned_abs() << 20).await.map_err(refusal)?;
         require_digest(sha256, upload.sha256)?;
+        if let Some(name) = name {
+            store::uploads::name(pool, id, name).await?;
+        }
         request.from.upload = Some(upload);
         create(pool, tenant, request).await
     };
@@ -49,6 +63,17 @@ pub async fn create_with_file(
         tracing::debug!(%error, "an upload is reviewed only in an hour");
     }
     created
+}
+
+/// Leaves out the folders, which mean something only at the sender.
+fn own_name(given: Option<&str>) -> Result<Option<&str>, OperationError> {
+    let name = given.and_then(|path| path.rsplit(['/', '\\']).next()).filter(|name| !name.trim().is_empty());
+    if name.is_some_and(|name| name.chars().count() > LONGEST_NAME || name.contains(char::is_control)) {
+        return Err(OperationError::invalid(format!(
+            "file_name must be one line of at most {LONGEST_NAME} characters; no job was created"
+        )));
+    }
+    Ok(name)
 }
 
 fn require_digest(named: Option<&str>, found: Sha256) -> Result<(), OperationError> {

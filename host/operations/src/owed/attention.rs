@@ -18,11 +18,12 @@ use crate::error::OperationError;
 const MOST_OF_A_STATE: u16 = 50;
 
 /// The kinds of concerns, the most urgent first, each with its heading and what it means.
-pub const CONCERNS: [(&str, &str, &str); 9] = [
+pub const CONCERNS: [(&str, &str, &str); 10] = [
     ("unknown_outcomes", "Outcome unknown", "The partner may or may not have this file."),
     ("unclear_answer", "Unclear answer", "This file of the partner counts for no delivery. It may be a refusal."),
     ("needs_attention", "Needs attention", "Its jobs wait until somebody fixes it."),
     ("order_blocked", "Holds up others", "Later jobs wait until it is settled, replaced or released."),
+    ("approval", "Needs approval", "The file is built, and leaves once a person approves it."),
     ("small_export", "Needs approval", "The export is empty, or much smaller than expected."),
     ("serial_held", "Numbers wait", "After the restore, somebody must state the last one."),
     ("standing_order_held", "Order waits", "After the restore, somebody must give it again."),

@@ -14,14 +14,13 @@ use super::trial::{Trial, bounded};
 use crate::error::{OperationError, RefusalKind};
 use crate::job_parameters::require_parameters;
 use crate::message::Message;
-use crate::words::grouped;
+use crate::words::{grouped, shown_line};
 
 const MOST_MIB: u64 = 64;
 /// The whole content travels in one answer, and through the database if another host has built it.
 const MOST_CONTENT_MIB: u64 = 4;
 /// The first lines are taken from this many bytes.
 const HEAD_BYTES: usize = 64 << 10;
-const LONGEST_LINE: usize = 1000;
 
 /// Previews must not take the processor, the disk and the query's database away from deliveries.
 static AT_ONCE: Semaphore = Semaphore::const_new(2);
@@ -222,15 +221,6 @@ fn as_text(head: &[u8], encoding: Option<&String>) -> Option<String> {
     let (text, ..) = encoding.unwrap_or(encoding_rs::UTF_8).decode(head);
     let undecoded = text.matches(char::REPLACEMENT_CHARACTER).count();
     (!text.contains('\0') && undecoded * 10 <= text.chars().count()).then(|| text.into_owned())
-}
-
-/// Control characters other than tabs become their pictures, because some formats use them as separators.
-fn shown_line(line: &str) -> String {
-    let pictured = |character: char| match character {
-        '\0'..' ' if character != '\t' => char::from_u32(0x2400 + u32::from(character)).unwrap_or(' '),
-        other => other,
-    };
-    line.chars().take(LONGEST_LINE).map(pictured).chain(line.chars().nth(LONGEST_LINE).map(|_| '…')).collect()
 }
 
 fn not_built(error: &CallError, own_limit: u64) -> OperationError {

@@ -8,8 +8,10 @@ mod correct;
 mod create;
 mod decide;
 mod dismiss;
+mod download;
 mod edit;
 mod file;
+mod kept;
 mod list;
 mod look;
 mod reconcile;
@@ -56,6 +58,31 @@ Exit code 0: printed; 3: no such job; 4: no delivery is recorded.")]
     /// Print all that is recorded about a job, with its evidence, as JSON.
     #[command(after_help = "Example:\n  waybill job history PO-4711 > history.json")]
     History(OneJob),
+    /// List a job's kept file, or all files of its set, with their checksums.
+    #[command(after_help = "Example:\n  waybill job files PO-4711\n\n\
+Exit code 0: listed, even if nothing is kept; 3: no such job.")]
+    Files(OneJob),
+    /// Show the first lines of a job's kept file, or of the files of its set.
+    ///
+    /// It needs the role downloader, and is recorded in the audit.
+    #[command(after_help = "Example:\n  waybill job preview PO-4711 --as ada@example.com\n\n\
+Exit code 0: shown; 3: no such job or file; 4: nothing is kept, with the reason.")]
+    Preview(kept::Preview),
+    /// Save a job's kept file, or all files of its set, byte for byte as they leave.
+    ///
+    /// It needs the role downloader, and is recorded in the audit. Only you can read what is saved. It overwrites nothing, and
+    /// saves a file only if it has its checksum.
+    #[command(after_help = "Example:\n  waybill job download PO-4711 --output sent.csv --as ada@example.com\n\n\
+Exit code 0: saved; 2: the output exists; 3: no such job or file; 4: nothing is kept, with the reason; 5: interrupted.")]
+    Download(download::Download),
+    /// Remove what is kept of a delivery before its time. This is final.
+    ///
+    /// It covers all files of a set, their clear text and the uploaded file. Nothing is removed at the partner.
+    #[command(
+        after_help = "Example:\n  waybill job remove-file PO-4711 --reason 'erasure request 88' --as ada@example.com\n\n\
+Exit code 0: removed; 3: no such job; 4: nothing is kept, or it may still be needed."
+    )]
+    RemoveFile(super::holds::WaitingJob),
     /// Follow a job until the outcome of its delivery is settled.
     ///
     /// Prints each event as it happens, and goes on with a replacement, also one that a standing order is about to create.
@@ -108,11 +135,16 @@ waybill job dismiss --destination acme --reason 'test runs' --as ada@example.com
 Exit code 0: none of them needs a person any more; 3: no such job; 4: one cannot be dismissed, such as an unknown outcome."
     )]
     Dismiss(dismiss::Dismiss),
-    /// Let a job go on that waits because its export is unusually small, or because its schedule's query has changed.
+    /// Approve a kept file, an unusually small export, or the changed query of a scheduled job.
+    ///
+    /// Of a kept file, exactly the approved bytes leave. With `approval = true`, that takes a second person: somebody who has
+    /// not created or edited the job, has the role approver, and uses their own token (`waybill login`).
     #[command(
-        after_help = "Example:\n  waybill job approve PO-4711 --reason 'no orders on a holiday' --as ada@example.com\n\nExit code 0: approved; 3: no such job; 4: it does not wait for that."
+        after_help = "Example:\n  waybill job approve PO-4711 --reason 'no orders on a holiday' --as ada@example.com\n  \
+waybill job approve PAY-0612 --checksum SHA256 --reason 'the totals agree'\n\n\
+Exit code 0: approved; 3: no such job; 4: refused, with the reason."
     )]
-    Approve(super::holds::WaitingJob),
+    Approve(super::holds::Approve),
     /// Let later jobs of an ordered destination pass a failed one, which can then no longer be replaced.
     #[command(
         after_help = "Example:\n  waybill job release PO-4711 --reason 'paid by hand' --as ada@example.com\n\nIts serial number goes to the next job, unless a file with it may have arrived.\nExit code 0: released; 3: no such job; 4: it holds nothing up."
@@ -195,7 +227,11 @@ impl JobCommand {
             Self::ReplaceUnsent(command) => Box::pin(command.run(backend, output)).await,
             Self::Reconcile(command) => Box::pin(command.run(backend, output)).await,
             Self::Correct(command) => Box::pin(command.run(backend, output)).await,
-            Self::Approve(command) => command.approve(backend, output).await,
+            Self::Files(target) => Box::pin(kept::list(backend, target, output)).await,
+            Self::Preview(command) => Box::pin(command.run(backend, output)).await,
+            Self::Download(command) => Box::pin(command.run(backend, output)).await,
+            Self::RemoveFile(command) => Box::pin(command.remove_file(backend, output)).await,
+            Self::Approve(command) => command.run(backend, output).await,
             Self::Release(command) => command.release(backend, output).await,
             Self::Adopt(command) => command.adopt(backend, output).await,
             Self::Show(target) => show::show(backend, target, output).await,

@@ -1,6 +1,7 @@
 //! `waybill job show`, `explain`, `receipt` and `history`: what is recorded about one job.
 
 use waybill_api::requests::job_reads;
+use waybill_operations::jobs::JobSummary;
 
 use crate::cli::arguments::OneJob;
 use crate::cli::backend::Backend;
@@ -26,10 +27,12 @@ pub(super) async fn show(backend: &Backend, target: OneJob, output: Output) -> a
         if let (Some(file), Some(bytes), Some(sha256)) = (&shown.file, shown.bytes, &shown.sha256) {
             lines.push(format!("file          {file}, {bytes} bytes, SHA-256 {sha256}"));
         }
+        lines.extend(shown.uploaded_as.as_ref().map(|name| format!("uploaded as   {name}")));
         lines.extend(shown.rows.map(|rows| format!("rows          {rows}")));
         lines.extend(shown.serial.map(|number| format!("serial        {number}")));
         lines.extend(shown.deadline.map(|time| format!("deadline      {time}")));
         lines.extend(shown.not_after.map(|time| format!("not after     {time}")));
+        lines.extend(kept_and_resent(&shown));
         lines.extend(shown.alert.iter().map(|alert| format!("note          {alert}")));
         let delivery = shown.delivery.as_ref().and_then(|delivery| delivery.sentence.as_ref());
         lines.extend(delivery.map(|sentence| format!("delivery      {sentence}")));
@@ -48,6 +51,27 @@ pub(super) async fn show(backend: &Backend, target: OneJob, output: Output) -> a
         lines.join("\n")
     })?;
     Ok(Ended::Done)
+}
+
+/// Lines about the job's set, its kept files, and the other jobs that send the same file.
+fn kept_and_resent(job: &JobSummary) -> Vec<String> {
+    let mut lines = Vec::new();
+    if let Some(set) = &job.set {
+        let own = if set.job == job.job { String::new() } else { format!(" (job {})", set.job) };
+        lines.push(format!("set           {} of {} delivered{own}", set.delivered, set.files));
+    }
+    for file in &job.kept_files {
+        let state = if job.kept_files.len() > 1 { format!("{}, ", file.state) } else { String::new() };
+        lines.push(format!("kept file     {}: {state}{}, {}", file.name, file.size(), file.keeping()));
+    }
+    let approval = job.kept_files.last().and_then(|file| file.approved_by.as_ref().zip(file.approved_at));
+    lines.extend(approval.map(|(by, at)| format!("approved      {at} by {by}")));
+    lines.extend(job.differs_from_earlier.map(|differs| {
+        format!("content       {} the earlier file", if differs { "differs from" } else { "the same as" })
+    }));
+    lines.extend(job.resends.map(|first| format!("resends       job {first}")));
+    lines.extend(job.resent_by.iter().map(|resend| format!("resent by     job {resend}")));
+    lines
 }
 
 #[derive(Debug, clap::Args)]

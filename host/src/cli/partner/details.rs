@@ -75,6 +75,9 @@ fn in_words(
     if let Some(expected) = &profile.expected {
         fact("Expected", expected);
     }
+    for (label, words) in profile.keeping.in_words() {
+        fact(label, &words);
+    }
     fact("Contract", &profile.contract.join("\n"));
     fact(
         "Server check",

@@ -29,8 +29,8 @@ pub(in crate::cli) struct Preview {
     /// How many lines to show, up to 100.
     #[arg(long, default_value_t = 10)]
     lines: u8,
-    /// Save the content in this new file, as it is before compression and encryption. It can have up to 4 MiB. The
-    /// files of a set are saved in a new directory of this name.
+    /// Save the content in this new file, as it is before compression and encryption. It can have up to 4 MiB, and
+    /// also needs the role downloader. The files of a set are saved in a new directory of this name.
     #[arg(long, value_name = "FILE")]
     output: Option<PathBuf>,
     #[command(flatten)]

@@ -43,6 +43,8 @@ pub struct NewToken<'a> {
     pub grants: &'a Grants,
     pub by: &'a str,
     pub lasts: Duration,
+    /// False if somebody merely typed the name.
+    pub proves_name: bool,
 }
 
 /// Who has shown a token.
@@ -52,21 +54,23 @@ pub struct Bearer {
     pub grants: Json<Grants>,
     /// False if it has expired or was revoked.
     pub valid: bool,
+    pub proves_name: bool,
 }
 
 /// Answers with its id and its end.
 pub async fn create(pool: &Pool, token: &NewToken<'_>, digest: &[u8]) -> Result<(Uuid, Timestamp), StoreError> {
     let query = sqlx::query!(
         r#"-- store::create_token
-        INSERT INTO api_tokens (id, name, kind, grants, created_by, expires_at, sha256)
-        VALUES (gen_random_uuid(), $1, $2, $3, $4, clock_timestamp() + make_interval(secs => $5), $6)
+        INSERT INTO api_tokens (id, name, kind, grants, created_by, expires_at, sha256, proves_name)
+        VALUES (gen_random_uuid(), $1, $2, $3, $4, clock_timestamp() + make_interval(secs => $5), $6, $7)
         RETURNING id, expires_at AS "expires_at!""#,
         token.name,
         token.kind as _,
         Json(token.grants) as _,
         token.by,
         token.lasts.as_secs_f64(),
-        digest
+        digest,
+        token.proves_name
     );
     run!(pool, "create_token", query.fetch_one).map(|row| (row.id, row.expires_at.into()))
 }
@@ -76,7 +80,8 @@ pub async fn bearer(pool: &Pool, digest: &[u8]) -> Result<Option<Bearer>, StoreE
     let query = sqlx::query_as!(
         Bearer,
         r#"-- store::use_token
-        SELECT id AS "id!", name AS "name!", grants AS "grants!: _", valid AS "valid!" FROM use_token($1)"#,
+        SELECT id AS "id!", name AS "name!", grants AS "grants!: _", valid AS "valid!", proves_name AS "proves_name!"
+        FROM use_token($1)"#,
         digest
     );
     run!(pool, "use_token", query.fetch_optional)
@@ -89,7 +94,7 @@ pub async fn redeem_link(pool: &Pool, digest: &[u8]) -> Result<Option<Bearer>, S
         r#"-- store::redeem_link
         UPDATE api_tokens SET revoked_at = clock_timestamp(), last_used_at = clock_timestamp()
         WHERE sha256 = $1 AND kind = 'link' AND revoked_at IS NULL AND expires_at > clock_timestamp()
-        RETURNING id, name, grants AS "grants: _", true AS "valid!""#,
+        RETURNING id, name, grants AS "grants: _", true AS "valid!", proves_name"#,
         digest
     );
     run!(pool, "redeem_link", query.fetch_optional)

@@ -49,7 +49,7 @@ pub struct JobSearch {
     pub destinations: Vec<Uuid>,
     pub since: Option<OffsetDateTime>,
     pub before: Option<OffsetDateTime>,
-    /// A key or a file's name; in the newest jobs, also a part of one.
+    /// A key, a file's name or an upload's own name; in the newest jobs, also a part of one.
     pub text: Option<String>,
     /// The ids that begin with the text.
     pub ids: Option<std::ops::RangeInclusive<Uuid>>,

@@ -17,11 +17,21 @@ named AS (
     UNION ALL
     SELECT job_id FROM final_name_uses WHERE folded_name = $12
     UNION ALL
+    -- A sender may give all its files one name, so only those are read that can fill this page.
+    (SELECT job.id
+     FROM uploads CROSS JOIN LATERAL (
+         SELECT matching.id FROM deliveries JOIN matching USING (delivery_key)
+         WHERE deliveries.upload_id = uploads.id AND deliveries.tenant_id = $1 OFFSET 0) AS job
+     WHERE uploads.folded_name = $12 AND uploads.named_at < least($6, $10, 'infinity')
+     ORDER BY uploads.named_at DESC LIMIT 1000)
+    UNION ALL
     SELECT id FROM export_jobs WHERE id BETWEEN $13 AND $14
     UNION ALL
     SELECT id FROM (SELECT id, delivery_key, expected_file_name FROM export_jobs WHERE tenant_id = $1
                     ORDER BY created_at DESC, id DESC LIMIT 5000) AS newest
-    WHERE strpos(lower(concat(delivery_key, E'\n', expected_file_name)), lower($11)) > 0),
+    WHERE strpos(lower(concat(delivery_key, E'\n', expected_file_name, E'\n', (
+                     SELECT name FROM deliveries JOIN uploads ON uploads.id = upload_id
+                     WHERE tenant_id = $1 AND delivery_key = newest.delivery_key))), lower($11)) > 0),
 page AS (
     SELECT id FROM matching WHERE delivery_key = $4 AND $11 IS NULL
     UNION ALL

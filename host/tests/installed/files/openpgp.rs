@@ -37,6 +37,7 @@ async fn built_and_finished_files_are_compressed_signed_and_encrypted() -> anyho
     let acme = SftpPartner::new(&[KEEPS]).await?;
     seal(&acme);
     acme.edit("partners/acme/partner.toml", "[options]", "[options]\ncompress = 'gzip'\narmor = 'yes'");
+    acme.rule("acme", "keep_files = '1d'");
     acme.ok("waybill plugin test partners/acme --fault plain; echo wrong >phrase; echo finished >file");
     let _host = acme.serve(&["acme"]).await?;
     acme.run("waybill partner check acme").says(4, &["signing_passphrase_file"]);
@@ -50,6 +51,16 @@ async fn built_and_finished_files_are_compressed_signed_and_encrypted() -> anyho
         let opened = gpg(&acme, "grep -q 'BEGIN PGP MESSAGE' got; gpg -d got | gunzip");
         assert_eq!(opened.says(0, &["Good signature from \"alder\"", "\"bank\"", "\"archive\""]).stdout, content);
     }
+
+    // What is kept is the encrypted file, and its clear text only on request.
+    acme.ok("waybill job download b --output kept; /usr/bin/cmp kept got");
+    acme.run("waybill job preview a").says(0, &["is encrypted", "keep_clear_text = true"]);
+    acme.run("waybill job download a --clear-text --output clear").says(4, &["NoClearText"]);
+    acme.edit("partners/acme/destinations.toml", "keep_files = '1d'", "keep_files = '1d'\nkeep_clear_text = true");
+    acme.until("waybill destination show acme", "kept beside an encrypted file").await?;
+    acme.delivered("c").await?;
+    acme.run("waybill job preview c").says(0, &["2,Jürg", "This is its clear text"]);
+    assert_eq!(acme.ok("waybill job download c --clear-text --output clear >&2; cat clear").stdout, CSV);
     Ok(())
 }
 

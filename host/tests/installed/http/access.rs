@@ -9,10 +9,10 @@ use waybill_tests::sftp_partner::KEEPS;
 use waybill_tests::{ApiHost, Proxy, SftpPartner, repository};
 
 /// The role that each operation needs beside admin; with `*`, for all tenants.
-const NEEDS: [(&str, &str); 8] = [
+const NEEDS: [(&str, &str); 9] = [
     (
         "reader",
-        "day.show day.last_days installation.attention installation.concerns job.statistics destination.show destination.show_setup schedule.list destination.serial job.list job.show job.explain job.receipt job.events job.history event.follow destination.list destination.show_standing_order installation.tenants access.whoami",
+        "day.show day.last_days installation.attention installation.concerns job.statistics destination.show destination.show_setup schedule.list destination.serial job.list job.show job.explain job.receipt job.events job.history job.files event.follow destination.list destination.show_standing_order installation.tenants access.whoami",
     ),
     (
         "reader*",
@@ -21,11 +21,12 @@ const NEEDS: [(&str, &str); 8] = [
     ("creator", "job.create job.send_file destination.run_now"),
     (
         "operator",
-        "job.dismiss job.cancel_many job.approve job.release destination.state_serial schedule.resume schedule.send_period schedule.skip_period schedule.approve_query job.edit job.cancel job.look destination.pause destination.enable destination.resume destination.check destination.try_query destination.preview destination.search access.audit access.export_audit",
+        "job.dismiss job.cancel_many job.approve job.remove_file job.release destination.state_serial schedule.resume schedule.send_period schedule.skip_period schedule.approve_query job.edit job.cancel job.look destination.pause destination.enable destination.resume destination.check destination.try_query destination.preview destination.search access.audit access.export_audit",
     ),
     ("operator*", "outbox.replay notify.test installation.acknowledge"),
-    ("replacer", "job.replace job.adopt destination.replace_unsent destination.give_standing_order"),
+    ("replacer", "job.replace job.resend job.adopt destination.replace_unsent destination.give_standing_order"),
     ("reconciler", "job.reconcile job.correct"),
+    ("downloader", "job.preview job.download"),
     ("admin*", "token.create token.list token.revoke access.create_link database.restored database.accept"),
 ];
 
@@ -34,7 +35,7 @@ async fn api_02_every_route_against_every_role_and_another_tenant() -> anyhow::R
     let api_host = ApiHost::start().await?;
     let (job, tenant) = (api_host.admin.queued(), api_host.admin.get("/v1/tenants").at("/0/tenant"));
     let destination = api_host.admin.get("/v1/destinations").at("/0/destination");
-    let roles = ["reader", "creator", "operator", "replacer", "reconciler", "admin"];
+    let roles = ["reader", "creator", "operator", "replacer", "reconciler", "downloader", "approver", "admin"];
     let clients = roles
         .map(|role| {
             ["", "--all-tenants"]
@@ -58,8 +59,10 @@ async fn api_02_every_route_against_every_role_and_another_tenant() -> anyhow::R
             };
             assert_eq!(ask(&nobody, &job, &destination, "").status, 401, "{name}");
             for (role, everywhere, client) in &clients {
-                let allowed = (needs.starts_with(role) || needs.starts_with("reader") || *role == "admin")
-                    && (*everywhere || !needs.ends_with('*'));
+                let as_approver = *role == "approver" && (*needs == "downloader" || name == "job.approve");
+                let allowed =
+                    (needs.starts_with(role) || as_approver || needs.starts_with("reader") || *role == "admin")
+                        && (*everywhere || !needs.ends_with('*'));
                 let reply = ask(client, &job, &destination, "");
                 assert!(
                     reply.status < 500 && reply.status != 401 && (reply.status != 403) == allowed,

@@ -2,7 +2,9 @@
 
 mod access;
 mod api;
+mod approvals;
 mod command_line;
 pub mod console;
+mod kept_files;
 mod monitoring;
 mod uploads;

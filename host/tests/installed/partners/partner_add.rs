@@ -97,6 +97,15 @@ async fn at_a_terminal_each_wrong_answer_is_asked_again_and_only_a_yes_is_promis
 
     typed(&installation, "waybill partner add other", &["."]).says(1, &["no bundle was written"]);
     assert_eq!(std::fs::read_dir(installation.path("partners"))?.count(), 1, "a hidden bundle is left");
+    assert!(installation.read("partners/acme/destinations.toml")?.contains("# keep_files"));
+
+    // The answers above ended before the questions about keeping. These go on, and accept what is proposed.
+    let finished = "waybill partner add edi --to . --format file --file-name {key}.edi --no-check --done-file {final}.ok --agreement mail \
+                    --publishes-whole yes --one-name-space yes --may-remove-temporaries yes --collects no --keeps 7d";
+    typed(&installation, finished, &["", "5m", "30d", ""]).says(0, &["write a time", "each file for 30d"]);
+    installation
+        .run("cat partners/edi/destinations.toml")
+        .says(0, &["\nkeep_files = \"30d\"", "\nsame_content = \"wait\""]);
     let help = installation.ok("waybill partner add -h").stdout;
     assert!(help.lines().count() <= 32 && help.contains("--new-key"), "{help}");
     Ok(())

@@ -64,13 +64,14 @@ fn of_findings(incident: &Incident, check: &str, console: &ConsoleAddress) -> (S
     let mut paragraphs: Vec<_> = incident.findings.iter().map(|finding| paragraph(finding, None)).collect();
     paragraphs.extend(more(incident, incident.findings.len(), None));
     if let Some(last) = paragraphs.last_mut() {
-        last.link = console.page("/system");
+        last.link = console.page(if check == "approval" { "/" } else { "/system" });
     }
     let title = match check {
         "needs_attention" => "Deliveries wait until somebody fixes their destination".to_owned(),
         "bundles" => "A host has refused a bundle".to_owned(),
         "oldest_queued" | "unserved" => "Jobs are due and do not start".to_owned(),
         "small_export" => "An export waits for an approval".to_owned(),
+        "approval" => "A file waits for an approval".to_owned(),
         "restore" => "All jobs are held after a restore of the database".to_owned(),
         other => format!("The check \"{}\" has found something", other.replace('_', " ")),
     };

@@ -123,7 +123,7 @@ fn choose(record: &Record, steps: &Steps<'_>) -> Option<Advice> {
 
 fn queued(steps: &Steps<'_>) -> Option<Advice> {
     let needs_a_person = |action: &Action| {
-        matches!(action, Action::Approve(_) | Action::EnableDestination { .. } | Action::ResumeDestination { .. })
+        matches!(action, Action::Approve { .. } | Action::EnableDestination { .. } | Action::ResumeDestination { .. })
     };
     steps.find(needs_a_person).or(steps.find(|action| matches!(action, Action::Explain(_)))).map(in_own_words)
 }

@@ -16,6 +16,7 @@ use super::access::Entries;
 use super::contract::Answers;
 use super::endpoint::KEY_FILE;
 use super::file::{FileOptions, filled};
+use super::keeping::KeepingOptions;
 use super::query::{ADDRESS_FILE, Query};
 use super::schedule::ScheduleOptions;
 use super::tenant::ChosenTenant;
@@ -37,6 +38,7 @@ pub(super) struct Draft {
     pub file: FileOptions,
     pub schedule: ScheduleOptions,
     pub contract: Answers,
+    pub keeping: KeepingOptions,
 }
 
 /// A draft, written under a hidden name that hosts ignore, and read back as a host would read it. Dropping it removes it.
@@ -148,13 +150,14 @@ impl Draft {
         let is_numbered = self.file_name_within(extent).contains("{serial");
         let serial =
             if is_numbered { "# Files are numbered, and sent one at a time.\nserial = { first = 1 }\n" } else { "" };
+        let keeping = self.keeping.rules(!self.file.has_query());
         let schedule = self.schedule.entries().filter(|_| extent == Extent::Whole);
         let schedule = schedule.map(|entries| format!("\n[[destination.schedule]]\n{}\n", lines(entries)));
         let schedule = schedule.unwrap_or_else(|| EXPECTED.to_owned());
         format!(
             "# Where the files go, and where their rows come from. The ids never change; secrets are only named here.\n\n\
              [[destination]]\n{}\n\n{}\
-             [destination.rules]\n# A job with any other parameter is rejected.\nscope = {}\n{serial}{schedule}",
+             [destination.rules]\n# A job with any other parameter is rejected.\nscope = {}\n{serial}{keeping}{schedule}",
             lines(entry),
             query.unwrap_or_default(),
             Value::from(self.parameters().collect::<Vec<_>>())

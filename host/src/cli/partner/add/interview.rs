@@ -301,6 +301,7 @@ impl Interview<'_> {
                 self.forget(step);
                 return Ok(None);
             }
+            self.draft.keeping.ask(!self.draft.file.has_query(), self.prompt)?;
         } else {
             self.describe_query().await?;
         }

@@ -10,6 +10,7 @@ mod contract;
 mod endpoint;
 mod file;
 mod interview;
+mod keeping;
 mod prompt;
 mod query;
 mod schedule;
@@ -81,6 +82,8 @@ pub(in crate::cli) struct Add {
     schedule: schedule::ScheduleOptions,
     #[command(flatten, next_help_heading = "What the partner agreed to")]
     contract: contract::Answers,
+    #[command(flatten, next_help_heading = "What is kept")]
+    keeping: keeping::KeepingOptions,
 }
 
 impl Add {
@@ -98,6 +101,7 @@ impl Add {
             file: self.file,
             schedule: self.schedule,
             contract: self.contract,
+            keeping: self.keeping,
         };
         let (endpoint, query, may_connect) = (self.endpoint, self.query, !self.no_check);
         let mut interview =
@@ -177,13 +181,14 @@ fn added(draft: &Draft, bundle: &Path, embedded: bool, is_checked: bool) -> Stri
         )
     });
     format!(
-        "\nAdded: {}\n  files     {}\n  tenant    {} ({}:tenant in queries is {})\n  promised  {}\n{}Next:\n  {}",
+        "\nAdded: {}\n  files     {}\n  tenant    {} ({}:tenant in queries is {})\n  promised  {}\n  kept      {}\n{}Next:\n  {}",
         bundle.display(),
         draft.file_name(),
         tenant.typed(),
         if tenant.is_new { "new; " } else { "" },
         tenant.id,
         draft.contract.summary(),
+        draft.keeping.summary(draft.query.is_none()),
         key.unwrap_or_default(),
         next.join("\n  ")
     )

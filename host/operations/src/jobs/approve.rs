@@ -1,0 +1,118 @@
+//! A person lets a job go on that waits for an approval: of its kept file, of its small export, or of a changed query.
+
+use waybill_rules::job::facts::Sha256;
+use waybill_rules::policy::Conditions;
+use waybill_store::kept_files::{self, Approval};
+use waybill_store::{self as store, Pool};
+
+use super::held::require_released;
+use super::read::find;
+use crate::action::{Action, Input, JobRef};
+use crate::error::{OperationError, RefusalKind};
+use crate::message::Message;
+
+#[derive(Debug)]
+pub struct ApprovalRequest {
+    pub by: String,
+    /// A token or a sign-in proves that name.
+    pub is_identified: bool,
+    pub is_approver: bool,
+    pub is_operator: bool,
+    /// As it was typed.
+    pub checksum: Option<String>,
+}
+
+/// Returns what follows from the approval, in sentences.
+pub async fn approve(pool: &Pool, job: JobRef, request: &ApprovalRequest) -> Result<String, OperationError> {
+    require_released(pool, &find(pool, job).await?).await?;
+    let checksum = request.checksum.as_deref().map(checksum).transpose()?;
+    let conditions = store::job_conditions(pool, job.id).await?;
+    if conditions.file_to_approve().is_some() {
+        return approve_kept_file(pool, job, &conditions, request, checksum).await;
+    }
+    if checksum.is_some() {
+        // Whoever names a checksum approves those bytes, and must not approve a file that is still to be built.
+        return Err(not_waiting(job, "The job has no kept file that waits for an approval."));
+    }
+    if store::scheduled_jobs::bound_queries(pool, job.id).await?.is_some_and(|bound| bound.awaits_approval) {
+        if !request.is_operator {
+            return Err(lacks_role(request, "Approving a changed query", "operator"));
+        }
+        if !store::scheduled_jobs::approve_queries(pool, &[job.id]).await?.is_empty() {
+            return Ok("It is built with the query that is in force.".to_owned());
+        }
+    }
+    match store::export_sizes::approve(pool, job.id, &request.by).await? {
+        Some(why) => Ok(format!("{why} It is built again, and leaves unless it has become smaller.")),
+        None => Err(not_waiting(job, "The job does not wait for an approval.")),
+    }
+}
+
+async fn approve_kept_file(
+    pool: &Pool,
+    job: JobRef,
+    conditions: &Conditions,
+    request: &ApprovalRequest,
+    checksum: Option<Sha256>,
+) -> Result<String, OperationError> {
+    let written =
+        kept_files::approve(pool, job.id, &request.by, request.is_identified && request.is_approver, checksum);
+    let set = conditions.set.as_ref();
+    Err(match written.await.map_err(|error| OperationError::of_write(error, Action::Explain(job)))? {
+        Approval::Approved => {
+            let what = set.filter(|set| !set.is_member()).map_or("the file", |_| "the files of the set");
+            let checksum = checksum.or(conditions.checksum_to_approve).map(String::from).unwrap_or_default();
+            return Ok(format!("Exactly {what} with the checksum {checksum} will leave."));
+        }
+        Approval::NotWaiting => match set.filter(|set| set.is_member()).and_then(|set| set.files.last()) {
+            Some(own) => not_waiting(JobRef { id: own.job, ..job }, "This file is approved together with its set."),
+            None => not_waiting(job, "The job does not wait for an approval."),
+        },
+        Approval::NotIdentified if !request.is_approver => {
+            lacks_role(request, "An approval by a second person", "approver")
+        }
+        Approval::NotIdentified => forbidden(
+            "NotIdentified",
+            "A second person must approve this file, and nothing proves your name: it was typed after --as, or came with a \
+             sign-in link. Have an admin create a token for you, with `waybill token create NAME --role approver`. Sign in to \
+             the console with it, or give it to `waybill login`. A sign-in with your company's account counts too.",
+        ),
+        Approval::SamePerson => forbidden(
+            "SamePerson",
+            format!(
+                "{} has created or edited a job of this delivery, under this or a similar name. Somebody else must approve it.",
+                request.by
+            ),
+        ),
+        Approval::ChecksumMissing => {
+            let message = Message::new(
+                "A second person approves particular bytes. Look at the file, and name its checksum with ",
+            );
+            OperationError::conflict(
+                "ChecksumMissing",
+                message.input(Input::Checksum).text(".").see(Action::Explain(job)),
+            )
+        }
+        Approval::OtherChecksum => {
+            let text = "What waits has another checksum than the one that you named, so nothing was approved. Look at it again.";
+            OperationError::conflict("OtherChecksum", Message::new(text).see(Action::Explain(job)))
+        }
+    })
+}
+
+fn checksum(typed: &str) -> Result<Sha256, OperationError> {
+    let wrong = |_| OperationError::invalid("the checksum must be a whole SHA-256, which is 64 digits in hex");
+    Sha256::try_from(typed.trim().to_ascii_lowercase()).map_err(wrong)
+}
+
+fn not_waiting(job: JobRef, text: &str) -> OperationError {
+    OperationError::conflict("NotWaiting", Message::new(text).see(Action::Explain(job)))
+}
+
+fn lacks_role(request: &ApprovalRequest, act: &str, role: &str) -> OperationError {
+    forbidden("Forbidden", format!("{act} needs the role {role}, which {} does not have; ask an admin.", request.by))
+}
+
+fn forbidden(code: &'static str, text: impl Into<String>) -> OperationError {
+    OperationError::refused(RefusalKind::Forbidden, code, Message::new(text))
+}

@@ -1,0 +1,141 @@
+//! Makes lines of text from the beginning of a file, whatever its compression and its encoding.
+
+use std::io::Read;
+
+use encoding_rs::{Encoding, UTF_8, UTF_16BE, UTF_16LE, WINDOWS_1252};
+use flate2::read::{DeflateDecoder, MultiGzDecoder};
+
+use crate::words::{bounded, shown_line};
+
+/// The lines are taken from this many bytes, so a file that unpacks to something huge costs nothing.
+const HEAD_BYTES: usize = 128 << 10;
+
+#[derive(Debug)]
+pub(super) struct Excerpt {
+    /// `None` if the content is not text.
+    pub lines: Option<Vec<String>>,
+    pub has_more: bool,
+    pub notes: Vec<String>,
+}
+
+/// What is known of a file's encoding before it is read.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Encodings {
+    /// The one that the person asked for.
+    asked: Option<&'static Encoding>,
+    /// The one that the bundle sets today. The file may be older, or may have been uploaded.
+    of_bundle: Option<&'static Encoding>,
+}
+
+impl Encodings {
+    pub fn new(asked: Option<&str>, of_bundle: Option<&str>) -> Result<Self, String> {
+        let named = |label: &str| Encoding::for_label_no_replacement(label.as_bytes());
+        let unknown =
+            |label| format!("the encoding {label:?} is not known; write one such as windows-1250 or utf-16le");
+        let asked = asked.map(|label| named(label).ok_or_else(|| unknown(label))).transpose()?;
+        Ok(Self { asked, of_bundle: of_bundle.and_then(named) })
+    }
+
+    /// Returns `None` if only a guess is left.
+    fn detect(self, head: &[u8]) -> Option<&'static Encoding> {
+        // Most characters of a file in UTF-16 have a zero as their high byte.
+        let has_zeros_at =
+            |place| head.iter().skip(place).step_by(2).filter(|byte| **byte == 0).count() * 4 > head.len();
+        let wide = match (has_zeros_at(0), has_zeros_at(1)) {
+            (true, false) => Some(UTF_16BE),
+            (false, true) => Some(UTF_16LE),
+            (true, true) | (false, false) => None,
+        };
+        // The head may end in the middle of a character.
+        let is_utf_8 =
+            std::str::from_utf8(head).err().is_none_or(|error| error.error_len().is_none() && head.len() == HEAD_BYTES);
+        let marked = Encoding::for_bom(head).map(|(encoding, _)| encoding);
+        self.asked
+            .or(marked)
+            .or(wide)
+            .or(is_utf_8.then_some(UTF_8))
+            .or(self.of_bundle.filter(|encoding| *encoding != UTF_8))
+    }
+}
+
+impl Excerpt {
+    pub fn none(why: String) -> Self {
+        Self { lines: None, has_more: false, notes: vec![why] }
+    }
+
+    /// `is_whole` says that `start` is all of the file.
+    pub fn of(start: &[u8], is_whole: bool, most_lines: usize, encodings: Encodings) -> Self {
+        let mut notes = Vec::new();
+        let content: Box<dyn Read + '_> = if start.starts_with(b"\x1f\x8b") {
+            notes.push("The file is compressed with gzip. These lines are unpacked.".to_owned());
+            Box::new(MultiGzDecoder::new(start))
+        } else if start.starts_with(b"PK\x03\x04") {
+            let Some((name, content)) = first_of_zip(start) else {
+                return Self::none(
+                    "The file is a workbook, or a ZIP archive that cannot be read here. Download it to see it."
+                        .to_owned(),
+                );
+            };
+            notes.push(format!(
+                "The file is a ZIP archive. These lines are from its first file, {}.",
+                bounded(&name, 200)
+            ));
+            content
+        } else {
+            Box::new(start)
+        };
+        let mut head = Vec::new();
+        // If compressed data breaks off, what was unpacked until then is still worth showing.
+        let is_cut =
+            content.take(HEAD_BYTES as u64).read_to_end(&mut head).is_err() || head.len() == HEAD_BYTES || !is_whole;
+
+        let detected = encodings.detect(&head);
+        let (text, encoding, _) = detected.unwrap_or(WINDOWS_1252).decode(&head);
+        if !is_text(&text) || (text.is_empty() && is_cut) {
+            return Self::none(
+                "The file is binary, or was encrypted before it came here, so it is not shown. Download it to see it."
+                    .to_owned(),
+            );
+        }
+        if detected.is_none() {
+            notes.push(
+                "The file is not UTF-8. It is read as windows-1252, so some letters may be shown wrongly.".to_owned(),
+            );
+        } else if encoding != UTF_8 {
+            notes.push(format!("The file is read as {}.", encoding.name()));
+        }
+        if text.is_empty() {
+            notes.push("The content is empty.".to_owned());
+        }
+        Self {
+            lines: Some(text.lines().take(most_lines).map(shown_line).collect()),
+            has_more: is_cut || text.lines().count() > most_lines,
+            notes,
+        }
+    }
+}
+
+/// Some formats use a few control characters as separators, but no text is full of others.
+fn is_text(text: &str) -> bool {
+    let is_odd = |character: &char| {
+        *character == char::REPLACEMENT_CHARACTER
+            || (character.is_control() && !"\t\r\n\x1c\x1d\x1e\x1f".contains(*character))
+    };
+    !text.contains('\0') && text.chars().filter(is_odd).count() * 20 <= text.chars().count()
+}
+
+/// The name and the content of an archive's first file. Libraries need the archive's directory, which is at its end.
+/// `None` if that file has a password or an unusual compression, or is a part of a workbook.
+fn first_of_zip(start: &[u8]) -> Option<(String, Box<dyn Read + '_>)> {
+    const HEADER_BYTES: usize = 30;
+    const DEFLATED: usize = 8;
+    let field = |offset: usize| Some(usize::from(u16::from_le_bytes(*start.get(offset..)?.first_chunk()?)));
+    let (has_password, method, name_bytes, extra_bytes) = (field(6)? & 1 == 1, field(8)?, field(26)?, field(28)?);
+    let (name, rest) = start.get(HEADER_BYTES..)?.split_at_checked(name_bytes)?;
+    let name = String::from_utf8_lossy(name).into_owned();
+    let is_workbook = ["[Content_Types]", "_rels/", "docProps/", "xl/"].iter().any(|part| name.starts_with(part));
+    if has_password || is_workbook || method != DEFLATED {
+        return None;
+    }
+    Some((name, Box::new(DeflateDecoder::new(rest.get(extra_bytes..)?))))
+}

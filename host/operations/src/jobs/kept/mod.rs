@@ -1,0 +1,14 @@
+//! What people do with kept files: list them, read them, see their first lines, and remove them.
+//!
+//! Nothing here checks a role or writes the audit. The gateway does both before content is read.
+
+mod excerpt;
+mod list;
+mod read;
+mod remove;
+pub(super) mod summary;
+
+pub use list::{KeptFiles, list};
+pub use read::{Download, FilePreview, PreviewRequest, Previews, download, preview};
+pub use remove::remove;
+pub use summary::{ClearText, KeptFileSummary};

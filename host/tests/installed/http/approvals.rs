@@ -1,0 +1,102 @@
+//! Who counts as a second person, and what they approve.
+
+use serde_json::json;
+use waybill_tests::api_host::ApiClient;
+use waybill_tests::sftp_partner::KEEPS;
+use waybill_tests::{ApiHost, SftpPartner};
+
+use super::console::browse;
+
+async fn with_rules(rules: &str) -> anyhow::Result<ApiHost> {
+    let acme = SftpPartner::new(&[KEEPS]).await?;
+    acme.rule("acme", rules);
+    ApiHost::of(acme, "").await
+}
+
+/// Waits until the job's file needs an approval, and returns its checksum.
+async fn waiting(api_host: &ApiHost, key: &str) -> anyhow::Result<String> {
+    api_host.until(&format!("waybill job files {key}"), "The checksum to approve").await?;
+    Ok(api_host.admin.get(&format!("/v1/jobs/{key}/files")).at("/checksum_to_approve"))
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn only_a_proven_other_person_with_the_role_and_the_checksum_approves() -> anyhow::Result<()> {
+    let api_host = with_rules("approval = true").await?;
+    api_host.create("pay --as 'Ada Byron'");
+    let checksum = waiting(&api_host, "pay").await?;
+    let command = format!("waybill job approve pay --checksum {checksum} --reason");
+    api_host.run("waybill job explain pay").says(0, &["second person", &format!("{command} WHY\n")]);
+    api_host.run("waybill doctor").says(4, &["PROBLEM approval", "acme: pay"]);
+    api_host.run("waybill status").says(4, &["pay"]);
+    api_host.admin.get("/").is(200, &["Needs approval"]);
+    api_host
+        .until(&format!("curl -s {}/metrics", api_host.admin.url), "waybill_doctor_findings{check=\"approval\"} 1")
+        .await?;
+    api_host.admin.get("/v1/events?cursor=start").is(200, &["job.awaits_approval"]);
+
+    let approve = |client: &ApiClient, checksum: Option<&str>| {
+        client.post("/v1/jobs/pay/approvals", &json!({ "reason": "the totals agree", "checksum": checksum }))
+    };
+    let by_link = |script: &str| {
+        let cookie = api_host.ok(&format!(r#"curl -si "$({script})" | sed -n 's/.*waybill_session=\([^;]*\).*/\1/p'"#));
+        ApiClient { token: cookie.stdout.trim().to_owned(), ..api_host.admin.clone() }
+    };
+    api_host.run(&format!("{command} fine --as bob")).says(4, &["NotIdentified", "token create", "waybill login"]);
+    let typed = by_link("waybill console --as bob");
+    approve(&typed, Some(&checksum)).is(403, &["NotIdentified"]);
+    typed.get("/jobs/pay").is(200, &["A sign-in link does not prove your name"]);
+    approve(&by_link(&format!("{} waybill console", typed.environment())), Some(&checksum)).is(403, &["NotIdentified"]);
+    approve(&api_host.client("otto --role operator"), Some(&checksum)).is(403, &["role approver"]);
+    for spelling in ["ADA.BYRON", "ada_byron+pay@example.com", "'A. B. <ada.byron@example.com>'", r"'CORP\adabyron'"] {
+        approve(&api_host.client(&format!("{spelling} --role approver")), Some(&checksum)).is(403, &["SamePerson"]);
+    }
+    // A link keeps the proof of the token that asked for it.
+    let rosa = by_link(&format!("{} waybill console", api_host.admin.environment()));
+    approve(&rosa, None).is(409, &["ChecksumMissing"]);
+    approve(&rosa, Some(&"0".repeat(64))).is(409, &["OtherChecksum"]);
+    approve(&rosa, Some(&checksum[..12])).is(400, &["64 digits"]);
+    assert_eq!(api_host.publishes("pay"), 0);
+
+    let bob = api_host.client("bob --role approver");
+    api_host.run(&format!("{} {command} fine", bob.environment())).says(0, &["Approved", &checksum]);
+    api_host.becomes("pay", "Completed").await?;
+    api_host.run("waybill job show pay").says(0, &[&format!("SHA-256 {checksum}"), "by bob"]);
+    api_host.run("waybill audit --by bob").says(0, &["job.approve", &checksum]);
+    approve(&bob, Some(&checksum)).is(409, &["NotWaiting"]);
+    assert_eq!(api_host.publishes("pay"), 1);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn an_operator_approves_a_small_kept_file_under_any_name() -> anyhow::Result<()> {
+    let acme = SftpPartner::new(&[KEEPS, "min_rows = 3"]).await?;
+    acme.rule("acme", "keep_files = '1d'");
+    let api_host = ApiHost::of(acme, "").await?;
+    api_host.create("few");
+    let checksum = waiting(&api_host, "few").await?;
+    api_host
+        .run(&format!("waybill job approve few --reason holiday --checksum {}", "0".repeat(64)))
+        .says(4, &["OtherChecksum"]);
+    let operator = api_host.client("rosa --role operator");
+    operator.post("/v1/jobs/few/approvals", &json!({ "reason": "holiday" })).is(200, &[&checksum]);
+    api_host.becomes("few", "Completed").await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn con_01_a_payment_file_is_approved_by_a_second_person_deleted_and_sent_again() -> anyhow::Result<()> {
+    let api_host = with_rules("approval = true\nkeep_files = '30d'").await?;
+    let (url, bob) = (&api_host.admin.url, api_host.client("bob --role approver").token);
+    api_host.create("pay");
+    let checksum = waiting(&api_host, "pay").await?;
+    browse(&api_host, url, &bob, "approval");
+    let first = api_host.server.read("/pay.csv").unwrap();
+
+    assert!(api_host.server.collect("/pay.csv"));
+    std::fs::write(api_host.path("approver.token"), bob)?;
+    browse(&api_host, url, &api_host.admin.token, "resend");
+    assert_eq!((api_host.server.read("/pay.csv"), api_host.publishes("pay")), (Some(first), 2));
+    api_host.run("waybill job show pay/resend-1").says(0, &[&format!("SHA-256 {checksum}"), "resends       job"]);
+    api_host.admin.get("/v1/events?cursor=start").is(200, &["\"resends\":\""]);
+    assert_eq!(api_host.count("audit WHERE action IN ('job.preview', 'job.download')"), 2);
+    Ok(())
+}

@@ -1,0 +1,80 @@
+//! A response whose body is a kept file, and how the client reads one.
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::body::Body;
+use axum::http::{HeaderName, header};
+use axum::response::{IntoResponse, Response};
+use data_encoding::BASE64;
+use futures::{StreamExt as _, TryStreamExt as _};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
+use tracing::Instrument as _;
+use waybill_api::Call;
+use waybill_operations::jobs::kept::Download;
+use waybill_rules::job::facts::Sha256;
+use waybill_telemetry::log::error_chain;
+use waybill_uploads::Content;
+
+use crate::input::text;
+use crate::problem::Problem;
+use crate::site::Site;
+
+/// The header of RFC 9530 that has the checksum.
+const DIGEST: &str = "repr-digest";
+const EXACT_NAME: &str = "filename*=UTF-8''";
+const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'.').remove(b'-').remove(b'_');
+/// How long the client waits for the next bytes.
+const SILENCE: Duration = Duration::from_mins(2);
+
+pub(crate) async fn respond(site: Arc<Site>, call: Call) -> Result<Response, Problem> {
+    let (place, stopped) = (site.place_for_download()?, site.stop.clone().cancelled_owned());
+    // In a task of its own, the audit gets the outcome even if the client disconnects.
+    let opened = site.tasks.clone().spawn(async move { site.gateway.download(call).await }.in_current_span()).await;
+    let Download { name, sha256, content } =
+        opened.map_err(|_| Problem::new(503, "Unavailable", "the request was interrupted"))??;
+    let headers = [
+        (header::CONTENT_TYPE, "application/octet-stream".to_owned()),
+        (header::CONTENT_LENGTH, content.announced_bytes.unwrap_or_default().to_string()),
+        (header::CONTENT_DISPOSITION, attachment(&name)),
+        (HeaderName::from_static(DIGEST), format!("sha-256=:{}:", BASE64.encode(&sha256.0))),
+    ];
+    let stream = content.stream.take_until(stopped).inspect_err(move |error| {
+        // The closure owns the place, which is so held until the body ends.
+        let _held = &place;
+        tracing::warn!(error = error_chain(error), "a download broke off");
+    });
+    Ok((headers, Body::from_stream(stream)).into_response())
+}
+
+/// A plugin or a person has chosen the name. It loses its folders, and whatever could end the header or disguise its ending.
+fn attachment(name: &str) -> String {
+    let name = name.rsplit(['/', '\\']).next().unwrap_or_default().trim_start_matches(['.', '-']);
+    let name = if name.is_empty() { "file" } else { name };
+    let only = |is_safe: fn(&char) -> bool| -> String {
+        name.chars().map(|one| if is_safe(&one) || "._-+".contains(one) { one } else { '_' }).collect()
+    };
+    let exact = only(|one| one.is_alphanumeric() || " (),=@#".contains(*one));
+    format!(
+        "attachment; filename=\"{}\"; {EXACT_NAME}{}",
+        only(char::is_ascii_alphanumeric),
+        utf8_percent_encode(&exact, ESCAPED)
+    )
+}
+
+/// Reads a successful response. `None` if it lacks the headers of a download.
+pub(crate) fn received(response: reqwest::Response) -> Option<Download> {
+    let headers = response.headers();
+    let digest = text(headers, DIGEST)?.strip_prefix("sha-256=:")?.strip_suffix(':')?;
+    let sha256 = Sha256::try_from(BASE64.decode(digest.as_bytes()).ok()?.as_slice()).ok()?;
+    let name = percent_decode_str(text(headers, "content-disposition")?.split_once(EXACT_NAME)?.1)
+        .decode_utf8_lossy()
+        .into_owned();
+    let announced_bytes = response.content_length();
+    let stream = futures::stream::try_unfold(response, |mut response| async move {
+        let piece = tokio::time::timeout(SILENCE, response.chunk()).await?;
+        Ok::<_, io::Error>(piece.map_err(|error| io::Error::other(error.without_url()))?.map(|piece| (piece, response)))
+    });
+    Some(Download { name, sha256, content: Content { announced_bytes, stream: stream.boxed() } })
+}
