@@ -319,7 +319,7 @@ fn plg_06_a_bundle_of_one_part_is_tested_as_far_as_it_goes() -> anyhow::Result<(
     std::fs::remove_file(destination.path().join("builder.wasm"))?;
     let (code, report) = destination.report(&["--fault", "plain,cut-after-link,disk-full"])?;
     assert_eq!((code, wrong(&report)), (Some(0), vec![]), "{report}");
-    assert_eq!(checks(&report), ["file", "final name"]);
+    assert_eq!(checks(&report), ["file", "final name", "resend"]);
     assert_eq!(fault(&report, "plain")["concluded"], "Completed(checksum)", "{report}");
 
     destination.write("tests/one.toml", CASE)?;
