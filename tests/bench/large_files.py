@@ -7,7 +7,7 @@ from pathlib import Path
 
 from figures import Figures, Panel, Plan, Plot, Row, median
 from rig import PROBE, Rig, emptied_inbox
-from servers import distant, run, sftp, timed
+from servers import Process, distant, run, sftp, timed
 
 CONTACTS = """
 SELECT n::bigint AS number, md5(n::text)::uuid AS id, 'Given' || n % 5000 AS first_name, 'Family' || n % 70000 AS last_name,
@@ -19,11 +19,15 @@ SELECT n::bigint AS number, md5(n::text)::uuid AS id, 'Given' || n % 5000 AS fir
 FILLER = "SELECT repeat('x', 2046) AS a, repeat('y', 2047) AS b FROM generate_series(2, :mib::integer * 256)"
 
 
-def rows(rig: Rig, plan: Plan) -> Figures:
-    count = plan.size(1_000_000, 300_000)
+def create_contacts(rig: Rig, count: int) -> None:
     rig.sql(f"CREATE TABLE contacts AS {CONTACTS} FROM generate_series(1, {count}) AS n")
     rig.sql("VACUUM ANALYZE contacts")
     rig.sql("CHECKPOINT")
+
+
+def rows(rig: Rig, plan: Plan) -> Figures:
+    count = plan.size(1_000_000, 300_000)
+    create_contacts(rig, count)
     rig.add("near", "SELECT * FROM contacts LIMIT :most::integer", rig.ssh_port)
     query = f"SELECT * FROM contacts LIMIT {count}"
 
@@ -64,6 +68,39 @@ def rows(rig: Rig, plan: Plan) -> Figures:
         + ", ".join(f"{name} {median(seconds[name])} s" for name in ("build", "upload", "read-back"))
         + "."
     )
+
+
+def keeping(rig: Rig, plan: Plan) -> Figures:
+    count, small, large = plan.size((1_000_000, 128, 1024), (300_000, 32, 96))
+    create_contacts(rig, count)
+    for name, query in {"plain": "SELECT * FROM contacts", "kept": "SELECT * FROM contacts", "filler": FILLER}.items():
+        rig.add(name, query, rig.ssh_port)
+    for name in ("kept", "filler"):
+        file = Path(f"partners/{name}/destinations.toml")
+        file.write_text(file.read_text().replace("[destination.rules]", '[destination.rules]\nkeep_files = "1h"'))
+
+    def seconds(host: Process, name: str, **scope: object) -> float:
+        stored = "SELECT coalesce(sum(bytes), 0) FROM uploads"
+        before = rig.sql(stored)
+        # So that no job pays for writing out what the one before it has stored.
+        rig.sql("CHECKPOINT")
+        rig.deliver(host, name, 1, **scope)
+        size = emptied_inbox(1)
+        if rig.sql(stored) - before != (0 if name == "plain" else size):
+            raise RuntimeError(f"the job of {name} did not keep what it should")
+        return rig.between("Claimed", "Finished")
+
+    def peak(mib: int) -> list[float]:
+        with rig.host() as host:
+            seconds(host, "filler", mib=mib)
+            return [host.peak_mib()]
+
+    with rig.host() as host:
+        # A new database creates the files of its log during the first large write. Later it reuses them.
+        seconds(host, "kept")
+        taken = plan.turns(lambda: {name: seconds(host, name) for name in ("plain", "kept")})
+    yield Row(f"a job of {count:,} rows with `keep_files`", "the same job without", "s", taken["kept"], taken["plain"])
+    yield Row(f"the host's peak memory, keeping {large:,} MiB", f"keeping {small} MiB", "MiB", peak(large), peak(small))
 
 
 def upload(rig: Rig, plan: Plan) -> Figures:

@@ -20,6 +20,7 @@ GROUPS = {
     "files": (small_files.to_openssh, 2),
     "queue": (small_files.to_directory, 2),
     "rows": (large_files.rows, 3),
+    "keeping": (large_files.keeping, 6),
     "upload": (large_files.upload, 3),
     "calls": (plugins.calls, 2),
     "memory": (large_files.memory, 18),

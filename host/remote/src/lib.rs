@@ -36,6 +36,7 @@ pub use account::access::{
 };
 pub use account::endpoint::{DirectoryEndpoint, Endpoint, ObjectsEndpoint, SecretRef, SftpEndpoint};
 pub use account::store_address::StoreAddress;
+pub use account::written::{SettingFault, WrittenBucket, WrittenProxy, WrittenSecret};
 pub use check::findings::{Finding, FindingInputs, FindingStatus, contradictions, contradicts_read_back, findings};
 pub use check::folders::CheckFolders;
 pub use check::form::{OPENING_TERMS, choose_form, choose_form_in};

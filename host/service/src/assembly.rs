@@ -243,7 +243,8 @@ impl Assembly<'_> {
         listens_at: Option<String>,
     ) -> anyhow::Result<()> {
         let (config, drains) = (self.config, roles.contains(&HostRole::Upkeep));
-        let mut certificates: BTreeSet<_> = config.http.certificate_file.iter().cloned().collect();
+        let mut certificates: BTreeSet<_> =
+            config.http.certificate_file.iter().chain(&config.uploads.ca_file).cloned().collect();
         for pool in &self.pools {
             certificates.extend(
                 waybill_postgres::parse(config.database_url()?, Some(pool.role().login()))?

@@ -1,4 +1,7 @@
 //! Stored content, which is a file that came with a job or a kept file: its row, and its chunks if the database has them.
+//!
+//! While a file is stored in the database, only [`complete`] waits for the disk, which makes all earlier commits durable
+//! too. It counts the chunks, because a crash of the database may have lost some whose commit was confirmed.
 
 use std::time::Duration;
 
@@ -13,34 +16,63 @@ use crate::database::statement::run;
 pub async fn begin(pool: &Pool, id: Uuid, in_bucket: bool) -> Result<(), StoreError> {
     let query = sqlx::query!(
         "-- store::begin_upload
-         INSERT INTO uploads (id, in_bucket, review_at) VALUES ($1, $2, clock_timestamp() + interval '1 hour')",
+         INSERT INTO uploads (id, in_bucket, review_at)
+         SELECT $1, $2, clock_timestamp() + interval '1 hour' FROM set_config('synchronous_commit', 'off', true)",
         id,
         in_bucket
     );
     run!(pool, "begin_upload", query.execute).map(drop)
 }
 
-/// Without content, the chunk is about to be written to the bucket. False if the upload was given up meanwhile.
-pub async fn add_chunk(pool: &Pool, id: Uuid, number: i32, content: Option<&[u8]>) -> Result<bool, StoreError> {
+/// Stores a chunk in the database. False if the upload was given up meanwhile.
+pub async fn add_chunk(pool: &Pool, id: Uuid, number: i32, content: &[u8]) -> Result<bool, StoreError> {
+    // The upload's row is updated after the chunk is written, so that two chunks can be written at the same time.
     let query = sqlx::query_scalar!(
         "-- store::add_chunk
-         WITH alive AS (
-             UPDATE uploads SET chunks = $2 + 1, review_at = clock_timestamp() + interval '1 hour'
-             WHERE id = $1 AND removed_at IS NULL RETURNING id),
-         kept AS (INSERT INTO upload_chunks (upload_id, number, content) SELECT id, $2, $3 FROM alive WHERE $3::bytea IS NOT NULL)
-         SELECT id FROM alive", id, number, content);
+         WITH alive AS (SELECT id FROM uploads WHERE id = $1 AND removed_at IS NULL FOR KEY SHARE),
+         kept AS (INSERT INTO upload_chunks (upload_id, number, content)
+                  SELECT id, $2, $3 FROM alive, set_config('synchronous_commit', 'off', true) RETURNING upload_id)
+         UPDATE uploads SET chunks = greatest(chunks, $2 + 1), review_at = clock_timestamp() + interval '1 hour'
+         WHERE id = (SELECT upload_id FROM kept) RETURNING id",
+        id,
+        number,
+        content
+    );
     Ok(run!(pool, "add_chunk", query.fetch_optional)?.is_some())
 }
 
-pub async fn complete(pool: &Pool, upload: &Upload) -> Result<(), StoreError> {
-    let query = sqlx::query!(
-        "-- store::complete_upload
-         UPDATE uploads SET bytes = $2, sha256 = $3 WHERE id = $1",
-        upload.id,
-        upload.bytes.cast_signed(),
-        &upload.sha256.0
+/// Records durably that a chunk is about to be written to the bucket, so that the sweep finds it in any case. False if
+/// the upload was given up meanwhile.
+pub async fn announce_chunk(pool: &Pool, id: Uuid, number: i32) -> Result<bool, StoreError> {
+    let query = sqlx::query_scalar!(
+        "-- store::announce_chunk
+         UPDATE uploads SET chunks = greatest(chunks, $2 + 1), review_at = clock_timestamp() + interval '1 hour'
+         WHERE id = $1 AND removed_at IS NULL RETURNING id",
+        id,
+        number
     );
-    run!(pool, "complete_upload", query.execute).map(drop)
+    Ok(run!(pool, "announce_chunk", query.fetch_optional)?.is_some())
+}
+
+/// Makes the file durable, together with its last chunk unless that is in the bucket. False if the upload was given up
+/// meanwhile, or an earlier chunk is missing.
+pub async fn complete(pool: &Pool, upload: &Upload, last_chunk: Option<&[u8]>) -> Result<bool, StoreError> {
+    let query = sqlx::query_scalar!(
+        "-- store::complete_upload
+         WITH whole AS (
+             UPDATE uploads SET chunks = $2, bytes = $3, sha256 = $4, review_at = clock_timestamp() + interval '1 hour'
+             WHERE id = $1 AND removed_at IS NULL
+               AND (in_bucket OR (SELECT count(*) FROM upload_chunks WHERE upload_id = $1) = $2::integer - 1)
+             RETURNING id),
+         kept AS (INSERT INTO upload_chunks (upload_id, number, content) SELECT id, $2 - 1, $5 FROM whole WHERE $5::bytea IS NOT NULL)
+         SELECT id FROM whole",
+        upload.id,
+        upload.chunks,
+        upload.bytes.cast_signed(),
+        &upload.sha256.0,
+        last_chunk
+    );
+    Ok(run!(pool, "complete_upload", query.fetch_optional)?.is_some())
 }
 
 /// Records the name that an uploaded file had at its sender.

@@ -1,18 +1,19 @@
 //! Stores the files that come with jobs and the files that jobs keep, in chunks, in the database or in a bucket.
 //!
-//! A file is durable before its job is created or authorized. One chunk at a time is in memory. A worker checks the whole against its
-//! digest before anything is sent.
+//! A file is durable before its job is created or authorized. At most two of its chunks are in memory. A worker
+//! checks the whole against its digest before anything is sent.
 
 mod settings;
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::StreamExt as _;
-use futures::stream::BoxStream;
+use futures::stream::{self, BoxStream};
+use futures::{StreamExt as _, TryStreamExt as _};
 use sha2::Digest as _;
 use uuid::Uuid;
-use waybill_remote::{ConnectError, Endpoint, RemoteError, Session, SessionLimits};
+use waybill_remote::{Account, ConnectError, RemoteError, Session, SessionLimits};
 use waybill_rules::job::facts::Sha256;
 use waybill_rules::policy::Upload;
 use waybill_spool::{Spool, SpoolError, SpoolFile};
@@ -21,6 +22,8 @@ use waybill_store::{Pool, StoreError, uploads};
 pub use crate::settings::UploadSettings;
 
 const CHUNK_BYTES: u32 = 4 << 20;
+/// While the store writes one chunk of a built file, the next one is on its way.
+const CHUNKS_AT_ONCE: usize = 2;
 const SILENCE: Duration = Duration::from_mins(1);
 
 /// The bytes of a file on their way in or out. The stream fails if the transfer is interrupted.
@@ -51,7 +54,7 @@ pub enum UploadError {
 
 #[derive(Debug, Clone, Default)]
 pub struct Uploads {
-    bucket: Option<Endpoint>,
+    bucket: Option<Arc<Account>>,
     keep: Duration,
 }
 
@@ -60,7 +63,7 @@ impl Uploads {
         let keep =
             humantime::parse_duration(&settings.keep).ok().filter(|keep| *keep <= Duration::from_hours(24 * 3660));
         let keep = keep.ok_or("[uploads] keep must be a duration of up to ten years, such as \"7d\"")?;
-        Ok(Self { bucket: settings.endpoint().map_err(|why| format!("[uploads] {why}"))?, keep })
+        Ok(Self { bucket: settings.account().map_err(|why| format!("[uploads] {why}"))?.map(Arc::new), keep })
     }
 
     pub async fn receive(
@@ -75,35 +78,34 @@ impl Uploads {
         }
         let bucket = self.session(self.bucket.is_some()).await?;
         uploads::begin(pool, id, bucket.is_some()).await?;
-        let (mut hash, mut bytes, mut chunks, mut rest) = (sha2::Sha256::new(), 0, 0, Bytes::new());
-        loop {
-            let chunk = next_chunk(&mut content, &mut rest).await?;
-            let is_last = chunk.len() < CHUNK_BYTES as usize;
+        let (mut hash, mut bytes, mut number, mut rest) = (sha2::Sha256::new(), 0, 0, Bytes::new());
+        let last_chunk = loop {
+            let chunk = Bytes::from(next_chunk(&mut content, &mut rest).await?);
             bytes += chunk.len() as u64;
             if bytes > limit_bytes {
                 return Err(UploadError::TooLarge(limit_bytes));
             }
             hash.update(&chunk);
-            add_chunk(pool, bucket.as_ref(), id, chunks, chunk.into()).await?;
-            chunks += 1;
-            if is_last {
-                break;
+            if chunk.len() < CHUNK_BYTES as usize {
+                break chunk;
             }
-        }
+            add_chunk(pool, bucket.as_ref(), id, number, chunk).await?;
+            number += 1;
+        };
         if let Some(announced) = content.announced_bytes.filter(|announced| *announced != bytes) {
             return Err(UploadError::Cut(format!("it had {announced} bytes, and {bytes} were read")));
         }
         let upload = Upload {
             id,
             in_bucket: bucket.is_some(),
-            chunks,
+            chunks: number + 1,
             bytes,
             sha256: Sha256(hash.finalize().into()),
             removed: false,
             removed_at: None,
             name: None,
         };
-        uploads::complete(pool, &upload).await?;
+        complete(pool, bucket.as_ref(), &upload, last_chunk).await?;
         Ok(upload)
     }
 
@@ -111,22 +113,27 @@ impl Uploads {
     pub async fn store(&self, pool: &Pool, id: Uuid, file: &SpoolFile) -> Result<(), UploadError> {
         let bucket = self.session(self.bucket.is_some()).await?;
         uploads::begin(pool, id, bucket.is_some()).await?;
-        let mut chunks = 0;
-        for offset in (0..file.bytes().max(1)).step_by(CHUNK_BYTES as usize) {
-            add_chunk(pool, bucket.as_ref(), id, chunks, file.read_at(offset, CHUNK_BYTES as usize).await?).await?;
-            chunks += 1;
-        }
+        let last = i32::try_from(file.bytes().saturating_sub(1) / u64::from(CHUNK_BYTES))
+            .map_err(|_| UploadError::TooLarge(file.bytes()))?;
+        let read =
+            |number: i32| file.read_at(u64::from(number.unsigned_abs()) * u64::from(CHUNK_BYTES), CHUNK_BYTES as usize);
+        let bucket = bucket.as_ref();
+        stream::iter((0..last).map(Ok))
+            .try_for_each_concurrent(CHUNKS_AT_ONCE, |number| async move {
+                add_chunk(pool, bucket, id, number, read(number).await?).await
+            })
+            .await?;
         let upload = Upload {
             id,
             in_bucket: bucket.is_some(),
-            chunks,
+            chunks: last + 1,
             bytes: file.bytes(),
             sha256: file.sha256(),
             removed: false,
             removed_at: None,
             name: None,
         };
-        Ok(uploads::complete(pool, &upload).await?)
+        complete(pool, bucket, &upload, read(last).await?).await
     }
 
     pub async fn fetch(&self, pool: &Pool, upload: &Upload, spool: &Spool) -> Result<SpoolFile, UploadError> {
@@ -170,7 +177,7 @@ impl Uploads {
         if !is_needed {
             return Ok(None);
         }
-        Ok(Some(Session::connect(self.bucket.as_ref().ok_or(UploadError::NoBucket)?, &SessionLimits::default()).await?))
+        Ok(Some(Session::open(self.bucket.as_ref().ok_or(UploadError::NoBucket)?, &SessionLimits::default()).await?))
     }
 }
 
@@ -214,13 +221,32 @@ async fn add_chunk(
     number: i32,
     chunk: Bytes,
 ) -> Result<(), UploadError> {
-    if !uploads::add_chunk(pool, id, number, bucket.is_none().then_some(&chunk)).await? {
-        return Err(UploadError::Cut("less than 4 MiB came in an hour".to_owned()));
+    let is_alive = match bucket {
+        None => uploads::add_chunk(pool, id, number, &chunk).await?,
+        Some(_) => uploads::announce_chunk(pool, id, number).await?,
+    };
+    if !is_alive {
+        return Err(interrupted());
     }
     if let Some(bucket) = bucket {
         bucket.create(&object(id, number), chunk.into()).await.map_err(|failure| failure.error)?;
     }
     Ok(())
+}
+
+/// Stores the last chunk, and makes the file durable.
+async fn complete(pool: &Pool, bucket: Option<&Session>, upload: &Upload, last: Bytes) -> Result<(), UploadError> {
+    let is_whole = if bucket.is_some() {
+        add_chunk(pool, bucket, upload.id, upload.chunks - 1, last).await?;
+        uploads::complete(pool, upload, None).await?
+    } else {
+        uploads::complete(pool, upload, Some(&last)).await?
+    };
+    if is_whole { Ok(()) } else { Err(interrupted()) }
+}
+
+fn interrupted() -> UploadError {
+    UploadError::Cut("the database lost a part of it in a restart, or less than 4 MiB came in an hour".to_owned())
 }
 
 /// Hashes a file without storing it, for comparison with a file of `expected_bytes`. A longer file is not read to its

@@ -1,30 +1,58 @@
 //! `[uploads]` in the host's configuration.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use waybill_remote::{Endpoint, ObjectsEndpoint, SecretRef, StoreAddress};
+use waybill_remote::{Access, Account, Endpoint, RoleSource, SettingFault, WrittenBucket, WrittenProxy, WrittenSecret};
 
-/// Files that come with their jobs.
+/// The store for files that come with their jobs, and for kept files.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct UploadSettings {
     /// How long an uploaded file is kept after its delivery, so that its job can still be corrected and replaced.
     pub keep: String,
-    /// The S3 bucket that stores uploaded files, which must be the same on all hosts. Without it, they are stored in the
+    /// The S3 bucket that stores uploaded files and kept files, which must be the same on all hosts. Without it, they are stored in the
     /// database.
     pub bucket: Option<String>,
-    /// The region of the bucket for uploaded files.
+    /// The region of the bucket.
     pub region: String,
     /// The URL of the bucket's object store, if that is not Amazon S3.
     pub store: Option<String>,
-    /// The folder in the bucket under which uploaded files are stored.
+    /// The folder in the bucket under which the files are stored.
     pub prefix: String,
     /// The file that holds the bucket's access key.
     pub access_key_file: Option<PathBuf>,
     /// The file that holds the bucket's secret key.
     pub secret_key_file: Option<PathBuf>,
+    /// The environment variable that holds the bucket's access key, in place of the file.
+    pub access_key_env: Option<String>,
+    /// The environment variable that holds the bucket's secret key, in place of the file.
+    pub secret_key_env: Option<String>,
+    /// The file that holds the session token of temporary keys.
+    pub session_token_file: Option<PathBuf>,
+    /// The environment variable that holds the session token, in place of the file.
+    pub session_token_env: Option<String>,
+    /// The role that is used in place of keys: `instance`, `container` or `web_identity`.
+    pub role: Option<RoleSource>,
+    /// The file of the authorities that may have signed the store's certificate. Without it, those of the machine count.
+    pub ca_file: Option<PathBuf>,
+    /// How the store encrypts the files: `AES256`, `aws:kms` or `aws:kms:dsse`.
+    pub encryption: Option<String>,
+    /// The KMS key with which the store encrypts the files.
+    pub kms_key: Option<String>,
+    /// The ACL of new objects: `bucket-owner-full-control`, `bucket-owner-read` or `private`.
+    pub acl: Option<String>,
+    /// Whether each object is sent with its SHA-256 in a header. Without this key it is, unless `store` is set.
+    pub checksum: Option<bool>,
+    /// The content type of new objects.
+    pub content_type: Option<String>,
+    /// The proxy through which the store is reached: `socks5://[USER@]HOST:PORT` or `http://[USER@]HOST:PORT`.
+    pub proxy: Option<String>,
+    /// The file that holds the proxy's password.
+    pub proxy_password_file: Option<PathBuf>,
+    /// The environment variable that holds the proxy's password, in place of the file.
+    pub proxy_password_env: Option<String>,
 }
 
 impl Default for UploadSettings {
@@ -37,26 +65,62 @@ impl Default for UploadSettings {
             prefix: "uploads".to_owned(),
             access_key_file: None,
             secret_key_file: None,
+            access_key_env: None,
+            secret_key_env: None,
+            session_token_file: None,
+            session_token_env: None,
+            role: None,
+            ca_file: None,
+            encryption: None,
+            kms_key: None,
+            acl: None,
+            checksum: None,
+            content_type: None,
+            proxy: None,
+            proxy_password_file: None,
+            proxy_password_env: None,
         }
     }
 }
 
 impl UploadSettings {
-    pub(crate) fn endpoint(&self) -> Result<Option<Endpoint>, String> {
-        let (bucket, access, secret) = match (&self.bucket, &self.access_key_file, &self.secret_key_file) {
-            (None, None, None) if self.store.is_none() => return Ok(None),
-            (Some(bucket), Some(access), Some(secret)) => (bucket.clone(), access.clone(), secret.clone()),
-            _ => return Err("needs all of bucket, access_key_file and secret_key_file, or none".to_owned()),
+    /// The bucket and how it is reached, or `None` if the files are stored in the database.
+    pub(crate) fn account(&self) -> Result<Option<Account>, String> {
+        let Some(bucket) = &self.bucket else {
+            let (keep, region, prefix) = (self.keep.clone(), self.region.clone(), self.prefix.clone());
+            return if *self == (Self { keep, region, prefix, ..Self::default() }) {
+                Ok(None)
+            } else {
+                Err("has keys for a bucket, but `bucket` is missing; set it, or remove those keys".to_owned())
+            };
         };
-        let store = self.store.as_deref().map(StoreAddress::parse).transpose().map_err(|why| format!("store {why}"))?;
-        Ok(Some(Endpoint::Objects(ObjectsEndpoint {
-            address: store.unwrap_or_else(|| StoreAddress::of_region(&self.region)),
-            region: self.region.clone(),
+        self.account_at(bucket).map(Some).map_err(|fault| fault.what)
+    }
+
+    fn account_at(&self, bucket: &str) -> Result<Account, SettingFault> {
+        let bucket = WrittenBucket {
             bucket,
-            prefix: self.prefix.trim_matches('/').to_owned(),
-            access_key: SecretRef::StoreKeyFile(access),
-            secret_key: SecretRef::StoreKeyFile(secret),
-            ca_file: None,
-        })))
+            region: Some(&self.region),
+            prefix: self.prefix.trim_matches('/'),
+            store: self.store.as_deref(),
+            access_key: WrittenSecret::new(self.access_key_file.as_deref(), self.access_key_env.as_deref()),
+            secret_key: WrittenSecret::new(self.secret_key_file.as_deref(), self.secret_key_env.as_deref()),
+            session_token: WrittenSecret::new(self.session_token_file.as_deref(), self.session_token_env.as_deref()),
+            role: self.role,
+            ca_file: self.ca_file.as_deref(),
+            checksum: self.checksum,
+            acl: self.acl.as_deref(),
+            encryption: self.encryption.as_deref(),
+            kms_key: self.kms_key.as_deref(),
+            content_type: self.content_type.as_deref(),
+        };
+        let password = WrittenSecret::new(self.proxy_password_file.as_deref(), self.proxy_password_env.as_deref());
+        let working_directory = Path::new("");
+        let access = Access {
+            bucket: bucket.options(working_directory)?,
+            proxy: WrittenProxy { address: self.proxy.as_deref(), password }.read(working_directory)?,
+            ..Access::default()
+        };
+        Ok(Account { access, ..Account::plain(&Endpoint::Objects(bucket.endpoint(working_directory)?)) })
     }
 }

@@ -1,9 +1,9 @@
 //! Reads a destination's endpoint: an SFTP server, a directory on this machine, or an object store.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use serde::Serialize;
-use waybill_remote::{DirectoryEndpoint, Endpoint, ObjectsEndpoint, SecretRef, SftpEndpoint, StoreAddress};
+use waybill_remote::{DirectoryEndpoint, Endpoint, ObjectsEndpoint, SftpEndpoint};
 use waybill_rules::job::names::check_name;
 
 use crate::destinations::ssh_account;
@@ -35,9 +35,6 @@ impl Kind {
         }
     }
 }
-
-/// The default region of a store that is not Amazon's.
-const ONLY_REGION: &str = "us-east-1";
 
 /// Reads and checks the endpoint. Relative paths of secrets start at the bundle's directory.
 pub(crate) fn endpoint(
@@ -149,52 +146,17 @@ fn objects(written: &WrittenDestination, at: &Position<'_>, bundle: &Path) -> Re
     let plain = |text: &str| {
         !text.is_empty() && text.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '.' | '-' | '_'))
     };
-    let bucket = written.bucket.clone().unwrap_or_default();
-    if !plain(&bucket) || bucket.len() > 63 {
+    let keys = written.bucket_keys();
+    if !plain(keys.bucket) || keys.bucket.len() > 63 {
         return Err(at.fault(&["bucket"], "`bucket` must be just the bucket's name: letters, digits, `.`, `-` and `_`"));
     }
-    let region = match (&written.region, &written.store) {
-        (Some(region), _) if plain(region) => region.clone(),
-        (Some(_), _) => {
-            return Err(at.fault(&["region"], "`region` must be the name of a region, such as eu-central-1"));
-        }
-        (None, Some(_)) => ONLY_REGION.to_owned(),
-        (None, None) => {
-            return Err(at.fault(
-                &["bucket"],
-                "`region` is missing: set the bucket's AWS region, or `store` for another provider",
-            ));
-        }
-    };
-    let address = match &written.store {
-        None => StoreAddress::of_region(&region),
-        Some(store) => StoreAddress::parse(store).map_err(|what| at.fault(&["store"], format!("`store` {what}")))?,
-    };
-    let prefix = written.prefix.as_deref().unwrap_or_default();
-    let prefix = prefix.strip_suffix('/').unwrap_or(prefix).to_owned();
-    if !prefix.is_empty() && check_name(&prefix).is_err() {
+    if keys.region.is_some_and(|region| !plain(region)) {
+        return Err(at.fault(&["region"], "`region` must be the name of a region, such as eu-central-1"));
+    }
+    if !keys.prefix.is_empty() && check_name(keys.prefix).is_err() {
         return Err(at.fault(&["prefix"], "`prefix` must be a folder within the bucket, without a `/` before it"));
     }
-    let key = |name: &str, file: &Option<PathBuf>, variable: &Option<String>| match (file, variable) {
-        // With a role, the keys are never read.
-        (None, None) if written.role.is_some() => Ok(SecretRef::StoreKeyEnv(String::new())),
-        _ if written.role.is_some() => Err(at.fault(&["role"], "keep either `role` or the keys")),
-        (Some(path), None) => Ok(SecretRef::StoreKeyFile(bundle.join(path))),
-        (None, Some(variable)) => Ok(SecretRef::StoreKeyEnv(variable.clone())),
-        (None, None) => {
-            Err(at.fault(&["bucket"], format!("the {name} key is missing: set {name}_key_file or {name}_key_env")))
-        }
-        (Some(_), Some(_)) => Err(
-            at.fault(&["bucket"], format!("there are two {name} keys: keep either {name}_key_file or {name}_key_env"))
-        ),
-    };
-    let access_key = key("access", &written.access_key_file, &written.access_key_env)?;
-    let secret_key = key("secret", &written.secret_key_file, &written.secret_key_env)?;
-    if written.ca_file.is_some() && !address.secure {
-        return Err(at.fault(&["ca_file"], "`ca_file` is only for a store with an `https://` address; remove it"));
-    }
-    let ca_file = written.ca_file.as_ref().map(|path| bundle.join(path));
-    Ok(ObjectsEndpoint { address, region, bucket, prefix, access_key, secret_key, ca_file })
+    keys.endpoint(bundle).map_err(|fault| at.locate(fault))
 }
 
 /// The endpoint's part of the digests. Secrets and the CA file are left out, so that rotating them changes no digest.

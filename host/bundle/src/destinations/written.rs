@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use serde::Deserialize;
 use uuid::Uuid;
-use waybill_remote::{PasswordMethod, SecretRef};
+use waybill_remote::{PasswordMethod, SecretRef, SettingFault, WrittenBucket, WrittenSecret};
 use waybill_rules::expected::ExpectedFiles;
 use waybill_rules::job::delivery_key::KeyPattern;
 use waybill_rules::policy::DestinationRules;
@@ -125,11 +125,12 @@ impl Position<'_> {
         variable: Option<&str>,
         bundle: &Path,
     ) -> Result<Option<SecretRef>, DocumentError> {
-        self.secret(
-            name,
-            file.map(|file| SecretRef::PasswordFile(bundle.join(file))),
-            variable.map(|name| SecretRef::PasswordEnv(name.to_owned())),
-        )
+        WrittenSecret::new(file, variable).password(name, bundle).map_err(|fault| self.locate(fault))
+    }
+
+    /// Gives a fault the line of its key.
+    pub(crate) fn locate(&self, SettingFault { key, what }: SettingFault) -> DocumentError {
+        self.fault(&[&key], what)
     }
 
     pub(crate) fn fault(&self, path: &[&str], what: impl Into<String>) -> DocumentError {
@@ -187,6 +188,26 @@ impl WrittenDestination {
             known_hosts_file: self.known_hosts_file.clone(),
             old_algorithms: self.old_algorithms.clone(),
             password_method: self.password_method,
+        }
+    }
+
+    pub fn bucket_keys(&self) -> WrittenBucket<'_> {
+        let prefix = self.prefix.as_deref().unwrap_or_default();
+        WrittenBucket {
+            bucket: self.bucket.as_deref().unwrap_or_default(),
+            region: self.region.as_deref(),
+            prefix: prefix.strip_suffix('/').unwrap_or(prefix),
+            store: self.store.as_deref(),
+            access_key: WrittenSecret::new(self.access_key_file.as_deref(), self.access_key_env.as_deref()),
+            secret_key: WrittenSecret::new(self.secret_key_file.as_deref(), self.secret_key_env.as_deref()),
+            session_token: WrittenSecret::new(self.session_token_file.as_deref(), self.session_token_env.as_deref()),
+            role: self.role,
+            ca_file: self.ca_file.as_deref(),
+            checksum: self.checksum,
+            acl: self.acl.as_deref(),
+            encryption: self.encryption.as_deref(),
+            kms_key: self.kms_key.as_deref(),
+            content_type: self.content_type.as_deref(),
         }
     }
 

@@ -1,10 +1,12 @@
 //! Finished files.
 
-use waybill_tests::object_store::{BUCKET, ObjectStore};
+use waybill_tests::certificates::Authority;
+use waybill_tests::object_store::{ACCESS_KEY, BUCKET, Fault, Manners, ObjectStore, SECRET_KEY};
 use waybill_tests::sftp_partner::{DECIDED, KEEPS};
 use waybill_tests::{ApiHost, SftpPartner, wait};
 
 const NINE_MB: &str = "/usr/bin/head -c 9000000 /dev/urandom >file";
+const NINE_MB_OF_ROWS: &str = "SELECT repeat(md5(n::text), 1000) AS text FROM generate_series(1, 280) AS n";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_file_posted_by_curl_arrives_unchanged_and_a_cut_or_large_one_makes_no_job() -> anyhow::Result<()> {
@@ -40,6 +42,68 @@ async fn a_file_posted_by_curl_arrives_unchanged_and_a_cut_or_large_one_makes_no
     assert_eq!(api_host.count("export_jobs"), 2);
     api_host.ok(&format!("waybill job correct {job} --from completed --to failed {DECIDED}"));
     api_host.run(&format!("waybill job replace {job} --reason lost --file-removed")).says(4, &["no longer kept"]);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_job_waits_for_the_bucket_of_its_kept_file_which_has_a_destinations_options() -> anyhow::Result<()> {
+    let authority = Authority::new("our authority")?;
+    let store = ObjectStore::start_secure(authority.signed(&["localhost"])?.serving()?).await?;
+    let acme = SftpPartner::new(&[KEEPS]).await?;
+    std::fs::write(acme.path("ca.pem"), authority.pem())?;
+    let keys = "access_key_env = 'STORE_ACCESS', secret_key_env = 'STORE_SECRET', session_token_env = 'STORE_TOKEN'";
+    let options = format!("store = '{}', {keys}, ca_file = 'ca.pem', kms_key = 'ours'", store.url());
+    acme.edit("waybill.toml", "plugins =", &format!("uploads = {{ {options} }}\nplugins ="));
+    acme.run("waybill job list").says(1, &["[uploads]", "`bucket` is missing"]);
+    acme.edit("waybill.toml", "uploads = {", &format!("uploads = {{ bucket = '{BUCKET}', role = 'instance',"));
+    acme.run("waybill job list").says(1, &["[uploads] keep either `role` or"]);
+    acme.edit("waybill.toml", " role = 'instance',", "");
+    acme.edit("waybill.toml", "worker = {", "worker = { max_attempts = 1,");
+    acme.rule("acme", "keep_files = '1h'");
+    acme.set_query(NINE_MB_OF_ROWS);
+    store.set_manners(Manners { has_bucket: false, ..Manners::default() });
+    let secrets = format!("STORE_ACCESS={ACCESS_KEY} STORE_SECRET={SECRET_KEY} STORE_TOKEN=temporary");
+    let host = acme.start(&format!("{secrets} exec waybill serve"))?;
+    host.logs("the bundle is served").await?;
+
+    let job = acme.create("a");
+    acme.tells(&job, "the store for kept files failed").await?;
+    let claims = "export_attempt_events WHERE kind = 'Claimed'";
+    wait::until("a second attempt", async || Ok((acme.count(claims) > 1).then_some(()))).await?;
+    assert_eq!(acme.publishes("a"), 0);
+    // The bucket is back, and then fails once more in the middle of the file.
+    store.once("PUT", "000001", Fault::Answer(503));
+    store.set_manners(Manners::default());
+    acme.becomes(&job, "Completed").await?;
+
+    let upload = acme.ok("psql $DB -Atc 'SELECT upload_id FROM kept_files'").stdout;
+    let chunk = |number| store.content(&format!("uploads/{}/00000{number}", upload.trim())).unwrap();
+    assert!([0, 1, 2].map(chunk).concat() == acme.server.read("/a.csv").unwrap());
+    assert_eq!(acme.count("upload_chunks"), 0);
+    let headers = store.asked("PUT", "000002").pop().unwrap().headers;
+    assert_eq!(headers["x-amz-security-token"], "temporary");
+    assert_eq!(headers["x-amz-server-side-encryption-aws-kms-key-id"], "ours");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_file_whose_chunk_the_database_has_lost_does_not_count_as_kept() -> anyhow::Result<()> {
+    let acme = SftpPartner::new(&[KEEPS]).await?;
+    acme.rule("acme", "keep_files = '1h'");
+    acme.set_query(NINE_MB_OF_ROWS);
+    // Like a crash of the database, this loses a chunk whose commit was confirmed.
+    let lose = "CREATE FUNCTION lose() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER
+                    AS $$ BEGIN DELETE FROM upload_chunks WHERE number = 1; RETURN NULL; END $$;
+                CREATE TRIGGER lose AFTER INSERT ON upload_chunks FOR EACH ROW EXECUTE FUNCTION lose()";
+    acme.ok(&format!("psql $DB -c '{lose}'"));
+    let _host = acme.host().await?;
+    let job = acme.create("a");
+    acme.tells(&job, "the database lost a part of it").await?;
+    assert_eq!((acme.publishes("a"), acme.count("kept_files")), (0, 0));
+    acme.ok("psql $DB -c 'DROP FUNCTION lose CASCADE'");
+    acme.becomes(&job, "Completed").await?;
+    let joined = "SELECT sha256(string_agg(content, '' ORDER BY number)) FROM upload_chunks WHERE upload_id = id";
+    assert_eq!(acme.count(&format!("uploads JOIN kept_files ON upload_id = id WHERE sha256 = ({joined})")), 1);
     Ok(())
 }
 
