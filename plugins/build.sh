@@ -8,7 +8,7 @@
 # GUEST_COMPILER=rustup or GUEST_COMPILER=debian takes only that one.
 set -eu
 
-builders="csv-builder fixed-width-builder json-lines-builder xml-builder template-builder file-builder"
+builders="csv-builder fixed-width-builder json-lines-builder xml-builder xlsx-builder template-builder file-builder"
 destinations="sftp-destination"
 test_builders="misbehaving-builder earlier-builder"
 test_destinations="misbehaving-destination earlier-destination"

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// What the plugins are made from, relative to the repository.
-const SOURCES: [&str; 11] = [
+const SOURCES: [&str; 12] = [
     "Cargo.lock",
     "wit",
     "plugins/build.sh",
@@ -15,6 +15,7 @@ const SOURCES: [&str; 11] = [
     "plugins/fixed-width-builder",
     "plugins/json-lines-builder",
     "plugins/xml-builder",
+    "plugins/xlsx-builder",
     "plugins/template-builder",
     "plugins/file-builder",
     "plugins/sftp-destination",

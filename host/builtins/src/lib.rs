@@ -26,11 +26,12 @@ macro_rules! builtin {
 
 const CSV: Builtin = builtin!("csv", "builder", "CSV, with any delimiter and encoding");
 
-pub static ALL: [Builtin; 8] = [
+pub static ALL: [Builtin; 9] = [
     CSV,
     builtin!("fixed-width", "builder", "fixed-width records, with header and trailer"),
     builtin!("json-lines", "builder", "one JSON object a line"),
     builtin!("xml", "builder", "XML with one element a row"),
+    builtin!("xlsx", "builder", "an Excel workbook with one sheet of typed cells"),
     builtin!("template", "builder", "nested XML and JSON, or several kinds of records, from a template"),
     builtin!("file", "builder", "only finished files, which come with their jobs"),
     Builtin { name: "openpgp", description: "CSV that must be encrypted with OpenPGP", ..CSV },

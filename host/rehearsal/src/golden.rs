@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 use std::fmt::Write as _;
-use std::io::Read as _;
+use std::io::{Cursor, Read as _};
 use std::path::Path;
 
 use flate2::read::MultiGzDecoder;
@@ -41,8 +41,14 @@ pub(super) fn compare(
         return Ok(Check::good(check, format!("{shown} was {done} before you commit it")));
     }
     match std::fs::read(golden) {
-        Ok(expected) if expected == *made => Ok(Check::good(check, format!("{what} matches {shown}"))),
         Ok(expected) => {
+            let (expected, made) = match listing(&expected).zip(listing(&made)) {
+                Some((expected, made)) => (expected, Cow::Owned(made)),
+                None => (expected, made),
+            };
+            if expected == *made {
+                return Ok(Check::good(check, format!("{what} matches {shown}")));
+            }
             let differ = difference(&expected, &made);
             Ok(Check::bad(
                 check,
@@ -85,6 +91,23 @@ fn readable(made: &[u8]) -> Result<Cow<'_, [u8]>, String> {
         Ok(_) => Ok(Cow::Owned(inside)),
         Err(error) => Err(format!("looks like gzip but cannot be decompressed: {error}")),
     }
+}
+
+/// The names and contents of the entries, if the file is a ZIP archive such as a workbook. Two archives are compared by
+/// this, because another version of the compressor makes other bytes of the same content.
+fn listing(file: &[u8]) -> Option<Vec<u8>> {
+    let mut archive = zip::ZipArchive::new(Cursor::new(file)).ok().filter(|_| file.starts_with(b"PK"))?;
+    let mut listing = Vec::new();
+    for index in 0..archive.len() {
+        let entry = archive.by_index(index).ok()?;
+        listing.extend([entry.name_raw(), b"\n"].concat());
+        entry.take(MOST_UNPACKED).read_to_end(&mut listing).ok()?;
+        if listing.len() as u64 > MOST_UNPACKED {
+            return None;
+        }
+        listing.push(b'\n');
+    }
+    Some(listing)
 }
 
 /// Where two files differ, and what stands there.

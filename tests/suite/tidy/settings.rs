@@ -5,11 +5,12 @@ use std::path::Path;
 
 use waybill_rules::job::verdict::{NotDeliveredProof, Proof, WhyUnknown};
 
-const SOURCES: [&str; 8] = [
+const SOURCES: [&str; 9] = [
     "csv-builder/src/options.rs",
     "fixed-width-builder/src/options.rs",
     "json-lines-builder/src/options.rs",
     "xml-builder/src/options.rs",
+    "xlsx-builder/src/options.rs",
     "template-builder/src/lib.rs",
     "sftp-destination/src/lib.rs",
     "sftp-destination/src/names.rs",

@@ -17,7 +17,7 @@ use crate::manifest::Manifest;
 use crate::manifest::component_file::ComponentFile;
 
 /// The built-in builders that open exactly one query, and give it nothing but the job's scope.
-pub const SINGLE_QUERY_BUILDERS: [&str; 5] = ["csv", "xml", "json-lines", "fixed-width", "openpgp"];
+pub const SINGLE_QUERY_BUILDERS: [&str; 6] = ["csv", "xml", "xlsx", "json-lines", "fixed-width", "openpgp"];
 
 /// A longer value is cut, and followed by its digest.
 const LONGEST_VALUE: usize = 120;

@@ -4,8 +4,11 @@ use waybill_tests::installation::CSV;
 use waybill_tests::sftp_partner::KEEPS;
 use waybill_tests::{CommandOutput, SftpPartner};
 
+use super::openpgp::{gpg, seal};
+
 const MANIFEST: &str = "partners/acme/partner.toml";
 const DESTINATIONS: &str = "partners/acme/destinations.toml";
+const PASSWORD: &str = "canary 7e41";
 
 /// Runs 7-Zip, whose program has another name in newer versions of Debian.
 #[track_caller]
@@ -44,5 +47,51 @@ async fn an_archive_has_the_files_name_and_local_time_and_is_the_same_when_built
     acme.delivered("b --file file").await?;
     fetch(&acme, "/größe-b.csv.zip")?;
     seven_zip(&acme, "x -so got >inner; cmp inner file").says(0, &[]);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn with_a_zip_password_nothing_leaves_in_clear_text_and_the_password_is_never_shown() -> anyhow::Result<()> {
+    let acme = SftpPartner::new(&[KEEPS]).await?;
+    acme.edit(MANIFEST, "{key}.csv", "{key}.zip");
+    acme.edit(DESTINATIONS, "[[destination]]", "[[destination]]\nzip_password_file = '../../zip.pass'");
+    acme.rule("acme", "keep_files = '1h'");
+    acme.ok("umask 077; echo >zip.pass; /usr/bin/head -c 300000 /dev/urandom >file");
+    let host = acme.serve(&["acme"]).await?;
+    let job = acme.create("a");
+    acme.tells(&job, "add the setting compress = \"zip\"").await?;
+    acme.until("waybill doctor", "the ZIP password of acme").await?;
+    host.stop();
+
+    acme.edit(MANIFEST, "[options]", "[options]\ncompress = 'zip'\nzip_entry = '{name}.csv'");
+    acme.edit(MANIFEST, "revision = 1", "revision = 2");
+    acme.edit("partners/acme/tests/first.toml", "K-1.csv", "K-1.zip");
+    acme.ok("waybill plugin test partners/acme --fault plain");
+    acme.run("waybill partner check acme").says(4, &["for the ZIP archive", "it is empty"]);
+    let host = acme.serve(&["acme"]).await?;
+    acme.ok("waybill destination resume acme");
+    acme.tells(&job, "it is empty").await?;
+    assert_eq!(acme.server.read("/a.zip"), None);
+
+    acme.run(&format!("echo '{PASSWORD}' >zip.pass; waybill partner check acme; waybill destination resume acme"))
+        .says(0, &["AES-256"]);
+    acme.becomes(&job, "Completed").await?;
+    fetch(&acme, "/a.zip")?;
+    seven_zip(&acme, "l -slt got").says(0, &["Path = a.csv\n", "Method = AES-256 Deflate"]);
+    seven_zip(&acme, "t -pother got").says(2, &["Wrong password"]);
+    assert_eq!(seven_zip(&acme, &format!("x -so -p'{PASSWORD}' got")).says(0, &[]).stdout, CSV);
+    assert_eq!(acme.count("kept_files WHERE is_encrypted AND clear_upload_id IS NULL"), 1);
+    let shown = acme.ok("waybill destination show acme; waybill audit; pg_dump $DB").says(0, &["ZIP password"]);
+    assert!(!(shown.said + &host.log()).contains(PASSWORD));
+    host.stop();
+
+    seal(&acme);
+    acme.edit(MANIFEST, "{key}.zip", "{key}.zip.pgp");
+    acme.edit(MANIFEST, "revision = 2", "revision = 3");
+    let _host = acme.serve(&["acme"]).await?;
+    acme.delivered("b --file file").await?;
+    fetch(&acme, "/b.zip.pgp")?;
+    gpg(&acme, "gpg --use-embedded-filename got").says(0, &["Good signature"]);
+    seven_zip(&acme, &format!("x -p'{PASSWORD}' b.zip; cmp b.csv file")).says(0, &[]);
     Ok(())
 }

@@ -7,3 +7,4 @@ mod members;
 pub mod openpgp;
 mod sources;
 mod templates;
+mod workbooks;

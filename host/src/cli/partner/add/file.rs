@@ -7,18 +7,19 @@ use super::prompt::{Prompt, any_text, yes_or_no};
 use crate::cli::arguments::{UsageError, pair};
 
 /// The built-in builders, each with the ending of its files.
-const FORMATS: [(&str, &str); 6] = [
+const FORMATS: [(&str, &str); 7] = [
     ("csv", "csv"),
     ("fixed-width", "txt"),
     ("json-lines", "jsonl"),
     ("xml", "xml"),
+    ("xlsx", "xlsx"),
     ("openpgp", "csv"),
     ("file", "dat"),
 ];
 
 #[derive(Debug, clap::Args)]
 pub(super) struct FileOptions {
-    /// csv (the default), fixed-width, json-lines, xml, openpgp, or file.
+    /// csv (the default), fixed-width, json-lines, xml, xlsx, openpgp, or file.
     ///
     /// With `file`, there is no query, and each job brings a finished file.
     #[arg(long, value_parser = FORMATS.map(|(name, _)| name), hide_possible_values = true)]
@@ -66,7 +67,7 @@ impl FileOptions {
     }
 
     pub fn ask_for_format(&mut self, prompt: Prompt) -> anyhow::Result<()> {
-        let question = "Which format? (csv, fixed-width, json-lines, xml, or `file` for finished files) [csv]";
+        let question = "Which format? (csv, fixed-width, json-lines, xml, xlsx, or `file` for finished files) [csv]";
         let parse = |text: &str| match FORMATS.iter().find(|(name, _)| name.eq_ignore_ascii_case(text)) {
             Some((name, _)) => Ok((*name).to_owned()),
             None => Err("write one of those words".to_owned()),
