@@ -421,6 +421,8 @@ BEGIN
     FROM (SELECT one FROM public.export_jobs AS one WHERE tenant_id = tenant AND delivery_key = key ORDER BY created_at DESC LIMIT 1) AS latest
     JOIN public.kept_files AS kept ON kept.job_id = (one).id
     WHERE (SELECT removed_at FROM public.uploads WHERE id = kept.upload_id) IS NULL
+      -- A replacement has the scope of the original, and the job before it may have been edited.
+      AND (one).scope = (SELECT scope FROM public.export_jobs WHERE id = coalesce((one).replaces_job_id, (one).id))
       -- The file or its name may be what failed. A set and a resend have no other file to send.
       AND ((one).failure_reason IS DISTINCT FROM 'BuildFailed' OR (one).resends IS NOT NULL OR public.set_of(one) IS NOT NULL);
 END $$;

@@ -9,6 +9,7 @@ mod hosts;
 mod http;
 mod input;
 mod job_commands;
+mod kept_files;
 mod outcomes;
 mod owed;
 mod partners;

@@ -3,6 +3,7 @@
 use waybill_bundle::Manifest;
 use waybill_remote::{RemoteError, Session, SessionLimits};
 use waybill_rules::job::contract::Acknowledgment;
+use waybill_rules::job::facts::Found;
 use waybill_rules::job::model::Job;
 use waybill_rules::job::names::{NamePattern, Parts};
 use waybill_store::{self as store, Pool};
@@ -62,7 +63,7 @@ pub(super) async fn try_close(pool: &Pool, pending: &PendingDecision) -> Result<
 
 /// Lists the files and acknowledgments at the partner whose names fit the job's key. An ordinary look needs a recorded
 /// final name, which a held job may lack, so this logs in by itself. It writes nothing, neither here nor at the partner.
-pub async fn look_for_held(bundles: &Bundles, job: &Job) -> Result<NamesFound, OperationError> {
+pub async fn look_for_held(pool: &Pool, bundles: &Bundles, job: &Job) -> Result<NamesFound, OperationError> {
     let served = bundles.all.iter().filter(|bundle| bundle.problems.is_empty()).find_map(|bundle| {
         bundle.manifest.as_ref().zip(bundle.destinations.iter().find(|one| one.id == job.destination))
     });
@@ -77,12 +78,26 @@ pub async fn look_for_held(bundles: &Bundles, job: &Job) -> Result<NamesFound, O
             Message::new(format!("The partner's server could not be checked: {why}")),
         )
     };
+    let conditions = store::job_conditions(pool, job.id).await?;
+    let is_only_user = conditions.resends.is_none() && !manifest.contract.names_reused;
     let session = Session::open(&destination.account(), &SessionLimits::default())
         .await
         .map_err(|error| failed(error.to_string()))?;
-    let found = list(&session, manifest, &job.delivery_key).await;
+    let found = match conditions.fixed_file() {
+        Some(kept) => observe(&session, &kept.name, is_only_user).await,
+        None => list(&session, manifest, &job.delivery_key).await,
+    };
     session.close().await;
     found.map_err(|error| failed(error.to_string()))
+}
+
+/// A job that sends a kept file knows its name. Another delivery may have used that name too, such as the one that a
+/// resend repeats.
+async fn observe(session: &Session, name: &str, is_only_user: bool) -> Result<NamesFound, RemoteError> {
+    let is_there = matches!(session.stat(name).await?, Found::Present(_));
+    let found = Vec::from_iter(is_there.then(|| name.to_owned()));
+    let (of_the_key, of_any_key) = if is_only_user { (found, Vec::new()) } else { (Vec::new(), found) };
+    Ok(NamesFound { of_the_key, of_any_key, names_show_the_key: is_only_user })
 }
 
 async fn list(session: &Session, manifest: &Manifest, key: &str) -> Result<NamesFound, RemoteError> {

@@ -87,8 +87,12 @@ impl Api {
         self.insist(&format!("GET {path}"), &Value::Null).await
     }
 
-    /// Newest first.
+    /// The jobs that send single files, newest first.
     pub async fn jobs(&self, filter: &str) -> anyhow::Result<Vec<Value>> {
+        Ok(self.all_jobs(filter).await?.into_iter().filter(|job| job["destination_name"] != history::SETS).collect())
+    }
+
+    pub async fn all_jobs(&self, filter: &str) -> anyhow::Result<Vec<Value>> {
         let (mut all, mut cursor) = (Vec::new(), String::new());
         loop {
             let mut page = self.get(&format!("jobs?limit=100&{filter}{cursor}")).await?;

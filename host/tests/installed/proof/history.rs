@@ -110,6 +110,8 @@ CREATE TRIGGER observe AFTER UPDATE OF delivery_authorized_at ON export_jobs FOR
 
 /// The end of the key of a job that sends a finished file.
 pub const UPLOADED: &str = "-uploaded";
+/// The destination that gets sets of files, and the beginning of their keys.
+pub const SETS: &str = "sets";
 /// Where `waybill purge` writes what it removes.
 pub const PURGED: &str = "purged";
 

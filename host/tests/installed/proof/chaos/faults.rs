@@ -11,6 +11,7 @@ use waybill_tests::{Process, SftpPartner, SmallDisk, failover};
 
 use super::world::{DESTINATIONS, World};
 use super::{operator, schedule};
+use crate::proof::history::SETS;
 use crate::proof::lane::PAST_THE_LEASE;
 
 const A_WHILE: Duration = Duration::from_secs(2);
@@ -205,7 +206,7 @@ fn serve(number: usize) -> String {
 
 async fn host(acme: &SftpPartner, number: usize) -> anyhow::Result<Process> {
     let host = acme.start(&serve(number))?;
-    for name in DESTINATIONS {
+    for name in DESTINATIONS.into_iter().chain([SETS]) {
         host.logs(&format!("the bundle is served bundle=\"{name}\"")).await?;
     }
     Ok(host)

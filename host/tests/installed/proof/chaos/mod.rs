@@ -8,6 +8,7 @@ mod operator;
 mod partner;
 mod resources;
 mod schedule;
+mod sets;
 mod world;
 
 use std::time::{Duration, Instant};
@@ -69,7 +70,8 @@ async fn run(world: &World, machines: &mut Machines, seed: u64, minutes: u64) ->
     let clients = futures::future::try_join_all(
         (0..3).map(|host| clients::run(world, host, StdRng::seed_from_u64(seed << 8 | host as u64))),
     );
-    tokio::try_join!(Box::pin(faults), clients)?;
+    let sets = world.sets.run(world, StdRng::seed_from_u64(seed << 8 | 3));
+    tokio::try_join!(Box::pin(faults), clients, Box::pin(sets))?;
 
     let scheduled = first_run..now();
     world.schedule.end_after(world, scheduled.end).await?;
@@ -108,6 +110,8 @@ async fn run(world: &World, machines: &mut Machines, seed: u64, minutes: u64) ->
         "too little was delivered to judge"
     );
     settled?;
+    world.sets.settle(world).await?;
+    world.sets.check(world).await?;
     println!("before: {before:?}\nafter:  {:?}\nclean", Resources::at_rest(world, machines, Some(&before)).await?);
     Ok(())
 }

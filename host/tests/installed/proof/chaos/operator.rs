@@ -79,6 +79,7 @@ pub async fn accept_loss(world: &World) -> anyhow::Result<()> {
         anyhow::ensure!(!world.partner.has(text(&job["delivery_key"]))?, "it could not be closed: {job}");
     }
     world.api.insist("POST database/acceptances", &json!({ "all": true, "lost": "some seconds" })).await?;
+    world.sets.commits_were_lost();
     schedule::resume(world).await?;
     world.give_standing_orders().await?;
     let counter = world.api.get(&format!("destinations/{}/serial", DESTINATIONS[2])).await?;

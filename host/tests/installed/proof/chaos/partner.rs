@@ -14,7 +14,7 @@ use crate::proof::history::{PartnerLog, Period, Publish, seconds, sha256, stem};
 /// It notes each new file, and takes away those of `collects`.
 const IMPORTER: &str = r"exec /usr/bin/inotifywait -m -e create,moved_to --format %f inbox > >(
     while read -r name; do
-        case $name in *.csv) echo $name >>arrived.log ;; esac
+        case $name in *.csv) echo $name >>arrived.log ;; *.dat) echo $name >>arrived-sets.log ;; esac
         case $name in collects-*) /usr/bin/ln inbox/$name inbox/taken/$name --backup=numbered; rm inbox/$name ;; esac
     done)";
 

@@ -12,6 +12,7 @@ use waybill_tests::nats::NatsServer;
 use super::faults::Machines;
 use super::partner::Partner;
 use super::schedule::{self, Schedule};
+use super::sets::Sets;
 use crate::proof::api::{Answer, Api, decision, text};
 use crate::proof::history::{self, COLLECTS, KEEPS, Notes, PURGED, UPLOADED, now, rfc_3339};
 
@@ -21,6 +22,7 @@ pub struct World {
     pub api: Api,
     pub partner: Partner,
     pub schedule: Schedule,
+    pub sets: Sets,
     pub notes: RefCell<Notes>,
     /// Each begins with its destination.
     pub keys: RefCell<Vec<String>>,
@@ -45,6 +47,10 @@ impl World {
         }
         let login = format!("{} {KEEPS}", partner.login);
         history::add_partner_with_query(&acme, schedule::DESTINATION, &login, schedule::QUERY);
+        Sets::add_partner(&acme, &partner.login);
+        for name in &DESTINATIONS[..2] {
+            acme.edit(&format!("partners/{name}/destinations.toml"), "scope = [", "keep_files = '2s'\nscope = [");
+        }
         let schedule = Schedule::of(&acme)?;
         acme.edit("partners/ordered/destinations.toml", "scope = [", "serial = { first = 1 }\nscope = [");
         acme.edit("partners/ordered/partner.toml", "final = \"{key}", "final = \"{key}.*");
@@ -61,9 +67,22 @@ impl World {
         let hosts = (0..3).map(|host| listen(&acme, &format!("host{host}.toml"), "corrections = true"));
         let api = Api::new(hosts.collect::<anyhow::Result<_>>()?)?;
         let machines = Machines::start(&acme, postgres, nats).await?;
+        let sets = Sets::new(&acme, &api)?;
         let (notes, keys, cancellations, orphans, clients, creating, is_over) = Default::default();
-        let world =
-            Self { api, partner, schedule, notes, keys, cancellations, orphans, clients, creating, is_over, acme };
+        let world = Self {
+            api,
+            partner,
+            schedule,
+            sets,
+            notes,
+            keys,
+            cancellations,
+            orphans,
+            clients,
+            creating,
+            is_over,
+            acme,
+        };
         world.give_standing_orders().await.map(|()| (world, machines))
     }
 

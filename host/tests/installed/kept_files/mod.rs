@@ -1,0 +1,5 @@
+//! Built files that are stored: how long they stay, and what can be sent from them.
+
+mod resends;
+mod retention;
+mod set_faults;

@@ -1,0 +1,141 @@
+//! Resends, replacements and approvals send the bytes that were built first, whatever the source holds by now.
+
+use serde_json::Value;
+use waybill_tests::SftpPartner;
+use waybill_tests::sftp_partner::{DECIDED, KEEPS, REUSED};
+
+pub(super) const ONE_ROW: &[u8] = b"n\r\n1\r\n";
+
+/// A partner whose rows come from the table `source.rows`, which has one row.
+pub(super) async fn with_table(contract: &[&str], rules: &str) -> anyhow::Result<SftpPartner> {
+    let acme = SftpPartner::new(contract).await?;
+    acme.ok("psql $DB -c 'CREATE SCHEMA source; CREATE TABLE source.rows AS SELECT 1 AS n'");
+    acme.set_query("SELECT n FROM source.rows ORDER BY random()");
+    acme.rule("acme", rules);
+    Ok(acme)
+}
+
+pub(super) fn add_row(acme: &SftpPartner) {
+    acme.ok("psql $DB -c 'INSERT INTO source.rows SELECT max(n) + 1 FROM source.rows'");
+}
+
+pub(super) fn show(acme: &SftpPartner, job: &str) -> Value {
+    acme.ok(&format!("waybill job show {job} --json")).json()
+}
+
+pub(super) fn resend(acme: &SftpPartner, arguments: &str) -> String {
+    acme.ok(&format!("waybill job resend {arguments} --reason 'they lost it' --json")).json()["job"]
+        .as_str()
+        .unwrap()
+        .to_owned()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_resend_has_the_same_bytes_and_number_and_overwrites_nothing() -> anyhow::Result<()> {
+    let acme = with_table(&[KEEPS], "keep_files = '1h'\nserial = { first = 7 }").await?;
+    let _host = acme.host().await?;
+    let first = acme.delivered("a").await?;
+    add_row(&acme);
+
+    let too_early = resend(&acme, "a");
+    acme.becomes(&too_early, "Failed/FinalNameOccupied").await?;
+    acme.explain(&too_early).says(0, &["once they have removed it", &format!("waybill job resend {first}")]);
+    acme.server.collect("/a.csv");
+    acme.ok("waybill partner disable acme --reason later");
+    let again = resend(&acme, "a");
+    acme.run("waybill job resend a --reason twice").says(4, &["ResendOpen", &again]);
+    acme.run(&format!("waybill job edit {again} --version 1 --scope x=1")).says(4, &["built already"]);
+    acme.ok("waybill partner enable acme --reason now");
+    acme.becomes(&again, "Completed").await?;
+    acme.run("waybill job resend a --name ../up.csv --reason lost").says(2, &["cannot be used"]);
+    acme.ok("waybill job resend a --name copy.csv --reason lost --wait");
+
+    assert_eq!(["/a.csv", "/copy.csv"].map(|name| acme.server.read(name).unwrap()), [ONE_ROW; 2]);
+    assert_eq!([acme.publishes("a"), acme.publishes("copy")], [2, 1]);
+    let (first_shown, again_shown) = (show(&acme, "a"), show(&acme, &again));
+    assert_eq!((&first_shown["status"], &first_shown["resent_by"][1]), (&"Completed".into(), &again.as_str().into()));
+    assert_eq!((&again_shown["resends"], &again_shown["serial"]), (&first.into(), &7.into()));
+    acme.run(&format!("waybill job explain {again}")).says(0, &["resend of the delivery a", "they lost it"]);
+    assert_eq!(show(&acme, &acme.delivered("b").await?)["serial"], 8);
+
+    let failed = acme.unsent("c").await?;
+    acme.run(&format!("waybill job resend {failed} --reason lost")).says(4, &["needs a replacement"]);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_resend_never_puts_an_older_file_over_a_newer_one() -> anyhow::Result<()> {
+    let acme = with_table(&[KEEPS, REUSED], "keep_files = '1h'").await?;
+    let _host = acme.host().await?;
+    acme.delivered("old").await?;
+    add_row(&acme);
+    acme.delivered("new").await?;
+    acme.becomes(&resend(&acme, "old"), "Failed/FinalNameOccupied").await?;
+    assert_eq!(acme.publishes("feed"), 2);
+    acme.server.collect("/feed.csv");
+    acme.becomes(&resend(&acme, "old"), "Completed").await?;
+    assert_eq!(acme.server.read("/feed.csv").unwrap(), ONE_ROW);
+    acme.delivered("next").await.map(drop)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_replacement_sends_the_kept_file_unless_it_is_built_anew_and_then_says_so() -> anyhow::Result<()> {
+    let acme = with_table(&[KEEPS], "keep_files = '1h'").await?;
+    let _host = acme.host().await?;
+    let (kept, anew) = (acme.unsent("kept").await?, acme.delivered("anew").await?);
+    add_row(&acme);
+    acme.explain(&kept).says(0, &["It sends the kept file"]);
+    let same = acme.replace(&kept, "");
+    acme.becomes(&same, "Completed").await?;
+    assert_eq!(acme.server.read("/kept.csv").unwrap(), ONE_ROW);
+    assert_eq!(show(&acme, &same)["differs_from_earlier"], false);
+
+    acme.server.collect("/anew.csv");
+    acme.ok(&format!("waybill job correct {anew} --from completed --to failed {DECIDED}"));
+    acme.run(&format!("waybill job replace {anew} --reason lost --cannot-upload over --file-removed --build-anew"))
+        .says(0, &["built anew with today's data"]);
+    acme.until("waybill job explain anew", "it has 2 rows, and that had 1").await?;
+    acme.until("waybill job show anew --json", "\"status\": \"Completed\"").await?;
+    assert_eq!(show(&acme, "anew")["differs_from_earlier"], true);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn the_same_content_under_a_new_key_waits_and_names_the_earlier_delivery() -> anyhow::Result<()> {
+    let acme = with_table(&[KEEPS], "same_content = 'wait'").await?;
+    acme.ok("psql $DB -c 'INSERT INTO source.rows SELECT generate_series(2, 20)'; echo invoice >invoice.edi");
+    let _host = acme.host().await?;
+    let first = acme.delivered("rows").await?;
+    acme.delivered("file --file invoice.edi").await?;
+    assert_eq!(acme.count("kept_files"), 0);
+
+    let [rows, file] = ["rows-again", "file-again --file invoice.edi"].map(|key| acme.create(key));
+    acme.tells(&rows, &format!("same content as the delivery rows (job {first})")).await?;
+    acme.tells(&file, "same content as the delivery file ").await?;
+    acme.ok(&format!("waybill job cancel {file}"));
+    add_row(&acme);
+    acme.delivered("other").await?;
+    assert_eq!(acme.publishes("rows-again"), 0);
+    acme.ok(&format!("waybill job approve {rows} --reason 'they asked for both'"));
+    acme.becomes(&rows, "Completed").await?;
+    assert_eq!(String::from_utf8(acme.server.read("/rows-again.csv").unwrap())?.lines().count(), 21);
+    assert_eq!(acme.publishes("file-again"), 0);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn an_edit_discards_the_file_that_waits_and_a_small_export_leaves_as_it_was_approved() -> anyhow::Result<()> {
+    let acme = with_table(&[KEEPS, "min_rows = 5"], "keep_files = '1h'").await?;
+    let _host = acme.host().await?;
+    let job = acme.create("small");
+    acme.tells(&job, "The export has 1 rows").await?;
+    acme.becomes(&job, "Queued").await?;
+    add_row(&acme);
+    acme.ok(&format!("waybill job edit {job} --version 1 --scope region=emea"));
+    acme.tells(&job, "The export has 2 rows").await?;
+    add_row(&acme);
+    acme.ok(&format!("waybill job approve {job} --reason holiday"));
+    acme.becomes(&job, "Completed").await?;
+    assert_eq!(String::from_utf8(acme.server.read("/small.csv").unwrap())?.lines().count(), 3);
+    Ok(())
+}

@@ -1,0 +1,180 @@
+//! A set of files under faults: the partner gets one snapshot, each file once, and no manifest while a file is missing.
+
+use rustix::process::Signal;
+use waybill_tests::SftpPartner;
+use waybill_tests::sftp_partner::{DECIDED, KEEPS, REUSED};
+use waybill_tests::sftp_server::{Action, Fault, Gate, When};
+
+use super::resends::{ONE_ROW, add_row, resend, show, with_table};
+
+const FILES: [&str; 4] = ["customers", "orders", "items", "manifest"];
+
+/// A partner who gets `KEY-customers.csv`, two more files with the same rows, and a manifest.
+async fn with_members(rules: &str) -> anyhow::Result<SftpPartner> {
+    let acme = with_table(&[KEEPS], rules).await?;
+    let members = FILES.map(|file| {
+        let content = if file == "manifest" { "list = { line = '{name},{rows}' }" } else { "query = 'rows'" };
+        format!("[[member]]\nname = '{{key}}-{file}.csv'\n{content}\n")
+    });
+    set_members(&acme, &members.concat());
+    Ok(acme)
+}
+
+fn set_members(acme: &SftpPartner, members: &str) {
+    acme.ok("sed -i 's/^final = .*/final = \"*.csv\"/; /^name = /d' partners/acme/partner.toml");
+    acme.edit("partners/acme/partner.toml", "[options]", &format!("{members}\n[options]"));
+}
+
+fn publishes(acme: &SftpPartner, key: &str) -> [usize; 4] {
+    FILES.map(|file| acme.publishes(&format!("{key}-{file}")))
+}
+
+/// Lets the upload of this file meet a fault, once. The host looks at a final name just before it uploads that file.
+fn at_upload_of(acme: &SftpPartner, name: &'static str, fault: Fault) {
+    let (mut is_next, mut fault) = (false, Some(fault));
+    acme.server.hook(move |event| {
+        is_next |= event.path.ends_with(name);
+        fault.take_if(|_| is_next && (event.when, event.action) == (When::Before, Action::Write))
+    });
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn one_command_completes_a_set_whose_worker_was_killed_while_the_source_changed() -> anyhow::Result<()> {
+    let acme = with_members("serial = { first = 1 }\nkeep_files = '1h'").await?;
+    acme.short_leases();
+    let mut host = acme.host().await?;
+    let upload = Gate::default();
+    at_upload_of(&acme, "a-items.csv", Fault::Wait(upload.clone()));
+    let (set, next) = (acme.create("a"), acme.create("b"));
+    upload.reached().await?;
+    host.end_with(Signal::KILL);
+    upload.open();
+    add_row(&acme);
+
+    let _host = acme.serve(&["acme"]).await?;
+    acme.until("waybill job explain a", "a-items.csv was not delivered")
+        .await?
+        .says(0, &["2 of 4 files were delivered to acme."]);
+    acme.explain("a").says(0, &["The set is not complete", "Delivered: a-customers.csv, a-orders.csv."]);
+    assert_eq!([publishes(&acme, "a"), publishes(&acme, "b")], [[1, 1, 0, 0], [0; 4]]);
+    assert_eq!(acme.ok("waybill job list --json").json().as_array().unwrap().len(), 2);
+    acme.run("waybill job replace a --reason died --build-anew").says(4, &["cannot be built anew"]);
+    acme.run("waybill job replace a --reason died").says(0, &["This replaces a-items.csv"]);
+    acme.becomes(&next, "Completed").await?;
+
+    assert_eq!([publishes(&acme, "a"), publishes(&acme, "b")], [[1; 4]; 2]);
+    assert_eq!(acme.server.read("/a-items.csv").unwrap(), ONE_ROW);
+    let manifest = String::from_utf8(acme.server.read("/a-manifest.csv").unwrap())?;
+    assert_eq!(manifest.lines().collect::<Vec<_>>(), ["a-customers.csv,1", "a-orders.csv,1", "a-items.csv,1"]);
+    assert_eq!([&set, &next].map(|job| show(&acme, job)["serial"].as_i64()), [Some(1), Some(2)]);
+    acme.until("waybill status", "2 of 2").await?;
+
+    for file in FILES {
+        acme.server.collect(&format!("/a-{file}.csv"));
+    }
+    acme.becomes(&resend(&acme, "a"), "Completed").await?;
+    acme.server.collect("/a-orders.csv");
+    acme.becomes(&resend(&acme, "a --file a-orders.csv"), "Completed").await?;
+    assert_eq!(publishes(&acme, "a"), [2, 3, 2, 2]);
+    assert_eq!(acme.server.read("/a-orders.csv").unwrap(), ONE_ROW);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_cancellation_stops_a_whole_set_or_none_of_it() -> anyhow::Result<()> {
+    let acme = with_members("serial = { first = 1 }").await?;
+    let _host = acme.host().await?;
+
+    // The first member is running, and has not been authorized.
+    let look = Gate::default();
+    let mut wait = Some(Fault::Wait(look.clone()));
+    acme.server.hook(move |event| wait.take_if(|_| event.path.ends_with("early-customers.csv")));
+    let early = acme.create("early");
+    look.reached().await?;
+    acme.run("waybill job cancel early/2").says(0, &["None of the 4 files"]);
+    look.open();
+    acme.becomes(&early, "Canceled").await?;
+
+    let upload = Gate::default();
+    at_upload_of(&acme, "late-customers.csv", Fault::Wait(upload.clone()));
+    let late = acme.create("late");
+    upload.reached().await?;
+    acme.run("waybill job cancel late").says(4, &["TooLate", "The others follow"]);
+    upload.open();
+    acme.becomes(&late, "Completed").await?;
+    assert_eq!(show(&acme, &late)["serial"], 1);
+
+    at_upload_of(&acme, "half-orders.csv", Fault::Cut);
+    let (half, next) = (acme.create("half"), acme.create("next"));
+    acme.until("waybill job explain half", "half-orders.csv was not delivered").await?;
+    acme.run("waybill job cancel half").says(4, &["TooLate", "1 of 4 files was delivered", "only a part"]);
+    acme.becomes(&half, "Rejected").await?;
+    let said =
+        acme.run("waybill job explain half; waybill status").says(4, &["1 of 4 files", "only a part of the set"]).said;
+    assert!(!said.contains("half was canceled"), "{said}");
+    acme.run("waybill job replace half --reason again").says(4, &["Its set has ended"]);
+    acme.run("waybill job release half --reason dropped").says(0, &["is not used again"]);
+    acme.becomes(&next, "Completed").await?;
+    acme.ok("waybill job dismiss half --reason 'they removed it'");
+
+    assert_eq!(["early", "late", "half"].map(|key| publishes(&acme, key)), [[0; 4], [1; 4], [1, 0, 0, 0]]);
+    acme.until("psql $DB -Atc \"SELECT 'stored: ' || count(*) FROM upload_chunks\"", "stored: 0").await.map(drop)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_standing_order_completes_a_set_and_a_restore_holds_each_of_its_files() -> anyhow::Result<()> {
+    let acme = with_members("scope = []").await?;
+    let host = acme.host().await?;
+    acme.ok("waybill destination standing-order acme --times 1 --reason flaky");
+    at_upload_of(&acme, "a-orders.csv", Fault::Cut);
+    acme.delivered("a").await?;
+
+    // A stranger's file is in the way, and the backup is made while the set waits.
+    acme.server.put("/b-orders.csv", "theirs")?;
+    let set = acme.create("b");
+    acme.until("waybill job explain b", "Have the partner remove the file").await?;
+    acme.server.collect("/b-orders.csv");
+    acme.ok("waybill partner disable acme --reason backup");
+    let orders = acme.replace("b", "--file-removed");
+    acme.ok("pg_dump --clean $DB >dump.sql");
+    let look = Gate::default();
+    let mut wait = Some(Fault::Wait(look.clone()));
+    acme.server.hook(move |event| wait.take_if(|_| event.path.ends_with("b-items.csv")));
+    acme.ok("waybill partner enable acme --reason backup");
+    look.reached().await?;
+    host.stop();
+    look.open();
+
+    acme.ok("psql -q -v ON_ERROR_STOP=1 $DB -f dump.sql");
+    let _host = acme.host().await?;
+    acme.ok("waybill partner enable acme --reason restored");
+    acme.run("waybill database show").says(0, &[&orders, &set]);
+    acme.run(&format!("waybill job look {orders}")).says(0, &["b-orders.csv"]);
+    acme.ok(&format!("waybill job reconcile {orders} --outcome completed {DECIDED}"));
+    acme.ok("waybill database accept --all --lost a-minute");
+    acme.becomes(&set, "Completed").await?;
+    assert_eq!(publishes(&acme, "a"), [1; 4]);
+    assert_eq!(publishes(&acme, "b"), [1; 4]);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_part_that_is_no_longer_needed_does_not_stay_behind_unnoticed() -> anyhow::Result<()> {
+    let acme = with_table(&[KEEPS, REUSED], "scope = []").await?;
+    set_members(
+        &acme,
+        "[[member]]\nname = 'part-{part}.csv'\nquery = 'rows'\nsplit = { rows = 1 }\n[[member]]\nname = 'done.csv'\nlist = {}",
+    );
+    add_row(&acme);
+    let _host = acme.host().await?;
+    acme.delivered("two").await?;
+    acme.ok("psql $DB -c 'DELETE FROM source.rows WHERE n = 2'");
+    let one = acme.create("one");
+    acme.tells(&one, "\"part-2.csv\" of the delivery \"two\" is still at the partner").await?;
+    assert_eq!([acme.publishes("part-1"), acme.publishes("done")], [1, 1]);
+    acme.server.collect("/part-2.csv");
+    acme.ok("waybill destination resume acme");
+    acme.becomes(&one, "Completed").await?;
+    assert_eq!([acme.publishes("part-1"), acme.publishes("done")], [2, 2]);
+    Ok(())
+}
