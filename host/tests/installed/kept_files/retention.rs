@@ -25,7 +25,7 @@ async fn a_file_outlasts_its_time_while_it_is_needed_and_a_purge_waits_for_it() 
     assert_eq!(acme.server.read("/needed.csv").unwrap(), ONE_ROW);
 
     acme.edit("partners/acme/destinations.toml", "keep_files = '1s'", "keep_files = '1h'");
-    acme.until("waybill audit", "keep_files").await?;
+    acme.until("psql $DB -Atc 'SELECT rules FROM destinations'", "3600").await?;
     acme.delivered("long").await?;
     let later = acme.unsent("later").await?;
     acme.ok(&format!("waybill job dismiss {later} --reason 'not needed'"));
