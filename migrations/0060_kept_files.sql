@@ -302,7 +302,7 @@ BEGIN
     FROM content_digests AS other CROSS JOIN LATERAL (SELECT * FROM export_jobs WHERE id = other.job_id OFFSET 0) AS job
     WHERE other.destination_id = own.destination_id AND other.digest = content AND job.delivery_key <> own.delivery_key
       AND other.noted_at < (SELECT noted_at FROM content_digests WHERE job_id = own.id)
-      AND (job.status NOT IN ('Canceled', 'Rejected', 'Stopped') OR set_has_begun(job.id))
+      AND (job.status NOT IN ('Canceled', 'Rejected', 'Stopped') OR set_has_begun(set_of(job)))
     ORDER BY other.noted_at DESC LIMIT 1;
 END $$;
 COMMENT ON FUNCTION note_content IS 'Records what a job''s builder was given, and returns the latest earlier delivery with the same content that has left or still can.';

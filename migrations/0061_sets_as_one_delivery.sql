@@ -234,6 +234,8 @@ BEGIN
        AND NOT EXISTS (SELECT FROM public.turns
                        WHERE original_job_id = coalesce(failed.replaces_job_id, failed.id) AND released_by IS NOT NULL)
        AND NOT public.set_has_ended(public.set_of(failed))
+       -- A later resend has taken its place.
+       AND NOT EXISTS (SELECT FROM public.export_jobs WHERE resends = failed.resends AND created_at > failed.created_at)
        AND NOT EXISTS (
            SELECT FROM public.export_jobs AS job
            WHERE job.tenant_id = failed.tenant_id AND job.delivery_key = failed.delivery_key

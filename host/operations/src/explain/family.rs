@@ -189,7 +189,11 @@ impl Family {
         } else {
             // A person's replacement is not bound by `not_after`, so only the original's conditions have that time.
             let conditions = store::job_conditions(pool, self.original(job).id).await?;
-            conditions.too_late().map(|_| "The time by which it had to leave has passed.")
+            if conditions.resends.is_some() {
+                Some("This is a resend, so the partner got the file before.")
+            } else {
+                conditions.too_late().map(|_| "The time by which it had to leave has passed.")
+            }
         })
     }
 

@@ -99,9 +99,9 @@ pub(super) fn adjust_steps(job: &Job, conditions: &Conditions, steps: &mut Vec<S
             Step::new(Action::Replace { job: original, file_removed: true }, instruction)
                 .then(Consequence::SendsKeptFile),
         );
-    } else if let Some(first) = conditions.resends.as_ref().filter(|_| is_occupied) {
+    } else if is_occupied && conditions.resends.is_some() {
         let instruction = "The partner still has a file of that name. Send it again once they have removed it, or under another name.";
-        steps.insert(0, Step::new(Action::Resend(JobRef { tenant: job.tenant, id: first.job }), instruction));
+        steps.insert(0, Step::new(Action::Resend(job.into()), instruction));
     }
     if job.status == Status::Completed && conditions.kept.as_ref().is_some_and(|kept| !kept.content.removed) {
         let instruction = "If the partner had the file and has lost it, send the same bytes again. This delivery stays as it is. \

@@ -382,6 +382,9 @@ impl Story {
             story.notes.splice(0..0, (record.job.status != Status::Queued).then_some(own));
             (story.receipt, story.to_the_partner) = (None, file_set::to_the_partner(set));
         }
+        if let Some(words) = story.to_the_partner.strip_prefix('"').filter(|_| record.conditions.resends.is_some()) {
+            story.to_the_partner = format!("\"You got this delivery before. This is about the second copy: {words}");
+        }
         if let Some(member) = record.member_in_the_way.as_deref().map(Self::of_own_file) {
             story.notes = std::iter::once(member.headline).chain(member.notes).collect();
             story.next.splice(0..0, member.next);

@@ -87,9 +87,9 @@ pub async fn cancel(pool: &Pool, job: JobRef, request: &CancelRequest) -> Result
     }
 }
 
-/// A set is canceled as a whole, so a request about a member goes to the latest job of its set.
+/// A set is canceled as a whole, so a request about any of its jobs goes to the job of its last file.
 async fn job_of_set(pool: &Pool, job: JobRef) -> Result<JobRef, OperationError> {
-    let set = store::job_conditions(pool, find(pool, job).await?.id).await?.set.filter(FileSet::is_member);
+    let set = store::job_conditions(pool, find(pool, job).await?.id).await?.set;
     Ok(set.as_ref().and_then(|set| set.files.last()).map_or(job, |own| JobRef { id: own.job, ..job }))
 }
 

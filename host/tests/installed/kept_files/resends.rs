@@ -39,10 +39,10 @@ async fn a_resend_has_the_same_bytes_and_number_and_overwrites_nothing() -> anyh
 
     let too_early = resend(&acme, "a");
     acme.becomes(&too_early, "Failed/FinalNameOccupied").await?;
-    acme.explain(&too_early).says(0, &["once they have removed it", &format!("waybill job resend {first}")]);
+    acme.explain(&too_early).says(0, &["once they have removed it", &format!("waybill job resend {too_early}")]);
     acme.server.collect("/a.csv");
     acme.ok("waybill partner disable acme --reason later");
-    let again = resend(&acme, "a");
+    let again = resend(&acme, &too_early);
     acme.run("waybill job resend a --reason twice").says(4, &["ResendOpen", &again]);
     acme.run(&format!("waybill job edit {again} --version 1 --scope x=1")).says(4, &["built already"]);
     acme.ok("waybill partner enable acme --reason now");

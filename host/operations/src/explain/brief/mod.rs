@@ -98,6 +98,9 @@ fn file_name(record: &Record) -> FileName {
     let is_unsent_set = record.conditions.set.as_ref().is_some_and(|set| !set.is_member() && !set.has_begun);
     let kept = record.conditions.fixed_file().filter(|_| !is_unsent_set);
     let (subject, object) = match built.map(|file| &file.name).or(kept.map(|kept| &kept.name)) {
+        Some(name) if record.conditions.resends.is_some() => {
+            (format!("The resend of {}", bounded(name, NAME)), format!("the resend of {}", bounded(name, NAME)))
+        }
         Some(name) => (bounded(name, NAME), bounded(name, NAME)),
         None if is_generated_key(&job.delivery_key) => {
             let original = record.family.original(job);
