@@ -100,3 +100,33 @@ async fn con_01_a_payment_file_is_approved_by_a_second_person_deleted_and_sent_a
     assert_eq!(api_host.count("audit WHERE action IN ('job.preview', 'job.download')"), 2);
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_set_is_seen_approved_downloaded_and_removed_as_a_whole() -> anyhow::Result<()> {
+    let (acme, manifest) = (SftpPartner::new(&[KEEPS]).await?, "partners/acme/partner.toml");
+    acme.rule("acme", "approval = true\nkeep_files = '1d'");
+    let members = "[[member]]\nname = 'rows-{key}.csv'\nquery = 'rows'\n[[member]]\nname = 'list-{key}.txt'\nlist = { line = '{name}' }";
+    acme.edit(manifest, "final = \"{key}.csv\"", "final = '*'");
+    std::fs::write(acme.path(manifest), format!("{}\n{members}\n", acme.read(manifest)?))?;
+    let api_host = ApiHost::of(acme, "").await?;
+    let bob = api_host.client("bob --role approver");
+    api_host.create("s");
+    let checksum = waiting(&api_host, "s").await?;
+
+    bob.get("/jobs/s").is(200, &["0 of 2 delivered", "rows-s.csv", "list-s.txt", "Preview all", &checksum]);
+    bob.get("/v1/jobs/s/preview").is(200, &["2,Jürg", "\"lines\":[\"rows-s.csv\"]"]);
+    bob.get("/v1/jobs/s/download").is(409, &["SeveralFiles"]);
+    api_host.ok(&format!("{} waybill job download s --output all", bob.environment()));
+    api_host.run("cd all; /usr/bin/sha256sum rows-s.csv list-s.txt | /usr/bin/sha256sum").says(0, &[&checksum]);
+    let approve = |job: &str| {
+        bob.post(&format!("/v1/jobs/{job}/approvals"), &json!({ "reason": "complete", "checksum": checksum }))
+    };
+    approve("s%2F1").is(409, &["together with its set"]);
+    approve("s").is(200, &["the files of the set"]);
+    api_host.becomes("s", "Completed").await?;
+    assert_eq!(api_host.read("all/rows-s.csv")?.into_bytes(), api_host.server.read("/rows-s.csv").unwrap());
+    api_host.admin.get("/jobs/s").is(200, &["2 of 2 delivered", "Send it again", "Send all again"]);
+    api_host.until("waybill job remove-file s --reason done", "Removed:").await?;
+    bob.get("/v1/jobs/s/download?file=rows-s.csv").is(409, &["It was removed at"]);
+    Ok(())
+}
