@@ -2306,7 +2306,7 @@ BEGIN
     IF own.member_of IS NOT NULL OR public.set_of(own) IS NULL THEN
         RETURN (SELECT sha256 FROM public.kept_files JOIN public.uploads ON uploads.id = upload_id WHERE job_id = own.id);
     END IF;
-    RETURN (SELECT sha256(convert_to(string_agg(encode(sha256, 'hex') || '  ' || name || E'\n', '' ORDER BY place), 'UTF8'))
+    RETURN (SELECT sha256(convert_to(string_agg(encode(sha256, 'hex') || '  ' || kept_files.name || E'\n', '' ORDER BY place), 'UTF8'))
             FROM public.jobs_of_set(public.set_of(own)) JOIN public.kept_files ON job_id = (job).id JOIN public.uploads ON uploads.id = upload_id);
 END $$;
 
@@ -2822,6 +2822,8 @@ BEGIN
     FROM (SELECT one FROM public.export_jobs AS one WHERE tenant_id = tenant AND delivery_key = key ORDER BY created_at DESC LIMIT 1) AS latest
     JOIN public.kept_files AS kept ON kept.job_id = (one).id
     WHERE (SELECT removed_at FROM public.uploads WHERE id = kept.upload_id) IS NULL
+      -- A replacement has the scope of the original, and the job before it may have been edited.
+      AND (one).scope = (SELECT scope FROM public.export_jobs WHERE id = coalesce((one).replaces_job_id, (one).id))
       -- The file or its name may be what failed. A set and a resend have no other file to send.
       AND ((one).failure_reason IS DISTINCT FROM 'BuildFailed' OR (one).resends IS NOT NULL OR public.set_of(one) IS NOT NULL);
 END $$;
@@ -3505,6 +3507,8 @@ BEGIN
        AND NOT EXISTS (SELECT FROM public.turns
                        WHERE original_job_id = coalesce(failed.replaces_job_id, failed.id) AND released_by IS NOT NULL)
        AND NOT public.set_has_ended(public.set_of(failed))
+       -- A later resend has taken its place.
+       AND NOT EXISTS (SELECT FROM public.export_jobs WHERE resends = failed.resends AND created_at > failed.created_at)
        AND NOT EXISTS (
            SELECT FROM public.export_jobs AS job
            WHERE job.tenant_id = failed.tenant_id AND job.delivery_key = failed.delivery_key
@@ -3986,7 +3990,7 @@ BEGIN
     FROM content_digests AS other CROSS JOIN LATERAL (SELECT * FROM export_jobs WHERE id = other.job_id OFFSET 0) AS job
     WHERE other.destination_id = own.destination_id AND other.digest = content AND job.delivery_key <> own.delivery_key
       AND other.noted_at < (SELECT noted_at FROM content_digests WHERE job_id = own.id)
-      AND (job.status NOT IN ('Canceled', 'Rejected', 'Stopped') OR set_has_begun(job.id))
+      AND (job.status NOT IN ('Canceled', 'Rejected', 'Stopped') OR set_has_begun(set_of(job)))
     ORDER BY other.noted_at DESC LIMIT 1;
 END $$;
 REVOKE ALL ON FUNCTION note_content(named uuid, attempt uuid, content bytea) FROM PUBLIC;

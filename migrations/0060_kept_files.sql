@@ -227,7 +227,7 @@ BEGIN
     IF own.member_of IS NOT NULL OR public.set_of(own) IS NULL THEN
         RETURN (SELECT sha256 FROM public.kept_files JOIN public.uploads ON uploads.id = upload_id WHERE job_id = own.id);
     END IF;
-    RETURN (SELECT sha256(convert_to(string_agg(encode(sha256, 'hex') || '  ' || name || E'\n', '' ORDER BY place), 'UTF8'))
+    RETURN (SELECT sha256(convert_to(string_agg(encode(sha256, 'hex') || '  ' || kept_files.name || E'\n', '' ORDER BY place), 'UTF8'))
             FROM public.jobs_of_set(public.set_of(own)) JOIN public.kept_files ON job_id = (job).id JOIN public.uploads ON uploads.id = upload_id);
 END $$;
 COMMENT ON FUNCTION checksum_to_approve IS 'The SHA-256 of a job''s kept file. For a set, it is the SHA-256 of what sha256sum prints for its files in order.';
