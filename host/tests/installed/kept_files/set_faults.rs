@@ -67,7 +67,7 @@ async fn one_command_completes_a_set_whose_worker_was_killed_while_the_source_ch
     let manifest = String::from_utf8(acme.server.read("/a-manifest.csv").unwrap())?;
     assert_eq!(manifest.lines().collect::<Vec<_>>(), ["a-customers.csv,1", "a-orders.csv,1", "a-items.csv,1"]);
     assert_eq!([&set, &next].map(|job| show(&acme, job)["serial"].as_i64()), [Some(1), Some(2)]);
-    acme.until("waybill status", "2 of 2").await?;
+    acme.until("waybill status", "All 2 files are delivered").await?;
 
     for file in FILES {
         acme.server.collect(&format!("/a-{file}.csv"));
