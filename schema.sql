@@ -296,9 +296,9 @@ CREATE TABLE deliveries (
     -- For a member: its place in the order in which the files of its set leave, from 1.
     position_in_set integer,
     -- For a resend: why, in the words of its creator.
-    resend_reason text,
-    CONSTRAINT ck_deliveries_key CHECK (((delivery_key <> ''::text) AND (octet_length(delivery_key) <= 200)))
+    resend_reason text
 );
+ALTER TABLE deliveries ADD CONSTRAINT ck_deliveries_key CHECK (((delivery_key <> ''::text) AND (octet_length(COALESCE(partner_key, delivery_key)) <= 200))) NOT VALID;
 ALTER TABLE deliveries ADD CONSTRAINT pk_deliveries PRIMARY KEY (tenant_id, delivery_key);
 ALTER TABLE deliveries ADD CONSTRAINT uq_deliveries_original UNIQUE (tenant_id, delivery_key, original_job_id);
 CREATE INDEX ix_deliveries_deadline ON deliveries USING btree (deadline) WHERE ((deadline IS NOT NULL) AND (deadline_missed IS NULL));
@@ -1705,7 +1705,7 @@ CREATE FUNCTION public.add_member(own public.export_jobs, of_set uuid, place int
 DECLARE
     member uuid := gen_random_uuid();
     -- No key that a person gives has a slash.
-    key text := CASE WHEN octet_length(own.delivery_key) > 190 THEN of_set::text ELSE own.delivery_key END || '/' || place;
+    key text := own.delivery_key || '/' || place;
 BEGIN
     INSERT INTO deliveries (tenant_id, delivery_key, original_job_id, not_after, partner_key, position_in_set, resend_reason)
     SELECT tenant_id, key, member, CASE WHEN own.replaces_job_id IS NULL OR own.standing_order_id IS NOT NULL THEN not_after END,
@@ -2496,7 +2496,8 @@ BEGIN
     -- A resend that failed is sent again from the first delivery.
     sent := ARRAY(SELECT (SELECT job FROM jobs_of_set(coalesce(one.resends, one.replaces_job_id, one.id)) ORDER BY place DESC LIMIT 1)
                   FROM unnest(sent) AS one);
-    SELECT 'NotDelivered', id INTO outcome, about FROM unnest(sent) WHERE status <> 'Completed' LIMIT 1;
+    SELECT 'NotDelivered', id INTO outcome, about FROM unnest(sent) AS one
+    WHERE status <> 'Completed' AND NOT coalesce((SELECT delivery_forgotten FROM export_jobs WHERE id = one.member_of), false) LIMIT 1;
     IF FOUND THEN
         RETURN;
     END IF;
@@ -2515,8 +2516,7 @@ BEGIN
     IF FOUND THEN
         RETURN;
     END IF;
-    key := CASE WHEN octet_length(first.delivery_key) > 170 THEN first.id::text ELSE first.delivery_key END
-           || '/resend-' || (SELECT count(*) + 1 FROM export_jobs WHERE resends = first.id AND replaces_job_id IS NULL);
+    key := first.delivery_key || '/resend-' || (SELECT count(*) + 1 FROM export_jobs WHERE resends = first.id AND replaces_job_id IS NULL);
     INSERT INTO deliveries (tenant_id, delivery_key, original_job_id, partner_key, resend_reason)
     SELECT tenant_id, key, new_job, coalesce(partner_key, delivery_key), reason
     FROM deliveries WHERE tenant_id = first.tenant_id AND delivery_key = first.delivery_key;
@@ -2612,6 +2612,12 @@ BEGIN
     ELSIF is_dismissed THEN
         state := 'dismissed';
     ELSIF (own.status IN ('Canceled', 'Stopped') OR NOT is_owed(delivery)) AND NOT set_has_begun(delivery.original_job_id) THEN
+        state := 'canceled';
+    ELSIF own.resends IS NOT NULL AND own.publish_intended_at IS NULL AND NOT set_has_begun(delivery.original_job_id)
+          AND EXISTS (SELECT FROM export_jobs AS later,
+                           LATERAL (SELECT one FROM export_jobs AS one WHERE id = delivery.original_job_id) AS original
+                      WHERE later.resends = (original.one).resends AND later.status = 'Completed' AND follows_resend(later, original.one)) THEN
+        -- A later resend has delivered the file, so this one is no longer owed.
         state := 'canceled';
     ELSIF own.status = 'Rejected' THEN
         state := 'rejected';
@@ -2901,7 +2907,7 @@ CREATE FUNCTION public.first_due(job public.export_jobs) RETURNS timestamp with 
     LANGUAGE plpgsql STABLE
     AS $$
 BEGIN
-    RETURN (SELECT greatest(created_at, not_before) FROM public.export_jobs WHERE id = coalesce(job.replaces_job_id, job.id));
+    RETURN (SELECT greatest(created_at, not_before) FROM public.export_jobs WHERE id = coalesce(job.resends, job.replaces_job_id, job.id));
 END $$;
 
 -- Sets or clears schedules.problem, by which a schedule appears among the things that wait for a person.
@@ -3042,6 +3048,16 @@ BEGIN
     END LOOP;
 END $$;
 REVOKE ALL ON FUNCTION follow_schedules(destination uuid, definitions jsonb) FROM PUBLIC;
+
+-- True if a later resend has taken the place of an earlier one.
+CREATE FUNCTION public.follows_resend(later public.export_jobs, earlier public.export_jobs) RETURNS boolean
+    LANGUAGE plpgsql STABLE
+    AS $$
+BEGIN
+    RETURN later.resends = earlier.resends AND later.delivery_key <> earlier.delivery_key AND later.created_at > earlier.created_at
+       -- The last file of a set does not stand for all of them.
+       AND (public.set_of(later) IS NOT NULL OR public.set_of(earlier) IS NULL OR earlier.member_of IS NOT NULL);
+END $$;
 
 -- Allows a new login when a person resumes the destination, or when another of our sessions turns out to have caused
 -- the refusal.
@@ -3508,7 +3524,7 @@ BEGIN
                        WHERE original_job_id = coalesce(failed.replaces_job_id, failed.id) AND released_by IS NOT NULL)
        AND NOT public.set_has_ended(public.set_of(failed))
        -- A later resend has taken its place.
-       AND NOT EXISTS (SELECT FROM public.export_jobs WHERE resends = failed.resends AND created_at > failed.created_at)
+       AND NOT EXISTS (SELECT FROM public.export_jobs AS later WHERE resends = failed.resends AND public.follows_resend(later, failed))
        AND NOT EXISTS (
            SELECT FROM public.export_jobs AS job
            WHERE job.tenant_id = failed.tenant_id AND job.delivery_key = failed.delivery_key
@@ -3759,7 +3775,8 @@ BEGIN
         'resent_by', ARRAY(SELECT jsonb_build_object('job', (job).id, 'delivery_key', (job).delivery_key, 'status', (job).status, 'by', resend.created_by)
                            FROM public.export_jobs AS resend,
                                 LATERAL (SELECT job FROM public.jobs_of_set(resend.id) ORDER BY place DESC LIMIT 1) AS now
-                           WHERE resend.resends = coalesce(own.replaces_job_id, own.id) AND resend.replaces_job_id IS NULL
+                           WHERE resend.resends = coalesce(own.resends, own.replaces_job_id, own.id) AND resend.replaces_job_id IS NULL
+                             AND (own.resends IS NULL OR public.follows_resend(resend, own))
                            ORDER BY resend.created_at),
         'set', CASE WHEN of_set IS NOT NULL THEN (
             SELECT jsonb_build_object(
@@ -3796,7 +3813,9 @@ CREATE FUNCTION public.kept_until(upload uuid) RETURNS timestamp with time zone
 BEGIN
     RETURN (SELECT max(coalesce(job.publish_intended_at, kept.built_at) + kept.keep)
             FROM public.kept_files AS kept CROSS JOIN LATERAL (SELECT * FROM public.export_jobs WHERE id = kept.job_id OFFSET 0) AS job
-            WHERE upload IN (kept.upload_id, kept.clear_upload_id) AND (job.status = 'Completed' OR job.publish_intended_at IS NOT NULL));
+            WHERE upload IN (kept.upload_id, kept.clear_upload_id)
+              AND (job.status = 'Completed' OR job.publish_intended_at IS NOT NULL
+                   OR (SELECT delivery_forgotten FROM public.export_jobs WHERE id = job.member_of)));
 END $$;
 
 -- The sentence with which evidence against a job's outcome was last announced.
@@ -4284,23 +4303,26 @@ CREATE FUNCTION public.remove_kept_files(named uuid) RETURNS text
     AS $$
 DECLARE
     original export_jobs := (SELECT one FROM export_jobs AS one WHERE id = (SELECT coalesce(member_of, replaces_job_id, id) FROM export_jobs WHERE id = named));
+    -- A resend shares the files of the first delivery, and only that one knows the uploaded file.
+    first export_jobs := (SELECT one FROM export_jobs AS one WHERE id = coalesce(original.resends, original.id));
+    jobs uuid[] := ARRAY(SELECT id FROM export_jobs WHERE member_of = original.id
+                         UNION SELECT id FROM export_jobs WHERE tenant_id = original.tenant_id AND delivery_key IN (original.delivery_key, first.delivery_key));
     stored uuid[];
 BEGIN
     -- A statement of its own, so that the next one sees every job that was created before the locks.
     stored := ARRAY(SELECT id FROM uploads WHERE removed_at IS NULL AND id IN (
-                        SELECT unnest(ARRAY[upload_id, clear_upload_id]) FROM export_jobs AS job JOIN kept_files ON job_id = job.id
-                        WHERE job.member_of = original.id OR (job.tenant_id, job.delivery_key) = (original.tenant_id, original.delivery_key))
+                        SELECT unnest(ARRAY[upload_id, clear_upload_id,
+                                            (SELECT upload_id FROM deliveries WHERE tenant_id = first.tenant_id AND delivery_key = first.delivery_key)])
+                        FROM kept_files WHERE job_id = ANY (jobs))
                     ORDER BY id FOR UPDATE);
     IF cardinality(stored) = 0 THEN
         RETURN 'NotKept';
     ELSIF installation_is_held() THEN
         RETURN 'Held';
-    ELSIF EXISTS (SELECT FROM kept_files AS kept WHERE upload_id = ANY (stored) AND kept_file_is_needed(kept)) THEN
+    ELSIF EXISTS (SELECT FROM kept_files AS kept WHERE (upload_id = ANY (stored) OR job_id = ANY (jobs)) AND kept_file_is_needed(kept)) THEN
         RETURN 'StillNeeded';
     END IF;
-    UPDATE uploads SET removed_at = clock_timestamp(), review_at = clock_timestamp()
-    WHERE id = ANY (stored || (SELECT upload_id FROM deliveries WHERE tenant_id = original.tenant_id AND delivery_key = original.delivery_key))
-      AND removed_at IS NULL;
+    UPDATE uploads SET removed_at = clock_timestamp(), review_at = clock_timestamp() WHERE id = ANY (stored);
     RETURN 'Removed';
 END $$;
 REVOKE ALL ON FUNCTION remove_kept_files(named uuid) FROM PUBLIC;

@@ -17,7 +17,9 @@ GRANT INSERT (builds_anew) ON export_jobs TO waybill_api;
 ALTER TABLE deliveries
     ADD COLUMN partner_key text,
     ADD COLUMN position_in_set integer,
-    ADD COLUMN resend_reason text;
+    ADD COLUMN resend_reason text,
+    DROP CONSTRAINT ck_deliveries_key,
+    ADD CONSTRAINT ck_deliveries_key CHECK (delivery_key <> '' AND octet_length(coalesce(partner_key, delivery_key)) <= 200) NOT VALID;
 COMMENT ON COLUMN deliveries.partner_key IS 'For a member or a resend: the key that the partner knows, which stands in names and acknowledgments.';
 COMMENT ON COLUMN deliveries.position_in_set IS 'For a member: its place in the order in which the files of its set leave, from 1.';
 COMMENT ON COLUMN deliveries.resend_reason IS 'For a resend: why, in the words of its creator.';
@@ -311,7 +313,7 @@ CREATE FUNCTION add_member(own export_jobs, of_set uuid, place integer, resent u
 DECLARE
     member uuid := gen_random_uuid();
     -- No key that a person gives has a slash.
-    key text := CASE WHEN octet_length(own.delivery_key) > 190 THEN of_set::text ELSE own.delivery_key END || '/' || place;
+    key text := own.delivery_key || '/' || place;
 BEGIN
     INSERT INTO deliveries (tenant_id, delivery_key, original_job_id, not_after, partner_key, position_in_set, resend_reason)
     SELECT tenant_id, key, member, CASE WHEN own.replaces_job_id IS NULL OR own.standing_order_id IS NOT NULL THEN not_after END,
@@ -486,7 +488,8 @@ BEGIN
     -- A resend that failed is sent again from the first delivery.
     sent := ARRAY(SELECT (SELECT job FROM jobs_of_set(coalesce(one.resends, one.replaces_job_id, one.id)) ORDER BY place DESC LIMIT 1)
                   FROM unnest(sent) AS one);
-    SELECT 'NotDelivered', id INTO outcome, about FROM unnest(sent) WHERE status <> 'Completed' LIMIT 1;
+    SELECT 'NotDelivered', id INTO outcome, about FROM unnest(sent) AS one
+    WHERE status <> 'Completed' AND NOT coalesce((SELECT delivery_forgotten FROM export_jobs WHERE id = one.member_of), false) LIMIT 1;
     IF FOUND THEN
         RETURN;
     END IF;
@@ -505,8 +508,7 @@ BEGIN
     IF FOUND THEN
         RETURN;
     END IF;
-    key := CASE WHEN octet_length(first.delivery_key) > 170 THEN first.id::text ELSE first.delivery_key END
-           || '/resend-' || (SELECT count(*) + 1 FROM export_jobs WHERE resends = first.id AND replaces_job_id IS NULL);
+    key := first.delivery_key || '/resend-' || (SELECT count(*) + 1 FROM export_jobs WHERE resends = first.id AND replaces_job_id IS NULL);
     INSERT INTO deliveries (tenant_id, delivery_key, original_job_id, partner_key, resend_reason)
     SELECT tenant_id, key, new_job, coalesce(partner_key, delivery_key), reason
     FROM deliveries WHERE tenant_id = first.tenant_id AND delivery_key = first.delivery_key;
@@ -530,6 +532,14 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION create_resend IS 'Creates a new delivery of a delivered job''s kept file, or of all files of its set. Any other outcome than Created names the job that is in the way.';
 
+CREATE FUNCTION follows_resend(later export_jobs, earlier export_jobs) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    RETURN later.resends = earlier.resends AND later.delivery_key <> earlier.delivery_key AND later.created_at > earlier.created_at
+       -- The last file of a set does not stand for all of them.
+       AND (public.set_of(later) IS NOT NULL OR public.set_of(earlier) IS NULL OR earlier.member_of IS NOT NULL);
+END $$;
+COMMENT ON FUNCTION follows_resend IS 'True if a later resend has taken the place of an earlier one.';
+
 CREATE FUNCTION kept_file_is_needed(kept kept_files) RETURNS boolean
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
@@ -547,7 +557,9 @@ CREATE FUNCTION kept_until(upload uuid) RETURNS timestamptz LANGUAGE plpgsql STA
 BEGIN
     RETURN (SELECT max(coalesce(job.publish_intended_at, kept.built_at) + kept.keep)
             FROM public.kept_files AS kept CROSS JOIN LATERAL (SELECT * FROM public.export_jobs WHERE id = kept.job_id OFFSET 0) AS job
-            WHERE upload IN (kept.upload_id, kept.clear_upload_id) AND (job.status = 'Completed' OR job.publish_intended_at IS NOT NULL));
+            WHERE upload IN (kept.upload_id, kept.clear_upload_id)
+              AND (job.status = 'Completed' OR job.publish_intended_at IS NOT NULL
+                   OR (SELECT delivery_forgotten FROM public.export_jobs WHERE id = job.member_of)));
 END $$;
 COMMENT ON FUNCTION kept_until IS 'When keep_files lets stored content go, counted from its last sending. Null if it has not been sent.';
 
@@ -555,23 +567,26 @@ CREATE FUNCTION remove_kept_files(named uuid) RETURNS text
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
     original export_jobs := (SELECT one FROM export_jobs AS one WHERE id = (SELECT coalesce(member_of, replaces_job_id, id) FROM export_jobs WHERE id = named));
+    -- A resend shares the files of the first delivery, and only that one knows the uploaded file.
+    first export_jobs := (SELECT one FROM export_jobs AS one WHERE id = coalesce(original.resends, original.id));
+    jobs uuid[] := ARRAY(SELECT id FROM export_jobs WHERE member_of = original.id
+                         UNION SELECT id FROM export_jobs WHERE tenant_id = original.tenant_id AND delivery_key IN (original.delivery_key, first.delivery_key));
     stored uuid[];
 BEGIN
     -- A statement of its own, so that the next one sees every job that was created before the locks.
     stored := ARRAY(SELECT id FROM uploads WHERE removed_at IS NULL AND id IN (
-                        SELECT unnest(ARRAY[upload_id, clear_upload_id]) FROM export_jobs AS job JOIN kept_files ON job_id = job.id
-                        WHERE job.member_of = original.id OR (job.tenant_id, job.delivery_key) = (original.tenant_id, original.delivery_key))
+                        SELECT unnest(ARRAY[upload_id, clear_upload_id,
+                                            (SELECT upload_id FROM deliveries WHERE tenant_id = first.tenant_id AND delivery_key = first.delivery_key)])
+                        FROM kept_files WHERE job_id = ANY (jobs))
                     ORDER BY id FOR UPDATE);
     IF cardinality(stored) = 0 THEN
         RETURN 'NotKept';
     ELSIF installation_is_held() THEN
         RETURN 'Held';
-    ELSIF EXISTS (SELECT FROM kept_files AS kept WHERE upload_id = ANY (stored) AND kept_file_is_needed(kept)) THEN
+    ELSIF EXISTS (SELECT FROM kept_files AS kept WHERE (upload_id = ANY (stored) OR job_id = ANY (jobs)) AND kept_file_is_needed(kept)) THEN
         RETURN 'StillNeeded';
     END IF;
-    UPDATE uploads SET removed_at = clock_timestamp(), review_at = clock_timestamp()
-    WHERE id = ANY (stored || (SELECT upload_id FROM deliveries WHERE tenant_id = original.tenant_id AND delivery_key = original.delivery_key))
-      AND removed_at IS NULL;
+    UPDATE uploads SET removed_at = clock_timestamp(), review_at = clock_timestamp() WHERE id = ANY (stored);
     RETURN 'Removed';
 END $$;
 COMMENT ON FUNCTION remove_kept_files IS 'Gives up the kept files of a delivery before their time, with its uploaded file. The next sweep erases their content.';
@@ -652,7 +667,8 @@ BEGIN
         'resent_by', ARRAY(SELECT jsonb_build_object('job', (job).id, 'delivery_key', (job).delivery_key, 'status', (job).status, 'by', resend.created_by)
                            FROM public.export_jobs AS resend,
                                 LATERAL (SELECT job FROM public.jobs_of_set(resend.id) ORDER BY place DESC LIMIT 1) AS now
-                           WHERE resend.resends = coalesce(own.replaces_job_id, own.id) AND resend.replaces_job_id IS NULL
+                           WHERE resend.resends = coalesce(own.resends, own.replaces_job_id, own.id) AND resend.replaces_job_id IS NULL
+                             AND (own.resends IS NULL OR public.follows_resend(resend, own))
                            ORDER BY resend.created_at),
         'set', CASE WHEN of_set IS NOT NULL THEN (
             SELECT jsonb_build_object(

@@ -235,7 +235,7 @@ BEGIN
                        WHERE original_job_id = coalesce(failed.replaces_job_id, failed.id) AND released_by IS NOT NULL)
        AND NOT public.set_has_ended(public.set_of(failed))
        -- A later resend has taken its place.
-       AND NOT EXISTS (SELECT FROM public.export_jobs WHERE resends = failed.resends AND created_at > failed.created_at)
+       AND NOT EXISTS (SELECT FROM public.export_jobs AS later WHERE resends = failed.resends AND public.follows_resend(later, failed))
        AND NOT EXISTS (
            SELECT FROM public.export_jobs AS job
            WHERE job.tenant_id = failed.tenant_id AND job.delivery_key = failed.delivery_key
@@ -320,6 +320,12 @@ BEGIN
         state := 'dismissed';
     ELSIF (own.status IN ('Canceled', 'Stopped') OR NOT is_owed(delivery)) AND NOT set_has_begun(delivery.original_job_id) THEN
         state := 'canceled';
+    ELSIF own.resends IS NOT NULL AND own.publish_intended_at IS NULL AND NOT set_has_begun(delivery.original_job_id)
+          AND EXISTS (SELECT FROM export_jobs AS later,
+                           LATERAL (SELECT one FROM export_jobs AS one WHERE id = delivery.original_job_id) AS original
+                      WHERE later.resends = (original.one).resends AND later.status = 'Completed' AND follows_resend(later, original.one)) THEN
+        -- A later resend has delivered the file, so this one is no longer owed.
+        state := 'canceled';
     ELSIF own.status = 'Rejected' THEN
         state := 'rejected';
     ELSIF awaits_standing_order(own) IS NOT NULL THEN
@@ -328,6 +334,12 @@ BEGIN
         state := 'failed';
     END IF;
     is_late := coalesce(delivery.deadline_missed, false) AND state IN ('unknown', 'replacing', 'overdue', 'rejected', 'failed');
+END $$;
+
+-- The file of a resend is as old as that of the first delivery.
+CREATE OR REPLACE FUNCTION first_due(job export_jobs) RETURNS timestamptz LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    RETURN (SELECT greatest(created_at, not_before) FROM public.export_jobs WHERE id = coalesce(job.resends, job.replaces_job_id, job.id));
 END $$;
 
 CREATE FUNCTION owed_key(job export_jobs) RETURNS text LANGUAGE sql STABLE

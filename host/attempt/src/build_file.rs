@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
-use waybill_plugin::{BuiltDelivery, RedactionSet, build_delivery};
+use waybill_plugin::{BuiltDelivery, OutgoingFile, RedactionSet, build_delivery};
 use waybill_rules::export_size::Size;
 use waybill_rules::job::status::FailureReason;
 use waybill_spool::SpoolFile;
 
 use super::context::AttemptContext;
 use super::early_end::{call_failed, failed, stopped};
-use super::record::{AttemptEnd, AttemptRecord, FilePlan};
+use super::record::{AttemptEnd, AttemptRecord, FilePlan, SetMember};
 use super::{file_names, leftovers};
 
 /// The file that this attempt sends.
@@ -33,7 +33,10 @@ pub(super) async fn prepare(
         context.destination = context.destination.for_job(inputs).into();
     }
     let ready = match unless_stopped(&context, record.plan(&context.resources.spool)).await? {
-        FilePlan::SendKept { file, name, rows } => ReadyFile { file, name: Some(name), rows, handed: Arc::default() },
+        FilePlan::SendKept { file, name, rows } => {
+            leftovers::check(&context, record, &record.begins_set()).await?;
+            ReadyFile { file, name: Some(name), rows, handed: Arc::default() }
+        }
         FilePlan::Build { compares_content, may_keep } => {
             let built = build(&context, compares_content).await?;
             admit_and_keep(&context, record, built, may_keep).await?
@@ -76,7 +79,15 @@ async fn admit_and_keep(
             let name = file_names::final_name(context, one.name.take()).await?;
             one.name = Some(file_names::mint(context, &name)?.final_name);
         }
-        leftovers::check(context, record, &built).await?;
+        // A set of one file leaves in this attempt. A larger one is checked by the attempt that sends its first file.
+        if let [OutgoingFile { name: Some(name), member: Some(member), .. }] = &built.files[..] {
+            let own = SetMember {
+                name: name.clone(),
+                member: member.clone(),
+                delivery_key: context.job.delivery_key.clone(),
+            };
+            leftovers::check(context, record, &[own]).await?;
+        }
         unless_stopped(context, record.keep(&built)).await?;
     }
     match <[_; 1]>::try_from(built.files) {

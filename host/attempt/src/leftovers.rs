@@ -1,23 +1,23 @@
 //! Under reused names, a file of the last set that this set lacks would be taken for a part of this one. The host never
 //! deletes a final name, so the set waits until that file is gone.
 
-use waybill_plugin::BuiltDelivery;
 use waybill_rules::job::facts::Found;
 
 use super::connect;
 use super::context::AttemptContext;
-use super::record::{AttemptEnd, AttemptRecord, EarlierMember, ReleaseReason};
+use super::record::{AttemptEnd, AttemptRecord, ReleaseReason, SetMember};
 
+/// Runs before the first file of a set leaves. `own` has the files of that set.
 pub(super) async fn check(
     context: &AttemptContext,
     record: &dyn AttemptRecord,
-    built: &BuiltDelivery,
+    own: &[SetMember],
 ) -> Result<(), AttemptEnd> {
-    if !context.bundle.manifest.contract.names_reused || built.files.iter().all(|one| one.member.is_none()) {
+    if !context.bundle.manifest.contract.names_reused || own.is_empty() {
         return Ok(());
     }
     let earlier = record.last_set().await?;
-    let unneeded: Vec<_> = earlier.iter().filter(|one| is_unneeded(one, &earlier, built)).collect();
+    let unneeded: Vec<_> = earlier.iter().filter(|one| is_unneeded(one, &earlier, own)).collect();
     if unneeded.is_empty() {
         return Ok(());
     }
@@ -44,9 +44,9 @@ pub(super) async fn check(
 }
 
 /// True if the new set lacks this file. A member whose name changes with each delivery leaves nothing behind.
-fn is_unneeded(file: &EarlierMember, earlier: &[EarlierMember], built: &BuiltDelivery) -> bool {
-    let has_name = |name: &str| built.files.iter().any(|one| one.name.as_deref() == Some(name));
-    let has_member = built.files.iter().any(|one| one.member.as_ref() == Some(&file.member));
+fn is_unneeded(file: &SetMember, earlier: &[SetMember], own: &[SetMember]) -> bool {
+    let has_name = |name: &str| own.iter().any(|one| one.name == name);
+    let has_member = own.iter().any(|one| one.member == file.member);
     !has_name(&file.name)
         && (!has_member || earlier.iter().any(|other| other.member == file.member && has_name(&other.name)))
 }

@@ -59,8 +59,8 @@ pub use later_look::{
     remove_unless_published,
 };
 pub use record::{
-    AttemptEnd, AttemptRecord, Authorization, DeliveryResult, EarlierAttempt, EarlierMember, FilePlan,
-    FinalNameLocation, KnownServer, LastWrite, RecordError, ReleaseReason,
+    AttemptEnd, AttemptRecord, Authorization, DeliveryResult, EarlierAttempt, FilePlan, FinalNameLocation, KnownServer,
+    LastWrite, RecordError, ReleaseReason, SetMember,
 };
 pub use stop::{StopReason, StopSignal};
 

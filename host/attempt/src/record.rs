@@ -29,8 +29,13 @@ pub trait AttemptRecord: Fence + Journal {
         Box::pin(async { Ok(FilePlan::Build { compares_content: false, may_keep: false }) })
     }
 
-    /// Lists the files of the set that the destination has built last.
-    fn last_set(&self) -> BoxFuture<'_, Result<Vec<EarlierMember>, RecordError>> {
+    /// Lists the files of the job's set, if its kept file is the first of them.
+    fn begins_set(&self) -> Vec<SetMember> {
+        Vec::new()
+    }
+
+    /// Lists the files of the other set that the destination has sent last, wholly or in part.
+    fn last_set(&self) -> BoxFuture<'_, Result<Vec<SetMember>, RecordError>> {
         Box::pin(async { Ok(Vec::new()) })
     }
 
@@ -134,9 +139,9 @@ pub enum FilePlan {
     SendKept { file: waybill_spool::SpoolFile, name: String, rows: Option<u64> },
 }
 
-/// A file of an earlier set.
+/// A file of a set.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct EarlierMember {
+pub struct SetMember {
     pub name: String,
     /// Its name as `partner.toml` writes it, which the parts of a split member share.
     pub member: String,

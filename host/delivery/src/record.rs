@@ -15,8 +15,8 @@ use futures::future::BoxFuture;
 use tokio::sync::Mutex;
 use uuid::Uuid;
 use waybill_attempt::{
-    AttemptEnd, AttemptRecord, Authorization, EarlierAttempt, EarlierMember, FilePlan, FinalNameLocation, KnownServer,
-    LastWrite, RecordError,
+    AttemptEnd, AttemptRecord, Authorization, EarlierAttempt, FilePlan, FinalNameLocation, KnownServer, LastWrite,
+    RecordError, SetMember,
 };
 use waybill_plugin::{BuiltDelivery, JobInputs};
 use waybill_remote::{CheckResult, Journal, ServerFacts};
@@ -25,7 +25,7 @@ use waybill_rules::job::contract::Contract;
 use waybill_rules::job::evidence::{Answer, Evidence, PublishForm, Receipt};
 use waybill_rules::job::facts::FileFacts;
 use waybill_rules::job::on_record::{AttemptOnRecord, KeyHistory, NameHolder};
-use waybill_rules::keeping::KeepingRules;
+use waybill_rules::keeping::{KeepingRules, KeptFile};
 use waybill_spool::Spool;
 use waybill_store::{self as store, CheckedServer, FinishedCheck, Pool, ServerFindings, StoreError, Write};
 use waybill_telemetry::log::error_chain;
@@ -84,6 +84,8 @@ pub struct JobRecord {
     pub conditions: waybill_rules::policy::Conditions,
     pub uploads: waybill_uploads::Uploads,
     pub keeping: KeepingRules,
+    /// The destination encrypts the files that are built now.
+    pub encrypts: bool,
     /// Why the export is too small to leave without an approval, where its file is kept for that.
     pub too_small: std::sync::OnceLock<String>,
     /// The store for kept files failed, so the job is tried again only after a delay.
@@ -121,12 +123,20 @@ impl AttemptRecord for JobRecord {
         Box::pin(self.plan_file(spool))
     }
 
-    fn last_set(&self) -> BoxFuture<'_, Result<Vec<EarlierMember>, RecordError>> {
+    fn begins_set(&self) -> Vec<SetMember> {
+        let files = self.conditions.set.iter().filter(|set| set.place == 1).flat_map(|set| &set.files);
+        let member = |kept: &KeptFile| {
+            Some(SetMember { name: kept.name.clone(), member: kept.member.clone()?, delivery_key: self.key.clone() })
+        };
+        files.filter_map(|file| member(&file.kept)).collect()
+    }
+
+    fn last_set(&self) -> BoxFuture<'_, Result<Vec<SetMember>, RecordError>> {
         Box::pin(async {
             let files = store::kept_files::files_of_last_set(&self.pool, self.destination, self.job).await;
             let files = files.map_err(record_error)?.into_iter();
             Ok(files
-                .map(|one| EarlierMember { name: one.name, member: one.member, delivery_key: one.delivery_key })
+                .map(|one| SetMember { name: one.name, member: one.member, delivery_key: one.delivery_key })
                 .collect())
         })
     }

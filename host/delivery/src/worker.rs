@@ -413,6 +413,7 @@ impl WakeupHandler {
             conditions: facts.conditions.clone(),
             uploads: self.uploads.clone(),
             keeping: facts.conditions.keeping.with(destination.version().keeping),
+            encrypts: destination.encrypts(),
             too_small: std::sync::OnceLock::new(),
             waits_for_store: false.into(),
             rows: std::sync::OnceLock::new(),

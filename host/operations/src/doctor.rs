@@ -164,7 +164,7 @@ impl Examination {
         [
             (
                 "undelivered",
-                "The partner does not have these files. `waybill job explain` says how to deliver one. If it is no longer needed, use `waybill job dismiss`.",
+                "These files were not delivered. `waybill job explain` says how to deliver one. If it is no longer needed, use `waybill job dismiss`.",
             ),
             (
                 "contradiction",

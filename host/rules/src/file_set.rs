@@ -78,6 +78,9 @@ impl FileSet {
             (Some(file), Some(person)) if file.status == Status::Failed => {
                 Turn::Never(format!("{} was not delivered, and {person} gave up the rest of the set.", file.kept.name))
             }
+            (_, Some(person)) if self.missing().is_some_and(|file| file.kept.awaits_approval) => {
+                Turn::Never(format!("{person} gave up the rest of the set, which was not approved."))
+            }
             _ if self.has_ended() => {
                 Turn::Never("Its set has ended, because another of its files will not leave.".to_owned())
             }

@@ -76,6 +76,8 @@ pub struct Upload {
 pub struct KeptFile {
     /// The final name.
     pub name: String,
+    /// In a set: the name as `partner.toml` writes it.
+    pub member: Option<String>,
     /// `None` for a finished file, and for a list of the files of a set.
     pub rows: Option<u64>,
     pub serial: Option<i64>,

@@ -34,7 +34,11 @@ pub(crate) async fn handle(
         }
     };
     if route.gives_file {
-        return download::respond(site, call).await;
+        let (place, stopped) = (site.place_for_download()?, site.stop.clone().cancelled_owned());
+        // In a task of its own, the audit gets the outcome even if the client disconnects.
+        let opened = site.tasks.clone().spawn(async move { site.gateway.download(call).await }.in_current_span()).await;
+        let opened = opened.map_err(|_| Problem::new(503, "Unavailable", "the request was interrupted"))??;
+        return Ok(download::response(opened, stopped, place));
     }
     let place = file.as_ref().map(|_| site.place_for_upload()).transpose()?;
     if route.name == FollowEvents::ROUTE.name

@@ -1,7 +1,6 @@
 //! A response whose body is a kept file, and how the client reads one.
 
 use std::io;
-use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Body;
@@ -10,16 +9,12 @@ use axum::response::{IntoResponse, Response};
 use data_encoding::BASE64;
 use futures::{StreamExt as _, TryStreamExt as _};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
-use tracing::Instrument as _;
-use waybill_api::Call;
 use waybill_operations::jobs::kept::Download;
 use waybill_rules::job::facts::Sha256;
 use waybill_telemetry::log::error_chain;
 use waybill_uploads::Content;
 
 use crate::input::text;
-use crate::problem::Problem;
-use crate::site::Site;
 
 /// The header of RFC 9530 that has the checksum.
 const DIGEST: &str = "repr-digest";
@@ -28,12 +23,13 @@ const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'.').remove(b'-').remove(b'
 /// How long the client waits for the next bytes.
 const SILENCE: Duration = Duration::from_mins(2);
 
-pub(crate) async fn respond(site: Arc<Site>, call: Call) -> Result<Response, Problem> {
-    let (place, stopped) = (site.place_for_download()?, site.stop.clone().cancelled_owned());
-    // In a task of its own, the audit gets the outcome even if the client disconnects.
-    let opened = site.tasks.clone().spawn(async move { site.gateway.download(call).await }.in_current_span()).await;
-    let Download { name, sha256, content } =
-        opened.map_err(|_| Problem::new(503, "Unavailable", "the request was interrupted"))??;
+/// The body ends early once `stopped` is ready, and holds `place` until it ends.
+pub(crate) fn response(
+    download: Download,
+    stopped: impl Future<Output = ()> + Send + 'static,
+    place: impl Send + 'static,
+) -> Response {
+    let Download { name, sha256, content } = download;
     let headers = [
         (header::CONTENT_TYPE, "application/octet-stream".to_owned()),
         (header::CONTENT_LENGTH, content.announced_bytes.unwrap_or_default().to_string()),
@@ -45,7 +41,7 @@ pub(crate) async fn respond(site: Arc<Site>, call: Call) -> Result<Response, Pro
         let _held = &place;
         tracing::warn!(error = error_chain(error), "a download broke off");
     });
-    Ok((headers, Body::from_stream(stream)).into_response())
+    (headers, Body::from_stream(stream)).into_response()
 }
 
 /// A plugin or a person has chosen the name. It loses its folders, and whatever could end the header or disguise its ending.

@@ -119,7 +119,8 @@ fn table(visit: &Visit<'_>, day: &Day) -> Table {
     };
     let row = |file: &DueFile| {
         let key = file.delivery_key.as_deref();
-        let called = file.file.as_deref().or(key).unwrap_or_default();
+        let own_name = file.label();
+        let called = own_name.as_deref().or(key).unwrap_or_default();
         let key = key.filter(|key| !called.contains(key) && !is_generated_key(key));
         let deadline = file.deadline.filter(|deadline| *deadline != file.due_at);
         let was_late = file.delivered_at.zip(file.deadline).is_some_and(|(delivered, deadline)| delivered > deadline);

@@ -6,6 +6,7 @@ use uuid::Uuid;
 use waybill_attempt::{AttemptEnd, FilePlan, ReleaseReason};
 use waybill_plugin::{BuiltDelivery, OutgoingFile};
 use waybill_rules::job::status::FailureReason;
+use waybill_rules::keeping::KeptFile;
 use waybill_spool::{Spool, SpoolFile};
 use waybill_store::kept_files::{self, Keeping, KeptOutcome, StoredFile};
 use waybill_store::uploads;
@@ -23,6 +24,11 @@ impl JobRecord {
                 may_keep: compares_content || self.keeping.stores_every_file(),
             });
         };
+        if self.encrypts && self.was_built_in_clear(kept) {
+            let cause =
+                "the kept file is not encrypted, and the destination encrypts its files by now; nothing was sent";
+            return Err(AttemptEnd::Failed { reason: FailureReason::BuildFailed, cause: cause.to_owned() });
+        }
         let file = self.uploads.fetch(&self.pool, &kept.content, spool).await.map_err(|error| match error {
             UploadError::Lost => AttemptEnd::Failed {
                 reason: FailureReason::BuildFailed,
@@ -33,6 +39,15 @@ impl JobRecord {
         self.rows.get_or_init(|| kept.rows);
         self.require_time_left().await?;
         Ok(FilePlan::SendKept { file, name: kept.name.clone(), rows: kept.rows })
+    }
+
+    /// A set that was built with encryption can have single files without it, such as its list.
+    fn was_built_in_clear(&self, kept: &KeptFile) -> bool {
+        let is_list = kept.member.is_some() && kept.rows.is_none();
+        match &self.conditions.set {
+            Some(set) => set.files.iter().all(|file| !file.kept.is_encrypted),
+            None => !kept.is_encrypted && !is_list,
+        }
     }
 
     pub(super) async fn keep_files(&self, built: &BuiltDelivery) -> Result<(), AttemptEnd> {

@@ -67,7 +67,7 @@ pub(super) fn steps(job: &Job, conditions: &Conditions, mut steps: Vec<Step>) ->
         steps.retain(|step| !matches!(step.action, Some(Action::Watch(_))));
         let instruction = match conditions.file_to_approve() {
             Some(kept) if kept.needs_second_person => {
-                "Have a second person look at the file and approve it, with their own token or sign-in. Exactly these bytes then leave. \
+                "A second person must look at the file and approve it, with their own token or sign-in. Exactly these bytes then leave. \
                  `waybill job preview` shows its first lines."
             }
             Some(_) => {

@@ -41,6 +41,14 @@ pub(crate) fn member_in_the_way(job: &Job, conditions: &Conditions) -> Option<uu
         .then_some(file.job)
 }
 
+/// The member of a begun set whose turn it is, while it is in the queue. Its explanation says what it waits for.
+pub(super) fn queued_member(job: &Job, conditions: &Conditions) -> Option<uuid::Uuid> {
+    let file = incomplete(conditions)
+        .filter(|_| job.status == Status::Queued && conditions.file_to_approve().is_none())?
+        .missing()?;
+    (file.status == Status::Queued && file.delivery_key != job.delivery_key).then_some(file.job)
+}
+
 /// Says what the job is to its set, and how far the set has come.
 pub(super) fn remark(conditions: &Conditions) -> Option<String> {
     let set = conditions.set.as_ref()?;

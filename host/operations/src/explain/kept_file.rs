@@ -1,5 +1,6 @@
 //! What a kept file adds to the explanation of a job: its approval, its resends, and whether a replacement has the same bytes.
 
+use waybill_rules::file_set::FileSet;
 use waybill_rules::job::model::Job;
 use waybill_rules::job::status::{FailureReason, Status};
 use waybill_rules::policy::Conditions;
@@ -27,9 +28,9 @@ pub(super) fn remarks(conditions: &Conditions) -> Vec<String> {
     }));
     remarks.extend(conditions.resent_by.iter().map(|resend| {
         let stands = match resend.status {
-            Status::Completed => "was delivered too",
+            Status::Completed => "was delivered",
             Status::Queued | Status::Running | Status::Delivering => "has not ended yet",
-            Status::OutcomeUnknown => "may have arrived too",
+            Status::OutcomeUnknown => "may have arrived",
             Status::Failed | Status::Canceled | Status::Rejected | Status::Stopped => "was not delivered",
         };
         format!(
@@ -39,6 +40,14 @@ pub(super) fn remarks(conditions: &Conditions) -> Vec<String> {
         )
     }));
     remarks
+}
+
+/// True of a resend that has ended without a delivery, if a later one has delivered the file or still may.
+pub(super) fn is_superseded(job: &Job, conditions: &Conditions) -> bool {
+    let is_unsent = |status| matches!(status, Status::Failed | Status::Canceled | Status::Rejected | Status::Stopped);
+    conditions.resends.is_some()
+        && is_unsent(job.status)
+        && conditions.resent_by.iter().any(|later| !is_unsent(later.status))
 }
 
 /// The job before this replacement that was authorized last. Both have a file on record.
@@ -77,6 +86,18 @@ pub(crate) fn source_of_replacement(conditions: &Conditions) -> Option<Consequen
 pub(super) fn adjust_steps(job: &Job, conditions: &Conditions, steps: &mut Vec<Step>) {
     for step in steps.iter_mut().filter(|step| matches!(step.action, Some(Action::Replace { .. }))) {
         step.consequences.extend(source_of_replacement(conditions));
+    }
+    if is_superseded(job, conditions) {
+        steps.retain(|step| {
+            !matches!(step.action, Some(Action::Replace { .. } | Action::Create { .. } | Action::Adopt(_)))
+        });
+        return;
+    }
+    // A cancellation would come too late. It can give up a set only where a file has failed or is not approved.
+    let goes_on =
+        |set: &&FileSet| set.missing().is_some_and(|file| file.status != Status::Failed && !file.kept.awaits_approval);
+    if conditions.set.as_ref().filter(goes_on).is_some_and(|set| set.has_begun) {
+        steps.retain(|step| !matches!(step.action, Some(Action::Cancel(_))));
     }
     if conditions.cannot_be_built() {
         // A new job would build and send everything again, with today's data.

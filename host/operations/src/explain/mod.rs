@@ -72,6 +72,7 @@ pub use self::later_looks::LooksInWords;
 use self::queue_reason::{QueueReason, Returned};
 use self::sending::Sending;
 use self::trigger::Unconfirmed;
+use crate::action::Action;
 use crate::destinations::disabled_by;
 use crate::tenants;
 use crate::words::state;
@@ -146,7 +147,7 @@ pub struct Record {
     problem: Option<ProblemOfDelivery>,
     family: Family,
     partner: PartnerSide,
-    /// If the job is that of a set: the member that keeps it from going on.
+    /// If the job is that of a set: the member that it waits for, unless that is being sent.
     member_in_the_way: Option<Box<Record>>,
 }
 
@@ -155,6 +156,7 @@ impl Record {
     pub(crate) async fn read(pool: &Pool, job: Job) -> Result<Self, StoreError> {
         let mut record = Box::pin(Self::read_alone(pool, job)).await?;
         if let Some(id) = file_set::member_in_the_way(&record.job, &record.conditions)
+            .or(file_set::queued_member(&record.job, &record.conditions))
             && let Some(member) = store::find_job(pool, id).await?
         {
             record.member_in_the_way = Some(Box::new(Box::pin(Self::read_alone(pool, member)).await?));
@@ -385,9 +387,13 @@ impl Story {
         if let Some(words) = story.to_the_partner.strip_prefix('"').filter(|_| record.conditions.resends.is_some()) {
             story.to_the_partner = format!("\"You got this delivery before. This is about the second copy: {words}");
         }
-        if let Some(member) = record.member_in_the_way.as_deref().map(Self::of_own_file) {
+        if let Some(awaited) = &record.member_in_the_way {
+            let member = Self::of_own_file(awaited);
             story.notes = std::iter::once(member.headline).chain(member.notes).collect();
-            story.next.splice(0..0, member.next);
+            story.notes.retain(|note| Some(note) != file_set::remark(&awaited.conditions).as_ref());
+            story
+                .next
+                .splice(0..0, member.next.into_iter().filter(|step| !matches!(step.action, Some(Action::Cancel(_)))));
             (story.recommended, story.dismissal) = (member.recommended, member.dismissal);
         }
         story

@@ -9,6 +9,7 @@ use std::time::Duration;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use time::OffsetDateTime;
+use waybill_rules::job::delivery_key::partner_key;
 use waybill_rules::job::evidence::{Acknowledged, Evidence};
 use waybill_rules::job::facts::{FileFacts, Found, Listing};
 use waybill_rules::job::model::Job;
@@ -110,7 +111,12 @@ impl AnswerKind {
         };
         let attempt = job.attempt.map(|attempt| attempt.simple().to_string()).unwrap_or_default();
         let for_attempt = acknowledged.attempt.as_ref().map(|attempt| attempt.replace('-', ""));
-        if acknowledged.key.as_ref().is_some_and(|key| *key != job.delivery_key) || another(&for_attempt, &attempt) {
+        if acknowledged
+            .key
+            .as_ref()
+            .is_some_and(|key| *key != job.delivery_key && key != partner_key(&job.delivery_key))
+            || another(&for_attempt, &attempt)
+        {
             return None;
         }
         let sha256 = job.expected.as_ref().map(|file| file.sha256.to_string()).unwrap_or_default();

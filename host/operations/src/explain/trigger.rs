@@ -3,6 +3,7 @@
 //! `status_text` and `next` turn this into sentences. Triggers are named only if they are why the outcome is unknown. No
 //! host sends a trigger later, so a person has to settle the outcome.
 
+use waybill_rules::job::delivery_key::partner_key;
 use waybill_rules::job::evidence::{Answer, AuxiliaryPut, Evidence};
 use waybill_rules::job::model::Job;
 use waybill_rules::job::names::Parts;
@@ -109,7 +110,7 @@ fn answers(puts: &[AuxiliaryPut]) -> Vec<File> {
 fn never_put(job: &Job, events: &[AttemptEvent], puts: &[AuxiliaryPut]) -> Vec<File> {
     let (Some(contract), Some(expected)) = (contract(job, events), &job.expected) else { return Vec::new() };
     let attempt = job.attempt.map(|attempt| attempt.to_string()).unwrap_or_default();
-    let parts = Parts { key: &job.delivery_key, attempt: &attempt, final_name: &expected.name };
+    let parts = Parts { key: partner_key(&job.delivery_key), attempt: &attempt, final_name: &expected.name };
     let triggers = contract.auxiliary.iter().filter(|auxiliary| auxiliary.trigger).map(|auxiliary| &auxiliary.name);
     triggers
         .filter(|pattern| !puts.iter().any(|put| pattern.matches(&put.name, parts)))

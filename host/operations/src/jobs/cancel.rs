@@ -102,6 +102,9 @@ fn of_a_set(set: &FileSet) -> String {
         Some((Status::Failed, name)) => {
             format!(" {name} has failed, so the set ends there, and the partner has only a part of it.")
         }
+        Some(_) if set.missing().is_some_and(|file| file.kept.awaits_approval) => {
+            " The others are not approved, so the set ends here, and the partner has only a part of it.".to_owned()
+        }
         Some(_) if set.has_ended() => " The others will not leave.".to_owned(),
         Some(_) => {
             " The others follow, so that the partner gets a whole set. If one of them fails, the set ends there."

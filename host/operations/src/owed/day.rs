@@ -155,6 +155,8 @@ impl PlannedFile<'_> {
             job: None,
             problem: None,
             file: None,
+            is_resend: false,
+            files_in_set: None,
             rows: None,
             deadline: None,
             delivered_at: None,

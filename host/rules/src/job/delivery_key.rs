@@ -24,6 +24,11 @@ pub fn check_delivery_key(key: &str) -> Result<(), String> {
     Err(why.to_owned())
 }
 
+/// The key that the partner knows. A member or a resend has that key, followed by a slash and its own part.
+pub fn partner_key(key: &str) -> &str {
+    key.split_once('/').map_or(key, |(known, _)| known)
+}
+
 /// What a partner's delivery keys look like: a regular expression that each of them matches as a whole.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]

@@ -171,7 +171,7 @@ fn row(file: &DueFile, date: &str, zone: &Zone) -> [String; 4] {
         (FileState::Missing | FileState::Dismissed, _, Some(why)) => why.clone(),
         (state, _, Some(why)) => format!("{}. {why}", label(state)),
     };
-    let name = file.file.clone().or(file.delivery_key.clone()).unwrap_or_default();
+    let name = file.label().or(file.delivery_key.clone()).unwrap_or_default();
     [clock(file.due_at), file.destination_name.clone(), name, state]
 }
 

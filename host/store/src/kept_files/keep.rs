@@ -91,7 +91,7 @@ pub struct FileOfLastSet {
     pub delivery_key: String,
 }
 
-/// Lists the files of the set that a destination has built last, apart from this job's own delivery.
+/// Lists the files of the set that a destination has sent last, wholly or in part, apart from this job's own delivery.
 pub async fn files_of_last_set(pool: &Pool, destination: Uuid, job: Uuid) -> Result<Vec<FileOfLastSet>, StoreError> {
     let query = sqlx::query_as!(
         FileOfLastSet,
@@ -99,7 +99,8 @@ pub async fn files_of_last_set(pool: &Pool, destination: Uuid, job: Uuid) -> Res
            SELECT kept.name, kept.member AS "member!", last.delivery_key
            FROM (SELECT coalesce(replaces_job_id, id) AS id, delivery_key FROM export_jobs AS one
                  WHERE destination_id = $1 AND member_of IS NULL
-                   AND delivery_key <> (SELECT delivery_key FROM export_jobs WHERE id = $2)
+                   AND delivery_key <> (SELECT owed_key(own) FROM export_jobs AS own WHERE id = $2)
+                   AND (delivery_authorized_at IS NOT NULL OR set_has_begun(coalesce(replaces_job_id, id)))
                    AND (resends IS NULL OR set_of(one) IS NOT NULL)
                    AND (SELECT member FROM kept_files WHERE job_id = one.id) IS NOT NULL
                  ORDER BY created_at DESC, one.id DESC LIMIT 1) AS last

@@ -9,6 +9,7 @@ use sqlx::types::Json;
 use time::OffsetDateTime;
 use uuid::Uuid;
 use waybill_rules::expected::ExpectedFiles;
+use waybill_rules::job::delivery_key::partner_key;
 
 use super::problems::FileState;
 use crate::database::error::StoreError;
@@ -32,6 +33,10 @@ pub struct DueFile {
     pub problem: Option<Uuid>,
     /// The file's name, once it has one.
     pub file: Option<String>,
+    /// The partner gets the file of an earlier delivery once more.
+    pub is_resend: bool,
+    /// How many files it has, if it is a set. `file` is then only one of them.
+    pub files_in_set: Option<u32>,
     pub rows: Option<u64>,
     pub deadline: Option<Timestamp>,
     /// When the file got its final name, if it is recorded as delivered and that time is on record.
@@ -66,6 +71,17 @@ pub async fn due_files(
         i64::from(most)
     );
     Ok(run!(pool, "due_files", query.fetch_one)?.0)
+}
+
+impl DueFile {
+    /// What a list calls it, if that is more than its key.
+    pub fn label(&self) -> Option<String> {
+        let name = match self.files_in_set.zip(self.delivery_key.as_deref()) {
+            Some((files, key)) => format!("{} ({files} files)", partner_key(key)),
+            None => self.file.clone()?,
+        };
+        Some(if self.is_resend { format!("resend of {name}") } else { name })
+    }
 }
 
 /// How many files of a destination, on one day, are in one state.

@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 use waybill_tests::SftpPartner;
-use waybill_tests::sftp_partner::{DECIDED, KEEPS, REUSED};
+use waybill_tests::sftp_partner::{ANSWERS, DECIDED, KEEPS, REUSED};
 
 pub(super) const ONE_ROW: &[u8] = b"n\r\n1\r\n";
 
@@ -47,6 +47,10 @@ async fn a_resend_has_the_same_bytes_and_number_and_overwrites_nothing() -> anyh
     acme.run(&format!("waybill job edit {again} --version 1 --scope x=1")).says(4, &["built already"]);
     acme.ok("waybill partner enable acme --reason now");
     acme.becomes(&again, "Completed").await?;
+    let said = acme.explain(&too_early).says(0, &["a/resend-2, which was delivered"]).said;
+    assert!(!said.contains("job resend") && !said.contains("job replace"), "{said}");
+    let said = acme.run("waybill status").said;
+    assert!(said.contains("resend of a.csv") && !said.contains("Failed"), "{said}");
     acme.run("waybill job resend a --name ../up.csv --reason lost").says(2, &["cannot be used"]);
     acme.ok("waybill job resend a --name copy.csv --reason lost --wait");
 
@@ -75,7 +79,39 @@ async fn a_resend_never_puts_an_older_file_over_a_newer_one() -> anyhow::Result<
     acme.server.collect("/feed.csv");
     acme.becomes(&resend(&acme, "old"), "Completed").await?;
     assert_eq!(acme.server.read("/feed.csv").unwrap(), ONE_ROW);
-    acme.delivered("next").await.map(drop)
+    acme.delivered("next").await?;
+
+    // Nor does a resend make the old file the newer one.
+    acme.server.collect("/feed.csv");
+    let failed = acme.unsent("failed").await?;
+    acme.becomes(&resend(&acme, "old"), "Completed").await?;
+    let said = acme.explain(&failed).said;
+    assert!(!said.contains("newer"), "{said}");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_resend_is_answered_under_the_first_key_and_is_not_sent_in_clear_once_files_are_encrypted()
+-> anyhow::Result<()> {
+    let acme = with_table(&[KEEPS, ANSWERS], "keep_files = '1h'").await?;
+    let _host = acme.host().await?;
+    acme.delivered("a").await?;
+    let again = resend(&acme, "a --name copy.csv");
+    acme.becomes(&again, "Completed").await?;
+    acme.server.put("/copy.csv.ack", "NO a")?;
+    acme.tells(&again, "acme refused the resend of copy.csv").await?;
+
+    let encrypted = "zip_password_file = 'password'\nsettings = { compress = 'zip' }\ntenant = ";
+    acme.ok("echo secret >partners/acme/password");
+    acme.edit("partners/acme/destinations.toml", "tenant = ", encrypted);
+    acme.until("waybill audit", "zip_password_file").await?;
+    acme.delivered("b").await?;
+    assert!(acme.server.read("/b.csv").unwrap().starts_with(b"PK"));
+    let in_clear = resend(&acme, "a --name clear.csv");
+    acme.becomes(&in_clear, "Failed/BuildFailed").await?;
+    acme.explain(&in_clear).says(0, &["the kept file is not encrypted"]);
+    assert_eq!(acme.publishes("clear"), 0);
+    Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]

@@ -31,6 +31,15 @@ async fn a_file_outlasts_its_time_while_it_is_needed_and_a_purge_waits_for_it() 
     acme.ok(&format!("waybill job dismiss {later} --reason 'not needed'"));
     acme.until("waybill purge --admin-url $DB; waybill job explain later", "purged").await?;
     acme.ok("waybill job resend long --name copy.csv --reason lost --wait");
+
+    // An erasure through the resend takes the uploaded file too, which differs from the one that left.
+    acme.edit("partners/acme/destinations.toml", "tenant = ", "settings = { compress = 'gzip' }\ntenant = ");
+    acme.until("waybill audit", "settings.compress").await?;
+    acme.ok("echo private >upload");
+    acme.delivered("erased --file upload").await?;
+    acme.ok("waybill job resend erased --name other.csv --reason lost --wait");
+    acme.ok("waybill job remove-file erased/resend-1 --reason erasure");
+    assert_eq!(acme.count("deliveries JOIN uploads ON id = upload_id WHERE removed_at IS NULL"), 0);
     Ok(())
 }
 

@@ -123,7 +123,7 @@ async fn a_cancellation_stops_a_whole_set_or_none_of_it() -> anyhow::Result<()> 
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_standing_order_completes_a_set_and_a_restore_holds_each_of_its_files() -> anyhow::Result<()> {
-    let acme = with_members("scope = []").await?;
+    let acme = with_members("keep_files = '1h'").await?;
     let host = acme.host().await?;
     acme.ok("waybill destination standing-order acme --times 1 --reason flaky");
     at_upload_of(&acme, "a-orders.csv", Fault::Cut);
@@ -155,12 +155,24 @@ async fn a_standing_order_completes_a_set_and_a_restore_holds_each_of_its_files(
     acme.becomes(&set, "Completed").await?;
     assert_eq!(publishes(&acme, "a"), [1; 4]);
     assert_eq!(publishes(&acme, "b"), [1; 4]);
+
+    // A person says that the partner has a whole set whose files are held. They stay kept, and none leaves.
+    acme.server.put("/c-customers.csv", "theirs")?;
+    let closed = acme.create("c");
+    acme.until("waybill job explain c", "Have the partner remove the file").await?;
+    acme.ok(&format!(
+        "waybill database restored --reason backup; waybill job reconcile {closed} --outcome completed {DECIDED}"
+    ));
+    acme.ok("waybill database accept --all --lost a-minute");
+    acme.becomes("c/3", "Rejected").await?;
+    acme.becomes(&resend(&acme, "c --file c-items.csv"), "Completed").await?;
+    assert_eq!(publishes(&acme, "c")[1..], [0, 1, 0]);
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_part_that_is_no_longer_needed_does_not_stay_behind_unnoticed() -> anyhow::Result<()> {
-    let acme = with_table(&[KEEPS, REUSED], "scope = []").await?;
+    let acme = with_table(&[KEEPS, REUSED], "keep_files = '1h'").await?;
     set_members(
         &acme,
         "[[member]]\nname = 'part-{part}.csv'\nquery = 'rows'\nsplit = { rows = 1 }\n[[member]]\nname = 'done.csv'\nlist = {}",
@@ -176,5 +188,14 @@ async fn a_part_that_is_no_longer_needed_does_not_stay_behind_unnoticed() -> any
     acme.ok("waybill destination resume acme");
     acme.becomes(&one, "Completed").await?;
     assert_eq!([acme.publishes("part-1"), acme.publishes("done")], [2, 2]);
+
+    // The resend of a smaller set meets the same check.
+    add_row(&acme);
+    acme.delivered("two-again").await?;
+    for name in ["/part-1.csv", "/done.csv"] {
+        acme.server.collect(name);
+    }
+    acme.tells(&resend(&acme, "one"), "of the delivery \"two-again\" is still at the partner").await?;
+    assert_eq!([acme.publishes("part-1"), acme.publishes("done")], [3, 3]);
     Ok(())
 }

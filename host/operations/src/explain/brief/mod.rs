@@ -54,6 +54,9 @@ pub(super) fn headline_and_notes(record: &Record, receipt: Option<&DeliveryRecei
     notes.extend(other_jobs(record));
     notes.extend(file_set::remark(&record.conditions).filter(|_| file_set::incomplete(&record.conditions).is_none()));
     notes.extend(kept_file::remarks(&record.conditions));
+    if !record.conditions.resent_by.is_empty() && answered(record, &file).is_some() {
+        notes.push("The answer may be about the resend, which the partner knows by the same key.".to_owned());
+    }
     if record.may_have_been_replaced && receipt.is_none() && !record.key_in_doubt() && record.purged_at.is_none() {
         notes.push("It may have been delivered in the time that a restore or failover has lost.".to_owned());
     }

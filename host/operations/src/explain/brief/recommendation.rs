@@ -11,7 +11,7 @@ use crate::explain::delivery::DeliveryState;
 use crate::explain::evidence::text;
 use crate::explain::partner_side::AnswerKind;
 use crate::explain::step::Step;
-use crate::explain::{Record, adoption, error_text, file_set};
+use crate::explain::{Record, adoption, error_text, file_set, kept_file};
 use crate::words::without_commands;
 
 const NOT_TWICE: &str = "Until you know, do not send it another way: they could get it twice.";
@@ -73,7 +73,7 @@ fn in_own_words(step: &Step) -> Advice {
 
 fn choose(record: &Record, steps: &Steps<'_>) -> Option<Advice> {
     let (job, deciding) = (&record.job, record.deciding_job());
-    if record.purged_at.is_some() {
+    if record.purged_at.is_some() || kept_file::is_superseded(job, &record.conditions) {
         return None;
     }
     let is_dismissed = record.problem.as_ref().is_some_and(|problem| problem.dismissed_by.is_some());

@@ -19,7 +19,7 @@ use crate::words::{at, counted};
 /// The most files of a set that one preview shows.
 const MOST_PREVIEWS: usize = 20;
 
-const NO_CLEAR_TEXT: &str = "Its clear text is not kept. With `keep_clear_text = true` under [destination.rules], the content \
+const NO_CLEAR_TEXT: &str = "Its clear text is not kept with it. With `keep_clear_text = true` under [destination.rules], the content \
                              of future files is also kept unencrypted, for everybody with the role downloader.";
 
 /// A kept file on its way to a person.

@@ -132,7 +132,7 @@ impl Sets {
                 }
                 // After a loss of commits, a file may have met itself.
                 "replace" if action["file_removed"] == true => {
-                    drop(post(&world.api, job, "cancellations", json!({})).await)
+                    drop(post(&world.api, job, "cancellations", json!({})).await);
                 }
                 "replace" => drop(
                     post(&world.api, job, "replacements", json!({ "reason": "owed", "cannot_upload": "it ended" }))
