@@ -102,7 +102,7 @@ async fn a_resend_is_answered_under_the_first_key_and_is_not_sent_in_clear_once_
     acme.tells(&again, "acme refused the resend of copy.csv").await?;
 
     let encrypted = "zip_password_file = 'password'\nsettings = { compress = 'zip' }\ntenant = ";
-    acme.ok("echo secret >partners/acme/password");
+    acme.ok("umask 077; echo secret >partners/acme/password");
     acme.edit("partners/acme/destinations.toml", "tenant = ", encrypted);
     acme.until("waybill audit", "zip_password_file").await?;
     acme.delivered("b").await?;
