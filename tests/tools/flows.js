@@ -144,7 +144,7 @@ export async function resend(page) {
   await act(page, 'Approve', { Reason: 'They have not booked it' }, new RegExp(`^Done.*${checksum}`));
   await becomes(page, 'Completed');
   await follow(page, 'the first delivery');
-  await sees(page, /pay\/resend-1, which was delivered too/);
+  await sees(page, /pay\/resend-1, which was delivered/);
 }
 
 export async function cancellations(page) {
