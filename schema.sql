@@ -1418,7 +1418,7 @@ CREATE TABLE upload_chunks (
     -- At most 4 MiB.
     content bytea NOT NULL
 );
-ALTER TABLE ONLY upload_chunks ALTER COLUMN content SET STORAGE EXTERNAL;
+ALTER TABLE ONLY upload_chunks ALTER COLUMN content SET COMPRESSION lz4;
 ALTER TABLE upload_chunks ADD CONSTRAINT upload_chunks_pkey PRIMARY KEY (upload_id, number);
 ALTER TABLE upload_chunks ADD CONSTRAINT upload_chunks_upload_id_fkey FOREIGN KEY (upload_id) REFERENCES uploads(id);
 GRANT INSERT (upload_id, number, content) ON upload_chunks TO waybill_api, waybill_worker;

@@ -688,3 +688,11 @@ REVOKE ALL ON FUNCTION set_given_up_by, wake_set, authors_of, approve_kept_file,
 GRANT EXECUTE ON FUNCTION set_given_up_by TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery, waybill_worker;
 GRANT EXECUTE ON FUNCTION wake_set, approve_kept_file, create_resend, remove_kept_files TO waybill_api;
 GRANT EXECUTE ON FUNCTION note_content, keep_files TO waybill_worker;
+
+-- Most files are text. With LZ4 they take about half the room and half the log. The other method, pglz, is too slow for this.
+DO $$
+BEGIN
+    ALTER TABLE upload_chunks ALTER COLUMN content SET COMPRESSION lz4, ALTER COLUMN content SET STORAGE EXTENDED;
+EXCEPTION WHEN feature_not_supported THEN
+    RAISE NOTICE 'this PostgreSQL was built without LZ4, so stored files are not compressed';
+END $$;

@@ -22,8 +22,8 @@ use waybill_store::{Pool, StoreError, uploads};
 pub use crate::settings::UploadSettings;
 
 const CHUNK_BYTES: u32 = 4 << 20;
-/// While the store writes one chunk of a built file, the next one is on its way.
-const CHUNKS_AT_ONCE: usize = 2;
+/// While the store writes one chunk of a built file, the next ones are on their way.
+const CHUNKS_AT_ONCE: usize = 4;
 const SILENCE: Duration = Duration::from_mins(1);
 
 /// The bytes of a file on their way in or out. The stream fails if the transfer is interrupted.
