@@ -374,12 +374,7 @@ impl Story {
             return story;
         }
         if let Some(set) = file_set::incomplete(&record.conditions) {
-            let headline = format!(
-                "{} of {} files were delivered to {}.",
-                set.delivered(),
-                set.files.len(),
-                record.destination_name()
-            );
+            let headline = format!("{} to {}.", set.progress().trim_end_matches('.'), record.destination_name());
             let own = std::mem::replace(&mut story.headline, headline);
             story.notes.splice(0..0, (record.job.status != Status::Queued).then_some(own));
             (story.receipt, story.to_the_partner) = (None, file_set::to_the_partner(set));

@@ -109,8 +109,10 @@ async fn a_cancellation_stops_a_whole_set_or_none_of_it() -> anyhow::Result<()> 
     acme.until("waybill job explain half", "half-orders.csv was not delivered").await?;
     acme.run("waybill job cancel half").says(4, &["TooLate", "1 of 4 files was delivered", "only a part"]);
     acme.becomes(&half, "Rejected").await?;
-    let said =
-        acme.run("waybill job explain half; waybill status").says(4, &["1 of 4 files", "only a part of the set"]).said;
+    let said = acme
+        .run("waybill job explain half; waybill status")
+        .says(4, &["1 of 4 files was delivered to acme.", "only a part of the set"])
+        .said;
     assert!(!said.contains("half was canceled"), "{said}");
     acme.run("waybill job replace half --reason again").says(4, &["Its set has ended"]);
     acme.run("waybill job release half --reason dropped").says(0, &["is not used again"]);
