@@ -458,6 +458,8 @@ ALTER TABLE destinations ADD CONSTRAINT uq_destinations_name UNIQUE (tenant_id, 
 ALTER TABLE destinations ADD CONSTRAINT uq_destinations_tenant UNIQUE (tenant_id, id);
 CREATE INDEX ix_destinations_endpoint ON destinations USING btree (lower(endpoint));
 CREATE TRIGGER announce_update AFTER UPDATE OF attention_since ON destinations FOR EACH ROW WHEN (((old.attention_since IS NULL) AND (new.attention_since IS NOT NULL))) EXECUTE FUNCTION announce_attention();
+CREATE TRIGGER begin_row_rules AFTER INSERT ON destinations FOR EACH ROW WHEN ((new.rules ? 'rows'::text)) EXECUTE FUNCTION follow_row_rules();
+CREATE TRIGGER follow_row_rules AFTER UPDATE OF rules ON destinations FOR EACH ROW WHEN (((new.rules -> 'rows'::text) IS DISTINCT FROM (old.rules -> 'rows'::text))) EXECUTE FUNCTION follow_row_rules();
 CREATE TRIGGER follow_rules AFTER INSERT OR UPDATE OF rules ON destinations FOR EACH ROW EXECUTE FUNCTION follow_rules();
 CREATE TRIGGER forget_refused_login AFTER UPDATE OF attention_since, one_session_until ON destinations FOR EACH ROW WHEN ((new.attention_since IS NULL)) EXECUTE FUNCTION forget_refused_login();
 GRANT INSERT (id, tenant_id, name, partner, revision, manifest, contract, rules, digests, endpoint, updated_at,
@@ -507,6 +509,7 @@ ALTER TABLE events ADD CONSTRAINT events_pkey PRIMARY KEY (id);
 CREATE INDEX ix_events_contradicted ON events USING btree (job_id) WHERE (type = 'job.contradicted'::text);
 CREATE INDEX ix_events_position ON events USING btree ("position", id);
 CREATE TRIGGER open_problem AFTER INSERT ON events FOR EACH ROW WHEN (((new.type = ANY (ARRAY['job.outcome_unknown'::text, 'job.contradicted'::text, 'job.deadline_missed'::text])) OR ((new.type = 'job.ended'::text) AND ((new.detail ->> 'status'::text) = ANY (ARRAY['Failed'::text, 'Rejected'::text]))))) EXECUTE FUNCTION open_problem();
+CREATE TRIGGER reopen_rows AFTER INSERT ON events FOR EACH ROW WHEN ((new.type = 'job.contradicted'::text)) EXECUTE FUNCTION reopen_rows();
 GRANT SELECT ON events TO waybill_api, waybill_dispatcher, waybill_reader;
 
 -- The next file that each destination expects.
@@ -684,10 +687,12 @@ CREATE TRIGGER guard_kept_file BEFORE UPDATE OF status ON export_jobs FOR EACH R
 CREATE TRIGGER guard_purged_insert BEFORE INSERT ON export_jobs FOR EACH ROW WHEN ((new.replaces_job_id IS NOT NULL)) EXECUTE FUNCTION guard_purged();
 CREATE TRIGGER guard_purged_update BEFORE UPDATE ON export_jobs FOR EACH ROW WHEN ((old.purged_at IS NOT NULL)) EXECUTE FUNCTION guard_purged();
 CREATE TRIGGER guard_replacement BEFORE INSERT ON export_jobs FOR EACH ROW WHEN ((new.replaces_job_id IS NOT NULL)) EXECUTE FUNCTION guard_replacement();
+CREATE TRIGGER guard_rows BEFORE UPDATE OF status ON export_jobs FOR EACH ROW WHEN (((old.status = 'Running'::text) AND (new.status = 'Delivering'::text))) EXECUTE FUNCTION guard_rows();
 CREATE TRIGGER guard_update BEFORE UPDATE ON export_jobs FOR EACH ROW WHEN (((new.delivery_forgotten = old.delivery_forgotten) AND (new.purged_at IS NULL))) EXECUTE FUNCTION guard_export_jobs_update();
 CREATE TRIGGER hold_insert BEFORE INSERT ON export_jobs FOR EACH ROW WHEN ((new.standing_order_id IS NOT NULL)) EXECUTE FUNCTION hold_standing_order();
 CREATE TRIGGER hold_update BEFORE UPDATE OF status, version, stop_request_id, publish_intended_at ON export_jobs FOR EACH ROW WHEN (((new.status <> 'Completed'::text) AND (new.purged_at IS NULL))) EXECUTE FUNCTION hold_job();
 CREATE TRIGGER keep_order AFTER UPDATE OF status, destination_id ON export_jobs FOR EACH ROW WHEN ((((new.status <> old.status) AND (new.status <> ALL (ARRAY['Queued'::text, 'Delivering'::text]))) OR (new.destination_id <> old.destination_id))) EXECUTE FUNCTION keep_order();
+CREATE TRIGGER reopen_rows AFTER UPDATE OF status ON export_jobs FOR EACH ROW WHEN (((new.status <> old.status) AND ((old.status = ANY (ARRAY['Completed'::text, 'Failed'::text, 'OutcomeUnknown'::text])) OR (new.failure_reason = 'OriginalDelivered'::text)))) EXECUTE FUNCTION reopen_rows();
 ALTER TABLE export_jobs ADD CONSTRAINT export_jobs_member_of_fkey FOREIGN KEY (member_of) REFERENCES export_jobs(id);
 ALTER TABLE export_jobs ADD CONSTRAINT export_jobs_resends_fkey FOREIGN KEY (resends) REFERENCES export_jobs(id);
 ALTER TABLE export_jobs ADD CONSTRAINT export_jobs_standing_order_id_fkey FOREIGN KEY (standing_order_id) REFERENCES standing_orders(id);
@@ -1223,6 +1228,141 @@ GRANT INSERT (statement, declared_by) ON restores TO waybill_corrector;
 GRANT SELECT ON restores TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
     waybill_worker;
 
+-- The rows that one build has taken from one query, or that a person has skipped or released.
+CREATE TABLE row_batches (
+    -- A later batch of a record has a higher id, and newer versions of rows.
+    id bigint NOT NULL,
+    -- The record.
+    record_id integer NOT NULL,
+    -- file, skip or release.
+    kind text NOT NULL,
+    -- The job that built the file.
+    job_id uuid,
+    -- The attempt in which it did so.
+    attempt_id uuid,
+    -- The person who skipped or released the rows.
+    decided_by text,
+    -- That person's reason.
+    reason text,
+    -- The rule under which the rows were taken.
+    send text NOT NULL,
+    -- For the replacement of a file that may have arrived: that file's batches. It takes their rows and no others.
+    repeats bigint[],
+    -- A moment before the query's snapshot.
+    began_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
+    -- When the last row was taken; null until then.
+    built_at timestamp with time zone,
+    -- A skip that is not finished by this time is undone.
+    expires_at timestamp with time zone,
+    -- A keyed digest of the query's parameters apart from the period. Each scope has its own :delivered_until.
+    scope_digest bytea,
+    -- The value of :delivered_until that the query got.
+    since timestamp with time zone,
+    -- The value that :delivered_until gets from this batch. It is null if rows up to that time may still be owed.
+    covers_until timestamp with time zone,
+    -- How many rows the query has returned.
+    rows_read integer DEFAULT 0 NOT NULL,
+    -- How many of them the batch has taken, or how many rows were released.
+    rows_taken integer DEFAULT 0 NOT NULL,
+    -- How many changed rows had to wait, because their older version is in an open batch.
+    rows_deferred integer DEFAULT 0 NOT NULL,
+    -- At the last review, it was not settled whether its rows have arrived.
+    is_open boolean DEFAULT true NOT NULL,
+    -- The positions of the rows that have arrived or still may. The other rows are returned, and go into the next file.
+    held int4multirange DEFAULT '{[0,)}'::int4multirange NOT NULL,
+    -- The value of held that row_entries.is_current reflects. No batch begins until the two are equal.
+    applied int4multirange DEFAULT '{[0,)}'::int4multirange NOT NULL,
+    -- When it last turned out that returned rows have arrived after all, or may have.
+    revived_at timestamp with time zone,
+    -- A later batch has taken or released one of its rows.
+    was_passed boolean DEFAULT false NOT NULL,
+    CONSTRAINT ck_row_batches_kind CHECK (
+CASE kind
+    WHEN 'file'::text THEN ((num_nonnulls(job_id, attempt_id) = 2) AND (num_nonnulls(decided_by, reason) = 0))
+    ELSE ((kind = ANY (ARRAY['skip'::text, 'release'::text])) AND (num_nonnulls(job_id, attempt_id) = 0) AND (num_nonnulls(decided_by, reason) = 2))
+END)
+);
+ALTER TABLE row_batches ALTER COLUMN id ADD GENERATED ALWAYS AS IDENTITY;
+ALTER TABLE row_batches ADD CONSTRAINT row_batches_pkey PRIMARY KEY (id);
+CREATE INDEX ix_row_batches_built ON row_batches USING btree (record_id, COALESCE(built_at, 'infinity'::timestamp with time zone));
+CREATE INDEX ix_row_batches_covers ON row_batches USING btree (record_id, scope_digest, covers_until) WHERE (covers_until IS NOT NULL);
+CREATE INDEX ix_row_batches_job ON row_batches USING btree (job_id) WHERE (job_id IS NOT NULL);
+CREATE INDEX ix_row_batches_revived ON row_batches USING btree (record_id, revived_at) WHERE (revived_at IS NOT NULL);
+CREATE INDEX ix_row_batches_unsettled ON row_batches USING btree (record_id) WHERE (is_open OR (held <> applied));
+ALTER TABLE row_batches ADD CONSTRAINT row_batches_job_id_fkey FOREIGN KEY (job_id) REFERENCES export_jobs(id);
+ALTER TABLE row_batches ADD CONSTRAINT row_batches_record_id_fkey FOREIGN KEY (record_id) REFERENCES row_records(id);
+GRANT SELECT ON row_batches TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
+    waybill_worker;
+
+-- The row's place in the result of the query, from 0, counting the rows that were withheld.
+CREATE TABLE row_entries (
+    -- The digest of the row's key. Each record has its own secret, so no two records share one.
+    key uuid NOT NULL,
+    -- The digest of the row's values. It is null if a person has named the key of a row that the query did not return.
+    digest bigint,
+    -- The batch.
+    batch_id bigint NOT NULL,
+    "position" integer NOT NULL,
+    -- This is the latest entry of its key that is neither returned nor released.
+    is_current boolean DEFAULT true NOT NULL,
+    -- The batch by which a person has let the row leave again.
+    released_by bigint,
+    CONSTRAINT ck_row_entries_released CHECK (((released_by IS NULL) OR (NOT is_current)))
+);
+CREATE INDEX ix_row_entries_batch ON row_entries USING btree (batch_id, (("position" >> 14)));
+CREATE INDEX ix_row_entries_earlier ON row_entries USING btree (key, batch_id) WHERE (NOT is_current);
+CREATE UNIQUE INDEX uq_row_entries_current ON row_entries USING btree (key) WHERE is_current;
+GRANT SELECT ON row_entries TO waybill_api, waybill_worker;
+
+-- Which rows are in a kept file. Every job that sends those bytes carries those rows.
+CREATE TABLE row_files (
+    -- The content of the kept file.
+    upload_id uuid NOT NULL,
+    -- A batch of the build that made it.
+    batch_id bigint NOT NULL,
+    -- The positions of the batch that are in this file. A file of a set may have some or none.
+    positions int4multirange NOT NULL
+);
+ALTER TABLE row_files ADD CONSTRAINT row_files_pkey PRIMARY KEY (upload_id, batch_id);
+CREATE INDEX ix_row_files_batch ON row_files USING btree (batch_id);
+ALTER TABLE row_files ADD CONSTRAINT row_files_batch_id_fkey FOREIGN KEY (batch_id) REFERENCES row_batches(id);
+ALTER TABLE row_files ADD CONSTRAINT row_files_upload_id_fkey FOREIGN KEY (upload_id) REFERENCES uploads(id);
+GRANT INSERT (upload_id, batch_id, positions) ON row_files TO waybill_worker;
+GRANT SELECT ON row_files TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
+    waybill_worker;
+
+-- One record of rows for each query of a destination and each row_key that it has had.
+CREATE TABLE row_records (
+    -- The record's identity.
+    id integer NOT NULL,
+    -- The destination.
+    destination_id uuid NOT NULL,
+    -- The name of the query.
+    query text NOT NULL,
+    -- The columns that identify a row.
+    row_key text[] NOT NULL,
+    -- Which rows leave: once, changes or all.
+    send text NOT NULL,
+    -- The key of its digests. Only workers and the API can read it.
+    secret bytea DEFAULT (uuid_send(gen_random_uuid()) || uuid_send(gen_random_uuid())) NOT NULL,
+    -- Since when the version in force lacks this query or row_key; null while it has them.
+    retired_at timestamp with time zone,
+    -- The destination has sent files whose rows were not recorded, and no person has confirmed the record since.
+    lacks_earlier_files boolean NOT NULL,
+    -- The database in which the record is known to be complete.
+    known_system bigint NOT NULL,
+    -- Its timeline.
+    known_timeline bigint NOT NULL,
+    CONSTRAINT ck_row_records_send CHECK ((send = ANY (ARRAY['once'::text, 'changes'::text, 'all'::text])))
+);
+ALTER TABLE row_records ALTER COLUMN id ADD GENERATED ALWAYS AS IDENTITY;
+ALTER TABLE row_records ADD CONSTRAINT row_records_pkey PRIMARY KEY (id);
+ALTER TABLE row_records ADD CONSTRAINT uq_row_records UNIQUE (destination_id, query, row_key);
+ALTER TABLE row_records ADD CONSTRAINT row_records_destination_id_fkey FOREIGN KEY (destination_id) REFERENCES destinations(id);
+GRANT SELECT ON row_records TO waybill_api, waybill_worker;
+GRANT SELECT (id, destination_id, query, row_key, send, retired_at, lacks_earlier_files, known_system, known_timeline)
+    ON row_records TO waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery;
+
 -- The queries with which the job of a period, or its replacement, must be built.
 CREATE TABLE scheduled_jobs (
     -- The job.
@@ -1698,6 +1838,24 @@ UNION ALL
 GRANT SELECT ON waiting_for_people TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
+CREATE FUNCTION public.abandon_skip(named bigint) RETURNS void
+    LANGUAGE plpgsql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+BEGIN
+    PERFORM FROM row_records WHERE id = (SELECT record_id FROM row_batches WHERE id = named) FOR NO KEY UPDATE;
+    UPDATE row_batches SET expires_at = '-infinity' WHERE id = named AND kind = 'skip' AND built_at IS NULL;
+    PERFORM review_row_batch(named, true) WHERE FOUND;
+END $$;
+COMMENT ON FUNCTION abandon_skip(named bigint) IS 'Undoes a skip that has failed, without waiting until it expires.';
+
+
+SET default_tablespace = '';
+
+SET default_table_access_method = heap;
+REVOKE ALL ON FUNCTION abandon_skip(named bigint) FROM PUBLIC;
+GRANT ALL ON FUNCTION abandon_skip TO waybill_worker;
+
 -- Creates the job that sends one file of a set.
 CREATE FUNCTION public.add_member(own public.export_jobs, of_set uuid, place integer, resent uuid) RETURNS uuid
     LANGUAGE plpgsql
@@ -2029,6 +2187,35 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION announce_wait_for_approval(named uuid) FROM PUBLIC;
 
+-- Brings is_current in line with held, for at most 16,384 rows of a batch.
+CREATE FUNCTION public.apply_row_batch(batch public.row_batches) RETURNS void
+    LANGUAGE plpgsql
+    AS $$
+DECLARE
+    stale int4multirange := ((batch.held - batch.applied) + (batch.applied - batch.held)) * int4multirange(int4range(0, batch.rows_read));
+    chunk integer := lower(stale) >> 14;
+    part int4multirange := stale * int4multirange(int4range(chunk << 14, (chunk + 1) << 14));
+    keys uuid[];
+    latest bigint[];
+BEGIN
+    IF isempty(stale) OR batch.rows_taken = 0 THEN
+        UPDATE row_batches SET applied = held WHERE id = batch.id;
+        RETURN;
+    END IF;
+    keys := ARRAY(SELECT key FROM row_entries WHERE batch_id = batch.id AND position >> 14 = chunk AND position <@ part);
+    -- Only a file that has passed cutoff 2 can turn out to have arrived.
+    IF NOT EXISTS (SELECT FROM carriers_of(batch) WHERE (job).delivery_authorized_at IS NOT NULL) THEN
+        DELETE FROM row_entries WHERE batch_id = batch.id AND position >> 14 = chunk AND position <@ (part - batch.held);
+    END IF;
+    latest := ARRAY(SELECT (SELECT max(batch_id) FROM holders_of_row(one)) FROM unnest(keys) AS one);
+    UPDATE row_entries AS entry SET is_current = false FROM unnest(keys, latest) AS one (key, batch_id)
+    WHERE entry.key = one.key AND entry.is_current AND entry.batch_id IS DISTINCT FROM one.batch_id;
+    UPDATE row_entries AS entry SET is_current = true FROM unnest(keys, latest) AS one (key, batch_id)
+    WHERE entry.key = one.key AND NOT entry.is_current AND entry.batch_id + 0 = one.batch_id;
+    UPDATE row_batches SET applied = (applied - part) + (held * part) WHERE id = batch.id;
+END $$;
+REVOKE ALL ON FUNCTION apply_row_batch(batch row_batches) FROM PUBLIC;
+
 -- Lets a kept file leave, or all files of a set. Any other result than Approved has changed nothing.
 CREATE FUNCTION public.approve_kept_file(named uuid, person text, is_identified boolean, checksum bytea) RETURNS text
     LANGUAGE plpgsql SECURITY DEFINER
@@ -2141,6 +2328,57 @@ BEGIN
     RETURN (SELECT standing_order FROM public.standing_order_outlook(job) WHERE verdict IN ('due', 'held', 'waits_for_newer'));
 END $$;
 
+-- Takes back the rows that did not arrive, and begins a batch for each query in asked: for an attempt, or for a
+-- person's skip. After Again, the caller repeats the call.
+CREATE FUNCTION public.begin_rows(destination uuid, own_rules jsonb, asked jsonb, named uuid, attempt uuid, person text, why text, within interval) RETURNS jsonb
+    LANGUAGE plpgsql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+DECLARE
+    own export_jobs := (SELECT one FROM export_jobs AS one WHERE id = named AND attempt_id = attempt AND status = 'Running');
+    known row_records;
+    batch row_batches;
+    earlier row_batches[];
+    scope bytea;
+    begun jsonb := '{}';
+BEGIN
+    PERFORM FROM row_records WHERE destination_id = destination AND retired_at IS NULL ORDER BY id FOR NO KEY UPDATE;
+    IF own_rules IS DISTINCT FROM (SELECT rules #> '{rows,queries}' FROM destinations WHERE id = destination) THEN
+        RETURN '"OtherRules"';
+    ELSIF named IS NOT NULL AND own.id IS NULL THEN
+        RETURN '"NotOwner"';
+    ELSIF installation_is_held() OR (named IS NOT NULL AND why_rows_wait(destination) IS NOT NULL) THEN
+        RETURN '"Waits"';
+    END IF;
+    FOR known IN SELECT * FROM row_records WHERE destination_id = destination AND retired_at IS NULL AND asked ? query ORDER BY id LOOP
+        PERFORM review_row_batch(id, true) FROM row_batches WHERE record_id = known.id AND is_open;
+        FOR batch IN SELECT * FROM row_batches WHERE record_id = known.id AND held <> applied LOOP
+            PERFORM apply_row_batch(batch);
+            RETURN '"Again"';
+        END LOOP;
+    END LOOP;
+    FOR known IN SELECT * FROM row_records WHERE destination_id = destination AND retired_at IS NULL AND asked ? query ORDER BY id LOOP
+        earlier := ARRAY(SELECT one FROM export_jobs AS job JOIN row_batches AS one ON one.job_id = job.id
+                         WHERE job.tenant_id = own.tenant_id AND job.delivery_key = own.delivery_key AND known.send <> 'all'
+                           AND one.record_id = known.id AND NOT isempty(one.held));
+        scope := sha256(known.secret || convert_to(asked #>> ARRAY[known.query, 'scope'], 'UTF8'));
+        INSERT INTO row_batches (record_id, kind, job_id, attempt_id, decided_by, reason, send, repeats, expires_at, scope_digest, since, covers_until)
+        SELECT known.id, CASE WHEN named IS NULL THEN 'skip' ELSE 'file' END, named, attempt, person, why, known.send,
+               array_agg(one.id), clock_timestamp() + within, scope,
+               least(min(one.since), delivered_until(known.id, scope)),
+               CASE WHEN count(*) = 0 AND (asked #> ARRAY[known.query, 'covers'])::boolean
+                    THEN least(clock_timestamp(), (asked #>> ARRAY[known.query, 'period_end'])::timestamptz) END
+        FROM unnest(earlier) AS one
+        RETURNING * INTO batch;
+        begun := begun || jsonb_build_object(known.query, jsonb_build_object(
+            'record', known.id, 'batch', batch.id, 'secret', encode(known.secret, 'hex'), 'delivered_until', batch.since,
+            'must_repeat', (SELECT max(rows_taken) FROM unnest(earlier))));
+    END LOOP;
+    RETURN jsonb_build_object('Begun', begun);
+END $$;
+REVOKE ALL ON FUNCTION begin_rows(destination uuid, own_rules jsonb, asked jsonb, named uuid, attempt uuid, person text, why text, within interval) FROM PUBLIC;
+GRANT ALL ON FUNCTION begin_rows TO waybill_worker;
+
 -- Gives the replacement of a scheduled job its queries. A standing order repeats those of the job before it.
 CREATE FUNCTION public.bind_replacement_to_queries() RETURNS trigger
     LANGUAGE plpgsql SECURITY DEFINER
@@ -2245,6 +2483,20 @@ BEGIN
         UPDATE public.export_jobs SET stop_request_id = request WHERE id = member.id AND status = 'Running';
     END LOOP;
     RETURN 'Done';
+END $$;
+
+-- The jobs whose files have rows of a batch: the one that built it, the members of its set, replacements and resends.
+CREATE FUNCTION public.carriers_of(batch public.row_batches) RETURNS TABLE(job public.export_jobs, positions int4multirange)
+    LANGUAGE plpgsql STABLE
+    AS $$
+BEGIN
+    RETURN QUERY
+    SELECT (SELECT one FROM public.export_jobs AS one WHERE id = kept.job_id), file.positions
+    FROM public.row_files AS file JOIN public.kept_files AS kept ON kept.upload_id = file.upload_id AND kept.is_fixed
+    WHERE file.batch_id = batch.id
+    UNION ALL
+    SELECT one, '{[0,)}' FROM public.export_jobs AS one
+    WHERE id = batch.job_id AND attempt_id = batch.attempt_id AND NOT EXISTS (SELECT FROM public.kept_files WHERE job_id = one.id AND is_fixed);
 END $$;
 
 -- Creates the replacements that standing orders ask for. A host's logins can create no other job.
@@ -2404,6 +2656,23 @@ END $$;
 REVOKE ALL ON FUNCTION close_removed_schedule(of_chain uuid) FROM PUBLIC;
 GRANT ALL ON FUNCTION close_removed_schedule TO waybill_api;
 
+-- Records a person's word that the records of a destination lack no row that has left. False during a hold.
+CREATE FUNCTION public.confirm_rows(destination uuid) RETURNS boolean
+    LANGUAGE plpgsql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+BEGIN
+    IF installation_is_held() THEN
+        RETURN false;
+    END IF;
+    UPDATE row_records SET lacks_earlier_files = false, known_system = here.system, known_timeline = here.timeline
+    FROM database_history() AS here WHERE destination_id = destination AND retired_at IS NULL;
+    PERFORM wake_job(id) FROM (SELECT id FROM export_jobs WHERE destination_id = destination AND status = 'Queued' ORDER BY created_at LIMIT 1000) AS waiting;
+    RETURN true;
+END $$;
+REVOKE ALL ON FUNCTION confirm_rows(destination uuid) FROM PUBLIC;
+GRANT ALL ON FUNCTION confirm_rows TO waybill_api;
+
 -- The queries for a job that a person creates for an earlier period: those in force, or null if the schedule was
 -- removed or the revision rolled back.
 CREATE FUNCTION public.corrected_queries(of_chain uuid) RETURNS text
@@ -2509,6 +2778,12 @@ BEGIN
     IF FOUND THEN
         RETURN;
     END IF;
+    SELECT 'Outdated', one.id INTO outcome, about
+    FROM unnest(sent) AS one JOIN kept_files AS kept ON kept.job_id = one.id JOIN row_files USING (upload_id)
+    WHERE obstacle_of_rows(batch_id, positions, true) = 'outdated' LIMIT 1;
+    IF FOUND THEN
+        RETURN;
+    END IF;
     SELECT 'ResendOpen', other.id INTO outcome, about
     FROM unnest(sent) AS one JOIN export_jobs AS other ON other.resends = coalesce(one.replaces_job_id, one.id)
     WHERE other.status IN ('Queued', 'Running', 'Delivering', 'OutcomeUnknown') OR awaits_standing_order(other) IS NOT NULL
@@ -2552,6 +2827,24 @@ BEGIN
            ('x' || lpad(substr(pg_walfile_name(pg_current_wal_lsn()), 1, 8), 16, '0'))::bit(64)::bigint
     INTO STRICT system, timeline
     FROM pg_control_system() AS control, public.database_origin AS origin;
+END $$;
+
+-- The time up to which every row of this scope has been delivered; 1970 if there is none.
+CREATE FUNCTION public.delivered_until(of_record integer, scope bytea) RETURNS timestamp with time zone
+    LANGUAGE plpgsql STABLE
+    AS $$
+DECLARE
+    first_unsettled timestamptz;
+    latest timestamptz;
+BEGIN
+    -- The standing is asked for, and not read from the row, so that a preview gets the same answer as a build.
+    SELECT coalesce(min(began_at), 'infinity') INTO first_unsettled
+    FROM public.row_batches AS batch, public.standing_of_batch(batch) AS now
+    WHERE record_id = of_record AND batch.is_open AND (rows_taken > 0 OR built_at IS NULL) AND (now.is_open OR now.held <> batch.held);
+    SELECT covers_until INTO latest FROM public.row_batches
+    WHERE record_id = of_record AND scope_digest = scope AND covers_until < first_unsettled AND built_at < first_unsettled
+    ORDER BY covers_until DESC LIMIT 1;
+    RETURN coalesce(latest, 'epoch');
 END $$;
 
 -- How a delivery stands as a whole, and which of its jobs shows that. The console, the doctor, the metrics and the
@@ -2744,6 +3037,29 @@ END $$;
 REVOKE ALL ON FUNCTION end_login_turn(destination uuid, who uuid, presented bytea, refused jsonb) FROM PUBLIC;
 GRANT ALL ON FUNCTION end_login_turn TO waybill_recovery, waybill_worker;
 
+-- All entries of one row. Each of the two halves has its own index.
+CREATE FUNCTION public.entries_of_row(row_digest uuid) RETURNS SETOF public.row_entries
+    LANGUAGE sql STABLE
+    BEGIN ATOMIC
+ SELECT row_entries.key,
+     row_entries.digest,
+     row_entries.batch_id,
+     row_entries."position",
+     row_entries.is_current,
+     row_entries.released_by
+    FROM public.row_entries
+   WHERE ((row_entries.key = entries_of_row.row_digest) AND row_entries.is_current)
+ UNION ALL
+  SELECT row_entries.key,
+     row_entries.digest,
+     row_entries.batch_id,
+     row_entries."position",
+     row_entries.is_current,
+     row_entries.released_by
+    FROM public.row_entries
+   WHERE ((row_entries.key = entries_of_row.row_digest) AND (NOT row_entries.is_current));
+END;
+
 -- Removes the content of a retired upload.
 CREATE FUNCTION public.erase_upload(upload uuid) RETURNS boolean
     LANGUAGE plpgsql SECURITY DEFINER
@@ -2818,6 +3134,38 @@ CREATE FUNCTION public.expected_delivery(destination uuid, later_than timestamp 
 $$;
 GRANT ALL ON FUNCTION expected_delivery TO waybill_api, waybill_reader, waybill_recovery;
 
+-- What a job means for the rows in its file: arrived, in_doubt, pending (they can still leave with it) or returned.
+CREATE FUNCTION public.fate_of_rows(job public.export_jobs) RETURNS text
+    LANGUAGE plpgsql STABLE SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+BEGIN
+    IF job.status = 'Completed' THEN
+        RETURN 'arrived';
+    ELSIF job.status IN ('Queued', 'Running', 'Delivering') THEN
+        RETURN 'pending';
+    ELSIF job.status = 'OutcomeUnknown' THEN
+        -- The replacement of such a job has carried the same rows.
+        RETURN CASE WHEN EXISTS (SELECT FROM export_jobs WHERE tenant_id = job.tenant_id AND delivery_key = job.delivery_key AND status = 'Completed')
+                    THEN 'arrived' ELSE 'in_doubt' END;
+    ELSIF job.status <> 'Failed' THEN
+        RETURN 'returned';
+    END IF;
+    -- A later look, or a replacement, has seen the file of a job that is recorded as failed.
+    IF (EXISTS (SELECT FROM events WHERE job_id = job.id AND type = 'job.contradicted' AND detail ->> 'status' = 'Failed')
+        OR (may_have_arrived(job) AND EXISTS (SELECT FROM export_jobs WHERE tenant_id = job.tenant_id AND delivery_key = job.delivery_key
+                                                                         AND failure_reason = 'OriginalDelivered')))
+       AND (SELECT state FROM delivery_state(job.tenant_id, owed_key(job))) NOT IN ('dismissed', 'delivered') THEN
+        RETURN 'in_doubt';
+    END IF;
+    -- A set can be completed only with the files that it has.
+    RETURN CASE WHEN set_of(job) IS NOT NULL AND NOT set_has_ended(set_of(job)) AND set_given_up_by(set_of(job)) IS NULL
+                THEN 'pending' ELSE 'returned' END;
+END $$;
+REVOKE ALL ON FUNCTION fate_of_rows(job export_jobs) FROM PUBLIC;
+GRANT ALL ON FUNCTION fate_of_rows TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
+    waybill_recovery, waybill_worker;
+
 -- The kept file that a replacement of this delivery would send.
 CREATE FUNCTION public.file_for_replacement(tenant uuid, key text) RETURNS SETOF public.kept_files
     LANGUAGE plpgsql STABLE
@@ -2830,6 +3178,8 @@ BEGIN
     WHERE (SELECT removed_at FROM public.uploads WHERE id = kept.upload_id) IS NULL
       -- A replacement has the scope of the original, and the job before it may have been edited.
       AND (one).scope = (SELECT scope FROM public.export_jobs WHERE id = coalesce((one).replaces_job_id, (one).id))
+      -- Its rows may be in another file by now.
+      AND NOT EXISTS (SELECT FROM public.row_files WHERE upload_id = kept.upload_id AND public.obstacle_of_rows(batch_id, positions, (one).resends IS NOT NULL) IS NOT NULL)
       -- The file or its name may be what failed. A set and a resend have no other file to send.
       AND ((one).failure_reason IS DISTINCT FROM 'BuildFailed' OR (one).resends IS NOT NULL OR public.set_of(one) IS NOT NULL);
 END $$;
@@ -2902,6 +3252,22 @@ END $$;
 REVOKE ALL ON FUNCTION finish_audit(entry bigint, result text) FROM PUBLIC;
 GRANT ALL ON FUNCTION finish_audit TO waybill_api, waybill_corrector, waybill_worker;
 
+-- Ends a batch. is_whole says that it was offered every row of its query. False if its rows were taken back, or some
+-- were lost.
+CREATE FUNCTION public.finish_rows(named bigint, read integer, is_whole boolean) RETURNS boolean
+    LANGUAGE plpgsql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+BEGIN
+    PERFORM FROM row_records WHERE id = (SELECT record_id FROM row_batches WHERE id = named) FOR NO KEY UPDATE;
+    UPDATE row_batches
+    SET built_at = coalesce(built_at, clock_timestamp()), covers_until = CASE WHEN is_whole AND rows_deferred = 0 THEN covers_until END
+    WHERE id = named AND rows_read = read AND NOT isempty(held);
+    RETURN FOUND;
+END $$;
+REVOKE ALL ON FUNCTION finish_rows(named bigint, read integer, is_whole boolean) FROM PUBLIC;
+GRANT ALL ON FUNCTION finish_rows TO waybill_worker;
+
 -- When the original of this job's key could start. Of two deliveries, the one with the later time is the newer.
 CREATE FUNCTION public.first_due(job public.export_jobs) RETURNS timestamp with time zone
     LANGUAGE plpgsql STABLE
@@ -2941,6 +3307,29 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION follow_expected_files(destination uuid, wanted jsonb) FROM PUBLIC;
 GRANT ALL ON FUNCTION follow_expected_files TO waybill_worker;
+
+-- Gives each query with a row_key its record, and retires the records of the others.
+CREATE FUNCTION public.follow_row_rules() RETURNS trigger
+    LANGUAGE plpgsql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+DECLARE
+    queries jsonb := coalesce(NEW.rules #> '{rows,queries}', '{}');
+BEGIN
+    UPDATE row_records SET retired_at = clock_timestamp()
+    WHERE destination_id = NEW.id AND retired_at IS NULL AND queries #> ARRAY[query, 'row_key'] IS DISTINCT FROM to_jsonb(row_key);
+    -- A running job may pass cutoff 2 before this commits. The backup may be older than a rule that appears during a hold.
+    INSERT INTO row_records AS known (destination_id, query, row_key, send, lacks_earlier_files, known_system, known_timeline)
+    SELECT NEW.id, rule.key, ARRAY(SELECT jsonb_array_elements_text(rule.value -> 'row_key')), rule.value ->> 'send',
+           EXISTS (SELECT FROM export_jobs WHERE destination_id = NEW.id AND status IN ('Running', 'Delivering', 'Completed', 'OutcomeUnknown')),
+           CASE WHEN may_have_forgotten_rules(NEW.id) THEN 0 ELSE system END, timeline
+    FROM jsonb_each(queries) AS rule, database_history()
+    ON CONFLICT (destination_id, query, row_key) DO UPDATE
+    SET send = excluded.send, retired_at = NULL,
+        lacks_earlier_files = known.lacks_earlier_files OR (known.retired_at IS NOT NULL AND EXISTS (
+            SELECT FROM export_jobs WHERE destination_id = NEW.id AND (status = 'Running' OR delivery_authorized_at > known.retired_at)));
+    RETURN NULL;
+END $$;
 
 -- Keeps a row for each schedule and counter that a destination's rules have.
 CREATE FUNCTION public.follow_rules() RETURNS trigger
@@ -3295,6 +3684,25 @@ BEGIN
     RETURN NEW;
 END $$;
 
+-- Refuses cutoff 2 for a file whose rows the record has not given to it, or has taken from it since.
+CREATE FUNCTION public.guard_rows() RETURNS trigger
+    LANGUAGE plpgsql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+DECLARE
+    obstacle text;
+BEGIN
+    -- A review either sees this job as it leaves, or has committed before the next statement.
+    PERFORM FROM row_records WHERE destination_id = NEW.destination_id AND retired_at IS NULL ORDER BY id FOR SHARE;
+    IF FOUND THEN
+        obstacle := coalesce(why_rows_wait(NEW.destination_id), obstacle_of_rows_in(NEW));
+    END IF;
+    IF obstacle IS NOT NULL THEN
+        RAISE EXCEPTION 'the rows of job % must not leave (%)', NEW.id, obstacle USING ERRCODE = 'WB010';
+    END IF;
+    RETURN NEW;
+END $$;
+
 -- No job is accepted without its content.
 CREATE FUNCTION public.guard_upload() RETURNS trigger
     LANGUAGE plpgsql SECURITY DEFINER
@@ -3384,6 +3792,22 @@ CREATE FUNCTION public.hold_standing_order() RETURNS trigger
 BEGIN
     RETURN CASE WHEN public.standing_order_is_held(NEW.destination_id) THEN NULL ELSE NEW END;
 END $$;
+
+-- The entries of one row that are neither returned nor released.
+CREATE FUNCTION public.holders_of_row(row_digest uuid) RETURNS SETOF public.row_entries
+    LANGUAGE sql STABLE
+    BEGIN ATOMIC
+ SELECT entry.key,
+     entry.digest,
+     entry.batch_id,
+     entry."position",
+     entry.is_current,
+     entry.released_by
+    FROM public.entries_of_row(holders_of_row.row_digest) entry(key, digest, batch_id, "position", is_current, released_by)
+   WHERE ((entry.released_by IS NULL) AND (entry."position" <@ ( SELECT row_batches.held
+            FROM public.row_batches
+           WHERE (row_batches.id = entry.batch_id))));
+END;
 
 -- Counts the problems of an incident for its event, and names the first ten.
 CREATE FUNCTION public.incident_files(incident bigint, has_ended boolean) RETURNS jsonb
@@ -3571,6 +3995,7 @@ BEGIN
             'rows', job.row_count,
             'upload', public.describe_upload(key.upload_id),
             'keeping', destination.rules -> 'keeping',
+            'keyed', CASE WHEN destination.rules ? 'rows' THEN public.row_conditions(job, destination.rules -> 'rows') END,
             'small', (SELECT to_jsonb(small) FROM public.small_exports AS small WHERE job_id = job.id AND version = job.version),
             'serial', turn.serial,
             'released_by', turn.released_by,
@@ -3674,6 +4099,27 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION judge_deadlines() FROM PUBLIC;
 GRANT ALL ON FUNCTION judge_deadlines TO waybill_recovery;
+
+-- How each row stands, without writing: new, changed, sent, or open (in a file that is not settled).
+CREATE FUNCTION public.judge_rows(of_record integer, keys uuid[], digests bigint[]) RETURNS text[]
+    LANGUAGE plpgsql STABLE
+    AS $$
+DECLARE
+    rule text := (SELECT send FROM public.row_records WHERE id = of_record);
+    unsettled jsonb := (SELECT jsonb_object_agg(id, to_jsonb(now)) FROM public.row_batches AS batch, public.standing_of_batch(batch) AS now
+                        WHERE record_id = of_record AND batch.is_open);
+BEGIN
+    RETURN ARRAY(
+        SELECT CASE WHEN latest.batch_id IS NULL THEN 'new'
+                    WHEN (unsettled #> ARRAY[latest.batch_id::text, 'is_open'])::boolean THEN 'open'
+                    WHEN rule <> 'once' AND latest.digest IS DISTINCT FROM one.digest THEN 'changed'
+                    ELSE 'sent' END
+        FROM unnest(keys, digests) WITH ORDINALITY AS one (key, digest, place)
+        LEFT JOIN LATERAL (SELECT batch_id, digest FROM public.holders_of_row(one.key) AS entry
+                           WHERE coalesce(entry.position <@ (unsettled #>> ARRAY[batch_id::text, 'held'])::int4multirange, true)
+                           ORDER BY batch_id DESC LIMIT 1) AS latest ON true
+        ORDER BY place);
+END $$;
 
 -- Ties stored files to the job that built them, and creates a member for each but the last. After Waits, the job
 -- returns to the queue.
@@ -4059,6 +4505,64 @@ CREATE FUNCTION public.numbered_deliveries(destination uuid) RETURNS TABLE(job u
     WHERE turn.destination_id = destination AND turn.serial IS NOT NULL
 $$;
 
+-- Why these rows of a batch must not leave: unrecorded, returned, outdated, decided (skipped or released) or arrived
+-- (in another file).
+CREATE FUNCTION public.obstacle_of_rows(named bigint, positions int4multirange, is_resend boolean) RETURNS text
+    LANGUAGE plpgsql STABLE SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+DECLARE
+    batch row_batches := (SELECT one FROM row_batches AS one WHERE id = named);
+    rule text := (SELECT send FROM row_records WHERE id = batch.record_id);
+BEGIN
+    IF rule = 'all' THEN
+        RETURN NULL;
+    ELSIF batch.built_at IS NULL OR (batch.send = 'all' AND NOT is_resend) THEN
+        RETURN 'unrecorded';
+    ELSIF batch.rows_taken > 0 AND NOT positions * int4multirange(int4range(0, batch.rows_read)) <@ batch.held THEN
+        RETURN 'returned';
+    ELSIF is_resend THEN
+        -- A resend repeats rows on purpose, but never an older version.
+        RETURN CASE WHEN rule = 'changes' AND batch.was_passed AND EXISTS (
+            SELECT FROM row_entries AS own, entries_of_row(own.key) AS other
+            WHERE own.batch_id = named AND NOT own.is_current AND own.position <@ positions
+              AND other.batch_id > named AND other.digest IS DISTINCT FROM own.digest
+              AND other.position <@ (SELECT held FROM row_batches WHERE id = other.batch_id)) THEN 'outdated' END;
+    ELSIF batch.was_passed AND EXISTS (
+        SELECT FROM row_entries AS own
+        WHERE batch_id = named AND NOT is_current AND position <@ positions
+          AND (released_by IS NOT NULL OR EXISTS (SELECT FROM holders_of_row(own.key) WHERE batch_id > named))) THEN
+        RETURN 'decided';
+    ELSIF EXISTS (SELECT FROM row_batches WHERE record_id = batch.record_id AND revived_at > batch.began_at AND id <> named) THEN
+        RETURN CASE WHEN EXISTS (
+            SELECT FROM row_entries AS own, holders_of_row(own.key) AS other
+            WHERE own.batch_id = named AND own.position <@ positions AND other.batch_id <> named
+              AND (rule = 'once' OR other.digest = own.digest OR other.batch_id > named)
+              AND (SELECT revived_at FROM row_batches WHERE id = other.batch_id) > batch.began_at) THEN 'arrived' END;
+    END IF;
+    RETURN NULL;
+END $$;
+REVOKE ALL ON FUNCTION obstacle_of_rows(named bigint, positions int4multirange, is_resend boolean) FROM PUBLIC;
+GRANT ALL ON FUNCTION obstacle_of_rows TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
+    waybill_recovery, waybill_worker;
+
+-- Why the file that a job has built or kept must not leave, by the records in force.
+CREATE FUNCTION public.obstacle_of_rows_in(job public.export_jobs) RETURNS text
+    LANGUAGE plpgsql STABLE SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+BEGIN
+    RETURN (
+        SELECT max(CASE WHEN carried.batch_id IS NOT NULL THEN obstacle_of_rows(carried.batch_id, carried.positions, job.resends IS NOT NULL)
+                        WHEN job.resends IS NULL OR record.send = 'changes' THEN 'unrecorded' END)
+        FROM row_records AS record
+        LEFT JOIN (rows_carried_by(job) AS carried JOIN row_batches AS batch ON batch.id = carried.batch_id) ON batch.record_id = record.id
+        WHERE record.destination_id = job.destination_id AND record.retired_at IS NULL AND record.send <> 'all');
+END $$;
+REVOKE ALL ON FUNCTION obstacle_of_rows_in(job export_jobs) FROM PUBLIC;
+GRANT ALL ON FUNCTION obstacle_of_rows_in TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
+    waybill_recovery, waybill_worker;
+
 -- Attempts of a delivery key that may still bring its file to the partner: they have not ended, or they passed the
 -- publish fence (or may have, in a database that lost commits) and the removal of their temporary file is not
 -- confirmed.
@@ -4196,6 +4700,17 @@ END $$;
 REVOKE ALL ON FUNCTION put_version_in_force(own_host text, own_directory text, occasion text, version jsonb, OUT changes text, OUT removed text[]) FROM PUBLIC;
 GRANT ALL ON FUNCTION put_version_in_force TO waybill_worker;
 
+-- Sets :delivered_until back to before this batch, because rows of it are owed again and every later batch has withheld
+-- them.
+CREATE FUNCTION public.reach_back_to(batch public.row_batches) RETURNS void
+    LANGUAGE plpgsql
+    AS $$
+BEGIN
+    UPDATE row_batches SET covers_until = NULL
+    WHERE record_id = batch.record_id AND coalesce(built_at, 'infinity') >= batch.began_at AND covers_until IS NOT NULL;
+END $$;
+REVOKE ALL ON FUNCTION reach_back_to(batch row_batches) FROM PUBLIC;
+
 -- Keeps a final name's earlier users, which the update of its holder overwrites.
 CREATE FUNCTION public.record_final_name_use() RETURNS trigger
     LANGUAGE plpgsql
@@ -4270,6 +4785,35 @@ END $$;
 REVOKE ALL ON FUNCTION record_served_version(own_host text, own_directory text, version jsonb) FROM PUBLIC;
 GRANT ALL ON FUNCTION record_served_version TO waybill_recovery, waybill_worker;
 
+-- Lets rows leave again, by a person's decision, and returns how many had been withheld.
+CREATE FUNCTION public.release_rows(of_record integer, keys uuid[], person text, why text) RETURNS integer
+    LANGUAGE plpgsql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+DECLARE
+    release bigint;
+    holders bigint[];
+    released integer;
+BEGIN
+    PERFORM FROM row_records WHERE id = of_record FOR NO KEY UPDATE;
+    INSERT INTO row_batches (record_id, kind, decided_by, reason, send, built_at, is_open)
+    SELECT id, 'release', person, why, send, clock_timestamp(), false FROM row_records WHERE id = of_record RETURNING id INTO release;
+    WITH named AS MATERIALIZED (SELECT DISTINCT holder.key, holder.batch_id FROM unnest(keys) AS one, holders_of_row(one) AS holder),
+    current AS (
+        UPDATE row_entries AS entry SET released_by = release, is_current = false FROM named
+        WHERE entry.key = named.key AND entry.is_current AND entry.batch_id + 0 = named.batch_id),
+    earlier AS (
+        UPDATE row_entries AS entry SET released_by = release FROM named
+        WHERE entry.key = named.key AND NOT entry.is_current AND entry.batch_id + 0 = named.batch_id)
+    SELECT array_agg(DISTINCT batch_id), count(DISTINCT key) INTO holders, released FROM named;
+    UPDATE row_batches SET was_passed = true WHERE id = ANY (holders);
+    PERFORM reach_back_to(batch) FROM (SELECT batch FROM row_batches AS batch WHERE id = ANY (holders) ORDER BY began_at LIMIT 1) AS first;
+    UPDATE row_batches SET rows_taken = released WHERE id = release;
+    RETURN released;
+END $$;
+REVOKE ALL ON FUNCTION release_rows(of_record integer, keys uuid[], person text, why text) FROM PUBLIC;
+GRANT ALL ON FUNCTION release_rows TO waybill_api;
+
 -- Lets later jobs pass a key that has ended without being delivered.
 CREATE FUNCTION public.release_turn(job uuid, who text, OUT released boolean, OUT number bigint, OUT given_back boolean) RETURNS record
     LANGUAGE plpgsql SECURITY DEFINER
@@ -4328,6 +4872,23 @@ END $$;
 REVOKE ALL ON FUNCTION remove_kept_files(named uuid) FROM PUBLIC;
 GRANT ALL ON FUNCTION remove_kept_files TO waybill_api;
 
+-- Reviews the rows of a delivery whose recorded outcome has changed or is disputed. Rows that may have arrived count
+-- again at once.
+CREATE FUNCTION public.reopen_rows() RETURNS trigger
+    LANGUAGE plpgsql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+BEGIN
+    PERFORM FROM row_records WHERE destination_id = NEW.destination_id ORDER BY id FOR NO KEY UPDATE;
+    IF FOUND THEN
+        PERFORM review_row_batch(batch_id, false)
+        FROM export_jobs AS job, rows_carried_by(job) WHERE job.tenant_id = NEW.tenant_id
+          -- NEW is a job, or an event about one.
+          AND job.delivery_key = coalesce(to_jsonb(NEW) ->> 'delivery_key', to_jsonb(NEW) #>> '{detail,delivery_key}');
+    END IF;
+    RETURN NULL;
+END $$;
+
 -- Marks and returns the uploads that nothing can need any more.
 CREATE FUNCTION public.retire_uploads(keep interval, with_bucket boolean) RETURNS SETOF public.uploads
     LANGUAGE plpgsql SECURITY DEFINER
@@ -4355,6 +4916,56 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION retire_uploads(keep interval, with_bucket boolean) FROM PUBLIC;
 GRANT ALL ON FUNCTION retire_uploads TO waybill_recovery;
+
+-- Writes down how a batch stands. Without may_return it keeps its rows, which a replacement can then still send from
+-- the kept file.
+CREATE FUNCTION public.review_row_batch(named bigint, may_return boolean) RETURNS void
+    LANGUAGE plpgsql
+    AS $$
+DECLARE
+    batch row_batches := (SELECT one FROM row_batches AS one WHERE id = named);
+    now record := standing_of_batch(batch);
+    read int4multirange := int4multirange(int4range(0, batch.rows_read));
+BEGIN
+    IF NOT may_return THEN
+        now.held := now.held + batch.held;
+        now.is_open := true;
+    END IF;
+    IF batch.rows_taken > 0 AND NOT isempty((batch.held - now.held) * read) THEN
+        PERFORM reach_back_to(batch);
+    END IF;
+    UPDATE row_batches
+    SET held = now.held, is_open = now.is_open, covers_until = CASE WHEN built_at IS NOT NULL OR now.is_open THEN covers_until END,
+        revived_at = CASE WHEN isempty((now.held - held) * read) THEN revived_at ELSE clock_timestamp() END
+    WHERE id = named AND (held, is_open) <> (now.held, now.is_open);
+END $$;
+REVOKE ALL ON FUNCTION review_row_batch(named bigint, may_return boolean) FROM PUBLIC;
+
+-- What the record of rows adds to a job's conditions.
+CREATE FUNCTION public.row_conditions(job public.export_jobs, rules jsonb) RETURNS jsonb
+    LANGUAGE plpgsql STABLE
+    AS $$
+BEGIN
+    RETURN jsonb_build_object(
+        'queries', rules -> 'queries',
+        'waits', public.why_rows_wait(job.destination_id),
+        'obstacle', CASE WHEN job.status = 'Queued' AND EXISTS (SELECT FROM public.kept_files WHERE job_id = job.id AND is_fixed)
+                         THEN public.obstacle_of_rows_in(job) END);
+END $$;
+
+-- The rows in a job's file: those of its kept file, or those that its last attempt has taken.
+CREATE FUNCTION public.rows_carried_by(job public.export_jobs) RETURNS TABLE(batch_id bigint, positions int4multirange)
+    LANGUAGE plpgsql STABLE
+    AS $$
+DECLARE
+    upload uuid := (SELECT upload_id FROM public.kept_files WHERE job_id = job.id AND is_fixed);
+BEGIN
+    IF upload IS NULL THEN
+        RETURN QUERY SELECT id, '{[0,)}'::int4multirange FROM public.row_batches WHERE job_id = job.id AND attempt_id = job.attempt_id;
+    ELSE
+        RETURN QUERY SELECT file.batch_id, file.positions FROM public.row_files AS file WHERE upload_id = upload;
+    END IF;
+END $$;
 
 -- Ends a schedule's current period early and creates its job, so that the next run starts where this one ends.
 CREATE FUNCTION public.run_schedule_now(of_chain uuid, known_definition jsonb, previous timestamp with time zone, period_end timestamp with time zone, person text, job uuid, key text, parameters jsonb) RETURNS text
@@ -4481,6 +5092,29 @@ CREATE FUNCTION public.spent_attempts(job uuid, attempt_count integer) RETURNS i
     FROM public.export_attempt_events event
    WHERE ((event.job_id = spent_attempts.job) AND (event.kind = 'ReleasedByWorker'::text) AND (event.detail @> '{"uncounted": true}'::jsonb));
 END;
+
+-- The values of held and is_open that follow from the present state of the jobs.
+CREATE FUNCTION public.standing_of_batch(batch public.row_batches, OUT held int4multirange, OUT is_open boolean) RETURNS record
+    LANGUAGE plpgsql STABLE
+    AS $$
+DECLARE
+    arrived int4multirange;
+    unsettled int4multirange;
+BEGIN
+    IF batch.kind <> 'file' THEN
+        is_open := batch.built_at IS NULL AND batch.expires_at > statement_timestamp();
+        held := CASE WHEN is_open OR batch.built_at IS NOT NULL THEN batch.held ELSE '{}' END;
+        RETURN;
+    END IF;
+    -- A file that has not left gets no returned row back.
+    SELECT coalesce(range_agg(positions) FILTER (WHERE fate = 'arrived'), '{}'),
+           coalesce(range_agg(positions) FILTER (WHERE fate = 'in_doubt'), '{}')
+               + coalesce(range_agg(positions) FILTER (WHERE fate = 'pending'), '{}') * batch.held
+    INTO arrived, unsettled
+    FROM (SELECT positions, public.fate_of_rows(job) AS fate FROM public.carriers_of(batch) OFFSET 0) AS carrier;
+    held := arrived + unsettled;
+    is_open := NOT isempty(unsettled - arrived);
+END $$;
 
 -- True if the destination's standing order is from before a restore or failover. It replaces nothing until a person
 -- gives it again.
@@ -4629,6 +5263,69 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION take_login_turn(destination uuid, who uuid, presented bytea, seconds double precision, OUT admitted boolean, OUT refused jsonb, OUT refused_for text) FROM PUBLIC;
 GRANT ALL ON FUNCTION take_login_turn TO waybill_recovery, waybill_worker;
+
+-- Offers the next rows of a query to a batch, and returns the positions of those that it has taken. Null if the batch
+-- takes no more.
+CREATE FUNCTION public.take_rows(named bigint, first integer, keys uuid[], digests bigint[]) RETURNS integer[]
+    LANGUAGE plpgsql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+DECLARE
+    own row_batches;
+    offered integer[];
+    passed uuid[];
+    holders bigint[];
+    deferred integer := 0;
+    taken integer[];
+BEGIN
+    -- finish_rows commits durably, and notices if a crash has lost one of these commits.
+    PERFORM set_config('synchronous_commit', 'off', true);
+    PERFORM FROM row_records WHERE id = (SELECT record_id FROM row_batches WHERE id = named) FOR NO KEY UPDATE;
+    SELECT * INTO own FROM row_batches WHERE id = named AND is_open AND built_at IS NULL AND rows_read = first;
+    IF NOT FOUND THEN
+        RETURN NULL;
+    END IF;
+    IF own.kind = 'file' AND own.send = 'once' AND own.repeats IS NULL THEN
+        WITH entry AS (
+            INSERT INTO row_entries (key, digest, batch_id, position)
+            SELECT key, digest, named, first + place - 1 FROM unnest(keys, digests) WITH ORDINALITY AS one (key, digest, place)
+            ON CONFLICT DO NOTHING RETURNING position)
+        SELECT array_agg(position) INTO taken FROM entry;
+    ELSE
+        -- Some rows may be taken from the batch that has them. Those entries make room first.
+        SELECT array_agg(place) FILTER (WHERE may_leave), array_agg(key) FILTER (WHERE may_leave AND holder IS NOT NULL),
+               array_agg(DISTINCT holder) FILTER (WHERE may_leave AND holder IS NOT NULL), count(*) FILTER (WHERE own.kind = 'file' AND NOT may_leave AND own.repeats IS NULL)
+        INTO offered, passed, holders, deferred
+        FROM (SELECT place, one.key, entry.batch_id AS holder, CASE
+                  WHEN own.repeats IS NOT NULL THEN entry.batch_id = ANY (own.repeats) AND (own.send = 'once' OR entry.digest = one.digest)
+                  WHEN entry.batch_id IS NULL THEN true
+                  WHEN entry.batch_id = named THEN false
+                  WHEN own.kind = 'skip' THEN (own.send <> 'once' AND coalesce(entry.digest <> one.digest, one.digest IS NOT NULL))
+                                              OR (SELECT is_open FROM row_batches WHERE id = entry.batch_id)
+                  -- A new version leaves only after the older one has arrived, and only from a snapshot that is certainly newer.
+                  ELSE own.send = 'all' OR (SELECT NOT is_open AND built_at < own.began_at FROM row_batches WHERE id = entry.batch_id)
+                  END AS may_leave
+              FROM unnest(keys, digests) WITH ORDINALITY AS one (key, digest, place)
+              LEFT JOIN LATERAL (SELECT batch_id, digest FROM row_entries WHERE key = one.key AND is_current LIMIT 1) AS entry ON true
+              WHERE own.send <> 'changes' OR own.kind = 'skip' OR own.repeats IS NOT NULL OR entry.digest IS DISTINCT FROM one.digest
+              OFFSET 0) AS judged;
+        UPDATE row_entries SET is_current = false WHERE key = ANY (passed) AND is_current;
+        UPDATE row_batches SET was_passed = true WHERE id = ANY (holders) AND NOT was_passed;
+        WITH entry AS (
+            INSERT INTO row_entries (key, digest, batch_id, position)
+            SELECT one.key, one.digest, named, first + place - 1
+            FROM unnest(ARRAY(SELECT keys[place] FROM unnest(offered) AS place), ARRAY(SELECT digests[place] FROM unnest(offered) AS place), offered)
+                AS one (key, digest, place)
+            ON CONFLICT DO NOTHING RETURNING position)
+        SELECT array_agg(position) INTO taken FROM entry;
+    END IF;
+    UPDATE row_batches
+    SET rows_read = rows_read + cardinality(keys), rows_taken = rows_taken + coalesce(cardinality(taken), 0), rows_deferred = rows_deferred + deferred
+    WHERE id = named;
+    RETURN coalesce(taken, '{}');
+END $$;
+REVOKE ALL ON FUNCTION take_rows(named bigint, first integer, keys uuid[], digests bigint[]) FROM PUBLIC;
+GRANT ALL ON FUNCTION take_rows TO waybill_worker;
 
 -- Takes or renews a slot. Null: sessions are not limited. False: it is not this holder's turn; one that waits keeps its
 -- place.
@@ -4820,6 +5517,17 @@ END $$;
 REVOKE ALL ON FUNCTION was_canceled(job export_jobs) FROM PUBLIC;
 GRANT ALL ON FUNCTION was_canceled TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
+
+-- Why rows may have left that the record lacks: restored or earlier_files. No job of the destination starts until a
+-- person confirms the record.
+CREATE FUNCTION public.why_rows_wait(destination uuid) RETURNS text
+    LANGUAGE plpgsql STABLE
+    AS $$
+BEGIN
+    RETURN (SELECT max(CASE WHEN NOT public.history_is_known(NULL, known_system, known_timeline, true) THEN 'restored'
+                            WHEN lacks_earlier_files THEN 'earlier_files' END)
+            FROM public.row_records WHERE destination_id = destination AND retired_at IS NULL AND send <> 'all');
+END $$;
 
 -- Records that a running host no longer serves these destinations.
 CREATE FUNCTION public.withdraw_served_versions(own_host text, withdrawn uuid[]) RETURNS void

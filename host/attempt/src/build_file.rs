@@ -38,7 +38,7 @@ pub(super) async fn prepare(
             ReadyFile { file, name: Some(name), rows, handed: Arc::default() }
         }
         FilePlan::Build { compares_content, may_keep } => {
-            let built = build(&context, compares_content).await?;
+            let built = build(&context, record, compares_content).await?;
             admit_and_keep(&context, record, built, may_keep).await?
         }
     };
@@ -49,10 +49,19 @@ pub(super) async fn prepare(
     Ok((context, ready))
 }
 
-async fn build(context: &AttemptContext, wants_digest: bool) -> Result<BuiltDelivery, AttemptEnd> {
+async fn build(
+    context: &AttemptContext,
+    record: &dyn AttemptRecord,
+    wants_digest: bool,
+) -> Result<BuiltDelivery, AttemptEnd> {
     let AttemptContext { bundle, destination, job, stop, resources } = context;
+    let filter = unless_stopped(context, record.begin_rows(destination, &job.scope, &resources.spool)).await?;
+    let filtered = filter.as_ref().map(|filter| filter.apply(destination));
+    let destination = filtered.as_ref().unwrap_or(destination);
     let built = Box::pin(build_delivery(bundle, destination, job, &resources.spool, wants_digest, stop.token())).await;
-    let built = built.map_err(|error| call_failed(context, "building", error))?;
+    let cause = |error| filter.iter().fold(error, |error, filter| filter.cause(error));
+    let built = built.map_err(|error| call_failed(context, "building", cause(error)))?;
+    record.finish_rows().await?;
     for one in &built.files {
         tracing::info!(job = %job.id, attempt = %job.attempt, rows = one.rows.unwrap_or(0), bytes = one.file.bytes(), "file built");
     }

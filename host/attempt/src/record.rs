@@ -29,6 +29,21 @@ pub trait AttemptRecord: Fence + Journal {
         Box::pin(async { Ok(FilePlan::Build { compares_content: false, may_keep: false }) })
     }
 
+    /// Returns the filter that withholds rows from the builder, if a query of the destination has a `row_key`.
+    fn begin_rows<'a>(
+        &'a self,
+        _: &'a waybill_plugin::Destination,
+        _scope: &'a serde_json::Value,
+        _: &'a waybill_spool::Spool,
+    ) -> BoxFuture<'a, Result<Option<waybill_plugin::RowFilter>, AttemptEnd>> {
+        Box::pin(async { Ok(None) })
+    }
+
+    /// Records that the build has taken all its rows.
+    fn finish_rows(&self) -> BoxFuture<'_, Result<(), AttemptEnd>> {
+        Box::pin(async { Ok(()) })
+    }
+
     /// Lists the files of the job's set, if its kept file is the first of them.
     fn begins_set(&self) -> Vec<SetMember> {
         Vec::new()

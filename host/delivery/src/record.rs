@@ -7,6 +7,7 @@
 mod conditions;
 mod end;
 mod kept_files;
+mod rows;
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -18,7 +19,7 @@ use waybill_attempt::{
     AttemptEnd, AttemptRecord, Authorization, EarlierAttempt, FilePlan, FinalNameLocation, KnownServer, LastWrite,
     RecordError, SetMember,
 };
-use waybill_plugin::{BuiltDelivery, JobInputs};
+use waybill_plugin::{BuiltDelivery, Destination, JobInputs, RowFilter};
 use waybill_remote::{CheckResult, Journal, ServerFacts};
 use waybill_rules::export_size::Size;
 use waybill_rules::job::contract::Contract;
@@ -91,6 +92,8 @@ pub struct JobRecord {
     /// The store for kept files failed, so the job is tried again only after a delay.
     pub waits_for_store: AtomicBool,
     pub rows: std::sync::OnceLock<Option<u64>>,
+    /// It is set once the build has begun, if a query has a `row_key`.
+    pub taken_rows: std::sync::OnceLock<waybill_rows::TakenRows>,
     pub fence_asked: AtomicBool,
     /// The receipt shows that the temporary file may still be there.
     pub leftover: AtomicBool,
@@ -121,6 +124,19 @@ impl AttemptRecord for JobRecord {
 
     fn plan<'a>(&'a self, spool: &'a Spool) -> BoxFuture<'a, Result<FilePlan, AttemptEnd>> {
         Box::pin(self.plan_file(spool))
+    }
+
+    fn begin_rows<'a>(
+        &'a self,
+        destination: &'a Destination,
+        scope: &'a serde_json::Value,
+        spool: &'a Spool,
+    ) -> BoxFuture<'a, Result<Option<RowFilter>, AttemptEnd>> {
+        Box::pin(self.begin_batches(destination, scope, spool))
+    }
+
+    fn finish_rows(&self) -> BoxFuture<'_, Result<(), AttemptEnd>> {
+        Box::pin(self.finish_batches())
     }
 
     fn begins_set(&self) -> Vec<SetMember> {

@@ -29,10 +29,10 @@ use waybill_uploads::Uploads;
 use super::admission;
 use super::fair_share::FairShare;
 use super::health::DestinationHealth;
+use super::host_choice::{self, HostChoice};
 use super::lease_keeper::LeaseKeeper;
 use super::probe::probe;
 use super::record::{JobRecord, RetrySettings};
-use super::scheduled::{self, HostChoice};
 use super::slots::WorkerSlots;
 use super::stop_watcher::StopWatcher;
 use crate::polls::{renewals, stop_requests};
@@ -255,7 +255,7 @@ impl WakeupHandler {
         };
         // The attempt keeps this version of the bundle until it ends.
         let served = self.registry.find(read.destination);
-        let own_rules = match scheduled::choose_host(&self.pool, wakeup.job, &read, served.as_ref()).await {
+        let own_rules = match host_choice::choose_host(&self.pool, wakeup.job, &read, served.as_ref()).await {
             Ok(HostChoice::Here(rules)) => rules,
             Ok(HostChoice::Elsewhere(after)) => return WakeupAction::HandBack(after),
             Err(error) => return self.leave(wakeup, &error),
@@ -417,6 +417,7 @@ impl WakeupHandler {
             too_small: std::sync::OnceLock::new(),
             waits_for_store: false.into(),
             rows: std::sync::OnceLock::new(),
+            taken_rows: std::sync::OnceLock::new(),
             is_late: false.into(),
             is_overtaken: false.into(),
             lease_length: self.lease,

@@ -1,5 +1,8 @@
 //! One built file, as it leaves.
 
+use std::collections::BTreeMap;
+use std::ops::Range;
+
 use waybill_spool::SpoolFile;
 
 use crate::destination::Destination;
@@ -25,6 +28,8 @@ pub struct OutgoingFile {
     pub is_encrypted: bool,
     /// `None` for a finished file, and for a list of the other files.
     pub rows: Option<u64>,
+    /// For a file of a set: which rows of each query its builder got, counted from 0. Any other file has all rows.
+    pub rows_read: Option<BTreeMap<String, Range<u64>>>,
 }
 
 impl OutgoingFile {
@@ -46,6 +51,7 @@ impl OutgoingFile {
             file,
             content,
             rows,
+            rows_read: None,
         })
     }
 }

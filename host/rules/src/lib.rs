@@ -7,6 +7,7 @@ pub mod file_set;
 pub mod job;
 pub mod keeping;
 pub mod policy;
+pub mod rows;
 pub mod schedule;
 pub mod schedule_warnings;
 pub mod shown;

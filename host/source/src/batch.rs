@@ -43,13 +43,23 @@ impl Batch {
     /// A copy of the values at these positions.
     #[must_use]
     pub fn slice(&self, values: std::ops::Range<usize>) -> Self {
-        let end_of =
-            |count: usize| count.checked_sub(1).and_then(|last| self.cells.get(last)).map_or(0, |cell| cell >> 3);
-        let (start, end) = (end_of(values.start), end_of(values.end));
-        Self {
-            text: self.text.get(start as usize..end as usize).unwrap_or_default().to_owned(),
-            cells: self.cells.get(values).unwrap_or_default().iter().map(|cell| cell - (start << 3)).collect(),
-        }
+        let mut slice = Self::default();
+        slice.append(self, values);
+        slice
+    }
+
+    /// Appends the values at these positions of another batch.
+    #[expect(clippy::cast_possible_truncation, reason = "rows and batches are bounded far below 512 MiB")]
+    pub fn append(&mut self, other: &Self, values: std::ops::Range<usize>) {
+        let (start, end, own) = (other.end_of(values.start), other.end_of(values.end), self.text.len() as u32);
+        self.text.push_str(other.text.get(start as usize..end as usize).unwrap_or_default());
+        let cells = other.cells.get(values).unwrap_or_default();
+        self.cells.extend(cells.iter().map(|cell| cell - (start << 3) + (own << 3)));
+    }
+
+    /// Where the text of the first `count` values ends.
+    fn end_of(&self, count: usize) -> u32 {
+        count.checked_sub(1).and_then(|last| self.cells.get(last)).map_or(0, |cell| cell >> 3)
     }
 
     pub fn rows(&self, columns: usize) -> Vec<Vec<Value>> {

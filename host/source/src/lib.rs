@@ -6,6 +6,7 @@
 
 mod batch;
 mod csv_rows;
+mod digests;
 mod failure;
 mod file;
 mod pool;
@@ -22,6 +23,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 pub use batch::Batch;
+pub use digests::{KeyFault, RowDigester, RowSecret};
 pub use file::FileRows;
 use futures::future::BoxFuture;
 pub use query::{check_query, parameters, typed_parameters};

@@ -33,6 +33,7 @@ mod recovery;
 mod replacements;
 mod restores;
 pub mod retention;
+pub mod rows;
 pub mod scheduled_jobs;
 pub mod schedules;
 pub mod statistics;

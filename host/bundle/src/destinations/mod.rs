@@ -6,6 +6,7 @@ mod access;
 mod check_digest;
 mod endpoint;
 mod members;
+mod row_keys;
 mod ssh_account;
 pub(crate) mod version;
 pub(crate) mod written;
@@ -19,6 +20,7 @@ use uuid::Uuid;
 use waybill_remote::{Account, Endpoint};
 use waybill_rules::job::model::Digests;
 use waybill_rules::policy::DestinationRules;
+use waybill_rules::rows::DELIVERED_UNTIL;
 use waybill_source::{Database, Query, SourceError, check_query};
 
 use self::check_digest::canonical_digest;
@@ -174,6 +176,7 @@ fn destination(
     )?;
     let expected_files = one.expected_files(at)?;
     let keeping = one.rules.keeping().map_err(|(key, why)| at.fault(&["rules", key], why))?;
+    let rows = row_keys::read(&one, shared.manifest, &mut rules, at)?;
     let time_zone = one.time_zone.clone().map(String::from);
     let endpoint = endpoint::endpoint(&one, at, shared.directory)?;
     let access = access::access(&one, at, shared.directory)?;
@@ -195,23 +198,24 @@ fn destination(
     let mut settings = shared.manifest.options.clone();
     settings.extend(one.settings);
     members::apply(shared.manifest, &settings, &queries, &mut rules, at)?;
-    let version = DestinationVersion::of(shared, entry, &settings, &queries)
+    let version = DestinationVersion::of(shared, entry, &settings, &queries, rows)
         .map_err(|error| at.fault(&[], format!("its digest could not be computed: {error}")))?;
     // Only in these cases is it certain that every job runs the queries with its scope.
     let needed: Vec<&str> = if !shared.manifest.members().is_empty() {
         version.required_parameters.iter().flatten().map(String::as_str).collect()
     } else if queries.len() == 1 && shared.manifest.builder.builtin().is_some() && !settings.contains_key("parameters")
     {
-        queries.values().flat_map(|query| waybill_source::parameters(&query.sql)).collect()
+        version.parameters.iter().map(String::as_str).collect()
     } else {
         Vec::new()
     };
     for (index, schedule) in rules.schedules.iter().enumerate() {
         if let Some(name) = needed.iter().find(|name| schedule.parameters().all(|given| given != **name)) {
+            let hint = if *name == DELIVERED_UNTIL { "; the host gives it to a query with a `row_key`" } else { "" };
             return Err(at.fault(
                 &["schedule", &index.to_string(), "name"],
                 format!(
-                    "the query needs :{name}, but this schedule gives only period_start, period_end and its `scope`"
+                    "the query needs :{name}, but this schedule gives only period_start, period_end and its `scope`{hint}"
                 ),
             ));
         }

@@ -10,6 +10,7 @@ use serde_json::Value;
 use waybill_rules::expected::ExpectedFiles;
 use waybill_rules::job::facts::Sha256;
 use waybill_rules::keeping::KeepingRules;
+use waybill_rules::rows::{DELIVERED_UNTIL, RowRules};
 use waybill_source::Query;
 
 use crate::destinations::check_digest::canonical_digest;
@@ -29,7 +30,7 @@ pub struct DestinationVersion {
     pub digest: String,
     /// The digest of the queries and of the settings that choose among them.
     pub query_digest: String,
-    /// The names that the queries use besides the tenant.
+    /// The names that the queries use, besides those that the host gives.
     pub parameters: Vec<String>,
     /// The parameters that every job without a finished file needs. `None` if the builder may supply them itself.
     pub required_parameters: Option<Vec<String>>,
@@ -43,6 +44,8 @@ pub struct DestinationVersion {
     pub expected_files: Option<ExpectedFiles>,
     /// The rules for keeping and approving its files.
     pub keeping: KeepingRules,
+    /// The queries that have a `row_key`.
+    pub rows: RowRules,
     /// The digest of all builders that are files of the bundle, if members have builders of their own.
     pub builders_digest: Option<String>,
     /// The names of the members, as `partner.toml` writes them.
@@ -68,6 +71,7 @@ impl DestinationVersion {
         entry: &toml::Table,
         settings: &BTreeMap<String, String>,
         queries: &BTreeMap<String, Query>,
+        rows: RowRules,
     ) -> serde_json::Result<Self> {
         let manifest = shared.manifest;
         let mut entry = serde_json::to_value(entry)?;
@@ -113,18 +117,23 @@ impl DestinationVersion {
                 reads.iter().map(|read| (read.query, read.parameters)).collect::<BTreeSet<_>>(),
             ))?
         };
+        let from_scope = |names: BTreeSet<&str>| -> Vec<String> {
+            let is_bound = |name: &str| name == DELIVERED_UNTIL && !rows.queries.is_empty();
+            names.into_iter().filter(|name| !name.is_empty() && !is_bound(name)).map(str::to_owned).collect()
+        };
         Ok(Self {
-            required_parameters: known.as_deref().map(required_parameters),
+            required_parameters: known.as_deref().map(|reads| from_scope(required_parameters(reads))),
             builders_digest: (!shared.member_builders.is_empty()).then(|| canonical_digest(&builders)).transpose()?,
-            typed_parameters: typed.into_iter().map(str::to_owned).collect(),
+            typed_parameters: from_scope(typed),
             query_texts: texts.iter().map(|(name, sql)| ((*name).clone(), (*sql).clone())).collect(),
             digest: canonical_digest(&(manifest.revision, &entry))?,
             query_digest,
             member_names: manifest.members().iter().map(|member| member.name.as_str().to_owned()).collect(),
-            parameters: parameters.into_iter().map(str::to_owned).collect(),
+            parameters: from_scope(parameters),
             description,
             expected_files: None,
             keeping: KeepingRules::default(),
+            rows,
         })
     }
 }
@@ -161,11 +170,9 @@ fn query_reads<'a>(manifest: &'a Manifest, settings: &'a BTreeMap<String, String
 }
 
 /// The builder fails if the scope lacks a parameter of its query, or one that the setting `parameters` names.
-fn required_parameters(reads: &[(&Query, Option<&String>)]) -> Vec<String> {
+fn required_parameters<'a>(reads: &[(&'a Query, Option<&'a String>)]) -> BTreeSet<&'a str> {
     let named = reads.iter().filter_map(|(_, names)| *names).flat_map(|names| names.split(',')).map(str::trim);
-    let all: BTreeSet<_> =
-        reads.iter().flat_map(|(query, _)| waybill_source::parameters(&query.sql)).chain(named).collect();
-    all.into_iter().filter(|name| !name.is_empty()).map(str::to_owned).collect()
+    reads.iter().flat_map(|(query, _)| waybill_source::parameters(&query.sql)).chain(named).collect()
 }
 
 /// Turns the list of schedules into a table, because their order means nothing.

@@ -9,6 +9,7 @@ use waybill_remote::{PasswordMethod, SecretRef, SettingFault, WrittenBucket, Wri
 use waybill_rules::expected::ExpectedFiles;
 use waybill_rules::job::delivery_key::KeyPattern;
 use waybill_rules::policy::DestinationRules;
+use waybill_rules::rows::SendRule;
 use waybill_rules::schedule::Schedule;
 use waybill_rules::zone::Zone;
 
@@ -91,6 +92,10 @@ pub(crate) struct WrittenQuery {
     /// All rows that the query reads are the tenant's, so it need not use `:tenant`.
     #[serde(default)]
     pub all_rows: bool,
+    pub row_key: Option<Vec<String>>,
+    pub send: Option<SendRule>,
+    /// `false` states that nothing in its result counts or sums rows that another query withholds.
+    pub counts_withheld_rows: Option<bool>,
     pub url: Option<String>,
     pub url_file: Option<PathBuf>,
     pub url_env: Option<String>,

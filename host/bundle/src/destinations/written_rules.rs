@@ -9,7 +9,7 @@ use waybill_rules::policy::{DestinationRules, Rate, Serial, Window};
 use waybill_rules::schedule::Schedule;
 use waybill_rules::zone::Zone;
 
-/// The keys of [`DestinationRules`] and of [`KeepingRules`]. They are not flattened structs, because serde would then
+/// The keys of [`DestinationRules`], of [`KeepingRules`] and for the record of rows. They are not flattened structs, because serde would then
 /// accept unknown keys.
 #[derive(Default, Deserialize)]
 #[serde(deny_unknown_fields, default)]
@@ -27,6 +27,7 @@ pub(crate) struct WrittenRules {
     keep_clear_text: bool,
     approval: bool,
     same_content: SameContent,
+    pub keep_rows: Option<String>,
     // These two belong elsewhere, and are read only so that the message can say where.
     time_zone: Option<Zone>,
     schedules: Vec<Schedule>,

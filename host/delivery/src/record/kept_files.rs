@@ -108,6 +108,10 @@ impl JobRecord {
                 is_encrypted: *is_encrypted,
             });
         }
+        if let Some(taken) = self.taken_rows.get() {
+            let stored: Vec<_> = files.iter().map(|file| file.upload_id).zip(&built.files).collect();
+            taken.note_files(&stored).await?;
+        }
         let keeping = Keeping { job: self.job, attempt: self.attempt, files, rules: self.keeping, waits_because };
         Ok(self.with_retries(|| kept_files::keep(&self.pool, &keeping)).await?)
     }

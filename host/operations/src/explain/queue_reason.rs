@@ -50,7 +50,9 @@ pub(super) async fn ruled(pool: &Pool, job: &Job) -> Result<Option<String>, Stor
     let facts = read.policy_input(&rules);
     Ok(match policy::decide(&facts, &read.conditions) {
         Decision::Later {
-            code: "small_export" | "approval" | "in_set" | "in_order" | "serial_held", sentence, ..
+            code: "small_export" | "approval" | "in_set" | "in_order" | "serial_held" | "rows_held",
+            sentence,
+            ..
         } => Some(sentence),
         Decision::Later { after, code: "window_closed" | "rate_limited", sentence } => {
             let next = store::clock(pool).await? + after;

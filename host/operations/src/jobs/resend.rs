@@ -77,6 +77,11 @@ pub async fn resend(
             "The file is not kept, so the same bytes cannot be sent again. Nothing was created. A new job builds the file \
              anew. To keep future files, set `keep_files` under [destination.rules].",
         ),
+        ResendOutcome::Outdated => (
+            "Outdated",
+            "A newer version of a row in this file has been sent, and an older one must not follow it. Nothing was created. \
+             To send the present versions of its rows, release them with `waybill row release`.",
+        ),
         ResendOutcome::ResendOpen => {
             ("ResendOpen", "An earlier resend of this file is not settled yet. Nothing was created.")
         }

@@ -68,6 +68,9 @@ impl Waits {
         if conditions.unapproved().is_some_and(|small| !small.skip) {
             return Ok(Some(Wait::for_a_person("Its export is unusually small, and needs an approval.")));
         }
+        if conditions.keyed.waits.is_some() {
+            return Ok(Some(Wait::for_a_person("A person has to confirm the record of its destination's rows.")));
+        }
         if let Some(kept) = conditions.file_to_approve() {
             return Ok(Some(Wait::for_a_person(kept.approval_sentence())));
         }

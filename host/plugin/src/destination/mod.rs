@@ -5,6 +5,7 @@ pub(crate) mod given_rows;
 pub(crate) mod job_inputs;
 pub(crate) mod open_query;
 pub(crate) mod sealing;
+pub(crate) mod spooled_query;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -44,6 +45,8 @@ pub struct Destination {
     /// The digests of what an attempt works with. The claim records them.
     pub digests: Digests,
     pub(crate) source: Arc<dyn OpenQuery>,
+    /// Its builder is known to open one query, once.
+    pub(crate) single_query: bool,
     pub(crate) signing_key: Option<SigningKey>,
     /// Where the password of its ZIP archives is stored.
     pub zip_password: Option<waybill_remote::SecretRef>,
@@ -96,6 +99,7 @@ impl Destination {
             queries: names,
             digests: entry.digests,
             source: Arc::new(queries),
+            single_query,
             signing_key: entry.signing_key,
             zip_password: entry.zip_password,
             inputs: JobInputs::default(),

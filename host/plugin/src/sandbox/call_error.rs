@@ -39,6 +39,10 @@ impl CallError {
         Self::Host { what: what.into(), remedy: Remedy::AnotherAttempt }
     }
 
+    pub(crate) fn invalid(text: impl Into<String>) -> Self {
+        Self::Failed { kind: FailureKind::Invalid, text: text.into() }
+    }
+
     /// The same error, whose text begins with the file that it is about.
     pub(crate) fn about(mut self, subject: &str) -> Self {
         match &mut self {

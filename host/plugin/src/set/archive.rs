@@ -32,6 +32,7 @@ pub(super) async fn pack(
         name,
         member: None,
         part: None,
+        rows_read: None,
         file,
         content,
         content_bytes: members.iter().map(|one| one.content_bytes).sum(),

@@ -1,9 +1,12 @@
 //! Makes one file of a set: runs a member's builder, and seals the content as that member's settings say.
 
-use std::sync::Arc;
+use std::collections::BTreeSet;
+use std::sync::{Arc, Mutex, PoisonError};
 
+use futures::future::BoxFuture;
 use waybill_bundle::DataMember;
 use waybill_envelope::FileLabel;
+use waybill_source::{Rows, SourceError};
 use waybill_spool::{Draft, SpoolFile};
 
 use super::SetBuild;
@@ -25,9 +28,12 @@ impl SetBuild<'_> {
     ) -> Result<OutgoingFile, CallError> {
         let builder = self.bundle.builder_of(data, self.source_wait.clone())?;
         let (origin, draft) = (builder.origin(), self.draft(limit_bytes)?);
-        let built = self.bundle.run_builder(builder, destination, self.job, source, draft, &self.stop).await?;
+        let noting = Arc::new(NotingQueries { source, opened: Mutex::default() });
+        let built = self.bundle.run_builder(builder, destination, self.job, noting.clone(), draft, &self.stop).await?;
         self.handed = built.handed;
-        self.sealed(destination, built.file, name, origin, Some(built.rows)).await
+        let file = self.sealed(destination, built.file, name, origin, Some(built.rows)).await?;
+        let opened = noting.opened.lock().unwrap_or_else(PoisonError::into_inner);
+        Ok(OutgoingFile { rows_read: Some(opened.iter().map(|name| (name.clone(), 0..u64::MAX)).collect()), ..file })
     }
 
     pub(super) async fn sealed(
@@ -45,5 +51,25 @@ impl SetBuild<'_> {
 
     pub(super) fn draft(&self, limit_bytes: u64) -> Result<Draft, CallError> {
         self.spool.create(limit_bytes.min(self.bytes_left)).map_err(|error| CallError::host(error.to_string()))
+    }
+}
+
+/// Notes which queries a builder has opened.
+struct NotingQueries {
+    source: Arc<dyn OpenQuery>,
+    opened: Mutex<BTreeSet<String>>,
+}
+
+impl OpenQuery for NotingQueries {
+    fn open<'a>(
+        &'a self,
+        query: &'a str,
+        parameters: &'a [(String, String)],
+    ) -> BoxFuture<'a, Result<Box<dyn Rows>, SourceError>> {
+        Box::pin(async move {
+            let rows = self.source.open(query, parameters).await?;
+            self.opened.lock().unwrap_or_else(PoisonError::into_inner).insert(query.to_owned());
+            Ok(rows)
+        })
     }
 }

@@ -7,9 +7,8 @@ mod archive;
 mod list;
 mod member_file;
 mod split;
-mod spooled_query;
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
@@ -133,7 +132,8 @@ impl<'a> SetBuild<'a> {
             };
             let own = destination.for_member(member);
             let file = self.limits().apply(list::file(self, member, list, &own, &data_files)).await;
-            lists.push(file.map_err(|error| self.about_member(member, error))?);
+            let file = file.map_err(|error| self.about_member(member, error))?;
+            lists.push(OutgoingFile { rows_read: Some(BTreeMap::new()), ..file });
         }
         Ok([before, data_files, after].concat())
     }
@@ -212,5 +212,5 @@ impl TimeLimits {
 }
 
 fn invalid(text: impl Into<String>) -> CallError {
-    CallError::Failed { kind: FailureKind::Invalid, text: text.into() }
+    CallError::invalid(text)
 }

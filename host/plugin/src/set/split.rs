@@ -7,10 +7,10 @@ use std::sync::Arc;
 
 use waybill_bundle::{DataMember, MOST_FILES, Member, Split};
 
-use super::spooled_query::SpooledQuery;
 use super::{SetBuild, invalid};
 use crate::bundle::{Bundle, has_recipients};
 use crate::destination::Destination;
+use crate::destination::spooled_query::SpooledQuery;
 use crate::outgoing_file::OutgoingFile;
 use crate::sandbox::call_error::{CallError, LimitKind};
 
@@ -30,7 +30,7 @@ pub(super) async fn files<'a>(
         let file = build.data_file(data, &destination, source, &name, u64::MAX).await?;
         return Ok(vec![build.accept(member, None, name, file)]);
     };
-    let query = SpooledQuery::new(&data.query, source, build.spool.clone());
+    let query = SpooledQuery::new(&data.query, source, build.spool.clone(), Arc::default());
     let (mut files, mut first_row, mut guess, mut number) = (Vec::new(), 0, 1, 0);
     loop {
         number += 1;
@@ -42,7 +42,8 @@ pub(super) async fn files<'a>(
             Split::Bytes(bytes) => part.within_bytes(build, bytes, guess).await,
         };
         let subject = format!("part {number}, which begins at row {} of the query", first_row + 1);
-        let BuiltPart { file, rows, is_last } = built.map_err(|error| error.about(&subject))?;
+        let BuiltPart { mut file, rows, is_last } = built.map_err(|error| error.about(&subject))?;
+        file.rows_read.get_or_insert_default().insert(data.query.clone(), first_row..first_row + rows);
         files.push(build.accept(member, Some(number), name, file));
         if is_last {
             return Ok(files);
@@ -83,7 +84,7 @@ impl Part<'_> {
         let end = self.first_row.saturating_add(most);
         let source = self.query.with_rows(self.first_row..end);
         let file = build.data_file(self.data, self.destination, source, self.name, limit_bytes).await;
-        let file = self.query.take_fault().await.map_or(file, Err)?;
+        let file = self.query.fault().map_or(file, Err)?;
         let known = build.source_wait.during(self.query.rows_at_least(end.saturating_add(1))).await?;
         Ok(BuiltPart { file, rows: known.min(end) - self.first_row, is_last: known <= end })
     }

@@ -12,6 +12,7 @@ use crate::file_set::{FileSet, Turn};
 use crate::job::facts::Sha256;
 use crate::job::status::Status;
 use crate::keeping::{FirstDelivery, KeepingRules, KeptFile, Resend, Upload};
+use crate::rows::RowConditions;
 use crate::zone::Zone;
 
 /// Whatever ends such a wait also wakes the job, so these delays are only a fallback.
@@ -48,6 +49,9 @@ pub struct Conditions {
     #[serde(default)]
     pub resent_by: Vec<Resend>,
     pub set: Option<FileSet>,
+    /// It is empty unless a query of the destination has a `row_key`.
+    #[serde(default)]
+    pub keyed: RowConditions,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
@@ -141,7 +145,22 @@ impl Conditions {
         }
     }
 
+    fn obstacle_of_rows(&self) -> Option<Decision> {
+        if let Some(wait) = self.keyed.waits {
+            return Some(Decision::Later {
+                after: NEXT_IN_LINE,
+                code: "rows_held",
+                sentence: wait.sentence().to_owned(),
+            });
+        }
+        let sentence = self.keyed.obstacle?.sentence().to_owned();
+        Some(Decision::Reject(Rejection { code: "rows_moved_on", sentence }))
+    }
+
     fn obstacle(&self) -> Option<Decision> {
+        if let Some(decision) = self.obstacle_of_rows() {
+            return Some(decision);
+        }
         if let Some(SmallExport { skip, why, .. }) = self.unapproved() {
             return Some(if *skip {
                 Decision::Reject(Rejection {

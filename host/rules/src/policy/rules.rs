@@ -156,11 +156,12 @@ impl Weekday {
 }
 
 impl DestinationRules {
-    /// Reads the rules as the database stores them, which is together with the rules for keeping files.
+    /// Reads the rules as the database stores them, which is together with those for kept files and rows.
     pub fn from_stored(stored: &serde_json::Value) -> serde_json::Result<Self> {
         let mut stored = stored.clone();
         if let Some(table) = stored.as_object_mut() {
             table.remove("keeping");
+            table.remove("rows");
         }
         serde_json::from_value(stored)
     }

@@ -26,6 +26,8 @@ pub enum ResendOutcome {
     Created,
     NotDelivered,
     NotKept,
+    /// A newer version of one of its rows has left.
+    Outdated,
     /// An earlier resend has not been settled.
     ResendOpen,
 }

@@ -20,6 +20,10 @@ pub(super) fn destination_row(bundle: &Bundle, destination: &Destination) -> ser
     if let Some(rules) = rules.as_object_mut().filter(|_| keeping != KeepingRules::default()) {
         rules.insert("keeping".to_owned(), serde_json::to_value(keeping)?);
     }
+    let rows = &destination.version().rows;
+    if let Some(rules) = rules.as_object_mut().filter(|_| !rows.queries.is_empty()) {
+        rules.insert("rows".to_owned(), serde_json::to_value(rows)?);
+    }
     Ok(JoinedDestination {
         id: destination.id,
         tenant: destination.tenant,

@@ -1,4 +1,5 @@
-//! Keeps a worker from building a scheduled job unless its bundle has the job's queries and knows its schedule.
+//! Keeps a worker from building a job that its bundle does not fit. It must have the `row_key` that is in force, and for a
+//! scheduled job also the job's queries and its schedule.
 
 use std::time::Duration;
 
@@ -34,6 +35,12 @@ pub(crate) async fn choose_host(
             ..served.destination.rules.clone()
         }))));
     }
+    let has_other_keys =
+        served.is_some_and(|one| one.destination.version().rows.queries != facts.conditions.keyed.queries);
+    if has_other_keys && facts.conditions.too_late().is_none() {
+        tracing::debug!(%job, "the job is left to a host with the row_key that is in force");
+        return Ok(HostChoice::Elsewhere(soon()));
+    }
     let has_period = PERIOD.iter().any(|bound| facts.scope.get(bound).is_some());
     // Policy ends a job that is too late, whatever its queries are.
     let Some(ServedDestination { destination, .. }) =
@@ -54,7 +61,10 @@ pub(crate) async fn choose_host(
         return Ok(HostChoice::Here(Some(Box::new(rules))));
     }
     tracing::debug!(%job, has_queries, knows_schedule, "the scheduled job is left to a host with its bundle");
-    // The wait varies, so that this host does not get the wake-up before the right one every time.
-    let after = if bound.are_served { Duration::from_millis(rand::random_range(500..2500)) } else { WAIT_FOR_A_HOST };
-    Ok(HostChoice::Elsewhere(after))
+    Ok(HostChoice::Elsewhere(if bound.are_served { soon() } else { WAIT_FOR_A_HOST }))
+}
+
+/// The wait varies, so that this host does not get the wake-up before the right one every time.
+fn soon() -> Duration {
+    Duration::from_millis(rand::random_range(500..2500))
 }

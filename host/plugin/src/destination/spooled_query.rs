@@ -1,18 +1,17 @@
-//! One run of a query, from which each part of a split member reads its own range of rows.
+//! One run of a query whose rows are read several times: by the parts of a split member, or behind a `row_key`.
 //!
 //! A range can be read many times, because a template passes over its rows for each count and sum, and a part that is
 //! too large is built again. So the rows go through the spool, in segments that are freed once their parts are built.
 
 use std::collections::VecDeque;
 use std::ops::Range;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use futures::future::BoxFuture;
 use tokio::sync::Mutex;
 use waybill_source::{Batch, Column, Rows, SourceError, Value};
 use waybill_spool::{Spool, SpoolError, SpoolFile};
 
-use super::invalid;
 use crate::destination::open_query::OpenQuery;
 use crate::sandbox::call_error::CallError;
 
@@ -22,11 +21,13 @@ const SEGMENT_TIME: std::time::Duration = std::time::Duration::from_secs(10);
 
 /// Clones share the run.
 #[derive(Clone)]
-pub(super) struct SpooledQuery {
+pub(crate) struct SpooledQuery {
     name: String,
     source: Arc<dyn OpenQuery>,
     spool: Spool,
     state: Arc<Mutex<State>>,
+    /// A failure that is not the query's. It replaces whatever the builder reports.
+    fault: Arc<OnceLock<CallError>>,
 }
 
 #[derive(Default)]
@@ -38,8 +39,6 @@ struct State {
     /// How many rows the query has returned so far.
     rows: u64,
     has_ended: bool,
-    /// A failure that is not the query's. It replaces whatever the builder reports.
-    fault: Option<CallError>,
 }
 
 struct Run {
@@ -57,8 +56,8 @@ struct StoredBatch {
 }
 
 impl SpooledQuery {
-    pub fn new(name: &str, source: Arc<dyn OpenQuery>, spool: Spool) -> Self {
-        Self { name: name.to_owned(), source, spool, state: Arc::default() }
+    pub fn new(name: &str, source: Arc<dyn OpenQuery>, spool: Spool, fault: Arc<OnceLock<CallError>>) -> Self {
+        Self { name: name.to_owned(), source, spool, state: Arc::default(), fault }
     }
 
     /// The destination's queries, of which this one has only these rows.
@@ -66,21 +65,24 @@ impl SpooledQuery {
         Arc::new(PartQueries { query: self.clone(), rows })
     }
 
-    pub async fn take_fault(&self) -> Option<CallError> {
-        self.state.lock().await.fault.take()
+    pub fn fault(&self) -> Option<CallError> {
+        self.fault.get().cloned()
     }
 
     /// Reads until the result is known to have `count` rows, or has ended. Returns how many it is known to have.
     pub async fn rows_at_least(&self, count: u64) -> Result<u64, CallError> {
         let mut state = self.state.lock().await;
         if state.run.is_none() {
-            return Err(invalid(format!("the builder did not read the query {}, so it cannot be split", self.name)));
+            return Err(CallError::invalid(format!(
+                "the builder did not read the query {}, so it cannot be split",
+                self.name
+            )));
         }
         match self.read_until(&mut state, count).await {
             Ok(()) => Ok(state.rows),
-            Err(error) => Err(state.fault.take().unwrap_or_else(|| match error.remedy() {
+            Err(error) => Err(self.fault().unwrap_or_else(|| match error.remedy() {
                 Some(remedy) => CallError::Host { what: error.to_string(), remedy },
-                None => invalid(error.to_string()),
+                None => CallError::invalid(error.to_string()),
             })),
         }
     }
@@ -134,7 +136,7 @@ impl SpooledQuery {
         let cell_of = |row: u64| usize::try_from(row - stored.rows.start).unwrap_or_default() * columns;
         let (wanted, text_bytes) = (cell_of(rows.start)..cell_of(rows.end.min(stored.rows.end)), stored.text_bytes);
         let read = stored.segment.read_at(stored.offset, stored.bytes).await;
-        let bytes = read.map_err(|error| self.spool_failed(&mut state, &error))?;
+        let bytes = read.map_err(|error| self.spool_failed(&state, &error))?;
         let (text, cells) = bytes.split_at(text_bytes);
         let batch = Batch {
             text: String::from_utf8_lossy(text).into_owned(),
@@ -143,13 +145,13 @@ impl SpooledQuery {
         Ok(if wanted.len() == batch.cells.len() { batch } else { batch.slice(wanted) })
     }
 
-    fn spool_failed(&self, state: &mut State, error: &SpoolError) -> SourceError {
+    fn spool_failed(&self, state: &State, error: &SpoolError) -> SourceError {
         self.failed(state, CallError::host(error.to_string()))
     }
 
     /// Records the fault, and returns an error that makes the builder's call fail.
-    fn failed(&self, state: &mut State, fault: CallError) -> SourceError {
-        let why = state.fault.get_or_insert(fault).to_string();
+    fn failed(&self, state: &State, fault: CallError) -> SourceError {
+        let why = self.fault.get_or_init(|| fault).to_string();
         SourceError::BrokenOff { query: self.name.clone(), row: state.rows, why }
     }
 }
@@ -177,9 +179,10 @@ impl OpenQuery for PartQueries {
             };
             let Run { parameters: first, rows } = state.run.insert(run);
             if first != parameters {
-                let what =
-                    format!("the builder reads the query {name} with different parameters, so it cannot be split");
-                return Err(query.failed(&mut state, invalid(what)));
+                let what = format!(
+                    "the builder reads the query {name} with different parameters; a query that is split or has a row_key runs only once for a job"
+                );
+                return Err(query.failed(&state, CallError::invalid(what)));
             }
             Ok(Box::new(PartRows {
                 columns: rows.columns().to_vec(),

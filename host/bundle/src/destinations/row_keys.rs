@@ -1,0 +1,99 @@
+//! Checks `row_key` and `send`, and everything else in a bundle that could make their promise false.
+
+use std::collections::BTreeSet;
+use std::num::NonZeroU32;
+
+use waybill_rules::keeping::KeepingRules;
+use waybill_rules::policy::DestinationRules;
+use waybill_rules::rows::{DELIVERED_UNTIL, KeyedQuery, RowRules};
+
+use crate::destinations::written::{Position, WrittenDestination, WrittenQuery};
+use crate::document::DocumentError;
+use crate::manifest::Manifest;
+
+/// Reads what a destination says about its rows, and adds the rules that follow from it.
+pub(super) fn read(
+    written: &WrittenDestination,
+    manifest: &Manifest,
+    rules: &mut DestinationRules,
+    at: &Position<'_>,
+) -> Result<RowRules, DocumentError> {
+    let mut rows = RowRules::default();
+    for (name, query) in &written.queries {
+        let fault = |(key, what): (&str, &str)| at.fault(&["queries", name, key], format!("query {name:?}: {what}"));
+        rows.queries.extend(keyed(query).map_err(fault)?.map(|keyed| (name.clone(), keyed)));
+    }
+    if let Some(text) = &written.rules.keep_rows {
+        let fault = |what: &str| at.fault(&["rules", "keep_rows"], what);
+        if rows.queries.is_empty() {
+            return Err(fault("`keep_rows` needs a query with a `row_key`, because no rows are recorded without one"));
+        }
+        let wrong = "`keep_rows` must be a duration of up to ten years, such as \"400d\"; to keep the record for ever, leave it out";
+        rows.keep_seconds = Some(KeepingRules::seconds_of(text).map_err(|_| fault(wrong))?);
+    }
+    if rows.queries.is_empty() {
+        return Ok(rows);
+    }
+    let withholding = rows.queries.iter().find(|(_, keyed)| keyed.withholds()).map(|(name, _)| name);
+    for (name, query) in &written.queries {
+        let own = rows.queries.get(name);
+        if own.is_none() && waybill_source::parameters(&query.sql).any(|one| one == DELIVERED_UNTIL) {
+            let what = format!("query {name:?} uses :{DELIVERED_UNTIL}, which only a query with a `row_key` can use");
+            return Err(at.fault(&["queries", name, "sql"], what));
+        }
+        if let Some(other) = withholding
+            && !own.is_some_and(KeyedQuery::withholds)
+            && query.counts_withheld_rows != Some(false)
+        {
+            let what = format!(
+                "query {other:?} withholds rows that have left before, and query {name:?} does not know which. A count or a sum in it would be wrong. Compute totals in the template instead; if this query has none, add `counts_withheld_rows = false` to it"
+            );
+            return Err(at.fault(&["queries", name], what));
+        }
+    }
+    let mut members = manifest.members().iter().filter_map(|member| member.data());
+    if !(manifest.reads_all && members.all(|data| data.reads_all)) {
+        let what = "a query has a `row_key`, and partner.toml says `reads_all = false`; rows that the builder does not read would be recorded as sent, so remove one of the two";
+        return Err(at.fault(&["queries"], what));
+    }
+    if withholding.is_some() {
+        imply(rules).map_err(|(key, what)| at.fault(&["rules", key], what))?;
+    }
+    Ok(rows)
+}
+
+/// An error has the key that is at fault, and the reason.
+fn keyed(query: &WrittenQuery) -> Result<Option<KeyedQuery>, (&'static str, &'static str)> {
+    match (&query.row_key, query.send) {
+        (None, None) => Ok(None),
+        (None, Some(_)) => Err(("send", "`send` needs the columns that identify a row, such as `row_key = [\"id\"]`")),
+        (Some(_), None) => Err((
+            "row_key",
+            "`row_key` needs `send`: \"once\", \"changes\" (again when a row's values change) or \"all\" (rows are only recorded)",
+        )),
+        (Some(columns), Some(send)) => {
+            let different: BTreeSet<_> = columns.iter().filter(|name| !name.is_empty()).collect();
+            if columns.is_empty() || different.len() < columns.len() {
+                return Err(("row_key", "`row_key` must name one or more different columns, such as [\"id\"]"));
+            }
+            Ok(Some(KeyedQuery { row_key: columns.clone(), send }))
+        }
+    }
+}
+
+fn imply(rules: &mut DestinationRules) -> Result<(), (&'static str, &'static str)> {
+    if rules.files == Some(true) {
+        return Err((
+            "files",
+            "the rows of a finished file cannot be withheld, so a destination that sends each row once takes none; remove `files = true`",
+        ));
+    }
+    if rules.sessions.is_some_and(|sessions| sessions > NonZeroU32::MIN) {
+        return Err((
+            "sessions",
+            "a destination that sends each row once runs one job at a time, because two would split the due rows between their files; remove `sessions`",
+        ));
+    }
+    (rules.files, rules.sessions) = (Some(false), Some(NonZeroU32::MIN));
+    Ok(())
+}

@@ -1,0 +1,92 @@
+//! Withholds rows ahead of the builder, for the queries that have a `row_key`.
+//!
+//! Each such query runs once in a build. Its rows are offered to a [`RowTaker`], and the builder sees only those that
+//! were taken, as often as it opens the query. So it needs to know nothing, and its counts and sums are right.
+
+mod duplicates;
+mod progress;
+mod stream;
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, OnceLock};
+
+use futures::future::BoxFuture;
+use waybill_rules::rows::DELIVERED_UNTIL;
+use waybill_source::{Rows, SourceError};
+use waybill_spool::Spool;
+
+pub use self::progress::QueryProgress;
+use self::stream::Filtering;
+pub use self::stream::{FilteredQuery, RowOffer, RowTaker};
+use crate::destination::Destination;
+use crate::destination::open_query::OpenQuery;
+use crate::destination::spooled_query::SpooledQuery;
+use crate::sandbox::call_error::CallError;
+
+/// The filter of one build. Clones share it.
+#[derive(Clone)]
+pub struct RowFilter {
+    queries: Arc<BTreeMap<String, Arc<Filtering>>>,
+    fault: Arc<OnceLock<CallError>>,
+    spool: Spool,
+}
+
+impl RowFilter {
+    pub fn new(queries: BTreeMap<String, FilteredQuery>, spool: Spool) -> Self {
+        let fault = Arc::default();
+        let filtering = |(name, query): (String, _)| (name.clone(), Filtering::new(name, query, Arc::clone(&fault)));
+        Self { queries: Arc::new(queries.into_iter().map(filtering).collect()), fault, spool }
+    }
+
+    /// A copy of the destination whose queries pass through this filter. It serves one build.
+    pub fn apply(&self, destination: &Destination) -> Destination {
+        let source = Arc::clone(&destination.source);
+        let queries = FilteredSource { filter: self.clone(), source, is_read_once: destination.single_query };
+        destination.clone().with_source(Arc::new(queries))
+    }
+
+    /// The true cause of a build's failure: a builder learns only that its query has failed.
+    pub fn cause(&self, reported: CallError) -> CallError {
+        self.fault.get().filter(|_| !matches!(reported, CallError::Stopped)).cloned().unwrap_or(reported)
+    }
+
+    /// How far the build has read a query.
+    pub fn progress(&self, query: &str) -> QueryProgress {
+        self.queries.get(query).map(|filtering| filtering.progress().clone()).unwrap_or_default()
+    }
+}
+
+/// The queries of a destination, of which each one with a `row_key` can be opened once.
+struct FilteredSource {
+    filter: RowFilter,
+    source: Arc<dyn OpenQuery>,
+    is_read_once: bool,
+}
+
+impl OpenQuery for FilteredSource {
+    fn open<'a>(
+        &'a self,
+        name: &'a str,
+        parameters: &'a [(String, String)],
+    ) -> BoxFuture<'a, Result<Box<dyn Rows>, SourceError>> {
+        let Some(filtering) = self.filter.queries.get(name) else { return self.source.open(name, parameters) };
+        Box::pin(async move {
+            let mut parameters = parameters.to_vec();
+            let has_own_start = parameters.iter().any(|(name, _)| name == DELIVERED_UNTIL);
+            // The first of two values counts.
+            parameters.push((DELIVERED_UNTIL.to_owned(), filtering.query.delivered_until.clone()));
+            let rows = self.source.open(name, &parameters).await?;
+            filtering.start(rows, has_own_start, self.filter.spool.clone())
+        })
+    }
+
+    fn snapshot(&self) -> Option<Arc<dyn OpenQuery>> {
+        let RowFilter { queries, fault, spool } = &self.filter;
+        let source = self.source.snapshot().unwrap_or_else(|| Arc::clone(&self.source));
+        let once: Arc<dyn OpenQuery> = Arc::new(Self { filter: self.filter.clone(), source, ..*self });
+        let spooled = |source, name: &String| {
+            SpooledQuery::new(name, source, spool.clone(), Arc::clone(fault)).with_rows(0..u64::MAX)
+        };
+        Some(queries.keys().filter(|_| !self.is_read_once).fold(once, spooled))
+    }
+}

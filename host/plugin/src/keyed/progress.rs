@@ -1,0 +1,65 @@
+//! Which rows of a result were taken.
+
+use std::ops::Range;
+
+#[derive(Debug, Clone, Default)]
+pub struct QueryProgress {
+    pub is_opened: bool,
+    /// Every row has been offered, and no key has occurred twice.
+    pub has_ended: bool,
+    /// The job or its builder gave `:delivered_until` a value of its own.
+    pub has_own_start: bool,
+    pub read: u32,
+    pub taken: u32,
+    /// One bit for each row of the result.
+    bits: Vec<u64>,
+}
+
+impl QueryProgress {
+    pub(super) fn add(&mut self, offered: u32, positions: &[u32]) {
+        self.read += offered;
+        self.bits.resize(self.read.div_ceil(64) as usize, 0);
+        for position in positions {
+            if let Some(word) = self.bits.get_mut(*position as usize / 64) {
+                *word |= 1 << (position % 64);
+                self.taken += 1;
+            }
+        }
+    }
+
+    pub(super) fn is_taken(&self, position: u32) -> bool {
+        self.bits.get(position as usize / 64).is_some_and(|word| word >> (position % 64) & 1 == 1)
+    }
+
+    /// The positions in the whole result of these rows, which are counted as the builder got them. Ranges that
+    /// touch give ranges that touch, and together they cover the result.
+    pub fn positions(&self, rows: &Range<u64>) -> Range<u32> {
+        let start = if rows.start == 0 { 0 } else { self.position_of(rows.start) };
+        start..self.position_of(rows.end)
+    }
+
+    fn position_of(&self, mut row: u64) -> u32 {
+        for (first, word) in (0..).step_by(64).zip(&self.bits) {
+            match row.checked_sub(word.count_ones().into()) {
+                Some(rest) => row = rest,
+                None => return first + (0..row).fold(*word, |word, _| word & (word - 1)).trailing_zeros(),
+            }
+        }
+        self.read
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn parts_cover_the_result_without_a_gap() {
+        let mut progress = QueryProgress::default();
+        progress.add(100, &[3, 63, 64]);
+        progress.add(100, &[199, 130]);
+        let parts = [0..2, 2..4, 4..5].map(|rows| progress.positions(&rows));
+        assert_eq!(parts, [0..64, 64..199, 199..200]);
+        assert_eq!(progress.positions(&(0..u64::MAX)), 0..200);
+    }
+}

@@ -1,0 +1,256 @@
+//! Offers the rows of one result to the record, and passes on those that it takes.
+//!
+//! A task reads and hashes the next chunk while the record works on the last one, and while the builder writes the one
+//! before. It ends when the builder drops the rows.
+
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+
+use futures::future::BoxFuture;
+use tokio::sync::mpsc;
+use tokio_util::task::AbortOnDropHandle;
+use uuid::Uuid;
+use waybill_source::{Batch, Column, KeyFault, RowDigester, RowSecret, Rows, SourceError, Value};
+use waybill_spool::{Spool, SpoolError};
+
+use super::duplicates::SeenKeys;
+use super::progress::QueryProgress;
+use crate::sandbox::call_error::CallError;
+
+/// A chunk ends at this number of rows or of bytes. Each costs one statement.
+const CHUNK_ROWS: usize = 8192;
+const CHUNK_BYTES: usize = 2 << 20;
+/// The rows that were taken are passed on in batches of about this size.
+const BATCH_BYTES: usize = 96 << 10;
+/// The record counts positions in 31 bits.
+const MOST_ROWS: u32 = 2_000_000_000;
+
+/// Decides which rows leave.
+pub trait RowTaker: Send + Sync {
+    /// Returns the positions of the rows that leave, in any order. An error says why the record could not be asked.
+    fn take<'a>(&'a self, offer: &'a RowOffer) -> BoxFuture<'a, Result<Vec<u32>, String>>;
+}
+
+/// The digests of consecutive rows of a result.
+#[derive(Debug, Default)]
+pub struct RowOffer {
+    /// The position of the first row, from 0.
+    pub first: u32,
+    pub keys: Vec<Uuid>,
+    /// The digest of each row's values.
+    pub digests: Vec<i64>,
+}
+
+/// What is needed to filter one query.
+pub struct FilteredQuery {
+    pub row_key: Vec<String>,
+    pub secret: RowSecret,
+    /// The value of `:delivered_until`.
+    pub delivered_until: String,
+    pub taker: Arc<dyn RowTaker>,
+}
+
+/// One query during one build.
+pub(super) struct Filtering {
+    name: String,
+    pub query: FilteredQuery,
+    progress: Mutex<QueryProgress>,
+    fault: Arc<OnceLock<CallError>>,
+}
+
+#[derive(Default)]
+struct Chunk {
+    batches: Vec<Batch>,
+    offer: RowOffer,
+}
+
+impl Filtering {
+    pub fn new(name: String, query: FilteredQuery, fault: Arc<OnceLock<CallError>>) -> Arc<Self> {
+        Arc::new(Self { name, query, progress: Mutex::default(), fault })
+    }
+
+    pub fn progress(&self) -> MutexGuard<'_, QueryProgress> {
+        self.progress.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub fn start(
+        self: &Arc<Self>,
+        rows: Box<dyn Rows>,
+        has_own_start: bool,
+        spool: Spool,
+    ) -> Result<Box<dyn Rows>, SourceError> {
+        if std::mem::replace(&mut self.progress().is_opened, true) {
+            return Err(self.refuse("it was opened twice, and its rows can be taken only once"));
+        }
+        self.progress().has_own_start = has_own_start;
+        let digester = RowDigester::new(self.query.secret.clone(), &self.query.row_key, rows.columns())
+            .map_err(|fault: KeyFault| self.refuse(fault))?;
+        let columns = rows.columns().to_vec();
+        let exact_types = (0..columns.len()).map(|column| rows.exact_type(column)).collect();
+        let (sender, chunks) = mpsc::channel(1);
+        let mut reader = Reader { filtering: Arc::clone(self), rows, digester, seen: SeenKeys::new(spool), read: 0 };
+        let task = tokio::spawn(async move {
+            let end = match reader.run(&sender).await {
+                Ok(()) => reader.check_keys().await.map(|()| Vec::new()),
+                Err(error) => Err(error),
+            };
+            // Sending fails only if the builder has gone, which is not an error.
+            let _ = sender.send(end).await;
+        });
+        Ok(Box::new(FilteredRows {
+            filtering: Arc::clone(self),
+            columns,
+            exact_types,
+            chunks,
+            has_ended: false,
+            batches: Vec::new().into_iter(),
+            unpacked: Vec::new().into_iter(),
+            _task: AbortOnDropHandle::new(task),
+        }))
+    }
+
+    fn refuse(&self, why: impl std::fmt::Display) -> SourceError {
+        self.fail(CallError::invalid(format!("the query {:?} cannot be sent: {why}", self.name)))
+    }
+
+    fn spool_failed(&self, error: &SpoolError) -> SourceError {
+        self.fail(CallError::host(error.to_string()))
+    }
+
+    /// Records the fault, and returns an error that makes the builder's call fail.
+    fn fail(&self, fault: CallError) -> SourceError {
+        let why = self.fault.get_or_init(|| fault).to_string();
+        SourceError::BrokenOff { query: self.name.clone(), row: self.progress().read.into(), why }
+    }
+
+    /// Notes which rows of a chunk were taken, and returns them.
+    fn taken_of(&self, chunk: Chunk, positions: &[u32], columns: usize) -> Vec<Batch> {
+        let mut progress = self.progress();
+        progress.add(u32::try_from(chunk.offer.keys.len()).unwrap_or_default(), positions);
+        if positions.len() == chunk.offer.keys.len() {
+            return chunk.batches;
+        }
+        let rows =
+            chunk.batches.iter().flat_map(|batch| (0..batch.cells.len()).step_by(columns).map(move |at| (batch, at)));
+        let mut taken: Vec<Batch> = Vec::new();
+        for ((batch, at), _) in rows.zip(chunk.offer.first..).filter(|(_, position)| progress.is_taken(*position)) {
+            match taken.last_mut().filter(|last| last.bytes() < BATCH_BYTES) {
+                Some(last) => last.append(batch, at..at + columns),
+                None => taken.push(batch.slice(at..at + columns)),
+            }
+        }
+        taken
+    }
+}
+
+/// The rows that were taken of each chunk. It ends with an empty list, so that a dead task cannot cause a short file.
+type Taken = Result<Vec<Batch>, SourceError>;
+
+struct Reader {
+    filtering: Arc<Filtering>,
+    rows: Box<dyn Rows>,
+    digester: RowDigester,
+    seen: SeenKeys,
+    read: u32,
+}
+
+impl Reader {
+    async fn run(&mut self, sender: &mpsc::Sender<Taken>) -> Result<(), SourceError> {
+        let (filtering, columns) = (Arc::clone(&self.filtering), self.rows.columns().len());
+        let mut chunk = self.gather().await?;
+        while !chunk.batches.is_empty() {
+            let (positions, next) = futures::join!(filtering.query.taker.take(&chunk.offer), self.gather());
+            let positions = positions.map_err(|why| filtering.fail(CallError::host(why)))?;
+            let taken = filtering.taken_of(std::mem::replace(&mut chunk, next?), &positions, columns);
+            if !taken.is_empty() && sender.send(Ok(taken)).await.is_err() {
+                return Err(filtering.refuse("the builder has not read all its rows"));
+            }
+        }
+        Ok(())
+    }
+
+    async fn gather(&mut self) -> Result<Chunk, SourceError> {
+        let (mut batches, mut offer, mut bytes) = (Vec::new(), RowOffer { first: self.read, ..RowOffer::default() }, 0);
+        while offer.keys.len() < CHUNK_ROWS && bytes < CHUNK_BYTES {
+            let batch = self.rows.next_batch().await?;
+            if batch.cells.is_empty() {
+                break;
+            }
+            self.digester.add(&batch, &mut offer.keys, &mut offer.digests).map_err(|why| self.filtering.refuse(why))?;
+            bytes += batch.bytes();
+            batches.push(batch);
+        }
+        self.read += u32::try_from(offer.keys.len()).unwrap_or_default();
+        if self.read > MOST_ROWS {
+            return Err(self
+                .filtering
+                .refuse("it returns more than two billion rows; narrow it with :delivered_until"));
+        }
+        self.seen.add(offer.first, &offer.keys).await.map_err(|error| self.filtering.spool_failed(&error))?;
+        Ok(Chunk { batches, offer })
+    }
+
+    async fn check_keys(self) -> Result<(), SourceError> {
+        let Self { filtering, seen, .. } = self;
+        if let Some([one, other]) = seen.into_duplicate().await.map_err(|error| filtering.spool_failed(&error))? {
+            return Err(filtering.refuse(format!(
+                "rows {} and {} have the same key ({}); if a join repeats rows, add a column to row_key that tells them apart",
+                one + 1,
+                other + 1,
+                filtering.query.row_key.join(", ")
+            )));
+        }
+        filtering.progress().has_ended = true;
+        Ok(())
+    }
+}
+
+struct FilteredRows {
+    filtering: Arc<Filtering>,
+    columns: Vec<Column>,
+    exact_types: Vec<Option<&'static str>>,
+    chunks: mpsc::Receiver<Taken>,
+    has_ended: bool,
+    batches: std::vec::IntoIter<Batch>,
+    /// Rows of the batch that was handed over only in part.
+    unpacked: std::vec::IntoIter<Vec<Value>>,
+    _task: AbortOnDropHandle<()>,
+}
+
+impl Rows for FilteredRows {
+    fn columns(&self) -> &[Column] {
+        &self.columns
+    }
+
+    fn exact_type(&self, column: usize) -> Option<&'static str> {
+        self.exact_types.get(column).copied().flatten()
+    }
+
+    fn next(&mut self, most: u32) -> BoxFuture<'_, Result<Vec<Vec<Value>>, SourceError>> {
+        Box::pin(async move {
+            if self.unpacked.len() == 0 {
+                self.unpacked = self.next_batch().await?.rows(self.columns.len()).into_iter();
+            }
+            Ok(self.unpacked.by_ref().take(most.max(1) as usize).collect())
+        })
+    }
+
+    fn next_batch(&mut self) -> BoxFuture<'_, Result<Batch, SourceError>> {
+        Box::pin(async move {
+            if self.unpacked.len() > 0 {
+                return Ok(Batch::of(std::mem::take(&mut self.unpacked).as_slice()));
+            }
+            if self.batches.len() == 0 && !self.has_ended {
+                let received = self.chunks.recv().await;
+                let query = self.filtering.name.clone();
+                let why = "the rows stopped coming before their end".to_owned();
+                let batches = received.ok_or(SourceError::BrokenOff {
+                    query,
+                    row: self.filtering.progress().read.into(),
+                    why,
+                })??;
+                (self.has_ended, self.batches) = (batches.is_empty(), batches.into_iter());
+            }
+            Ok(self.batches.next().unwrap_or_default())
+        })
+    }
+}

@@ -1,0 +1,28 @@
+//! What a run of a query can say about `:delivered_until`.
+
+use std::collections::BTreeMap;
+
+use serde_json::Value;
+use time::OffsetDateTime;
+use time::format_description::well_known::Rfc3339;
+use waybill_rules::rows::DELIVERED_UNTIL;
+use waybill_rules::schedule::PERIOD;
+use waybill_store::rows::AskedQuery;
+
+/// Only the parameters that the query uses count. A job for one country says nothing about the rows of another.
+pub(crate) fn asked(sql: &str, scope: &Value) -> AskedQuery {
+    let [_, end] = PERIOD;
+    let uses = |name: &str| waybill_source::parameters(sql).any(|one| one == name);
+    let text =
+        |name: &str| scope.get(name).map(|value| value.as_str().map_or_else(|| value.to_string(), str::to_owned));
+    let period_end = text(end).filter(|_| uses(end)).and_then(|text| OffsetDateTime::parse(&text, &Rfc3339).ok());
+    let others: BTreeMap<_, _> = waybill_source::parameters(sql)
+        .filter(|name| *name != DELIVERED_UNTIL && !PERIOD.contains(name))
+        .map(|name| (name, text(name)))
+        .collect();
+    AskedQuery {
+        scope: serde_json::json!(others.into_iter().collect::<Vec<_>>()).to_string(),
+        covers: uses(DELIVERED_UNTIL) && uses(end) == period_end.is_some(),
+        period_end,
+    }
+}

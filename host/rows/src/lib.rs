@@ -1,0 +1,9 @@
+//! Joins the filter that withholds rows from a builder with the record of rows in the database.
+//!
+//! The filter is in `waybill-plugin`, which knows no database, and the record's rules are in the schema. A job's build
+//! and a person's skip take rows in the same way.
+
+mod asked;
+mod taken;
+
+pub use taken::{RowsError, TakenRows};

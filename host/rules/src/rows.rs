@@ -1,0 +1,107 @@
+//! Each row once: which queries have a `row_key`, and what the record of rows means for a job.
+
+use std::collections::BTreeMap;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+/// The parameter that has the time up to which all rows of a query with a `row_key` have been delivered.
+pub const DELIVERED_UNTIL: &str = "delivered_until";
+/// Its value before the first delivery.
+pub const NOTHING_DELIVERED: &str = "1970-01-01T00:00:00Z";
+
+/// Which of a query's rows leave.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum SendRule {
+    /// A row leaves if its key has not left before.
+    Once,
+    /// A row also leaves again if its values differ from those that were sent last.
+    Changes,
+    /// Every row leaves, and is recorded.
+    All,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct KeyedQuery {
+    /// The columns that identify a row.
+    pub row_key: Vec<String>,
+    pub send: SendRule,
+}
+
+impl KeyedQuery {
+    pub fn withholds(&self) -> bool {
+        self.send != SendRule::All
+    }
+}
+
+/// What a destination says about its rows. The database stores it among the rules, if any query has a `row_key`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RowRules {
+    /// The queries that have a `row_key`, by their names.
+    pub queries: BTreeMap<String, KeyedQuery>,
+    /// A purge removes the record of rows that left longer ago than this. Without it, the record stays.
+    pub keep_seconds: Option<u64>,
+}
+
+/// What the record of rows adds to a job's conditions.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
+pub struct RowConditions {
+    /// As in the version that is in force.
+    pub queries: BTreeMap<String, KeyedQuery>,
+    pub waits: Option<RowsWait>,
+    /// This is known only for a queued job that sends a kept file.
+    pub obstacle: Option<RowsObstacle>,
+}
+
+/// Why rows may have left that the record lacks.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum RowsWait {
+    Restored,
+    EarlierFiles,
+}
+
+impl RowsWait {
+    pub const fn sentence(self) -> &'static str {
+        match self {
+            Self::Restored => {
+                "The database was restored, so the record of rows may lack some that have left. Jobs wait until a person has added them with `waybill row skip`, and has run `waybill row confirm`."
+            }
+            Self::EarlierFiles => {
+                "The destination has sent files before it had this row_key, and their rows would leave again. Jobs wait until a person has recorded them with `waybill row skip`, and has run `waybill row confirm`."
+            }
+        }
+    }
+}
+
+/// Why a kept file must not leave any more.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum RowsObstacle {
+    Unrecorded,
+    Returned,
+    Outdated,
+    Decided,
+    Arrived,
+}
+
+impl RowsObstacle {
+    pub const fn sentence(self) -> &'static str {
+        match self {
+            Self::Unrecorded => {
+                "Its file was built before the destination withheld rows by this row_key, so it may have rows that have left. The next file has those that are due."
+            }
+            Self::Returned => "The rows of its file have gone to a later file, because this one had failed.",
+            Self::Outdated => {
+                "A newer version of a row in its file has left since, and an older one must not follow it."
+            }
+            Self::Decided => {
+                "A person has skipped or released rows of its file since it was built. The next file has those that are due."
+            }
+            Self::Arrived => {
+                "Rows of its file have turned out to be in an earlier file that may have arrived. The next file has the other rows."
+            }
+        }
+    }
+}

@@ -1,0 +1,5 @@
+//! The record of which rows have left. Its rules are functions of the schema, because builds on all hosts share it.
+
+mod take;
+
+pub use take::{AskedQuery, Beginning, BegunQuery, NewBatches, Taker, abandon_skip, begin, finish, note_file, take};

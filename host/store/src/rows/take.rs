@@ -1,0 +1,151 @@
+//! How a build, or a person's skip, takes rows into a batch.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use time::OffsetDateTime;
+use uuid::Uuid;
+use waybill_rules::job::facts::Sha256;
+use waybill_rules::rows::KeyedQuery;
+
+use crate::database::error::StoreError;
+use crate::database::pools::Pool;
+use crate::database::statement::run;
+
+/// Who takes the rows.
+#[derive(Debug, Clone)]
+pub enum Taker {
+    Attempt {
+        job: Uuid,
+        attempt: Uuid,
+    },
+    /// A person records them as sent. The skip is undone unless it is finished within this time.
+    Skip {
+        by: String,
+        reason: String,
+        within: Duration,
+    },
+}
+
+/// How a query is going to be run.
+#[derive(Debug, Clone, Serialize)]
+pub struct AskedQuery {
+    /// Its parameters apart from the period, in a fixed form.
+    pub scope: String,
+    /// It returns everything that has become due since `:delivered_until`, up to `period_end` or else up to now.
+    pub covers: bool,
+    #[serde(with = "time::serde::rfc3339::option")]
+    pub period_end: Option<OffsetDateTime>,
+}
+
+#[derive(Debug)]
+pub struct NewBatches<'a> {
+    pub destination: Uuid,
+    /// The queries with a `row_key` in the caller's bundle.
+    pub rules: &'a BTreeMap<String, KeyedQuery>,
+    /// Each of these gets a batch.
+    pub asked: BTreeMap<String, AskedQuery>,
+    pub taker: &'a Taker,
+}
+
+#[derive(Deserialize)]
+pub enum Beginning {
+    Begun(BTreeMap<String, BegunQuery>),
+    /// Some rows of a file that did not arrive were taken back. The call must be repeated.
+    Again,
+    /// The version in force has other keys or rules than the caller's bundle.
+    OtherRules,
+    /// The installation is held, or the record waits for a person's confirmation.
+    Waits,
+    NotOwner,
+}
+
+#[derive(Clone, Deserialize)]
+pub struct BegunQuery {
+    pub batch: i64,
+    /// The record's secret, which has the length and the notation of a SHA-256.
+    pub secret: Sha256,
+    #[serde(with = "time::serde::rfc3339")]
+    pub delivered_until: OffsetDateTime,
+    /// For the replacement of a file that may have arrived: how many rows that file has.
+    pub must_repeat: Option<u32>,
+}
+
+pub async fn begin(pool: &Pool, new: &NewBatches<'_>) -> Result<Beginning, StoreError> {
+    const ACT: &str = "begin_rows";
+    let unreadable = |error| StoreError::unreadable(ACT, error);
+    let (job, attempt, by, reason, within) = match new.taker {
+        Taker::Attempt { job, attempt } => (Some(*job), Some(*attempt), None, None, None),
+        Taker::Skip { by, reason, within } => (None, None, Some(by), Some(reason), Some(within.as_secs_f64())),
+    };
+    let query = sqlx::query_scalar!(
+        r#"-- store::begin_rows
+           SELECT begin_rows($1, $2, $3, $4, $5, $6, $7, make_interval(secs => $8)) AS "beginning!""#,
+        new.destination,
+        serde_json::to_value(new.rules).map_err(unreadable)?,
+        serde_json::to_value(&new.asked).map_err(unreadable)?,
+        job,
+        attempt,
+        by,
+        reason,
+        within
+    );
+    serde_json::from_value(run!(pool, ACT, query.fetch_one)?).map_err(unreadable)
+}
+
+/// Offers rows to a batch, and returns the positions of those that it has taken. `first` is the number of rows that were
+/// offered before. `None` means that the batch takes no more. It cannot be repeated.
+pub async fn take(
+    pool: &Pool,
+    batch: i64,
+    first: u32,
+    keys: &[Uuid],
+    digests: &[i64],
+) -> Result<Option<Vec<u32>>, StoreError> {
+    let query = sqlx::query_scalar!(
+        "-- store::take_rows
+         SELECT take_rows($1, $2, $3, $4)",
+        batch,
+        first.cast_signed(),
+        keys,
+        digests
+    );
+    let taken = run!(pool, "take_rows", query.fetch_one)?;
+    Ok(taken.map(|positions| positions.into_iter().map(i32::cast_unsigned).collect()))
+}
+
+/// Ends a batch that was offered this many rows. False if it has lost rows, so that its file must not leave.
+pub async fn finish(pool: &Pool, batch: i64, offered: u32, is_whole: bool) -> Result<bool, StoreError> {
+    let query = sqlx::query_scalar!(
+        r#"-- store::finish_rows
+           SELECT finish_rows($1, $2, $3) AS "finished!""#,
+        batch,
+        offered.cast_signed(),
+        is_whole
+    );
+    run!(pool, "finish_rows", query.fetch_one)
+}
+
+pub async fn abandon_skip(pool: &Pool, batch: i64) -> Result<(), StoreError> {
+    let query = sqlx::query!(
+        "-- store::abandon_skip
+         SELECT FROM abandon_skip($1)",
+        batch
+    );
+    run!(pool, "abandon_skip", query.execute).map(drop)
+}
+
+/// Records which positions of a batch are in a stored file. It can be repeated.
+pub async fn note_file(pool: &Pool, upload: Uuid, batch: i64, positions: Range<u32>) -> Result<(), StoreError> {
+    let query = sqlx::query!(
+        "-- store::note_row_file
+         INSERT INTO row_files (upload_id, batch_id, positions) VALUES ($1, $2, int4multirange(int4range($3, $4))) ON CONFLICT DO NOTHING",
+        upload,
+        batch,
+        positions.start.cast_signed(),
+        positions.end.cast_signed()
+    );
+    run!(pool, "note_row_file", query.execute).map(drop)
+}
