@@ -8,6 +8,7 @@ import sys
 import time
 
 import growth
+import keyed_rows
 import large_files
 import plugins
 import small_files
@@ -21,6 +22,8 @@ GROUPS = {
     "queue": (small_files.to_directory, 2),
     "rows": (large_files.rows, 3),
     "keeping": (large_files.keeping, 6),
+    "keys": (keyed_rows.speed, 4),
+    "record": (keyed_rows.growth, 6),
     "upload": (large_files.upload, 3),
     "calls": (plugins.calls, 2),
     "memory": (large_files.memory, 18),

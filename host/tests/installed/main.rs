@@ -16,5 +16,6 @@ mod partners;
 mod plugin_commands;
 mod proof;
 mod quick_start;
+mod rows;
 mod schedules;
 mod tutorial;

@@ -49,6 +49,15 @@ const SELECT: &[(&str, &[Role], &str)] = &[
     ("event_data", &[Api, Dispatcher, Reader], ""),
     ("upload_chunks", &[Api, Worker], ""),
     ("kept_files", BUT_DISPATCHER, ""),
+    ("row_records", &[Api, Worker], ""),
+    (
+        "row_records",
+        &[Recovery, Reconciler, Corrector, Reader],
+        "id destination_id query row_key send retired_at lacks_earlier_files known_system known_timeline",
+    ),
+    ("row_entries", &[Api, Worker], ""),
+    ("row_batches", BUT_DISPATCHER, ""),
+    ("row_files", BUT_DISPATCHER, ""),
     ("_sqlx_migrations", ALL, ""),
     ("hosts", ALL, ""),
     ("export_jobs", BUT_DISPATCHER, ""),
@@ -88,6 +97,7 @@ const INSERT: &[(&str, &[Role], &str)] = &[
     ("upload_chunks", &[Api, Worker], "upload_id number content"),
     ("deliveries", &[Api], "upload_id not_after deadline"),
     ("small_exports", &[Worker], "job_id version size skip why"),
+    ("row_files", &[Worker], "upload_id batch_id positions"),
     (
         "export_jobs",
         &[Api],

@@ -89,7 +89,12 @@ impl Api {
 
     /// The jobs that send single files, newest first.
     pub async fn jobs(&self, filter: &str) -> anyhow::Result<Vec<Value>> {
-        Ok(self.all_jobs(filter).await?.into_iter().filter(|job| job["destination_name"] != history::SETS).collect())
+        Ok(self
+            .all_jobs(filter)
+            .await?
+            .into_iter()
+            .filter(|job| !history::APART.contains(&text(&job["destination_name"])))
+            .collect())
     }
 
     pub async fn all_jobs(&self, filter: &str) -> anyhow::Result<Vec<Value>> {

@@ -112,6 +112,11 @@ CREATE TRIGGER observe AFTER UPDATE OF delivery_authorized_at ON export_jobs FOR
 pub const UPLOADED: &str = "-uploaded";
 /// The destination that gets sets of files, and the beginning of their keys.
 pub const SETS: &str = "sets";
+/// The destinations that get each row once and each change of a row, and the beginnings of their keys.
+pub const ONCE: &str = "once";
+pub const CHANGES: &str = "changes";
+/// These destinations have their own clients and checks.
+pub const APART: [&str; 3] = [SETS, ONCE, CHANGES];
 /// Where `waybill purge` writes what it removes.
 pub const PURGED: &str = "purged";
 

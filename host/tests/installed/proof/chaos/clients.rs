@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use super::schedule;
 use super::world::World;
 use crate::proof::api::{Answer, text};
-use crate::proof::history::{SETS, Told};
+use crate::proof::history::{APART, Told};
 
 const LISTS: [&str; 4] =
     ["", "status=Queued&status=Running&status=Delivering", "status=Failed", "status=OutcomeUnknown"];
@@ -26,7 +26,7 @@ pub async fn run(world: &World, host: usize, mut dice: StdRng) -> anyhow::Result
             (LISTS.choose(&mut dice).unwrap(), dice.random_range(0..60), dice.random_range(0..20));
         if let Some(page) = read(world, host, &format!("jobs?limit=6&{list}")).await
             && let Some(job) = page["items"].as_array().unwrap().iter().cycle().nth(place)
-            && job["destination_name"] != SETS
+            && !APART.contains(&text(&job["destination_name"]))
         {
             act(world, host, job, action).await?;
         }

@@ -11,7 +11,7 @@ use waybill_tests::{Process, SftpPartner, SmallDisk, failover};
 
 use super::world::{DESTINATIONS, World};
 use super::{operator, schedule};
-use crate::proof::history::SETS;
+use crate::proof::history::{APART, ONCE};
 use crate::proof::lane::PAST_THE_LEASE;
 
 const A_WHILE: Duration = Duration::from_secs(2);
@@ -147,13 +147,14 @@ impl Machines {
         self.hosts.iter_mut().try_for_each(Process::still_runs)
     }
 
-    /// For a while, one host has bundles from before the schedule was added and files were allowed. Its bundle for the schedule's
-    /// destination may also be an earlier revision, whose query knows no periods.
+    /// For a while, one host has bundles from before the schedule was added, files were allowed and rows had a key.
+    /// Its bundle for the schedule's destination may also be an earlier revision, whose query knows no periods.
     async fn run_older_host(&mut self, world: &World, number: usize, is_earlier_revision: bool) -> anyhow::Result<()> {
         let (acme, older) = (&world.acme, format!("older/{}", schedule::DESTINATION));
         acme.ok("rm -rf older; cp -r partners older");
         std::fs::write(acme.path(&format!("{older}/destinations.toml")), &world.schedule.without)?;
         acme.edit("older/keeps/destinations.toml", "scope = [", "files = false\nscope = [");
+        acme.ok(&format!("sed -i '/^row_key/d; /^send/d' older/{ONCE}/destinations.toml"));
         if is_earlier_revision {
             acme.ok(&format!("sed -i 's/^revision.*/revision = 1/' {older}/partner.toml"));
             acme.edit(&format!("{older}/destinations.toml"), schedule::QUERY, "SELECT 'all rows' AS everything");
@@ -206,7 +207,7 @@ fn serve(number: usize) -> String {
 
 async fn host(acme: &SftpPartner, number: usize) -> anyhow::Result<Process> {
     let host = acme.start(&serve(number))?;
-    for name in DESTINATIONS.into_iter().chain([SETS]) {
+    for name in DESTINATIONS.into_iter().chain(APART) {
         host.logs(&format!("the bundle is served bundle=\"{name}\"")).await?;
     }
     Ok(host)

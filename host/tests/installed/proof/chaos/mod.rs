@@ -7,6 +7,7 @@ mod faults;
 mod operator;
 mod partner;
 mod resources;
+mod rows;
 mod schedule;
 mod sets;
 mod world;
@@ -71,7 +72,8 @@ async fn run(world: &World, machines: &mut Machines, seed: u64, minutes: u64) ->
         (0..3).map(|host| clients::run(world, host, StdRng::seed_from_u64(seed << 8 | host as u64))),
     );
     let sets = world.sets.run(world, StdRng::seed_from_u64(seed << 8 | 3));
-    tokio::try_join!(Box::pin(faults), clients, Box::pin(sets))?;
+    let rows = world.rows.run(world, StdRng::seed_from_u64(seed << 8 | 4));
+    tokio::try_join!(Box::pin(faults), clients, Box::pin(sets), Box::pin(rows))?;
 
     let scheduled = first_run..now();
     world.schedule.end_after(world, scheduled.end).await?;
@@ -112,6 +114,8 @@ async fn run(world: &World, machines: &mut Machines, seed: u64, minutes: u64) ->
     settled?;
     world.sets.settle(world).await?;
     world.sets.check(world).await?;
+    world.rows.settle(world).await?;
+    world.rows.check(world).await?;
     println!("before: {before:?}\nafter:  {:?}\nclean", Resources::at_rest(world, machines, Some(&before)).await?);
     Ok(())
 }

@@ -80,6 +80,7 @@ pub async fn accept_loss(world: &World) -> anyhow::Result<()> {
     }
     world.api.insist("POST database/acceptances", &json!({ "all": true, "lost": "some seconds" })).await?;
     world.sets.commits_were_lost();
+    world.rows.commits_were_lost(world)?;
     schedule::resume(world).await?;
     world.give_standing_orders().await?;
     let counter = world.api.get(&format!("destinations/{}/serial", DESTINATIONS[2])).await?;

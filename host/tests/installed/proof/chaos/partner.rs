@@ -15,6 +15,7 @@ use crate::proof::history::{PartnerLog, Period, Publish, seconds, sha256, stem};
 const IMPORTER: &str = r"exec /usr/bin/inotifywait -m -e create,moved_to --format %f inbox > >(
     while read -r name; do
         case $name in *.csv) echo $name >>arrived.log ;; *.dat) echo $name >>arrived-sets.log ;; esac
+        case $name in *.rows) echo $name >>arrived-rows.log ;; esac
         case $name in collects-*) /usr/bin/ln inbox/$name inbox/taken/$name --backup=numbered; rm inbox/$name ;; esac
     done)";
 
@@ -29,7 +30,7 @@ pub struct Partner {
 impl Partner {
     pub async fn start(installation: &Installation) -> anyhow::Result<Self> {
         let (disk, port) = (SmallDisk::mount(&installation.path("inbox"), 96 << 10)?, free_port()?);
-        installation.ok("mkdir -p /run/sshd sessions inbox/taken; for key in host key; do ssh-keygen -qt ed25519 -N '' -f $key; done");
+        installation.ok("mkdir -p /run/sshd sessions inbox/taken; : >arrived-rows.log; for key in host key; do ssh-keygen -qt ed25519 -N '' -f $key; done");
         // With another home, the shell that starts each session runs none of the account's own scripts.
         let sshd = installation.start(&format!(
             "exec /usr/sbin/sshd -De -f /dev/null -p {port} -h $PWD/host -oListenAddress=127.0.0.1 -oPidFile=none -oStrictModes=no \

@@ -11,6 +11,7 @@ use waybill_tests::nats::NatsServer;
 
 use super::faults::Machines;
 use super::partner::Partner;
+use super::rows::Rows;
 use super::schedule::{self, Schedule};
 use super::sets::Sets;
 use crate::proof::api::{Answer, Api, decision, text};
@@ -23,6 +24,7 @@ pub struct World {
     pub partner: Partner,
     pub schedule: Schedule,
     pub sets: Sets,
+    pub rows: Rows,
     pub notes: RefCell<Notes>,
     /// Each begins with its destination.
     pub keys: RefCell<Vec<String>>,
@@ -48,6 +50,7 @@ impl World {
         let login = format!("{} {KEEPS}", partner.login);
         history::add_partner_with_query(&acme, schedule::DESTINATION, &login, schedule::QUERY);
         Sets::add_partner(&acme, &partner.login);
+        let rows = Rows::add_partners(&acme, &partner.login).await?;
         for name in &DESTINATIONS[..2] {
             acme.edit(&format!("partners/{name}/destinations.toml"), "scope = [", "keep_files = '2s'\nscope = [");
         }
@@ -74,6 +77,7 @@ impl World {
             partner,
             schedule,
             sets,
+            rows,
             notes,
             keys,
             cancellations,

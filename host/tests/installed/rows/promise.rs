@@ -1,0 +1,187 @@
+//! A row leaves once, whatever becomes of the file that had it first.
+
+use waybill_tests::SftpPartner;
+use waybill_tests::sftp_partner::{DECIDED, KEEPS};
+use waybill_tests::sftp_server::{Action, Fault, Gate, When};
+
+use super::{DESTINATIONS, add, ids, lines, payments, sql};
+
+const MANIFEST: &str = "partners/acme/partner.toml";
+const NONE: [u32; 0] = [];
+
+async fn next_file(acme: &SftpPartner, key: &str) -> anyhow::Result<Vec<u32>> {
+    acme.delivered(key).await.map(|_| ids(acme, key))
+}
+
+/// Creates a job whose publish is cut off, and never takes effect.
+async fn unknown(acme: &SftpPartner, key: &str) -> anyhow::Result<String> {
+    acme.server.once(When::Before, Action::Link, Fault::CutThen(Gate::default()));
+    let job = acme.create(key);
+    acme.becomes(&job, "OutcomeUnknown").await.map(|()| job)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn rows_of_a_failed_file_leave_in_the_next_file_or_in_its_kept_copy_but_never_in_both() -> anyhow::Result<()> {
+    let acme = payments(&[KEEPS], "once", "keep_files = '1h'").await?;
+    let _host = acme.host().await?;
+    assert_eq!(next_file(&acme, "a").await?, [1, 2]);
+    sql(&acme, "UPDATE source.payments SET amount = 11");
+    assert_eq!(next_file(&acme, "b").await?, NONE);
+
+    add(&acme, 3);
+    let failed = acme.unsent("c").await?;
+    add(&acme, 4);
+    acme.becomes(&acme.replace(&failed, ""), "Completed").await?;
+    assert_eq!(ids(&acme, "c"), [3]);
+
+    let failed = acme.unsent("d").await?;
+    assert_eq!(next_file(&acme, "e").await?, [4]);
+    add(&acme, 5);
+    acme.becomes(&acme.replace(&failed, ""), "Completed").await?;
+    assert_eq!(ids(&acme, "d"), [5]);
+
+    // The partner never got the first file after all.
+    acme.server.collect("/a.csv");
+    acme.ok(&format!("waybill job correct a --from completed --to failed {DECIDED}"));
+    assert_eq!(next_file(&acme, "f").await?, [1, 2]);
+    acme.run("waybill job create --destination acme --file waybill.toml").says(4, &[]);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn an_unknown_outcome_keeps_its_rows_and_their_newer_versions_until_it_is_settled() -> anyhow::Result<()> {
+    let acme = payments(&[KEEPS], "changes", "").await?;
+    acme.edit(DESTINATIONS, "ORDER BY id", "WHERE at >= :delivered_until::timestamptz ORDER BY id");
+    acme.no_looks();
+    let _host = acme.host().await?;
+    let first = unknown(&acme, "a").await?;
+    sql(&acme, "UPDATE source.payments SET amount = 11, at = now() WHERE id = 1");
+    add(&acme, 3);
+    assert_eq!(next_file(&acme, "b").await?, [3]);
+    let replacement = acme.replace(&first, "--cannot-upload surely");
+    acme.becomes(&replacement, "Failed/BuildFailed").await?;
+    acme.explain(&replacement).says(0, &["gives only 1 of those 2"]);
+
+    acme.ok(&format!("waybill job reconcile {first} --outcome not-delivered {DECIDED}"));
+    acme.delivered("c").await?;
+    assert_eq!(lines(&acme, "c"), ["1,11", "2,10"]);
+
+    // A replacement has the rows of the file that may have arrived, and no new ones.
+    sql(&acme, "UPDATE source.payments SET amount = 12, at = now() WHERE id = 2");
+    let second = unknown(&acme, "d").await?;
+    add(&acme, 4);
+    acme.becomes(&acme.replace(&second, "--cannot-upload surely"), "Completed").await?;
+    assert_eq!((lines(&acme, "d"), next_file(&acme, "e").await?), (vec!["2,12".to_owned()], vec![4]));
+
+    // Everything is delivered, so the query no longer reaches back.
+    sql(&acme, "INSERT INTO source.payments VALUES (5, 10, now() - interval '1 hour'), (6, 10, now())");
+    assert_eq!(next_file(&acme, "f").await?, [6]);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_file_that_waits_holds_its_rows_until_it_is_canceled_or_they_turn_out_to_have_arrived() -> anyhow::Result<()>
+{
+    let acme = payments(&[KEEPS, "min_rows = 3"], "once", "keep_files = '1h'").await?;
+    let _host = acme.host().await?;
+    let small = acme.create("a");
+    acme.tells(&small, "job approve").await?;
+    sql(&acme, "INSERT INTO source.payments VALUES (3), (4), (5)");
+    assert_eq!(next_file(&acme, "b").await?, [3, 4, 5]);
+    acme.ok(&format!("waybill job cancel {small}"));
+    add(&acme, 6);
+    assert_eq!(next_file(&acme, "c").await?, [1, 2, 6]);
+
+    add(&acme, 7);
+    sql(&acme, "INSERT INTO source.payments VALUES (8), (9)");
+    acme.delivered("d").await?;
+    acme.ok(&format!("waybill job correct d --from completed --to failed {DECIDED}"));
+    sql(&acme, "DELETE FROM source.payments WHERE id > 7");
+    add(&acme, 10);
+    let waiting = acme.create("e");
+    acme.tells(&waiting, "job approve").await?;
+    acme.ok(&format!(
+        "waybill job correct d --from failed --to completed {DECIDED}; waybill job approve e --reason fine"
+    ));
+    acme.becomes(&waiting, "Rejected").await?;
+    sql(&acme, "INSERT INTO source.payments VALUES (8), (11), (12)");
+    assert_eq!((acme.publishes("e"), next_file(&acme, "f").await?), (0, vec![10, 11, 12]));
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn an_older_version_is_not_sent_again_and_a_bad_key_fails_the_build() -> anyhow::Result<()> {
+    let acme = payments(&[KEEPS], "changes", "keep_files = '1h'").await?;
+    let _host = acme.host().await?;
+    acme.delivered("a").await?;
+    sql(&acme, "UPDATE source.payments SET amount = 11 WHERE id = 2");
+    assert_eq!(next_file(&acme, "b").await?, [2]);
+    acme.run("waybill job resend a --name again.csv --reason lost").says(4, &["newer version"]);
+    acme.ok("waybill job resend b --name again.csv --reason lost --wait");
+
+    // Both rows with this key would be withheld. The rows before the fault span several statements.
+    sql(&acme, "INSERT INTO source.payments SELECT generate_series(3, 20000) UNION ALL SELECT 1");
+    let twice = acme.create("twice");
+    acme.becomes(&twice, "Failed/BuildFailed").await?;
+    acme.explain(&twice).says(0, &["rows 1 and 2 have the same key (id)"]);
+    sql(
+        &acme,
+        "UPDATE source.payments SET id = NULL WHERE ctid = (SELECT max(ctid) FROM source.payments WHERE id = 1)",
+    );
+    let missing = acme.create("missing");
+    acme.becomes(&missing, "Failed/BuildFailed").await?;
+    acme.explain(&missing).says(0, &["row 20001 has no key"]);
+    sql(&acme, "DELETE FROM source.payments WHERE id IS NULL");
+    assert_eq!(next_file(&acme, "c").await?, Vec::from_iter(3..=20000));
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_set_that_is_given_up_returns_the_rows_of_the_parts_that_did_not_leave() -> anyhow::Result<()> {
+    let acme = payments(&[KEEPS], "once", "").await?;
+    acme.ok(&format!("sed -i 's/^final = .*/final = \"*.csv\"/; /^name = /d' {MANIFEST}"));
+    let member = "[[member]]\nname = '{key}-{part}.csv'\nquery = 'rows'\nsplit = { rows = 2 }\n[options]";
+    acme.edit(MANIFEST, "[options]", member);
+    let _host = acme.host().await?;
+    acme.delivered("a").await?;
+    sql(&acme, "INSERT INTO source.payments VALUES (0), (3), (4), (5), (6)");
+    acme.server.put("/b-2.csv", "a stranger's file");
+    acme.create("b");
+    acme.until("waybill job explain b", "1 of 3 files").await?;
+    acme.until("waybill job explain b --full", "FinalNameOccupied").await?;
+    add(&acme, 7);
+    acme.delivered("c").await?;
+    assert_eq!([ids(&acme, "b-1"), ids(&acme, "c-1")], [vec![0, 3], vec![7]]);
+
+    acme.run("waybill job cancel b");
+    acme.until("waybill job show b", "Rejected").await?;
+    acme.delivered("d").await?;
+    assert_eq!([ids(&acme, "d-1"), ids(&acme, "d-2")], [vec![4, 5], vec![6]]);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_template_counts_the_rows_that_leave_and_a_host_without_the_key_sends_nothing() -> anyhow::Result<()> {
+    let acme = payments(&[KEEPS], "once", "").await?;
+    acme.ok(&format!("sed -i 's/^builtin = \"csv\"/builtin = \"template\"/' {MANIFEST}"));
+    let template = "{{ rows|length }} {{ rows|sum('amount') }}\\n{% for row in rows %}{{ row.id }}\\n{% endfor %}";
+    acme.edit(MANIFEST, "[options]", &format!("[options]\nformat = 'text'\ntemplate = \"{template}\""));
+    let total = "\n[destination.queries.total]\nsql = 'SELECT count(*) FROM source.payments'\nall_rows = true\nurl_env = 'DB'\n";
+    let plain = acme.read(DESTINATIONS).unwrap();
+    std::fs::write(acme.path(DESTINATIONS), format!("{plain}{total}"))?;
+    assert!(acme.run("waybill plugin inspect partners/acme").said.contains("counts_withheld_rows = false"));
+    std::fs::write(acme.path(DESTINATIONS), plain)?;
+
+    acme.ok("cp -r partners old; sed -i '/^row_key/d; /^send/d' old/acme/destinations.toml");
+    let _current = acme.host().await?;
+    let outdated = acme.start("WAYBILL_PARTNERS=old exec waybill serve")?;
+    outdated.logs("differs from the one in force").await?;
+    assert_eq!(next_file(&acme, "a").await?, [1, 2]);
+    for id in 3..7 {
+        add(&acme, id);
+        acme.delivered(&format!("k{id}")).await?;
+        let file = String::from_utf8(acme.server.read(&format!("/k{id}.csv")).unwrap())?;
+        assert_eq!(file.lines().collect::<Vec<_>>(), ["1 10", &id.to_string()]);
+    }
+    Ok(())
+}
