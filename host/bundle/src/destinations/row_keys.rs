@@ -56,7 +56,11 @@ pub(super) fn read(
         let what = "a query has a `row_key`, and partner.toml says `reads_all = false`; rows that the builder does not read would be recorded as sent, so remove one of the two";
         return Err(at.fault(&["queries"], what));
     }
-    if withholding.is_some() {
+    if let Some(name) = withholding {
+        if manifest.contract.overwrites_last.is_some() {
+            let what = "each file overwrites the last (`overwrites_last` in partner.toml), so the rows of a file that the partner has not taken yet would be lost; remove `overwrites_last`, or use `send = \"all\"`";
+            return Err(at.fault(&["queries", name, "send"], what));
+        }
         imply(rules).map_err(|(key, what)| at.fault(&["rules", key], what))?;
     }
     Ok(rows)

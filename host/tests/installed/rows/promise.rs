@@ -1,8 +1,8 @@
 //! A row leaves once, whatever becomes of the file that had it first.
 
-use waybill_tests::SftpPartner;
-use waybill_tests::sftp_partner::{DECIDED, KEEPS};
+use waybill_tests::sftp_partner::{DECIDED, KEEPS, REUSED, login};
 use waybill_tests::sftp_server::{Action, Fault, Gate, When};
+use waybill_tests::{Reach, SftpPartner};
 
 use super::{DESTINATIONS, add, ids, lines, payments, sql};
 
@@ -83,6 +83,7 @@ async fn an_unknown_outcome_keeps_its_rows_and_their_newer_versions_until_it_is_
 async fn a_file_that_waits_holds_its_rows_until_it_is_canceled_or_they_turn_out_to_have_arrived() -> anyhow::Result<()>
 {
     let acme = payments(&[KEEPS, "min_rows = 3"], "once", "keep_files = '1h'").await?;
+    acme.no_looks();
     let _host = acme.host().await?;
     let small = acme.create("a");
     acme.tells(&small, "job approve").await?;
@@ -94,8 +95,8 @@ async fn a_file_that_waits_holds_its_rows_until_it_is_canceled_or_they_turn_out_
 
     add(&acme, 7);
     sql(&acme, "INSERT INTO source.payments VALUES (8), (9)");
-    acme.delivered("d").await?;
-    acme.ok(&format!("waybill job correct d --from completed --to failed {DECIDED}"));
+    let misjudged = unknown(&acme, "d").await?;
+    acme.ok(&format!("waybill job reconcile {misjudged} --outcome not-delivered {DECIDED}"));
     sql(&acme, "DELETE FROM source.payments WHERE id > 7");
     add(&acme, 10);
     let waiting = acme.create("e");
@@ -145,10 +146,9 @@ async fn a_set_that_is_given_up_returns_the_rows_of_the_parts_that_did_not_leave
     let _host = acme.host().await?;
     acme.delivered("a").await?;
     sql(&acme, "INSERT INTO source.payments VALUES (0), (3), (4), (5), (6)");
-    acme.server.put("/b-2.csv", "a stranger's file");
+    acme.server.put("/b-2.csv", "a stranger's file")?;
     acme.create("b");
-    acme.until("waybill job explain b", "1 of 3 files").await?;
-    acme.until("waybill job explain b --full", "FinalNameOccupied").await?;
+    acme.tells("b", "remove the file that is in the way").await?.says(0, &["1 of 3 files"]);
     add(&acme, 7);
     acme.delivered("c").await?;
     assert_eq!([ids(&acme, "b-1"), ids(&acme, "c-1")], [vec![0, 3], vec![7]]);
@@ -171,6 +171,9 @@ async fn a_template_counts_the_rows_that_leave_and_a_host_without_the_key_sends_
     std::fs::write(acme.path(DESTINATIONS), format!("{plain}{total}"))?;
     assert!(acme.run("waybill plugin inspect partners/acme").said.contains("counts_withheld_rows = false"));
     std::fs::write(acme.path(DESTINATIONS), plain)?;
+    acme.add("feed", &login(&Reach::in_process(&acme.server, &acme.path(""))?), &[KEEPS, REUSED]);
+    acme.edit("partners/feed/destinations.toml", "all_rows = true", "all_rows = true\nrow_key = ['id']\nsend = 'once'");
+    assert!(acme.run("waybill plugin inspect partners/feed; rm -r partners/feed").said.contains("would be lost"));
 
     acme.ok("cp -r partners old; sed -i '/^row_key/d; /^send/d' old/acme/destinations.toml");
     let _current = acme.host().await?;
