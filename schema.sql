@@ -459,6 +459,7 @@ ALTER TABLE destinations ADD CONSTRAINT uq_destinations_tenant UNIQUE (tenant_id
 CREATE INDEX ix_destinations_endpoint ON destinations USING btree (lower(endpoint));
 CREATE TRIGGER announce_update AFTER UPDATE OF attention_since ON destinations FOR EACH ROW WHEN (((old.attention_since IS NULL) AND (new.attention_since IS NOT NULL))) EXECUTE FUNCTION announce_attention();
 CREATE TRIGGER begin_row_rules AFTER INSERT ON destinations FOR EACH ROW WHEN ((new.rules ? 'rows'::text)) EXECUTE FUNCTION follow_row_rules();
+CREATE TRIGGER follow_counting AFTER INSERT OR UPDATE OF rules ON destinations FOR EACH ROW EXECUTE FUNCTION follow_counting();
 CREATE TRIGGER follow_row_rules AFTER UPDATE OF rules ON destinations FOR EACH ROW WHEN (((new.rules -> 'rows'::text) IS DISTINCT FROM (old.rules -> 'rows'::text))) EXECUTE FUNCTION follow_row_rules();
 CREATE TRIGGER follow_rules AFTER INSERT OR UPDATE OF rules ON destinations FOR EACH ROW EXECUTE FUNCTION follow_rules();
 CREATE TRIGGER forget_refused_login AFTER UPDATE OF attention_since, one_session_until ON destinations FOR EACH ROW WHEN ((new.attention_since IS NULL)) EXECUTE FUNCTION forget_refused_login();
@@ -682,6 +683,7 @@ CREATE TRIGGER announce_replacement AFTER INSERT ON export_jobs FOR EACH ROW WHE
 CREATE TRIGGER announce_update AFTER UPDATE OF status ON export_jobs FOR EACH ROW WHEN ((new.status <> old.status)) EXECUTE FUNCTION announce_job();
 CREATE TRIGGER bind_replacement_to_queries AFTER INSERT ON export_jobs FOR EACH ROW WHEN ((new.replaces_job_id IS NOT NULL)) EXECUTE FUNCTION bind_replacement_to_queries();
 CREATE TRIGGER discard_kept_file AFTER UPDATE OF version ON export_jobs FOR EACH ROW WHEN (((new.version <> old.version) AND (new.purged_at IS NULL))) EXECUTE FUNCTION discard_kept_file();
+CREATE TRIGGER end_name_wait AFTER UPDATE OF status, version ON export_jobs FOR EACH ROW WHEN ((((new.status <> old.status) AND (new.status <> ALL (ARRAY['Queued'::text, 'Running'::text, 'Delivering'::text]))) OR (new.version <> old.version))) EXECUTE FUNCTION end_name_wait();
 CREATE TRIGGER guard_insert BEFORE INSERT ON export_jobs FOR EACH ROW WHEN (((new.standing_order_id IS NULL) AND (new.occurrence IS NULL) AND (new.member_of IS NULL) AND (new.resends IS NULL))) EXECUTE FUNCTION guard_export_jobs_insert();
 CREATE TRIGGER guard_kept_file BEFORE UPDATE OF status ON export_jobs FOR EACH ROW WHEN (((old.status = 'Running'::text) AND (new.status = 'Delivering'::text))) EXECUTE FUNCTION guard_kept_file();
 CREATE TRIGGER guard_purged_insert BEFORE INSERT ON export_jobs FOR EACH ROW WHEN ((new.replaces_job_id IS NOT NULL)) EXECUTE FUNCTION guard_purged();
@@ -990,6 +992,36 @@ GRANT UPDATE (owner, token, expires_at) ON looks TO waybill_worker;
 GRANT UPDATE (purpose, next_at, until, ended_at) ON looks TO waybill_api, waybill_corrector;
 GRANT UPDATE (purpose, next_at, until, looks, owner, token, expires_at, last_found, ended_at) ON looks TO
     waybill_reconciler;
+
+-- A job's place in the line for a reused name. The row goes when the job ends or is edited.
+CREATE TABLE name_waits (
+    -- The job.
+    job_id uuid NOT NULL,
+    -- Its destination.
+    destination_id uuid NOT NULL,
+    -- The final name that it needs.
+    name text NOT NULL,
+    -- When its delivery was first due. The earliest leaves first.
+    due_at timestamp with time zone NOT NULL,
+    -- When it began to wait.
+    since timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
+    -- That of the attempt that saw the file. A later claim makes what it saw void.
+    attempt_count integer NOT NULL,
+    -- The file that the partner has yet to take. Null if the job waits only for other jobs.
+    file jsonb,
+    -- How often that file was seen. The delay grows with it.
+    checks integer DEFAULT 1 NOT NULL,
+    -- When it was last seen.
+    checked_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
+    -- The partner's server is not asked again before this time.
+    next_check_at timestamp with time zone NOT NULL
+);
+ALTER TABLE name_waits ADD CONSTRAINT name_waits_pkey PRIMARY KEY (job_id);
+CREATE INDEX ix_name_waits_line ON name_waits USING btree (destination_id, name, due_at, job_id);
+ALTER TABLE name_waits ADD CONSTRAINT name_waits_destination_id_fkey FOREIGN KEY (destination_id) REFERENCES destinations(id);
+ALTER TABLE name_waits ADD CONSTRAINT name_waits_job_id_fkey FOREIGN KEY (job_id) REFERENCES export_jobs(id);
+GRANT SELECT ON name_waits TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
+    waybill_worker;
 
 -- Periods whose run got no job, and what a person decided about them.
 CREATE TABLE open_periods (
@@ -1435,7 +1467,11 @@ CREATE TABLE serial_numbers (
     -- The database in which last is known to be true.
     known_system bigint NOT NULL,
     -- Its timeline.
-    known_timeline bigint NOT NULL
+    known_timeline bigint NOT NULL,
+    -- It grows whenever numbers may come again for another reason than a new period.
+    round integer DEFAULT 1 NOT NULL,
+    -- The day of the first statement after the latest restore. Each period up to it needs its own.
+    doubted_until date
 );
 ALTER TABLE serial_numbers ADD CONSTRAINT serial_numbers_pkey PRIMARY KEY (destination_id);
 ALTER TABLE serial_numbers ADD CONSTRAINT serial_numbers_destination_id_fkey FOREIGN KEY (destination_id) REFERENCES destinations(id);
@@ -1499,6 +1535,24 @@ GRANT SELECT ON small_exports TO waybill_api, waybill_corrector, waybill_reader,
 GRANT UPDATE (approved_by) ON small_exports TO waybill_api;
 GRANT UPDATE (version, size, skip, why, approved_by) ON small_exports TO waybill_worker;
 
+-- Numbers of a period that are not given again, although no turn has them.
+CREATE TABLE spent_serials (
+    -- The destination.
+    destination_id uuid NOT NULL,
+    -- A day of the period.
+    day date NOT NULL,
+    -- As in turns.
+    round integer NOT NULL,
+    -- The highest such number.
+    through bigint NOT NULL,
+    -- A person has stated it since the latest restore.
+    is_confirmed boolean NOT NULL
+);
+ALTER TABLE spent_serials ADD CONSTRAINT spent_serials_pkey PRIMARY KEY (destination_id, day);
+ALTER TABLE spent_serials ADD CONSTRAINT spent_serials_destination_id_fkey FOREIGN KEY (destination_id) REFERENCES destinations(id);
+GRANT SELECT ON spent_serials TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
+    waybill_worker;
+
 -- A person's decision, made in advance, to replace unsent deliveries. Append-only: the newest of a destination is in
 -- force.
 CREATE TABLE standing_orders (
@@ -1535,15 +1589,20 @@ CREATE TABLE turns (
     "position" bigint NOT NULL,
     -- The destination.
     destination_id uuid NOT NULL,
-    -- Null without serial numbers, and once it was given back.
+    -- Null without serial numbers, once it was given back, and if its period had none left.
     serial bigint,
     -- Who let later jobs pass, and so barred a replacement. The audit has the reason.
-    released_by text
+    released_by text,
+    -- The round of the counter to which the number belongs.
+    round integer DEFAULT 1 NOT NULL,
+    -- The date that the file's name shows, where the counter has `reset`.
+    day date
 );
 ALTER TABLE turns ALTER COLUMN "position" ADD GENERATED ALWAYS AS IDENTITY;
 ALTER TABLE turns ADD CONSTRAINT turns_pkey PRIMARY KEY (original_job_id);
-ALTER TABLE turns ADD CONSTRAINT uq_turns_serial UNIQUE (destination_id, serial);
 CREATE INDEX ix_turns_latest ON turns USING btree (destination_id, "position");
+CREATE UNIQUE INDEX uq_turns_serial ON turns USING btree (destination_id, round, serial) WHERE (day IS NULL);
+CREATE UNIQUE INDEX uq_turns_serial_of_day ON turns USING btree (destination_id, day, round, serial) WHERE (day IS NOT NULL);
 ALTER TABLE turns ADD CONSTRAINT turns_destination_id_fkey FOREIGN KEY (destination_id) REFERENCES destinations(id);
 ALTER TABLE turns ADD CONSTRAINT turns_original_job_id_fkey FOREIGN KEY (original_job_id) REFERENCES export_jobs(id);
 GRANT SELECT ON turns TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
@@ -1714,6 +1773,28 @@ UNION ALL
 GRANT SELECT ON concerns TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
     waybill_worker;
 
+-- Counters with few numbers left, in all or in the present period.
+CREATE VIEW counters_running_out AS
+ SELECT destinations.id AS destination_id,
+    most.most,
+    remaining.remaining
+   FROM (destinations
+     JOIN serial_numbers ON ((serial_numbers.destination_id = destinations.id))),
+    LATERAL serial_limit(destinations.rules, destinations.manifest) most(most),
+    LATERAL next_serial(destinations.id, serial_day(destinations.rules, clock_timestamp())) next(in_round, number, previous),
+    LATERAL GREATEST(((most.most - next.number) + 1), (0)::bigint) remaining(remaining),
+    LATERAL ceil(((((most.most - ((destinations.rules #>> '{serial,first}'::text[]))::bigint) + 1))::numeric / 10.0)) tenth(tenth)
+  WHERE (destinations.enabled AND (destinations.rules ? 'serial'::text) AND (most.most IS NOT NULL) AND
+        CASE
+            WHEN ((destinations.rules -> 'counting'::text) ? 'reset'::text) THEN ((remaining.remaining)::numeric <= tenth.tenth)
+            WHEN (destinations.rules ? 'counting'::text) THEN false
+            ELSE (((remaining.remaining)::numeric <= GREATEST(LEAST(tenth.tenth, (100)::numeric), (0)::numeric)) OR (time_in_names(( SELECT turns.original_job_id
+               FROM turns
+              WHERE ((turns.destination_id = destinations.id) AND (turns.day IS NULL) AND (turns.round = next.in_round) AND (turns.serial = (next.number - remaining.remaining))))) > (clock_timestamp() - '30 days'::interval)))
+        END);
+GRANT SELECT ON counters_running_out TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
+    waybill_recovery, waybill_worker;
+
 -- Each limit that applies to a destination, with the destinations that count against it.
 CREATE VIEW destination_limits AS
  SELECT own.id AS destination_id,
@@ -1752,6 +1833,20 @@ CREATE VIEW event_data AS
           WHERE (export_jobs.id = event.job_id)))) AS data
    FROM events event;
 GRANT SELECT ON event_data TO waybill_api, waybill_dispatcher, waybill_reader;
+
+-- The first job of each line, once it has waited an hour for the partner to take our previous file.
+CREATE VIEW long_name_waits AS
+ SELECT 'name_taken'::text AS kind,
+    job.destination_id,
+    job.id AS job_id,
+    owed_key(job.*) AS subject,
+    (wait.file ->> 'why'::text) AS why
+   FROM ((name_waits wait
+     JOIN export_jobs job ON ((job.id = wait.job_id)))
+     JOIN destinations ON ((destinations.id = job.destination_id)))
+  WHERE ((job.status = 'Queued'::text) AND destinations.enabled AND (wait.file IS NOT NULL) AND (wait.attempt_count = job.attempt_count) AND (wait.since < (clock_timestamp() - '01:00:00'::interval)) AND (job_ahead_for_name(job.*, wait.name) IS NULL));
+GRANT SELECT ON long_name_waits TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
+    waybill_worker;
 
 -- The open problems, with the present state of each. One that does not need a person is about to be closed, or awaits a
 -- standing order.
@@ -3037,6 +3132,22 @@ END $$;
 REVOKE ALL ON FUNCTION end_login_turn(destination uuid, who uuid, presented bytea, refused jsonb) FROM PUBLIC;
 GRANT ALL ON FUNCTION end_login_turn TO waybill_recovery, waybill_worker;
 
+-- Takes a job out of the line for its name, and wakes the next. An edit may give the job another name.
+CREATE FUNCTION public.end_name_wait() RETURNS trigger
+    LANGUAGE plpgsql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+DECLARE
+    ended name_waits;
+BEGIN
+    DELETE FROM name_waits WHERE job_id = NEW.id RETURNING * INTO ended;
+    IF FOUND THEN
+        PERFORM wake_job(job_id)
+        FROM (SELECT job_id FROM name_waits WHERE destination_id = ended.destination_id AND name = ended.name ORDER BY due_at, job_id LIMIT 1) AS oldest;
+    END IF;
+    RETURN NULL;
+END $$;
+
 -- All entries of one row. Each of the two halves has its own index.
 CREATE FUNCTION public.entries_of_row(row_digest uuid) RETURNS SETOF public.row_entries
     LANGUAGE sql STABLE
@@ -3291,6 +3402,43 @@ CREATE FUNCTION public.flag_open_periods(destination uuid) RETURNS void
 END;
 REVOKE ALL ON FUNCTION flag_open_periods(destination uuid) FROM PUBLIC;
 
+-- Carries a counter over when it gains or loses `reset`, so that its next number follows its last.
+CREATE FUNCTION public.follow_counting() RETURNS trigger
+    LANGUAGE plpgsql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+DECLARE
+    -- The names of earlier files show their dates in the time zone that the destination had then.
+    before jsonb := OLD.rules || jsonb_build_object('counting', NEW.rules -> 'counting');
+    -- This also refuses a time zone that PostgreSQL does not know, before a claim depends on it.
+    today date := serial_day(NEW.rules, clock_timestamp());
+BEGIN
+    IF TG_OP = 'INSERT' OR (today IS NULL) = (OLD.rules #> '{counting,reset}' IS NULL) THEN
+        RETURN NULL;
+    END IF;
+    -- The lock of claims, so that no job takes a number meanwhile.
+    PERFORM pg_advisory_xact_lock(hashtextextended(NEW.id::text, 2));
+    IF today IS NOT NULL THEN
+        -- The periods that have begun go on from the numbers that they have. No period is longer than a year.
+        UPDATE turns SET day = serial_day(before, coalesce(job.occurrence, job.created_at)) FROM export_jobs AS job
+        WHERE job.id = original_job_id AND turns.destination_id = NEW.id AND day IS NULL AND serial IS NOT NULL
+          AND job.created_at > clock_timestamp() - interval '400 days';
+        INSERT INTO spent_serials
+        SELECT NEW.id, today, round, last, false FROM serial_numbers WHERE destination_id = NEW.id AND last = spent_through
+        ON CONFLICT (destination_id, day) DO UPDATE SET round = excluded.round, through = excluded.through;
+        UPDATE serial_numbers SET spent_through = NULL WHERE destination_id = NEW.id;
+    ELSE
+        -- The counter goes on from the latest period. Earlier periods have had the numbers that follow, so a new round begins.
+        UPDATE serial_numbers
+        SET round = round + 1,
+            last = (SELECT number FROM highest_serial(NEW.id, serial_period(OLD.rules, greatest(
+                        (SELECT max(day) FROM turns WHERE destination_id = NEW.id AND day IS NOT NULL AND serial IS NOT NULL),
+                        (SELECT max(day) FROM spent_serials WHERE destination_id = NEW.id)))))
+        WHERE destination_id = NEW.id;
+    END IF;
+    RETURN NULL;
+END $$;
+
 -- Records what the version in force expects. Changed times apply from now on.
 CREATE FUNCTION public.follow_expected_files(destination uuid, wanted jsonb) RETURNS void
     LANGUAGE plpgsql SECURITY DEFINER
@@ -3464,16 +3612,32 @@ REVOKE ALL ON FUNCTION forget_refused_login() FROM PUBLIC;
 CREATE FUNCTION public.give_back_serial(turn public.turns) RETURNS boolean
     LANGUAGE plpgsql
     AS $_$
+DECLARE
+    days date[] := (SELECT serial_period(rules, turn.day) FROM destinations WHERE id = turn.destination_id);
 BEGIN
+    IF turn.serial IS NULL THEN
+        RETURN false;
+    ELSIF set_has_begun(turn.original_job_id)
+          OR EXISTS (SELECT FROM export_jobs AS original JOIN export_jobs AS job USING (tenant_id, delivery_key)
+                     WHERE original.id = turn.original_job_id
+                       AND (may_have_arrived(job) OR job.status = 'OutcomeUnknown'
+                            OR job.failure_reason IN ('FinalNameOccupied', 'OriginalDelivered')
+                            OR EXISTS (SELECT FROM export_attempt_events WHERE job_id = job.id AND detail @? '$.acknowledgments[*].says'))) THEN
+        -- A period remembers its numbers by their turns, and this turn may be gone.
+        INSERT INTO spent_serials AS spent
+        SELECT turn.destination_id, turn.day, turn.round, turn.serial, false
+        WHERE days IS NOT NULL AND NOT EXISTS (SELECT FROM turns WHERE original_job_id = turn.original_job_id)
+        ON CONFLICT (destination_id, day) DO UPDATE SET round = excluded.round, through = excluded.through
+        WHERE (spent.round, spent.through) < (excluded.round, excluded.through);
+        RETURN false;
+    ELSIF EXISTS (SELECT FROM highest_serial(turn.destination_id, days) WHERE (in_round, number) > (turn.round, turn.serial))
+          OR EXISTS (SELECT FROM spent_serials
+                     WHERE destination_id = turn.destination_id AND day = ANY (days) AND (round, through) = (turn.round, turn.serial)) THEN
+        RETURN false;
+    END IF;
     UPDATE serial_numbers SET last = last - 1
-    WHERE destination_id = turn.destination_id AND last = turn.serial AND coalesce(spent_through < last, true)
-      AND NOT set_has_begun(turn.original_job_id)
-      AND NOT EXISTS (SELECT FROM export_jobs AS original JOIN export_jobs AS job USING (tenant_id, delivery_key)
-                      WHERE original.id = turn.original_job_id
-                        AND (may_have_arrived(job) OR job.status = 'OutcomeUnknown'
-                             OR job.failure_reason IN ('FinalNameOccupied', 'OriginalDelivered')
-                             OR EXISTS (SELECT FROM export_attempt_events WHERE job_id = job.id AND detail @? '$.acknowledgments[*].says')));
-    RETURN FOUND;
+    WHERE destination_id = turn.destination_id AND (round, last) = (turn.round, turn.serial) AND coalesce(spent_through < last, true);
+    RETURN FOUND OR days IS NOT NULL;
 END $_$;
 REVOKE ALL ON FUNCTION give_back_serial(turn turns) FROM PUBLIC;
 
@@ -3720,6 +3884,19 @@ END $$;
 CREATE FUNCTION public.has_same_times(before jsonb, after jsonb) RETURNS boolean
     LANGUAGE sql IMMUTABLE
     RETURN COALESCE(((((before -> 'cron'::text) = (after -> 'cron'::text)) AND ((before -> 'time_zone'::text) = (after -> 'time_zone'::text))) AND ((after -> 'days_off'::text) @> (before -> 'days_off'::text))), false);
+
+-- The last number that a period has used, or nulls.
+CREATE FUNCTION public.highest_serial(destination uuid, days date[], OUT in_round integer, OUT number bigint) RETURNS record
+    LANGUAGE sql STABLE
+    AS $$
+    SELECT highest.round, highest.serial
+    FROM unnest(days) AS one (day),
+         LATERAL (SELECT round, serial FROM public.turns WHERE destination_id = destination AND day = one.day AND serial IS NOT NULL
+                  ORDER BY round DESC, serial DESC LIMIT 1) AS highest
+    UNION ALL
+    SELECT round, through FROM public.spent_serials WHERE destination_id = destination AND day = ANY (days)
+    ORDER BY 1 DESC, 2 DESC LIMIT 1
+$$;
 
 -- True if a row was written in this database's own history, or a person has accepted the loss. For a job, as_proof asks
 -- for an acceptance that says that no publish fence was lost. Without a job, the row is a schedule, a counter or a
@@ -3981,6 +4158,21 @@ BEGIN
                     working, public.turn_holder(job.destination_id));
 END $$;
 
+-- The oldest job that waits for this name, if it is older than the given job.
+CREATE FUNCTION public.job_ahead_for_name(job public.export_jobs, final_name text) RETURNS uuid
+    LANGUAGE plpgsql STABLE
+    AS $$
+BEGIN
+    -- A destination that keeps the order has a line already. And those who wait for a name wait for the key that holds it.
+    IF EXISTS (SELECT FROM public.destinations WHERE id = job.destination_id AND rules ? 'in_order')
+       OR EXISTS (SELECT FROM public.final_names WHERE tenant_id = job.tenant_id AND delivery_key = job.delivery_key) THEN
+        RETURN NULL;
+    END IF;
+    RETURN (SELECT job_id FROM public.name_waits
+            WHERE destination_id = job.destination_id AND name = final_name AND (due_at, job_id) < (public.first_due(job), job.id)
+            ORDER BY due_at, job_id LIMIT 1);
+END $$;
+
 -- What applies to a job besides the terms in its row.
 CREATE FUNCTION public.job_conditions(job public.export_jobs) RETURNS jsonb
     LANGUAGE plpgsql STABLE
@@ -4171,7 +4363,6 @@ CREATE FUNCTION public.keep_order() RETURNS trigger
     SET search_path TO 'pg_catalog', 'public', 'pg_temp'
     AS $$
 DECLARE
-    ruled jsonb := (SELECT rules FROM destinations WHERE id = OLD.destination_id AND rules ? 'in_order');
     turn turns;
 BEGIN
     -- It sent nothing there, and cannot be replaced. A set of which a part has left keeps its turn until a person releases it.
@@ -4183,18 +4374,12 @@ BEGIN
             PERFORM give_back_serial(turn);
         END IF;
     END IF;
-    IF ruled IS NULL THEN
+    IF NOT EXISTS (SELECT FROM destinations WHERE id = OLD.destination_id AND rules ? 'in_order') THEN
         RETURN NULL;
     ELSIF NEW.status <> 'Running' THEN
         PERFORM wake_next(OLD.destination_id);
-    ELSIF NEW.member_of IS NULL AND NEW.resends IS NULL
-      AND NOT EXISTS (SELECT FROM turns
-                      WHERE original_job_id = coalesce(NEW.replaces_job_id, NEW.id) AND (serial IS NOT NULL OR NOT ruled ? 'serial')) THEN
-        UPDATE serial_numbers SET last = greatest(last + 1, (ruled #>> '{serial,first}')::bigint)
-        WHERE destination_id = NEW.destination_id AND ruled ? 'serial' RETURNING last INTO turn.serial;
-        INSERT INTO turns (original_job_id, destination_id, serial)
-        VALUES (coalesce(NEW.replaces_job_id, NEW.id), NEW.destination_id, turn.serial)
-        ON CONFLICT (original_job_id) DO UPDATE SET serial = excluded.serial;
+    ELSIF NEW.member_of IS NULL AND NEW.resends IS NULL THEN
+        PERFORM take_turn(NEW);
     END IF;
     RETURN NULL;
 END $$;
@@ -4381,6 +4566,29 @@ CREATE FUNCTION public.name_spaces_overlap(one text, other text) RETURNS boolean
     LANGUAGE sql IMMUTABLE
     RETURN ((one = other) OR (one = split_part(other, '@'::text, '-1'::integer)) OR (other = split_part(one, '@'::text, '-1'::integer)));
 
+-- What the wait for a name adds to a queued job's conditions. The job of a set waits with its members.
+CREATE FUNCTION public.name_wait_conditions(job public.export_jobs) RETURNS jsonb
+    LANGUAGE plpgsql STABLE
+    AS $$
+DECLARE
+    wait public.name_waits;
+    waiter public.export_jobs;
+BEGIN
+    IF job.status <> 'Queued' OR NOT EXISTS (SELECT FROM public.name_waits WHERE destination_id = job.destination_id) THEN
+        RETURN '{}';
+    END IF;
+    SELECT * INTO wait FROM public.name_waits WHERE job_id = ANY (job.id || ARRAY(SELECT id FROM public.export_jobs WHERE member_of = job.id));
+    SELECT * INTO waiter FROM public.export_jobs WHERE id = wait.job_id;
+    IF waiter.status IS DISTINCT FROM 'Queued' THEN
+        RETURN '{}';
+    END IF;
+    RETURN jsonb_build_object('name_wait', jsonb_build_object(
+        'name', wait.name, 'checks', wait.checks, 'checked_at', wait.checked_at, 'next_check_at', wait.next_check_at,
+        'file', CASE WHEN wait.attempt_count = waiter.attempt_count THEN wait.file END,
+        'ahead', (SELECT jsonb_build_object('job', id, 'delivery_key', delivery_key, 'status', status)
+                  FROM public.export_jobs WHERE id = (SELECT public.job_ahead_for_name(waiter, wait.name)))));
+END $$;
+
 -- True if the destination asked for approvals when the file was built, or does so now.
 CREATE FUNCTION public.needs_second_person(kept public.kept_files) RETURNS boolean
     LANGUAGE plpgsql STABLE
@@ -4432,6 +4640,41 @@ BEGIN
             RETURN;
         END IF;
     END LOOP;
+END $$;
+
+-- The number for the next job of a day, which is null if its period has none left. of_day is what serial_day returns.
+CREATE FUNCTION public.next_serial(destination uuid, of_day date, OUT in_round integer, OUT number bigint, OUT previous bigint) RETURNS record
+    LANGUAGE plpgsql STABLE
+    AS $$
+DECLARE
+    counter record;
+    days date[];
+BEGIN
+    SELECT round, last, rules, (rules #>> '{serial,first}')::bigint AS first, public.serial_limit(rules, manifest) AS most INTO counter
+    FROM public.serial_numbers JOIN public.destinations ON id = destination_id WHERE id = destination;
+    IF of_day IS NULL THEN
+        in_round := counter.round;
+        previous := counter.last;
+    ELSE
+        days := public.serial_period(counter.rules, of_day);
+        SELECT coalesce(highest.in_round, counter.round), highest.number INTO in_round, previous
+        FROM public.highest_serial(destination, days) AS highest;
+    END IF;
+    number := greatest(previous + 1, counter.first);
+    IF counter.most IS NULL OR NOT counter.rules ? 'counting' THEN
+        RETURN;
+    END IF;
+    IF number > counter.most THEN
+        in_round := in_round + 1;
+        number := counter.first;
+        IF EXISTS (SELECT FROM public.spent_serials WHERE destination_id = destination AND day = ANY (days)) THEN
+            number := NULL;
+        END IF;
+    END IF;
+    -- A period never repeats a number. So it goes round only if it began high, which happens when `reset` is new.
+    IF EXISTS (SELECT FROM public.turns WHERE destination_id = destination AND day = ANY (days) AND round = in_round - 1 AND serial = number) THEN
+        number := NULL;
+    END IF;
 END $$;
 
 -- Records what a job's builder was given, and returns the latest earlier delivery with the same content that has left
@@ -4645,6 +4888,17 @@ END $$;
 REVOKE ALL ON FUNCTION present_witness(job uuid, attempt uuid, fenced_at timestamp with time zone) FROM PUBLIC;
 GRANT ALL ON FUNCTION present_witness TO waybill_api, waybill_corrector, waybill_reconciler, waybill_recovery,
     waybill_worker;
+
+-- Records that the file is still there, and when to ask again.
+CREATE FUNCTION public.prolong_name_wait(job uuid, delay double precision) RETURNS void
+    LANGUAGE sql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+    UPDATE name_waits SET checks = checks + 1, checked_at = clock_timestamp(), next_check_at = clock_timestamp() + make_interval(secs => delay)
+    WHERE job_id = job
+$$;
+REVOKE ALL ON FUNCTION prolong_name_wait(job uuid, delay double precision) FROM PUBLIC;
+GRANT ALL ON FUNCTION prolong_name_wait TO waybill_worker;
 
 -- Makes a version the one in force, and writes what changed to the audit. It returns that text and the schedules that
 -- were removed.
@@ -5022,14 +5276,51 @@ END $$;
 REVOKE ALL ON FUNCTION send_test_message(of_channel text) FROM PUBLIC;
 GRANT ALL ON FUNCTION send_test_message TO waybill_api;
 
+-- The date of a moment at a destination. Null unless its counter has `reset`.
+CREATE FUNCTION public.serial_day(rules jsonb, moment timestamp with time zone) RETURNS date
+    LANGUAGE sql STABLE
+    RETURN CASE WHEN ((rules -> 'counting'::text) ? 'reset'::text) THEN ((moment AT TIME ZONE COALESCE((rules ->> 'time_zone'::text), 'UTC'::text)))::date ELSE NULL::date END;
+
+-- Today, or the date of the next job, if a restore may have lost numbers of its period and nobody has stated the last.
+CREATE FUNCTION public.serial_day_in_doubt(destination uuid) RETURNS date
+    LANGUAGE plpgsql STABLE
+    AS $$
+DECLARE
+    doubted date := (SELECT doubted_until FROM public.serial_numbers WHERE destination_id = destination);
+BEGIN
+    IF doubted IS NULL THEN
+        RETURN NULL;
+    END IF;
+    RETURN (SELECT min(needed)
+            FROM public.destinations,
+                 unnest(ARRAY[public.time_in_names(public.turn_holder(destination)),
+                              public.time_in_names((SELECT id FROM public.export_jobs WHERE destination_id = destination AND status = 'Queued'
+                                                    ORDER BY created_at, id LIMIT 1)),
+                              clock_timestamp()]) AS moment,
+                 public.serial_day(rules, moment) AS needed, public.serial_period(rules, needed) AS days
+            WHERE id = destination AND days[1] <= doubted
+              AND NOT EXISTS (SELECT FROM public.spent_serials WHERE destination_id = destination AND day = ANY (days) AND is_confirmed));
+END $$;
+
 -- True after a restore, until a person has stated the last number.
 CREATE FUNCTION public.serial_is_held(destination uuid) RETURNS boolean
     LANGUAGE plpgsql STABLE
     AS $$
 BEGIN
     RETURN EXISTS (SELECT FROM public.serial_numbers JOIN public.destinations ON id = destination_id
-                   WHERE id = destination AND rules ? 'serial' AND NOT public.history_is_known(NULL, known_system, known_timeline, true));
+                   WHERE id = destination AND rules ? 'serial'
+                     AND (NOT public.history_is_known(NULL, known_system, known_timeline, true) OR public.serial_day_in_doubt(destination) IS NOT NULL));
 END $$;
+
+-- The highest number that `last` and the digits of {serial:N} allow, if either is set.
+CREATE FUNCTION public.serial_limit(rules jsonb, manifest jsonb) RETURNS bigint
+    LANGUAGE sql IMMUTABLE
+    RETURN LEAST(((rules #>> '{counting,last}'::text[]))::bigint, CASE WHEN ((((manifest ->> 'serial_digits'::text))::integer >= 1) AND (((manifest ->> 'serial_digits'::text))::integer <= 18)) THEN (repeat('9'::text, ((manifest ->> 'serial_digits'::text))::integer))::bigint ELSE NULL::bigint END);
+
+-- The days that share their numbers with this one. Null unless the counter has `reset`.
+CREATE FUNCTION public.serial_period(rules jsonb, day date) RETURNS date[]
+    LANGUAGE sql STABLE
+    RETURN (SELECT array_agg((one.one)::date ORDER BY one.one) AS array_agg FROM (VALUES ('daily'::text,'day'::text), ('monthly'::text,'month'::text), ('yearly'::text,'year'::text)) period(reset, unit), LATERAL date_trunc(period.unit, (serial_period.day)::timestamp without time zone) start(start), LATERAL generate_series(start.start, ((start.start + (('1 '::text || period.unit))::interval) - '1 day'::interval), '1 day'::interval) one(one) WHERE (period.reset = (serial_period.rules #>> '{counting,reset}'::text[])));
 
 -- The person who has canceled or dismissed a set. It then ends as soon as one of its files has failed.
 CREATE FUNCTION public.set_given_up_by(of_set uuid) RETURNS text
@@ -5195,26 +5486,40 @@ REVOKE ALL ON FUNCTION standing_order_outlook(failed export_jobs) FROM PUBLIC;
 GRANT ALL ON FUNCTION standing_order_outlook TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
--- Records a person's statement of the last number that was used, and returns the deliveries that lose their number by
--- it. If it returns rows with an obstacle instead, nothing was written: too_low names a file with a higher number, and
--- undecided each open delivery that must first be listed in keep or renumber.
-CREATE FUNCTION public.state_last_serial(destination uuid, number bigint, keep uuid[], renumber uuid[]) RETURNS TABLE(obstacle text, job uuid, delivery_key text, serial bigint, is_fixed boolean)
+-- Records a person's word on the last number that was used, in the period of a day if the counter has `reset`. It
+-- returns the deliveries that are in the way, or else those that lose their numbers.
+CREATE FUNCTION public.state_last_serial(destination uuid, stated bigint, keep uuid[], renumber uuid[], of_day date, started_again boolean) RETURNS TABLE(obstacle text, job uuid, delivery_key text, serial bigint, is_fixed boolean)
     LANGUAGE plpgsql SECURITY DEFINER
     SET search_path TO 'pg_catalog', 'public', 'pg_temp'
     AS $$
+DECLARE
+    today date;
+    days date[];
+    stated_round integer;
+    was_restored boolean;
+    above uuid[];
 BEGIN
     -- The lock of claims, so that no job takes a number meanwhile.
     PERFORM pg_advisory_xact_lock(hashtextextended(destination::text, 2));
+    SELECT serial_day(rules, clock_timestamp()), serial_period(rules, coalesce(of_day, serial_day(rules, clock_timestamp()))),
+           round + started_again::integer, NOT history_is_known(NULL, known_system, known_timeline, true)
+    INTO today, days, stated_round, was_restored
+    FROM serial_numbers JOIN destinations ON id = destination_id WHERE id = destination;
+    stated_round := coalesce((SELECT in_round FROM highest_serial(destination, days)), stated_round);
+    above := ARRAY(SELECT original_job_id FROM turns AS turn
+                   WHERE destination_id = destination AND round = stated_round AND turn.serial > stated AND (days IS NULL OR day = ANY (days)));
     RETURN QUERY
     SELECT 'too_low', one.job, one.delivery_key, one.serial, one.is_fixed FROM numbered_deliveries(destination) AS one
-    WHERE one.serial > number AND (one.is_fixed OR NOT one.is_open) ORDER BY one.serial DESC LIMIT 1;
+    WHERE one.job IN (SELECT unnest(above)) AND (one.is_fixed OR NOT one.is_open) ORDER BY one.serial DESC LIMIT 1;
     IF FOUND THEN
         RETURN;
     END IF;
     RETURN QUERY
-    SELECT 'undecided', one.job, one.delivery_key, one.serial, one.is_fixed FROM numbered_deliveries(destination) AS one
-    WHERE one.serial <= number AND one.is_open
-      AND CASE WHEN one.job = ANY (renumber) THEN one.is_fixed ELSE one.in_doubt AND one.job <> ALL (keep) END
+    SELECT 'undecided', one.job, one.delivery_key, one.serial, one.is_fixed
+    FROM numbered_deliveries(destination) AS one JOIN turns ON original_job_id = one.job
+    WHERE one.job <> ALL (above) AND one.is_open
+      AND CASE WHEN one.job = ANY (renumber) THEN one.is_fixed
+               ELSE one.in_doubt AND one.job <> ALL (keep) AND (days IS NULL OR day = ANY (days)) END
     ORDER BY one.serial;
     IF FOUND THEN
         RETURN;
@@ -5222,13 +5527,20 @@ BEGIN
     -- These deliveries take a new number with their next claim.
     RETURN QUERY
     UPDATE turns SET serial = NULL FROM numbered_deliveries(destination) AS one
-    WHERE original_job_id = one.job AND one.is_open AND (one.serial > number OR one.job = ANY (renumber))
+    WHERE original_job_id = one.job AND one.is_open AND one.job = ANY (above || renumber)
     RETURNING NULL::text, one.job, one.delivery_key, one.serial, one.is_fixed;
-    UPDATE serial_numbers SET last = number, spent_through = number, known_system = here.system, known_timeline = here.timeline
+    IF days IS NOT NULL THEN
+        UPDATE spent_serials SET is_confirmed = false WHERE destination_id = destination AND was_restored;
+        DELETE FROM spent_serials WHERE destination_id = destination AND day = ANY (days);
+        INSERT INTO spent_serials VALUES (destination, coalesce(of_day, today), stated_round, stated, true);
+    END IF;
+    UPDATE serial_numbers
+    SET last = stated, spent_through = CASE WHEN days IS NULL THEN stated END, round = greatest(round, stated_round),
+        doubted_until = CASE WHEN was_restored THEN today ELSE doubted_until END, known_system = here.system, known_timeline = here.timeline
     FROM database_history() AS here WHERE destination_id = destination;
     PERFORM wake_next(destination);
 END $$;
-REVOKE ALL ON FUNCTION state_last_serial(destination uuid, number bigint, keep uuid[], renumber uuid[]) FROM PUBLIC;
+REVOKE ALL ON FUNCTION state_last_serial(destination uuid, stated bigint, keep uuid[], renumber uuid[], of_day date, started_again boolean) FROM PUBLIC;
 GRANT ALL ON FUNCTION state_last_serial TO waybill_api;
 
 -- Takes or renews the turn to log in. If the login is known to be refused, it answers with that refusal instead, and
@@ -5357,6 +5669,43 @@ END $$;
 REVOKE ALL ON FUNCTION take_session_slot(destination uuid, who uuid, seconds double precision, waits boolean) FROM PUBLIC;
 GRANT ALL ON FUNCTION take_session_slot TO waybill_reconciler, waybill_recovery, waybill_worker;
 
+-- Gives the key of a claimed job its turn and its number, unless it has them.
+CREATE FUNCTION public.take_turn(job public.export_jobs) RETURNS void
+    LANGUAGE plpgsql
+    AS $$
+DECLARE
+    original uuid := coalesce(job.replaces_job_id, job.id);
+    destination destinations := (SELECT one FROM destinations AS one WHERE id = job.destination_id);
+    turn turns := (SELECT one FROM turns AS one WHERE original_job_id = original);
+    of_day date;
+    taken record;
+BEGIN
+    IF NOT destination.rules ? 'serial' THEN
+        INSERT INTO turns (original_job_id, destination_id) SELECT original, destination.id WHERE turn.original_job_id IS NULL;
+        RETURN;
+    END IF;
+    of_day := serial_day(destination.rules, time_in_names(original));
+    IF turn.serial IS NOT NULL THEN
+        -- A key keeps its number, unless a change of the rules has made that number unusable before any file had it.
+        UPDATE turns SET serial = NULL
+        WHERE original_job_id = original AND destination.rules ? 'counting'
+          AND (serial > serial_limit(destination.rules, destination.manifest) OR (of_day IS NOT NULL AND day IS DISTINCT FROM of_day))
+          AND NOT EXISTS (SELECT FROM export_jobs
+                          WHERE tenant_id = job.tenant_id AND delivery_key = job.delivery_key
+                            AND (expected_file_name IS NOT NULL OR EXISTS (SELECT FROM kept_files WHERE job_id = id)));
+        IF NOT FOUND THEN
+            RETURN;
+        END IF;
+    END IF;
+    SELECT * INTO taken FROM next_serial(destination.id, of_day);
+    UPDATE serial_numbers
+    SET last = taken.number, round = greatest(round, taken.in_round), spent_through = CASE WHEN round = taken.in_round THEN spent_through END
+    WHERE destination_id = destination.id AND taken.number IS NOT NULL;
+    INSERT INTO turns (original_job_id, destination_id, serial, round, day) VALUES (original, destination.id, taken.number, taken.in_round, of_day)
+    ON CONFLICT (original_job_id) DO UPDATE SET serial = excluded.serial, round = excluded.round, day = excluded.day;
+END $$;
+REVOKE ALL ON FUNCTION take_turn(job export_jobs) FROM PUBLIC;
+
 -- Tells a new channel of the incidents that are open. Further failures from their causes make no message, so it would
 -- never hear of them.
 CREATE FUNCTION public.tell_open_incidents() RETURNS trigger
@@ -5371,6 +5720,11 @@ BEGIN
     END IF;
     RETURN NULL;
 END $$;
+
+-- The time that {date} and {time} show in the names of a job. The claim gives plugins the same.
+CREATE FUNCTION public.time_in_names(job uuid) RETURNS timestamp with time zone
+    LANGUAGE sql STABLE
+    RETURN (SELECT COALESCE(original.occurrence, original.created_at) AS "coalesce" FROM (public.export_jobs own JOIN public.export_jobs original ON ((original.id = COALESCE(own.replaces_job_id, own.id)))) WHERE (own.id = time_in_names.job));
 
 -- The newest job of the key whose turn it is, unless that key is delivered or released.
 CREATE FUNCTION public.turn_holder(destination uuid) RETURNS uuid
@@ -5442,6 +5796,21 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION use_token(digest bytea) FROM PUBLIC;
 GRANT ALL ON FUNCTION use_token TO waybill_api, waybill_recovery, waybill_worker;
+
+-- Puts a job into the line for a name, while this attempt owns it.
+CREATE FUNCTION public.wait_for_name(job uuid, attempt uuid, final_name text, seen jsonb, delay double precision) RETURNS void
+    LANGUAGE sql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    AS $$
+    INSERT INTO name_waits (job_id, destination_id, name, due_at, attempt_count, file, next_check_at)
+    SELECT id, destination_id, final_name, first_due(own), attempt_count, seen, clock_timestamp() + make_interval(secs => delay)
+    FROM export_jobs AS own WHERE id = job AND attempt_id = attempt AND status = 'Running' FOR SHARE
+    ON CONFLICT (job_id) DO UPDATE
+    SET name = excluded.name, attempt_count = excluded.attempt_count, file = excluded.file, checks = 1, checked_at = excluded.checked_at,
+        next_check_at = excluded.next_check_at
+$$;
+REVOKE ALL ON FUNCTION wait_for_name(job uuid, attempt uuid, final_name text, seen jsonb, delay double precision) FROM PUBLIC;
+GRANT ALL ON FUNCTION wait_for_name TO waybill_worker;
 
 -- Adds a wake-up for a job to the outbox.
 CREATE FUNCTION public.wake_job(job uuid) RETURNS void

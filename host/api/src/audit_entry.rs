@@ -18,7 +18,7 @@ const STATEMENTS: [(&str, &[&str]); 13] = [
     ("job.reconcile", &["outcome", "evidence"]),
     ("job.correct", &["to", "evidence"]),
     ("job.replace", &["cannot_upload", "overwrite_agreement", "file_removed", "only_if_unsent"]),
-    ("destination.state_serial", &["last", "jobs"]),
+    ("destination.state_serial", &["last", "date", "started_again", "jobs"]),
     ("destination.give_standing_order", &["times"]),
     ("schedule.resume", &["schedule", "last", "exactly"]),
     ("schedule.send_period", &["schedule", "start"]),

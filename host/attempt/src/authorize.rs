@@ -16,7 +16,7 @@ use super::build_file::ReadyFile;
 use super::context::AttemptContext;
 use super::early_end::{call_failed, failed, stopped};
 use super::record::{AttemptEnd, AttemptRecord, Authorization, FinalNameLocation, ReleaseReason};
-use super::{file_names, name_check, reused_name, server_check};
+use super::{file_names, name_check, reused_name, server_check, untaken_file};
 
 /// The file and the names that cutoff 2 authorizes.
 pub(super) struct PreparedDelivery {
@@ -42,15 +42,44 @@ pub(super) async fn run(
     let name = file_names::final_name(context, name).await?;
     let expected = FileFacts { name, bytes: file.bytes(), sha256: file.sha256() };
     let names = Arc::new(file_names::mint(context, &expected.name)?);
-    let location = locate(context, session, &expected.name)?;
+    let location = file_names::locate(context, session, &expected.name)?;
+    let name = expected.name.clone();
+    let ended =
+        check_and_authorize(context, record, session, NamedFile { file, handed, expected, names, location }).await;
+    // A job that waits for another delivery to be settled keeps its place before younger jobs.
+    if matches!(ended, Err(AttemptEnd::Released(ReleaseReason::NameBusy { .. })))
+        && untaken_file::applies(context, record)
+    {
+        record.wait_for_name(&name, None).await?;
+    }
+    ended
+}
+
+/// A [`PreparedDelivery`] before the server is checked.
+struct NamedFile {
+    file: SpoolFile,
+    handed: Arc<RedactionSet>,
+    expected: FileFacts,
+    names: Arc<Names>,
+    location: FinalNameLocation,
+}
+
+async fn check_and_authorize(
+    context: &AttemptContext,
+    record: &dyn AttemptRecord,
+    session: &Session,
+    named: NamedFile,
+) -> Result<PreparedDelivery, AttemptEnd> {
+    let NamedFile { file, handed, expected, names, location } = named;
     let holder = reused_name::previous_holder(record, &location).await?;
+    untaken_file::let_older_jobs_pass(context, record, &expected.name).await?;
     // Some servers remove a file when it is read, so the server check must come before any read.
     let early_proof = if name_check::compares_files(context) {
         Some(server_check::proof(context, record, session, &expected.name).await?)
     } else {
         None
     };
-    let name_check = check_final_name(context, record, session, &expected.name, &location).await;
+    let name_check = check_final_name(context, record, session, &expected, &names, &location).await;
     let name_check = reused_name::wait_if_taken_meanwhile(record, &location, holder.as_ref(), name_check).await?;
     // The check also runs if the observation was inconclusive, because a broken term of the contract may be the reason.
     let proof = match early_proof {
@@ -72,18 +101,24 @@ async fn check_final_name(
     context: &AttemptContext,
     record: &dyn AttemptRecord,
     session: &Session,
-    final_name: &str,
+    expected: &FileFacts,
+    names: &Names,
     location: &FinalNameLocation,
 ) -> Result<name_check::FinalNameCheck, AttemptEnd> {
     let history = name_check::history(context, record, location).await?;
     let name_check = tokio::select! {
         biased;
         () = context.stop.token().cancelled() => return Err(stopped(context, "listing")),
-        name_check = name_check::check(context, record, session, final_name, &history) => name_check,
+        name_check = name_check::check(context, record, session, &expected.name, &history) => name_check,
     };
     match name_check.decision {
-        SendDecision::Go | SendDecision::GoOver | SendDecision::CannotTell => Ok(name_check),
+        SendDecision::Go => {
+            untaken_file::wait_for_auxiliary_files(context, record, session, names, &history).await?;
+            Ok(name_check)
+        }
+        SendDecision::GoOver | SendDecision::CannotTell => Ok(name_check),
         SendDecision::FinalNameOccupied => {
+            untaken_file::wait_for_previous(context, record, &name_check.observation, &history, Some(expected)).await?;
             if location.reused {
                 // A person may adopt exactly this file, so its size and digest go on record.
                 let look =
@@ -150,22 +185,4 @@ async fn authorize(record: &dyn AttemptRecord, prepared: &PreparedDelivery) -> R
         Authorization::NotOwner => Err(AttemptEnd::Nothing { why: "the job was taken over".to_owned() }),
         Authorization::Unknown { why } => Err(AttemptEnd::Nothing { why }),
     }
-}
-
-/// Splits the final name into its folder, as the server resolves it, and its last part.
-fn locate(context: &AttemptContext, session: &Session, name: &str) -> Result<FinalNameLocation, AttemptEnd> {
-    let location = FinalNameLocation {
-        endpoint: context.destination.name_space(),
-        directory: session.server().folder(name),
-        last_part: name.rsplit_once('/').map_or(name, |(_, last)| last).to_owned(),
-        reused: context.bundle.manifest.contract.names_reused,
-    };
-    // These are the limits of the constraint `ck_final_names_size`.
-    for (what, text, most) in [("folder", &location.directory, 1024), ("server's address", &location.endpoint, 300)] {
-        if text.len() > most {
-            let cause = format!("the {what} has {} bytes, and the limit is {most}; use a shorter one", text.len());
-            return Err(failed(FailureReason::BuildFailed, cause));
-        }
-    }
-    Ok(location)
 }

@@ -1,12 +1,12 @@
 //! The final name of a file, and the other names that follow from it.
 
-use waybill_remote::Names;
+use waybill_remote::{Names, Session};
 use waybill_rules::job::portable_name;
 use waybill_rules::job::status::FailureReason;
 
 use super::context::AttemptContext;
 use super::early_end::{call_failed, failed};
-use super::record::AttemptEnd;
+use super::record::{AttemptEnd, FinalNameLocation};
 
 /// Asks the destination plugin for the name, unless the file has one already.
 pub(super) async fn final_name(context: &AttemptContext, known: Option<String>) -> Result<String, AttemptEnd> {
@@ -34,4 +34,22 @@ pub(super) fn mint(context: &AttemptContext, final_name: &str) -> Result<Names, 
         }
     }
     Ok(names)
+}
+
+/// Splits the final name into its folder, as the server resolves it, and its last part.
+pub(super) fn locate(context: &AttemptContext, session: &Session, name: &str) -> Result<FinalNameLocation, AttemptEnd> {
+    let location = FinalNameLocation {
+        endpoint: context.destination.name_space(),
+        directory: session.server().folder(name),
+        last_part: name.rsplit_once('/').map_or(name, |(_, last)| last).to_owned(),
+        reused: context.bundle.manifest.contract.names_reused,
+    };
+    // These are the limits of the constraint `ck_final_names_size`.
+    for (what, text, most) in [("folder", &location.directory, 1024), ("server's address", &location.endpoint, 300)] {
+        if text.len() > most {
+            let cause = format!("the {what} has {} bytes, and the limit is {most}; use a shorter one", text.len());
+            return Err(failed(FailureReason::BuildFailed, cause));
+        }
+    }
+    Ok(location)
 }

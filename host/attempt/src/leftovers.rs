@@ -1,11 +1,13 @@
 //! Under reused names, a file of the last set that this set lacks would be taken for a part of this one. The host never
-//! deletes a final name, so the set waits until that file is gone.
+//! deletes a final name, so the set waits until that file is gone. Where nothing may be overwritten, it also waits for
+//! the files whose names it needs, so that the partner never has parts of both sets.
 
+use waybill_remote::Session;
 use waybill_rules::job::facts::Found;
 
-use super::connect;
 use super::context::AttemptContext;
 use super::record::{AttemptEnd, AttemptRecord, ReleaseReason, SetMember};
+use super::{connect, file_names, untaken_file};
 
 /// Runs before the first file of a set leaves. `own` has the files of that set.
 pub(super) async fn check(
@@ -18,29 +20,52 @@ pub(super) async fn check(
     }
     let earlier = record.last_set().await?;
     let unneeded: Vec<_> = earlier.iter().filter(|one| is_unneeded(one, &earlier, own)).collect();
-    if unneeded.is_empty() {
+    // The name of the first file is checked as that of any delivery.
+    let is_needed_later = |one: &&SetMember| own.iter().skip(1).any(|later| later.name == one.name);
+    let needed: Vec<_> =
+        earlier.iter().filter(is_needed_later).filter(|_| untaken_file::applies(context, record)).collect();
+    if unneeded.is_empty() && needed.is_empty() {
         return Ok(());
     }
     let session = connect::connect(context).await?;
-    for one in unneeded {
-        let found = session.observe(&one.name, 0).await.found;
-        let reason = match found {
-            // A partner who hides their folder has taken its files.
-            Found::Absent | Found::NotVisible { .. } => continue,
-            Found::Unknown { why } => ReleaseReason::LookFailed { why },
-            Found::Present(_) => ReleaseReason::Attention {
-                why: format!(
+    let checked = async {
+        for one in needed {
+            is_in_the_way(context, record, &session, one).await?;
+        }
+        for one in unneeded {
+            if is_in_the_way(context, record, &session, one).await? {
+                let why = format!(
                     "{:?} of the delivery {:?} is still at the partner, and the new set has no such file, so they would take it \
                      for a part of the new set. Nothing was sent. Have them remove it",
                     one.name, one.delivery_key
-                ),
-            },
-        };
-        connect::give_back(context, session).await;
-        return Err(AttemptEnd::Released(reason));
-    }
+                );
+                return Err(AttemptEnd::Released(ReleaseReason::Attention { why }));
+            }
+        }
+        Ok(())
+    };
+    let checked = checked.await;
     connect::give_back(context, session).await;
-    Ok(())
+    checked
+}
+
+/// True if a file has this name. If the job can wait for the partner to take that file, the attempt ends instead.
+async fn is_in_the_way(
+    context: &AttemptContext,
+    record: &dyn AttemptRecord,
+    session: &Session,
+    file: &SetMember,
+) -> Result<bool, AttemptEnd> {
+    let look = session.observe(&file.name, 0).await;
+    match &look.found {
+        // A partner who hides their folder has taken its files.
+        Found::Absent | Found::NotVisible { .. } => Ok(false),
+        Found::Unknown { why } => Err(AttemptEnd::Released(ReleaseReason::LookFailed { why: why.clone() })),
+        Found::Present(_) => {
+            let history = record.history(&file_names::locate(context, session, &file.name)?).await?;
+            untaken_file::wait_for_previous(context, record, &look, &history, None).await.map(|()| true)
+        }
+    }
 }
 
 /// True if the new set lacks this file. A member whose name changes with each delivery leaves nothing behind.

@@ -46,6 +46,7 @@ mod old_acknowledgment;
 mod record;
 mod reused_name;
 mod stop;
+mod untaken_file;
 
 use std::sync::Arc;
 

@@ -11,6 +11,7 @@ use waybill_rules::job::on_record::{AttemptOnRecord, KeyHistory, NameHolder};
 use waybill_rules::job::remedy::Remedy;
 use waybill_rules::job::status::{FailureReason, Status};
 use waybill_rules::job::verdict::Conclusion;
+use waybill_rules::policy::UntakenFile;
 
 /// The durable record of one attempt. A write that needs ownership of the job reports it if another owner came first.
 ///
@@ -108,6 +109,22 @@ pub trait AttemptRecord: Fence + Journal {
         _location: &'a FinalNameLocation,
     ) -> BoxFuture<'a, Result<Option<NameHolder>, RecordError>> {
         Box::pin(async { Ok(None) })
+    }
+    /// True if the job can wait in line for a reused name. Otherwise it fails where a file has that name.
+    fn can_wait_for_name(&self) -> bool {
+        false
+    }
+    /// True if an older job waits for this name.
+    fn is_behind<'a>(&'a self, _name: &'a str) -> BoxFuture<'a, Result<bool, RecordError>> {
+        Box::pin(async { Ok(false) })
+    }
+    /// Puts the job into the line for this name, with the file that the partner has to take first, if one was seen.
+    fn wait_for_name<'a>(
+        &'a self,
+        _name: &'a str,
+        _: Option<&'a UntakenFile>,
+    ) -> BoxFuture<'a, Result<(), RecordError>> {
+        Box::pin(async { Ok(()) })
     }
     /// Marks the destination as unreachable, because its server takes no files at the moment.
     fn pause(&self) -> BoxFuture<'_, ()> {
@@ -247,7 +264,7 @@ impl From<RecordError> for AttemptEnd {
 /// Why a job returns to the queue before cutoff 2.
 #[derive(Debug)]
 pub enum ReleaseReason {
-    /// The file is too small or too late, or it is kept and waits. Policy decides what follows.
+    /// The file is too small or too late, is kept and waits, or waits in line for its name. Policy decides what follows.
     Withheld {
         why: String,
     },

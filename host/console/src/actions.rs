@@ -59,7 +59,9 @@ fn input(visit: &Visit<'_>, route: &Route) -> Result<Map<String, Value>> {
             }
             _ if name.starts_with("jobs.") => drop(jobs.insert(name.replacen("jobs.", "", 1), value.into())),
             ("roles", _) => roles.push(value),
-            ("file_removed" | "build_anew", _) => drop(input.insert(name.to_owned(), true.into())),
+            ("file_removed" | "build_anew" | "started_again" | "exactly", _) => {
+                input.insert(name.to_owned(), true.into());
+            }
             ("expires_in_seconds" | "last", _) => {
                 input.insert(name.to_owned(), value.parse::<u64>().map_or(value.into(), Value::from));
             }

@@ -27,6 +27,7 @@ use waybill_rules::job::evidence::{Answer, Evidence, PublishForm, Receipt};
 use waybill_rules::job::facts::FileFacts;
 use waybill_rules::job::on_record::{AttemptOnRecord, KeyHistory, NameHolder};
 use waybill_rules::keeping::{KeepingRules, KeptFile};
+use waybill_rules::policy::{UntakenFile, growing_delay};
 use waybill_spool::Spool;
 use waybill_store::{self as store, CheckedServer, FinishedCheck, Pool, ServerFindings, StoreError, Write};
 use waybill_telemetry::log::error_chain;
@@ -38,6 +39,9 @@ use super::retry::retry_while_unavailable;
 
 /// The length of the reconciliation lease under which an earlier attempt's temporary file is removed.
 const RECONCILIATION_LEASE: Duration = Duration::from_secs(120);
+
+/// The longest time between two checks whether the partner has taken our previous file.
+const LONGEST_NAME_CHECK_DELAY: Duration = Duration::from_mins(5);
 
 /// Why the database refuses an attempt's writes during a hold.
 pub(crate) const HELD_AFTER_RESTORE: &str = "the job is held back after a restore or failover";
@@ -52,6 +56,14 @@ pub struct RetrySettings {
     pub longest_backoff: Duration,
     /// How long after an unknown outcome the first look is due.
     pub look_after: Duration,
+}
+
+impl RetrySettings {
+    /// How long a job waits before the next check, once our previous file has been seen this often.
+    pub(crate) fn name_check_delay(&self, checks: u32) -> Duration {
+        growing_delay(checks, self.first_backoff, self.longest_backoff.min(LONGEST_NAME_CHECK_DELAY))
+            .max(Duration::from_secs(1))
+    }
 }
 
 /// One attempt's record in the database.
@@ -295,6 +307,26 @@ impl AttemptRecord for JobRecord {
         Box::pin(async move {
             self.with_retries(|| store::name_holder(&self.pool, self.job, place)).await.map_err(record_error)
         })
+    }
+
+    /// A resend cannot wait, because its name also becomes free when the partner takes the file that it repeats.
+    fn can_wait_for_name(&self) -> bool {
+        self.conditions.resends.is_none()
+    }
+
+    fn is_behind<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<bool, RecordError>> {
+        let read = move || store::name_waits::has_job_ahead(&self.pool, self.job, name);
+        Box::pin(async move { self.with_retries(read).await.map_err(record_error) })
+    }
+
+    fn wait_for_name<'a>(
+        &'a self,
+        name: &'a str,
+        file: Option<&'a UntakenFile>,
+    ) -> BoxFuture<'a, Result<(), RecordError>> {
+        let delay = self.retries.name_check_delay(1);
+        let join = move || store::name_waits::join(&self.pool, self.job, self.attempt, name, file, delay);
+        Box::pin(async move { self.with_retries(join).await.map_err(record_error) })
     }
 
     fn pause(&self) -> BoxFuture<'_, ()> {

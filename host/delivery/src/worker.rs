@@ -3,6 +3,8 @@
 //! A wake-up is settled, which deletes it, once its job is claimed or no longer queued. It is handed back with a delay
 //! if policy defers the job. If the database fails, it is left alone and comes again.
 
+mod taken_name;
+
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -220,6 +222,7 @@ impl WakeupHandler {
                 self.release_session(facts.destination, slot).await;
                 let may_wake_others = facts.conditions.order.is_some()
                     || facts.conditions.set.is_some()
+                    || facts.conditions.name_wait.is_some()
                     || last_write == Some(LastWrite::Written(Status::Queued));
                 if may_wake_others && let Err(error) = store::hint_outbox(&self.pool).await {
                     tracing::debug!(%error, "the next job of the order or the set is woken a little later");
@@ -302,6 +305,9 @@ impl WakeupHandler {
                 }
                 if read.pause.is_some() && !self.is_reachable_again(&served, wakeup.job, read.sessions_limited).await {
                     return WakeupAction::HandBack(RETRY_PROBE_AFTER);
+                }
+                if let Some(after) = self.wait_for_name(wakeup.job, &read, &served.destination).await {
+                    return WakeupAction::HandBack(after);
                 }
                 self.claim(wakeup, read, served).await
             }

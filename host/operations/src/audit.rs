@@ -24,6 +24,7 @@ pub fn in_words(filter: &AuditFilter, zone: &Zone) -> Option<String> {
 pub fn statements(entry: &AuditEntry) -> Vec<(&str, &str)> {
     let label = |field| match (entry.action.as_str(), field) {
         ("destination.state_serial", "last") => "last serial number",
+        ("destination.state_serial", "started_again") => "the counter has started again",
         ("schedule.resume", "last") => "last run",
         (_, "start") => "period from",
         (_, "to") => "corrected to",

@@ -10,6 +10,7 @@ use time::{Duration, OffsetDateTime};
 use waybill_store::Pool;
 use waybill_store::health::{self, ChannelHealth, DestinationHealth, Health};
 use waybill_store::hosts::{self, Host, HostRole};
+use waybill_store::order::{self, ShortCounter};
 use waybill_store::owed::findings::{self, Acknowledgment, RecordedFinding};
 use waybill_store::owed::problems::{self, Problems};
 
@@ -18,6 +19,7 @@ use self::diagnosis::{note, problem};
 use self::schedules::SchedulesAndVersions;
 use crate::error::OperationError;
 use crate::owed::attention;
+use crate::words::counted;
 
 const QUEUED_TOO_LONG_SECONDS: u32 = 3600;
 const UNDRAINED_TOO_LONG_SECONDS: u32 = 300;
@@ -38,6 +40,7 @@ pub struct Examination {
     pub problems: Problems,
     pub now: OffsetDateTime,
     acknowledgments: Vec<Acknowledgment>,
+    short_counters: Vec<ShortCounter>,
     schedules: SchedulesAndVersions,
 }
 
@@ -52,6 +55,7 @@ impl Examination {
             concerns: [attention::as_concerns(&problems.listed), health::concerns(pool, None).await?].concat(),
             problems,
             acknowledgments: findings::acknowledgments(pool).await?,
+            short_counters: order::short_counters(pool).await?,
             now: waybill_store::clock(pool).await?,
             schedules: SchedulesAndVersions::read(pool).await?,
         })
@@ -62,6 +66,7 @@ impl Examination {
             self.of_database(),
             self.of_jobs(),
             self.of_concerns(),
+            self.of_counters(),
             self.schedules.diagnoses(),
             self.of_outbox(),
             self.of_hosts(),
@@ -197,10 +202,27 @@ impl Examination {
                 "unknown_file",
                 "A file that Waybill does not know has this name, so every job fails. If it may be overwritten, `waybill job adopt` it; `waybill job explain` says more.",
             ),
+            (
+                "name_taken",
+                "These jobs have waited for over an hour for their file's name. Ask the partner to take or remove our previous file, and they leave by themselves.",
+            ),
             ("schedule_stuck", "`waybill schedule list` says what is wrong."),
         ]
         .map(diagnose)
         .into()
+    }
+
+    fn of_counters(&self) -> Vec<Diagnosis> {
+        let finding = |one: &ShortCounter| {
+            let period = one.counting.reset.map(|reset| format!(" this {}", reset.period())).unwrap_or_default();
+            let left = counted(one.remaining.unsigned_abs(), "number");
+            format!("{} of {}: {left} left{period}, up to {}", one.destination_name, one.tenant, one.limit)
+        };
+        vec![problem(
+            "serial_runs_out",
+            self.short_counters.iter().map(finding),
+            "A job without a number fails, and holds up later ones. Agree with the partner on more digits in `{serial:N}` or a higher `last`, or on a counter that starts again, as in `serial = { first = 1, last = 999 }` or `{ first = 1, reset = \"daily\" }`. Then replace a job that has failed.",
+        )]
     }
 
     fn of_outbox(&self) -> Vec<Diagnosis> {
@@ -345,6 +367,7 @@ mod tests {
             concerns: Vec::new(),
             problems: Problems::default(),
             acknowledgments: Vec::new(),
+            short_counters: Vec::new(),
             hosts: vec![serde_json::from_value(host).unwrap()],
             now: OffsetDateTime::UNIX_EPOCH,
             schedules: SchedulesAndVersions::default(),

@@ -1,6 +1,7 @@
 //! The rules: pure decisions, without input or output, clock or runtime.
 
 pub mod access;
+pub mod counting;
 pub mod expected;
 pub mod export_size;
 pub mod file_set;

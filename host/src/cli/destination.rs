@@ -66,7 +66,7 @@ Exit code 0: its jobs are tried again; 3: no such destination; 4: it is disabled
     /// Show the next serial number, or state the last one after a restore.
     #[command(
         after_help = "Examples:\n  waybill destination serial acme\n  waybill destination serial acme --last 4711 --reason 'their import log' --as ada@example.com\n\n\
-Exit code 0: shown or recorded; 3: no such destination or job; 4: a file has had a higher number, the number has too many digits, \
+Exit code 0: shown or recorded; 3: no such destination or job; 4: a file has had a higher number, the number does not fit, \
 or an open job needs --keep or --renumber."
     )]
     Serial(super::holds::Serial),

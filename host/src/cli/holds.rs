@@ -68,6 +68,12 @@ pub(super) struct Serial {
     /// The last number that may have reached the partner. State it again to mend a slip.
     #[arg(long, value_name = "NUMBER", requires = "reason")]
     last: Option<u32>,
+    /// For a counter that starts again each day, month or year: a day of the period that you mean. The default is today.
+    #[arg(long, value_name = "YYYY-MM-DD")]
+    date: Option<String>,
+    /// For a counter that starts again after its last number: it has done so since the latest number on record.
+    #[arg(long, requires = "last")]
+    started_again: bool,
     /// An open job that keeps its number, because the partner has no file with it. Can be repeated.
     #[arg(long, value_name = "JOB", requires = "last")]
     keep: Vec<String>,
@@ -85,7 +91,7 @@ pub(super) struct Serial {
 
 impl Serial {
     pub async fn run(self, backend: &Backend, output: Output) -> anyhow::Result<Ended> {
-        let Self { destination, tenant, by, last, keep, renumber, reason } = self;
+        let Self { destination, tenant, by, last, date, started_again, keep, renumber, reason } = self;
         if let Some(job) = keep.iter().find(|job| renumber.contains(job)) {
             anyhow::bail!("the job {job} is named by both --keep and --renumber; nothing was recorded");
         }
@@ -93,9 +99,15 @@ impl Serial {
         let jobs = kept.chain(renumber.into_iter().map(|job| (job, NumberDecision::Renumber))).collect();
         let counter = match last.zip(reason) {
             Some((last, reason)) => {
-                backend.ask(&tenant, Some(&by), StateSerial { destination, last, jobs, reason: Words(reason) }).await?
+                backend
+                    .ask(
+                        &tenant,
+                        Some(&by),
+                        StateSerial { destination, last, date, started_again, jobs, reason: Words(reason) },
+                    )
+                    .await?
             }
-            None => backend.ask(&tenant, None, ShowSerial { destination }).await?,
+            None => backend.ask(&tenant, None, ShowSerial { destination, date }).await?,
         };
         output.done(&counter, "")
     }

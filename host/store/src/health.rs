@@ -98,7 +98,22 @@ pub async fn concerns(pool: &Pool, tenants: Option<&[Uuid]>) -> Result<Vec<Conce
     );
     let mut concerns = run!(pool, "concerns", query.fetch_all)?;
     concerns.extend(unclear_answers(pool, tenants).await?);
+    concerns.extend(long_name_waits(pool, tenants).await?);
     Ok(concerns)
+}
+
+/// Jobs that have waited long for the partner to take our previous file.
+async fn long_name_waits(pool: &Pool, tenants: Option<&[Uuid]>) -> Result<Vec<Concern>, StoreError> {
+    let query = sqlx::query_as!(
+        Concern,
+        r#"-- store::long_name_waits
+           SELECT kind AS "kind!", tenant_id AS tenant, id AS destination, name AS destination_name, job_id AS job, subject AS "subject!", why
+           FROM long_name_waits JOIN destinations ON id = destination_id
+           WHERE coalesce(tenant_id = ANY ($1), true)
+           ORDER BY job_id DESC LIMIT 50"#,
+        tenants
+    );
+    run!(pool, "long_name_waits", query.fetch_all)
 }
 
 /// Files of partners that count for no delivery. The subject of each is a sentence about the file.

@@ -25,6 +25,7 @@ pub mod hosts;
 mod jobs;
 pub mod kept_files;
 mod looks;
+pub mod name_waits;
 pub mod order;
 mod outbox;
 mod outcomes;

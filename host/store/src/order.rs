@@ -1,6 +1,9 @@
 //! What people decide about turns and serial numbers. Claims take both, by a trigger.
 
+use sqlx::types::Json;
+use time::{Date, OffsetDateTime};
 use uuid::Uuid;
+use waybill_rules::counting::Counting;
 
 use crate::database::error::StoreError;
 use crate::database::pools::Pool;
@@ -10,38 +13,105 @@ pub struct TurnRelease {
     pub released: bool,
     pub serial: Option<i64>,
     pub given_back: bool,
+    /// The counter has `reset`, so only a job of the same period can get the number.
+    pub has_periods: bool,
 }
 
 pub async fn release_turn(pool: &Pool, job: Uuid, by: &str) -> Result<TurnRelease, StoreError> {
     let query = sqlx::query_as!(
         TurnRelease,
         r#"-- store::release_turn
-           SELECT released AS "released!", number AS serial, given_back AS "given_back!" FROM release_turn($1, $2)"#,
+           SELECT released AS "released!", number AS serial, given_back AS "given_back!",
+                  (SELECT rules #> '{counting,reset}' FROM export_jobs AS job JOIN destinations ON destinations.id = destination_id
+                   WHERE job.id = $1) IS NOT NULL AS "has_periods!"
+           FROM release_turn($1, $2)"#,
         job,
         by
     );
     run!(pool, "release_turn", query.fetch_one)
 }
 
-pub struct Counter {
-    pub last: Option<i64>,
-    pub next: i64,
-    pub held: bool,
-    /// The most digits that the destination's names and headers have room for, if they limit that.
-    pub digits: Option<i32>,
+/// What a claim has given a job.
+pub struct ClaimedNumber {
+    pub serial: Option<i64>,
+    /// The job's date, if it got no number because the period of that date has none left.
+    pub none_left_on: Option<Date>,
 }
 
-/// None if the destination has no serial numbers.
-pub async fn counter(pool: &Pool, destination: Uuid) -> Result<Option<Counter>, StoreError> {
+pub async fn claimed_number(pool: &Pool, job: Uuid) -> Result<ClaimedNumber, StoreError> {
+    let query = sqlx::query_as!(
+        ClaimedNumber,
+        r#"-- store::claimed_number
+           SELECT serial AS "serial?", CASE WHEN serial IS NULL AND rules ? 'counting' THEN day END AS none_left_on
+           FROM export_jobs AS job JOIN destinations ON destinations.id = job.destination_id
+           LEFT JOIN turns ON original_job_id = coalesce(job.replaces_job_id, job.id)
+           WHERE job.id = $1"#,
+        job
+    );
+    run!(pool, "claimed_number", query.fetch_one)
+}
+
+/// A counter as it stands for the jobs of one date.
+pub struct Counter {
+    pub first: i64,
+    pub counting: Json<Counting>,
+    /// That date, if the counter has `reset`.
+    pub day: Option<Date>,
+    pub last: Option<i64>,
+    /// `None` if the date's period has no number left.
+    pub next: Option<i64>,
+    pub held: bool,
+    /// A date whose period needs a statement of its own after a restore.
+    pub day_in_doubt: Option<Date>,
+    /// The most digits that the destination's names and headers have room for, if they limit that.
+    pub digits: Option<i32>,
+    /// The highest number that those digits and the rule's `last` allow.
+    pub limit: Option<i64>,
+}
+
+/// Reads the counter for jobs of this `day`, or else for a job that is created at this time, or else now. Returns `None`
+/// if the destination has no serial numbers.
+pub async fn counter(
+    pool: &Pool,
+    destination: Uuid,
+    day: Option<Date>,
+    at: Option<OffsetDateTime>,
+) -> Result<Option<Counter>, StoreError> {
     let query = sqlx::query_as!(
         Counter,
         r#"-- store::serial_counter
-           SELECT last, greatest(last + 1, (rules #>> '{serial,first}')::bigint) AS "next!", serial_is_held(id) AS "held!",
-                  (manifest ->> 'serial_digits')::integer AS digits
-           FROM serial_numbers JOIN destinations ON id = destination_id WHERE id = $1 AND rules ? 'serial'"#,
-        destination
+           SELECT (rules #>> '{serial,first}')::bigint AS "first!", coalesce(rules -> 'counting', '{}') AS "counting!: Json<Counting>",
+                  day, next.previous AS last, next.number AS next, serial_is_held(id) AS "held!", serial_day_in_doubt(id) AS day_in_doubt,
+                  (manifest ->> 'serial_digits')::integer AS digits, serial_limit(rules, manifest) AS limit
+           FROM serial_numbers JOIN destinations ON id = destination_id,
+                coalesce((serial_period(rules, $2))[1], serial_day(rules, coalesce($3, clock_timestamp()))) AS day, next_serial(id, day) AS next
+           WHERE id = $1 AND rules ? 'serial'"#,
+        destination,
+        day,
+        at
     );
     run!(pool, "serial_counter", query.fetch_optional)
+}
+
+/// A counter that has few numbers left.
+pub struct ShortCounter {
+    pub destination_name: String,
+    pub tenant: Uuid,
+    pub counting: Json<Counting>,
+    pub limit: i64,
+    /// With `reset`, these are the numbers of the present period.
+    pub remaining: i64,
+}
+
+pub async fn short_counters(pool: &Pool) -> Result<Vec<ShortCounter>, StoreError> {
+    let query = sqlx::query_as!(
+        ShortCounter,
+        r#"-- store::short_counters
+           SELECT name AS destination_name, tenant_id AS tenant, coalesce(rules -> 'counting', '{}') AS "counting!: Json<Counting>",
+                  most AS "limit!", remaining AS "remaining!"
+           FROM counters_running_out JOIN destinations ON id = destination_id"#
+    );
+    run!(pool, "short_counters", query.fetch_all)
 }
 
 /// A delivery that has, or had, a serial number.
@@ -66,22 +136,30 @@ pub enum StatedSerial {
     Undecided(Vec<NumberedDelivery>),
 }
 
-/// Records the last number that was used. `keep` and `renumber` name original jobs.
-pub async fn state_last(
-    pool: &Pool,
-    destination: Uuid,
-    last: i64,
-    keep: &[Uuid],
-    renumber: &[Uuid],
-) -> Result<StatedSerial, StoreError> {
+/// A person's word on the last number that was used.
+pub struct Statement {
+    pub last: i64,
+    /// A day of the period that is meant, where the counter has `reset`. The default is today.
+    pub day: Option<Date>,
+    /// The counter has passed its last number since the latest one on record.
+    pub started_again: bool,
+    /// Original jobs that keep their numbers.
+    pub keep: Vec<Uuid>,
+    /// Original jobs that get new ones.
+    pub renumber: Vec<Uuid>,
+}
+
+pub async fn state_last(pool: &Pool, destination: Uuid, statement: &Statement) -> Result<StatedSerial, StoreError> {
     let query = sqlx::query!(
         r#"-- store::state_last_serial
            SELECT obstacle, job AS "job!", delivery_key AS "delivery_key!", serial AS "serial!", is_fixed AS "is_fixed!"
-           FROM state_last_serial($1, $2, $3, $4)"#,
+           FROM state_last_serial($1, $2, $3, $4, $5, $6)"#,
         destination,
-        last,
-        keep,
-        renumber
+        statement.last,
+        &statement.keep,
+        &statement.renumber,
+        statement.day,
+        statement.started_again
     );
     let rows = run!(pool, "state_last_serial", query.fetch_all)?;
     let obstacle = rows.first().and_then(|row| row.obstacle.clone());

@@ -299,6 +299,15 @@ impl InProcessHost {
         .await
     }
 
+    /// Waits until the job is back in the queue, because the partner has not taken our previous file.
+    pub async fn until_it_waits_for_its_name(&self, job: Uuid) -> anyhow::Result<()> {
+        wait::until("the job to wait for its name", async || {
+            let waits = "SELECT FROM name_waits JOIN export_jobs ON id = job_id WHERE id = $1 AND status = 'Queued'";
+            Ok(sqlx::query(waits).bind(job).fetch_optional(&self.admin).await?.map(drop))
+        })
+        .await
+    }
+
     /// Moves pauses and delays into the past, as time would, until the job has ended.
     pub async fn until_woken(&self, job: Uuid) -> anyhow::Result<Job> {
         wait::until("the job to end", async || {

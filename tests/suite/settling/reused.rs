@@ -106,9 +106,11 @@ async fn rpl_07_a_reused_name_without_the_standing_agreement_replaces_nothing() 
     let weekly = Weekly::agreed("").await?;
     assert_eq!(stands(&weekly.next().await?), DELIVERED);
     let there = weekly.there();
-    assert_eq!((stands(&weekly.next().await?), weekly.there() == there), (OCCUPIED, true));
+    let second = weekly.host.create().await?;
+    weekly.host.until_it_waits_for_its_name(second).await?;
+    assert_eq!(weekly.there(), there);
     // Once the partner has taken the file, the name is free.
     assert!(weekly.server.collect(NAME));
-    assert_eq!(stands(&weekly.next().await?), DELIVERED);
+    assert_eq!(stands(&weekly.host.until_ended(second).await?), DELIVERED);
     Ok(())
 }

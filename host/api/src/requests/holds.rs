@@ -70,6 +70,9 @@ impl Operation for ReleaseTurn {
         }
         let number = match release.serial {
             None => String::new(),
+            Some(serial) if release.given_back && release.has_periods => {
+                format!(" Its number, {serial}, goes to the next job, unless the counter starts again before that.")
+            }
             Some(serial) if release.given_back => format!(" The next job gets its number, {serial}."),
             Some(serial) => format!(
                 " The number {serial} may have reached the partner and is not used again; tell them that it may be missing."

@@ -4,10 +4,12 @@ use std::collections::BTreeMap;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use time::Date;
 use uuid::Uuid;
 use waybill_operations::{Action, JobRef, Message, OperationError, destinations, jobs};
 use waybill_rules::access::AccessRole;
-use waybill_store::order::{self, Counter, NumberedDelivery, StatedSerial};
+use waybill_rules::counting::{Counting, Reset};
+use waybill_store::order::{self, Counter, NumberedDelivery, StatedSerial, Statement};
 
 use super::fields::{Done, Words};
 use crate::operation::{Context, Operation, Result};
@@ -19,13 +21,32 @@ use crate::route::Route;
 pub struct ShowSerial {
     /// The destination's name or id.
     pub destination: String,
+    /// For a counter with `reset`: a day of the period to show, such as `2026-12-01`. The default is today.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub date: Option<String>,
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 pub struct SerialCounter {
     pub destination: Uuid,
     pub last: Option<i64>,
+    /// It is above `limit` if no number is left.
     pub next: i64,
+    /// The highest number that the rule's `last` and the digits of `{serial:N}` allow.
+    #[serde(default)]
+    pub limit: Option<i64>,
+    /// The first number follows the rule's `last`.
+    #[serde(default)]
+    pub wraps: bool,
+    /// For a counter with `reset`: `day`, `month` or `year`.
+    #[serde(default)]
+    pub period: Option<String>,
+    /// For such a counter: a day of the period that `last` and `next` are about.
+    #[serde(default)]
+    pub date: Option<String>,
+    /// For such a counter after a restore: a day of a period whose last number has still to be stated.
+    #[serde(default)]
+    pub date_to_state: Option<String>,
     /// Open deliveries that got their numbers before a restore. Another file may have had the same number since.
     pub in_doubt: Vec<NumberedDelivery>,
 }
@@ -35,20 +56,38 @@ impl Operation for ShowSerial {
     const ROUTE: Route = Route::get("destination.serial", "/destinations/{destination}/serial");
 
     async fn run(self, context: &Context) -> Result<Self::Answer> {
-        let (destination, Counter { last, next, held, .. }) = counter(context, &self.destination).await?;
+        let day = self.date.as_deref().map(parse_date).transpose()?;
+        let (destination, counter) = counter(context, &self.destination, day).await?;
         let in_doubt = order::numbers_in_doubt(&context.pool, destination).await?;
-        let (outcome, sentence) = if held {
-            let open = each(&in_doubt, |one| format!("{} is still open.", called(one)));
-            (
-                "Held",
-                format!(
-                    "The database was restored, and may have forgotten numbers from {next} on. Ask the partner for the last one, and state it.{open}"
+        let next = counter.next.unwrap_or_else(|| counter.limit.unwrap_or_default() + 1);
+        let reset = counter.counting.reset;
+        let date_to_state = counter.day_in_doubt.or(counter.day).filter(|_| counter.held);
+        let (outcome, sentence) = if counter.held {
+            let lost = match reset.zip(date_to_state) {
+                Some((reset, day)) => format!(
+                    "numbers of {}. Ask the partner for the last one of that {}, or 0 if they have none, and state it with the date {day}",
+                    period_name(reset, day),
+                    reset.period()
                 ),
-            )
+                None => format!("numbers from {next} on. Ask the partner for the last one, and state it"),
+            };
+            let open = each(&in_doubt, |one| format!("{} is still open.", called(one)));
+            ("Held", format!("The database was restored, and may have forgotten {lost}.{open}"))
         } else {
-            ("Counting", format!("The next job gets the number {next}."))
+            ("Counting", counting_sentence(&counter, next))
         };
-        Ok(Done::new(outcome, sentence, SerialCounter { destination, last, next, in_doubt }))
+        let about = SerialCounter {
+            destination,
+            last: counter.last,
+            next,
+            limit: counter.limit,
+            wraps: wraps(*counter.counting),
+            period: reset.map(|reset| reset.period().to_owned()),
+            date: counter.day.map(|day| day.to_string()),
+            date_to_state: date_to_state.map(|day| day.to_string()),
+            in_doubt,
+        };
+        Ok(Done::new(outcome, sentence, about))
     }
 }
 
@@ -61,6 +100,12 @@ pub struct StateSerial {
     /// The destination's name or id.
     pub destination: String,
     pub last: u32,
+    /// For a counter with `reset`: a day of the period that is meant, such as `2026-12-01`. The default is today.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub date: Option<String>,
+    /// For a counter that starts again after its last number: it has done so since the latest number on record.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub started_again: bool,
     /// What becomes of each open job that got a number up to `last` before a restore, by the job's delivery key or id.
     #[serde(default)]
     pub jobs: BTreeMap<String, NumberDecision>,
@@ -85,8 +130,17 @@ impl Operation for StateSerial {
     };
 
     async fn run(self, context: &Context) -> Result<Self::Answer> {
-        let (destination, before) = counter(context, &self.destination).await?;
+        let day = self.date.as_deref().map(parse_date).transpose()?;
+        let (destination, before) = counter(context, &self.destination, day).await?;
         let last = i64::from(self.last);
+        if self.started_again && !wraps(*before.counting) {
+            let text = "only a counter with `last` and without `reset` starts again after its last number";
+            return Err(OperationError::invalid(text));
+        }
+        if let Some(highest) = before.counting.last.filter(|highest| self.last > *highest) {
+            let text = format!("The number {last} is above the counter's `last`, {highest}. Nothing was recorded.");
+            return Err(OperationError::conflict("TooLong", Message::new(text)));
+        }
         if let Some(digits) = before.digits.filter(|digits| last.to_string().len() > digits.unsigned_abs() as usize) {
             let text = format!(
                 "The number {last} does not fit the destination's `{{serial:{digits}}}`, so every later job would fail. Nothing was recorded. Check the number, or make room for more digits first."
@@ -105,15 +159,16 @@ impl Operation for StateSerial {
         if let Some(job) = keep.iter().find(|job| renumber.contains(job)) {
             return Err(OperationError::invalid(format!("the job {job} cannot both keep its number and get another")));
         }
-        let renumbered = match order::state_last(&context.pool, destination, last, &keep, &renumber).await? {
+        let statement = Statement { last, day, started_again: self.started_again, keep, renumber };
+        let renumbered = match order::state_last(&context.pool, destination, &statement).await? {
             StatedSerial::Recorded { renumbered } => renumbered,
-            StatedSerial::TooLow(highest) => return Err(too_low(context.tenant, &highest)),
+            StatedSerial::TooLow(highest) => return Err(too_low(context.tenant, &highest, *before.counting)),
             StatedSerial::Undecided(open) => return Err(undecided(&open).with("jobs", serde_json::to_value(&open)?)),
         };
-        let mut shown = ShowSerial { destination: self.destination }.run(context).await?;
+        let mut shown = ShowSerial { destination: self.destination, date: self.date }.run(context).await?;
         let lowered = before
             .last
-            .filter(|before| *before > last)
+            .filter(|before| *before > last && !self.started_again)
             .map(|before| format!(" The counter was lowered from {before}."));
         shown.sentence += &lowered.unwrap_or_default();
         shown.sentence += &each(&renumbered, |one| format!("{} gets a new number when it is sent.", called(one)));
@@ -121,16 +176,68 @@ impl Operation for StateSerial {
     }
 }
 
-async fn counter(context: &Context, typed: &str) -> Result<(Uuid, Counter)> {
+async fn counter(context: &Context, typed: &str, day: Option<Date>) -> Result<(Uuid, Counter)> {
     let destination = destinations::existing(&context.pool, context.tenant, typed).await?;
     let text = "The destination has no serial numbers; add `serial = { first = 1 }` to its rules.";
-    let counter = order::counter(&context.pool, destination).await?;
-    Ok((destination, counter.ok_or_else(|| OperationError::conflict("NoSerial", Message::new(text)))?))
+    let counter = order::counter(&context.pool, destination, day, None).await?;
+    let counter = counter.ok_or_else(|| OperationError::conflict("NoSerial", Message::new(text)))?;
+    if day.is_some() && counter.counting.reset.is_none() {
+        return Err(OperationError::invalid(
+            "this counter has no `reset`, so its numbers belong to no date; leave the date out",
+        ));
+    }
+    Ok((destination, counter))
 }
 
-fn too_low(tenant: Uuid, highest: &NumberedDelivery) -> OperationError {
+fn parse_date(typed: &str) -> Result<Date> {
+    let date = Date::parse(typed, time::macros::format_description!("[year]-[month]-[day]")).ok();
+    date.filter(|date| date.year() >= 1970).ok_or_else(|| OperationError::invalid("write the date like 2026-12-01"))
+}
+
+const fn wraps(counting: Counting) -> bool {
+    counting.last.is_some() && counting.reset.is_none()
+}
+
+/// Says which number is next, and when the counter starts again.
+fn counting_sentence(counter: &Counter, next: i64) -> String {
+    let first = counter.first;
+    let used_up = counter.limit.filter(|limit| next > *limit);
+    match (counter.counting.reset.zip(counter.day), counter.counting.last, used_up) {
+        (Some((reset, day)), _, used_up) => {
+            let (named, period) = (period_name(reset, day), reset.period());
+            let now = match used_up {
+                Some(_) => format!("No number is left for a job of {named}."),
+                None => format!("The next job of {named} gets the number {next}."),
+            };
+            format!("{now} The counter starts again at {first} each {period}.")
+        }
+        (None, Some(last), _) => {
+            format!("The next job gets the number {next}. After {last}, the counter starts again at {first}.")
+        }
+        (None, None, Some(limit)) => format!(
+            "The next job gets the number {next}, and fails, because only numbers up to {limit} fit. Allow more digits, or let the counter start again with `last` or `reset`."
+        ),
+        (None, None, None) => format!("The next job gets the number {next}."),
+    }
+}
+
+/// Such as `2026-12-01`, `December 2026` or `2026`.
+fn period_name(reset: Reset, day: Date) -> String {
+    match reset {
+        Reset::Daily => day.to_string(),
+        Reset::Monthly => format!("{} {}", day.month(), day.year()),
+        Reset::Yearly => day.year().to_string(),
+    }
+}
+
+fn too_low(tenant: Uuid, highest: &NumberedDelivery, counting: Counting) -> OperationError {
+    let otherwise = if wraps(counting) {
+        " If the counter has started again since, say so with `--started-again` (in the API, `started_again`)."
+    } else {
+        ""
+    };
     let text = format!(
-        "{} keeps its number, and no number is given twice. Nothing was recorded. State {}, or a higher one.",
+        "{} keeps its number, and no number is given twice. Nothing was recorded. State {}, or a higher one.{otherwise}",
         called(highest),
         highest.serial
     );

@@ -4,6 +4,7 @@
 
 mod access;
 mod check_digest;
+mod counting;
 mod endpoint;
 mod members;
 mod row_keys;
@@ -177,6 +178,7 @@ fn destination(
     let expected_files = one.expected_files(at)?;
     let keeping = one.rules.keeping().map_err(|(key, why)| at.fault(&["rules", key], why))?;
     let rows = row_keys::read(&one, shared.manifest, &mut rules, at)?;
+    let counting = one.rules.counting();
     let time_zone = one.time_zone.clone().map(String::from);
     let endpoint = endpoint::endpoint(&one, at, shared.directory)?;
     let access = access::access(&one, at, shared.directory)?;
@@ -198,6 +200,10 @@ fn destination(
     let mut settings = shared.manifest.options.clone();
     settings.extend(one.settings);
     members::apply(shared.manifest, &settings, &queries, &mut rules, at)?;
+    if let Some(serial) = rules.serial {
+        counting::check(serial.first, counting, shared.manifest, &settings)
+            .map_err(|why| at.fault(&["rules", "serial"], why))?;
+    }
     let version = DestinationVersion::of(shared, entry, &settings, &queries, rows)
         .map_err(|error| at.fault(&[], format!("its digest could not be computed: {error}")))?;
     // Only in these cases is it certain that every job runs the queries with its scope.
@@ -223,7 +229,7 @@ fn destination(
     let digests = digests(shared, &one.name, one.tenant, &endpoint, &settings, &queries, time_zone.as_deref())
         .map_err(|error| at.fault(&[], format!("its digest could not be computed: {error}")))?;
     Ok(DestinationEntry {
-        version: DestinationVersion { expected_files, keeping, ..version },
+        version: DestinationVersion { expected_files, keeping, counting, ..version },
         id: one.id,
         name: one.name,
         tenant: one.tenant,

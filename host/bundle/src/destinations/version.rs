@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use serde_json::Value;
+use waybill_rules::counting::Counting;
 use waybill_rules::expected::ExpectedFiles;
 use waybill_rules::job::facts::Sha256;
 use waybill_rules::keeping::KeepingRules;
@@ -46,6 +47,10 @@ pub struct DestinationVersion {
     pub keeping: KeepingRules,
     /// The queries that have a `row_key`.
     pub rows: RowRules,
+    /// When its counter of serial numbers starts again.
+    pub counting: Counting,
+    /// The smallest N of any `{serial:N}` in its settings and members.
+    pub serial_digits: Option<u8>,
     /// The digest of all builders that are files of the bundle, if members have builders of their own.
     pub builders_digest: Option<String>,
     /// The names of the members, as `partner.toml` writes them.
@@ -134,6 +139,8 @@ impl DestinationVersion {
             expected_files: None,
             keeping: KeepingRules::default(),
             rows,
+            counting: Counting::default(),
+            serial_digits: super::counting::serial_digits(manifest, settings),
         })
     }
 }

@@ -4,13 +4,14 @@ use std::collections::BTreeSet;
 use std::num::NonZeroU32;
 
 use serde::Deserialize;
+use waybill_rules::counting::{Counting, Reset};
 use waybill_rules::keeping::KeepingRules;
 use waybill_rules::policy::{DestinationRules, Rate, Serial, Window};
 use waybill_rules::schedule::Schedule;
 use waybill_rules::zone::Zone;
 
-/// The keys of [`DestinationRules`], of [`KeepingRules`] and for the record of rows. They are not flattened structs, because serde would then
-/// accept unknown keys.
+/// The keys of [`DestinationRules`], [`KeepingRules`] and [`Counting`], and those for the record of rows. They are not
+/// flattened structs, because serde would then accept unknown keys.
 #[derive(Default, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub(crate) struct WrittenRules {
@@ -22,7 +23,7 @@ pub(crate) struct WrittenRules {
     scope: Option<BTreeSet<String>>,
     files: Option<bool>,
     in_order: bool,
-    serial: Option<Serial>,
+    serial: Option<WrittenSerial>,
     keep_files: Option<String>,
     keep_clear_text: bool,
     approval: bool,
@@ -31,6 +32,14 @@ pub(crate) struct WrittenRules {
     // These two belong elsewhere, and are read only so that the message can say where.
     time_zone: Option<Zone>,
     schedules: Vec<Schedule>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct WrittenSerial {
+    first: u32,
+    last: Option<u32>,
+    reset: Option<Reset>,
 }
 
 #[derive(Default, PartialEq, Eq, Deserialize)]
@@ -52,10 +61,14 @@ impl WrittenRules {
             scope: self.scope.clone(),
             files: self.files,
             in_order: self.in_order,
-            serial: self.serial,
+            serial: self.serial.as_ref().map(|serial| Serial { first: serial.first }),
             time_zone: self.time_zone.clone(),
             schedules: self.schedules.clone(),
         }
+    }
+
+    pub fn counting(&self) -> Counting {
+        self.serial.as_ref().map(|serial| Counting { last: serial.last, reset: serial.reset }).unwrap_or_default()
     }
 
     /// An error has the key that is at fault, and the reason.

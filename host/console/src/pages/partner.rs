@@ -36,7 +36,11 @@ pub(super) async fn page(visit: &Visit<'_>, typed: &str) -> Result<Page> {
         visit.ask(ListJobs { destination: Some(id.clone()), limit: Limit(8), ..ListJobs::default() }).await?.items;
     let mut schedules = visit.ask(ListSchedules { runs: None }).await?;
     schedules.retain(|one| one.destination == summary.destination);
-    let counter = if profile.numbered { Some(visit.ask(ShowSerial { destination: id.clone() }).await?) } else { None };
+    let counter = if profile.numbered {
+        Some(visit.ask(ShowSerial { destination: id.clone(), date: None }).await?)
+    } else {
+        None
+    };
     let order = visit.ask(ShowStandingOrder { destination: id.clone() }).await?;
     let setup = tokio::time::timeout(SETUP_WITHIN, visit.ask(ShowSetup { destination: id.clone() })).await;
     let late =
@@ -200,6 +204,14 @@ fn files_to_edit(profile: &DestinationProfile, setup: Option<&DestinationSetup>)
 fn state_serial(counter: &SerialCounter) -> Form {
     Form::new::<StateSerial>("State the last number", json!({ "destination": counter.destination }))
         .required("last", "Last number", "The highest that may have reached them. State it again to mend a slip.")
+        .with(html! {
+            @if let Some(period) = &counter.period { label {
+                span { "Date" }
+                input name="date" type="date" value=[counter.date_to_state.as_ref().or(counter.date.as_ref())] required;
+                small { "The counter starts again each " (period) ". The number is the last of this date's " (period) "." }
+            } }
+            @if counter.wraps { label.check { input type="checkbox" name="started_again"; "The counter has started again since the latest number on record" } }
+        })
         .with(html! { @for open in &counter.in_doubt { label {
             span { "The open delivery " code { (open.delivery_key) } " has the number " (open.serial) }
             select name={ "jobs." (open.job) } {

@@ -22,7 +22,14 @@ impl JobRecord {
         }
         // The claim assigns the serial number, so the one that was read before it may be out of date.
         if self.conditions.order.is_some() {
-            inputs.serial = store::job_conditions(&self.pool, self.job).await.map_err(try_again)?.serial;
+            let claimed = store::order::claimed_number(&self.pool, self.job).await.map_err(try_again)?;
+            if let Some(day) = claimed.none_left_on {
+                let cause = format!(
+                    "no serial number is left for a job of {day}; allow more with `last` or {{serial:N}} and replace this job, or release it"
+                );
+                return Err(AttemptEnd::Failed { reason: FailureReason::BuildFailed, cause });
+            }
+            inputs.serial = claimed.serial;
         }
         if let Some(upload) = &self.conditions.upload {
             inputs.file = Some(self.uploads.fetch(&self.pool, upload, spool).await.map_err(|error| match error {

@@ -11,12 +11,13 @@ use waybill_store::owed::findings::{Acknowledgment, RecordedFinding};
 const CHECKS_OF_FILES: [&str; 4] = ["undelivered", "contradiction", "missing_file", "deadline_missed"];
 
 /// The checks whose findings end in a colon and a figure, which changes while the finding lasts.
-const CHECKS_WITH_A_FIGURE: [&str; 14] = [
+const CHECKS_WITH_A_FIGURE: [&str; 15] = [
     "unknown_outcomes",
     "needs_attention",
     "unserved",
     "oldest_queued",
     "swept_often",
+    "serial_runs_out",
     "query_changed",
     "dead_letters",
     "retries",

@@ -57,7 +57,8 @@ pub(super) fn steps(job: &Job, conditions: &Conditions, mut steps: Vec<Step>) ->
         let words = "Or let later jobs pass. It can then no longer be replaced. Its serial number, if it has one, goes to the next job, unless a file with it may have arrived.";
         steps.push(Step::new(Action::ReleaseTurn(job.into()), words));
     }
-    if let Some(ahead) = conditions.order.as_ref().and_then(|order| order.ahead.as_ref()) {
+    let in_order = conditions.order.as_ref().and_then(|order| order.ahead.as_ref());
+    if let Some(ahead) = in_order.or_else(|| conditions.name_wait.as_ref()?.ahead.as_ref()) {
         steps.insert(
             0,
             Step::new(Action::Explain(JobRef { tenant: job.tenant, id: ahead.job }), "See the job before it."),

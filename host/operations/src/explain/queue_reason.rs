@@ -50,7 +50,7 @@ pub(super) async fn ruled(pool: &Pool, job: &Job) -> Result<Option<String>, Stor
     let facts = read.policy_input(&rules);
     Ok(match policy::decide(&facts, &read.conditions) {
         Decision::Later {
-            code: "small_export" | "approval" | "in_set" | "in_order" | "serial_held" | "rows_held",
+            code: "small_export" | "approval" | "in_set" | "in_order" | "serial_held" | "rows_held" | "name_taken",
             sentence,
             ..
         } => Some(sentence),
@@ -58,7 +58,9 @@ pub(super) async fn ruled(pool: &Pool, job: &Job) -> Result<Option<String>, Stor
             let next = store::clock(pool).await? + after;
             Some(format!("{sentence} It is tried again soon after {}.", at(next)))
         }
-        Decision::Later { .. } | Decision::Allow | Decision::Reject(_) => broker_away(pool).await?,
+        Decision::Later { .. } | Decision::Allow | Decision::Reject(_) => {
+            broker_away(pool).await?.or_else(|| read.conditions.name_wait.as_ref()?.sentence())
+        }
     })
 }
 

@@ -203,7 +203,7 @@ fn consequence(id: Uuid, key: &str, overwrite_agreement: Option<&str>, file_adop
             "It overwrites the adopted file, or a file that we have delivered there since.".to_owned()
         }
         None => "It overwrites nothing: if a file that is not the original's has the final name, it ends as \
-                 Failed/FinalNameOccupied."
+                 Failed/FinalNameOccupied, unless that is our previous file under a reused name."
             .to_owned(),
     };
     format!(

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 use waybill_rules::job::model::Job;
 use waybill_rules::job::status::Status;
-use waybill_rules::policy::{self, Conditions, Decision, DestinationRules};
+use waybill_rules::policy::{self, Conditions, Decision, DestinationRules, NameWait};
 use waybill_store::{self as store, Circumstances, Pool, StoreError};
 
 use crate::words::{at, bounded, stopped};
@@ -87,6 +87,9 @@ impl Waits {
         if around.unreachable {
             return Ok(Some(Wait::passing("Its destination is unreachable, and is tried again.")));
         }
+        if let Some(sentence) = conditions.name_wait.as_ref().and_then(NameWait::sentence) {
+            return Ok(Some(Wait::passing(sentence)));
+        }
         if let Some(known) = self.rules.get(&job.destination) {
             return Ok(known.clone().map(Wait::passing));
         }
@@ -128,7 +131,10 @@ async fn in_set(pool: &Pool, job: &Job, conditions: &Conditions) -> Result<Optio
         Status::OutcomeUnknown => Wait::passing(says("may have arrived")),
         Status::Queued if file.kept.awaits_approval => Wait::for_a_person(says("needs an approval")),
         Status::Canceled | Status::Rejected | Status::Stopped => Wait::passing(says("will not leave")),
-        Status::Queued | Status::Running | Status::Delivering | Status::Completed => Wait::passing(says("is next")),
+        Status::Queued | Status::Running | Status::Delivering | Status::Completed => {
+            let why = conditions.name_wait.as_ref().and_then(NameWait::sentence).map(|why| format!(" {why}"));
+            Wait::passing(says("is next") + &why.unwrap_or_default())
+        }
     }))
 }
 

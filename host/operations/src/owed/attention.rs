@@ -18,7 +18,7 @@ use crate::error::OperationError;
 const MOST_OF_A_STATE: u16 = 50;
 
 /// The kinds of concerns, the most urgent first, each with its heading and what it means.
-pub const CONCERNS: [(&str, &str, &str); 10] = [
+pub const CONCERNS: [(&str, &str, &str); 11] = [
     ("unknown_outcomes", "Outcome unknown", "The partner may or may not have this file."),
     ("unclear_answer", "Unclear answer", "This file of the partner counts for no delivery. It may be a refusal."),
     ("needs_attention", "Needs attention", "Its jobs wait until somebody fixes it."),
@@ -28,6 +28,7 @@ pub const CONCERNS: [(&str, &str, &str); 10] = [
     ("serial_held", "Numbers wait", "After the restore, somebody must state the last one."),
     ("standing_order_held", "Order waits", "After the restore, somebody must give it again."),
     ("unknown_file", "Unknown file", "It blocks every delivery until it is adopted or removed."),
+    ("name_taken", "Name is taken", "It has waited for over an hour for the partner to take our previous file."),
     ("schedule_stuck", "Schedule waits", "A run got no job."),
 ];
 

@@ -39,8 +39,13 @@ impl Trial {
     pub async fn read(pool: &Pool, destination: &Destination, request: TrialRequest) -> Result<Self, OperationError> {
         let states = store::schedules::list(pool, Some(destination.tenant)).await?;
         let trial = Self::new(destination, &states, store::clock(pool).await?, request)?;
-        let counter = store::order::counter(pool, destination.id).await?;
-        Ok(Self { serial: trial.serial.map(|first| counter.map_or(first, |counter| counter.next)), ..trial })
+        let counter = store::order::counter(pool, destination.id, None, Some(trial.at)).await?;
+        let (Some(_), Some(counter)) = (trial.serial, counter) else { return Ok(trial) };
+        if counter.next.is_none() {
+            let text = "No serial number is left for a job of that date. Allow more with `last` or `{serial:N}`.";
+            return Err(OperationError::conflict("NoNumberLeft", Message::new(text)));
+        }
+        Ok(Self { serial: counter.next, ..trial })
     }
 
     /// A schedule that is not among the `states` counts as one that is added now.

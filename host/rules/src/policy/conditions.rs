@@ -1,23 +1,19 @@
-//! What applies to a job besides the terms in its row: its times, its file, its size, its approval, its set and its place in the order.
+//! What applies to a job besides the terms in its row: its times, its file, its size, its approval, its set, its place in the
+//! order and its wait for a name.
 
 use std::time::Duration;
 
 use serde::Deserialize;
 use time::OffsetDateTime;
-use uuid::Uuid;
 
 use super::evaluate::{Decision, PolicyInput, Rejection, evaluate};
+use super::name_wait::{JobAhead, NEXT_IN_LINE, NameWait, UNTIL_WOKEN};
 use crate::export_size::SmallExport;
 use crate::file_set::{FileSet, Turn};
 use crate::job::facts::Sha256;
-use crate::job::status::Status;
 use crate::keeping::{FirstDelivery, KeepingRules, KeptFile, Resend, Upload};
 use crate::rows::RowConditions;
 use crate::zone::Zone;
-
-/// Whatever ends such a wait also wakes the job, so these delays are only a fallback.
-const NEXT_IN_LINE: Duration = Duration::from_secs(30);
-const UNTIL_WOKEN: Duration = Duration::from_mins(10);
 
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 pub struct Conditions {
@@ -52,6 +48,8 @@ pub struct Conditions {
     /// It is empty unless a query of the destination has a `row_key`.
     #[serde(default)]
     pub keyed: RowConditions,
+    /// Only a queued job has one. For the job of a set, it is that of the file whose turn it is.
+    pub name_wait: Option<NameWait>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
@@ -62,17 +60,11 @@ pub struct Order {
     pub ahead: Option<JobAhead>,
 }
 
-#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
-pub struct JobAhead {
-    pub job: Uuid,
-    pub delivery_key: String,
-    pub status: Status,
-}
-
 /// Policy's whole decision about a queued job.
 pub fn decide(facts: &PolicyInput<'_>, conditions: &Conditions) -> Decision {
     if let Some(sentence) = conditions.too_late() {
-        return Decision::Reject(Rejection { code: "too_late", sentence });
+        let waited = conditions.name_wait.as_ref().map(|wait| format!(" It was waiting for the name {:?}.", wait.name));
+        return Decision::Reject(Rejection { code: "too_late", sentence: sentence + &waited.unwrap_or_default() });
     }
     let mut decision = match evaluate(facts) {
         rejection @ Decision::Reject(_) => rejection,
@@ -139,7 +131,11 @@ impl Conditions {
             (Turn::Never(sentence), _) => Some(Decision::Reject(Rejection { code: "set_incomplete", sentence })),
             (_, Some(kept)) => Some(later("approval", kept.approval_sentence())),
             (Turn::After(file), None) => {
-                Some(later("in_set", format!("It waits until {} is delivered.", file.kept.name)))
+                let why = self.name_wait.as_ref().and_then(NameWait::sentence).map(|why| format!(" {why}"));
+                Some(later(
+                    "in_set",
+                    format!("It waits until {} is delivered.{}", file.kept.name, why.unwrap_or_default()),
+                ))
             }
             (Turn::Now, None) => None,
         }
@@ -178,11 +174,14 @@ impl Conditions {
         if let Some(decision) = self.obstacle_of_kept_file() {
             return Some(decision);
         }
+        self.obstacle_of_order().or_else(|| self.name_wait.as_ref()?.obstacle(self.now))
+    }
+
+    fn obstacle_of_order(&self) -> Option<Decision> {
         let order = self.order.as_ref()?;
-        if let Some(JobAhead { job, delivery_key, status }) = &order.ahead {
-            let after = if *status == Status::Queued { UNTIL_WOKEN } else { NEXT_IN_LINE };
+        if let Some(ahead @ JobAhead { job, delivery_key, status }) = &order.ahead {
             return Some(Decision::Later {
-                after,
+                after: ahead.delay(),
                 code: "in_order",
                 sentence: format!("It waits for the job before it, {job} (key {delivery_key}), which is {status}."),
             });

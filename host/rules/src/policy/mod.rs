@@ -12,6 +12,7 @@ mod conditions;
 mod delay;
 mod evaluate;
 mod files;
+mod name_wait;
 mod rules;
 
 pub use crate::keeping::Upload;
@@ -19,4 +20,5 @@ pub use conditions::{Conditions, decide};
 pub use delay::{growing_delay, with_jitter};
 pub use evaluate::{Clock, Decision, DestinationFacts, Load, Pause, PolicyInput, Rejection, State, evaluate, is_probe};
 pub use files::FileTerms;
+pub use name_wait::{NameWait, UntakenFile};
 pub use rules::{DestinationRules, Rate, RulesError, Serial, TimeOfDay, Weekday, Window};

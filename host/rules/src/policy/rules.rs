@@ -156,12 +156,13 @@ impl Weekday {
 }
 
 impl DestinationRules {
-    /// Reads the rules as the database stores them, which is together with those for kept files and rows.
+    /// Reads the rules as the database stores them, which is together with those for kept files, rows and counting.
     pub fn from_stored(stored: &serde_json::Value) -> serde_json::Result<Self> {
         let mut stored = stored.clone();
         if let Some(table) = stored.as_object_mut() {
             table.remove("keeping");
             table.remove("rows");
+            table.remove("counting");
         }
         serde_json::from_value(stored)
     }

@@ -32,7 +32,7 @@ pub async fn circumstances_of(pool: &Pool, jobs: &[Uuid]) -> Result<Vec<Circumst
         r#"-- store::circumstances_of
            SELECT job.id AS job, destination.name AS destination_name, destination.enabled, destination.attention_why AS attention,
                   destination.pause_failures > 0 AS "unreachable!", destination.rules,
-                  CASE WHEN job.status = 'Queued' THEN job_conditions(job) END AS "conditions: Json<Conditions>",
+                  CASE WHEN job.status = 'Queued' THEN job_conditions(job) || name_wait_conditions(job) END AS "conditions: Json<Conditions>",
                   job.status = 'Queued' AND coalesce(
                       (SELECT awaits_query_approval(bound) FROM scheduled_jobs AS bound WHERE bound.job_id = job.id),
                       false) AS "query_changed!"

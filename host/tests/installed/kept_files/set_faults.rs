@@ -201,3 +201,25 @@ async fn a_part_that_is_no_longer_needed_does_not_stay_behind_unnoticed() -> any
     assert_eq!([acme.publishes("part-1"), acme.publishes("done")], [3, 3]);
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_set_that_may_overwrite_nothing_waits_until_all_of_the_last_one_is_taken() -> anyhow::Result<()> {
+    let acme = with_table(&[KEEPS, "names_reused = true"], "").await?;
+    set_members(
+        &acme,
+        "[[member]]\nname = 'part-{part}.csv'\nquery = 'rows'\nsplit = { rows = 1 }\n[[member]]\nname = 'done.csv'\nlist = {}",
+    );
+    add_row(&acme);
+    let _host = acme.host().await?;
+    acme.delivered("two").await?;
+    acme.ok("psql $DB -c 'DELETE FROM source.rows WHERE n = 2'");
+    let one = acme.create("one");
+    for name in ["done.csv", "part-2.csv", "part-1.csv"] {
+        acme.until("waybill job list --json", &format!("\\\"{name}\\\"")).await?.says(0, &["once they have taken"]);
+        assert_eq!(acme.publishes("part-1"), 1);
+        assert!(acme.server.collect(&format!("/{name}")));
+    }
+    acme.becomes(&one, "Completed").await?;
+    assert_eq!(["part-1", "part-2", "done"].map(|name| acme.publishes(name)), [2, 1, 2]);
+    Ok(())
+}

@@ -2,9 +2,11 @@
 
 mod acknowledgments;
 mod adoption;
+mod counters;
 mod destination_rules;
 mod evidence;
 mod names;
 mod order;
 mod replacements;
 mod standing_orders;
+mod taken_names;

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use uuid::Uuid;
 use waybill_bundle::{BundleFault, Manifest};
-use waybill_bundle::{Member, TextTemplate};
 use waybill_plugin::{Bundle, Destination};
+use waybill_rules::counting::Counting;
 use waybill_rules::job::status::Role;
 use waybill_rules::keeping::KeepingRules;
 use waybill_store::{JoinOutcome, JoinedDestination, Pool, PresentedVersion, StoreError};
@@ -13,7 +13,8 @@ use waybill_store::{JoinOutcome, JoinedDestination, Pool, PresentedVersion, Stor
 /// Converts a destination into the values of its row.
 pub(super) fn destination_row(bundle: &Bundle, destination: &Destination) -> serde_json::Result<JoinedDestination> {
     let mut manifest = serde_json::to_value(&bundle.manifest)?;
-    if let Some((members, digits)) = manifest.as_object_mut().zip(serial_digits(bundle, destination)) {
+    // With the digits on record, the database and a host without the bundle know which numbers fit.
+    if let Some((members, digits)) = manifest.as_object_mut().zip(destination.version().serial_digits) {
         members.insert("serial_digits".to_owned(), digits.into());
     }
     let (mut rules, keeping) = (serde_json::to_value(&destination.rules)?, destination.version().keeping);
@@ -23,6 +24,10 @@ pub(super) fn destination_row(bundle: &Bundle, destination: &Destination) -> ser
     let rows = &destination.version().rows;
     if let Some(rules) = rules.as_object_mut().filter(|_| !rows.queries.is_empty()) {
         rules.insert("rows".to_owned(), serde_json::to_value(rows)?);
+    }
+    let counting = destination.version().counting;
+    if let Some(rules) = rules.as_object_mut().filter(|_| counting != Counting::default()) {
+        rules.insert("counting".to_owned(), serde_json::to_value(counting)?);
     }
     Ok(JoinedDestination {
         id: destination.id,
@@ -36,15 +41,6 @@ pub(super) fn destination_row(bundle: &Bundle, destination: &Destination) -> ser
         digests: serde_json::to_value(destination.revision_digests(&bundle.manifest))?,
         endpoint: destination.name_space(),
     })
-}
-
-/// Returns the smallest N of any `{serial:N}` in the destination's settings and members. It is stored with the manifest, so that a
-/// host without the bundle can refuse a number that would fail every job.
-fn serial_digits(bundle: &Bundle, destination: &Destination) -> Option<u8> {
-    let of_members = bundle.manifest.members().iter().flat_map(Member::templates).map(TextTemplate::as_str);
-    let texts = destination.settings.iter().map(|(_, value)| value.as_str()).chain(of_members);
-    let placeholders = texts.flat_map(|text| text.split("{serial:").skip(1));
-    placeholders.filter_map(|rest| rest.split_once('}')?.0.parse().ok()).min()
 }
 
 /// Writes the destinations. A host without a worker may not write them, and only works out what the result would be.

@@ -6,7 +6,7 @@ use waybill_tests::{InProcessHost, Plan, SmallDisk, wait};
 
 use super::{Outbox, names};
 use crate::directories_and_buckets::Place as _;
-use crate::directories_and_buckets::place::{DELIVERED, NOT_DELIVERED, OCCUPIED, handed_back, stands};
+use crate::directories_and_buckets::place::{DELIVERED, NOT_DELIVERED, handed_back, stands};
 
 #[tokio::test]
 async fn rpl_07_the_file_of_last_week_in_a_directory_is_replaced_in_one_step_by_agreement() -> anyhow::Result<()> {
@@ -25,9 +25,10 @@ async fn rpl_07_the_file_of_last_week_in_a_directory_is_replaced_in_one_step_by_
             .bind(TENANT)
             .execute(&outbox.host.admin)
             .await?;
-        let second = outbox.host.until_ended(outbox.host.create().await?).await?;
-        let now = std::fs::read(outbox.place.file("weekly.csv"))?;
+        let second = outbox.host.create().await?;
         if replaced {
+            let second = outbox.host.until_ended(second).await?;
+            let now = std::fs::read(outbox.place.file("weekly.csv"))?;
             assert_eq!(stands(&second), DELIVERED);
             assert_eq!(
                 outbox.published(second.id).await?,
@@ -36,7 +37,8 @@ async fn rpl_07_the_file_of_last_week_in_a_directory_is_replaced_in_one_step_by_
             );
             assert_eq!(now.len(), before.len() + "1000,New,new@example.com\r\n".len());
         } else {
-            assert_eq!((stands(&second), now), (OCCUPIED, before));
+            outbox.host.until_it_waits_for_its_name(second).await?;
+            assert_eq!(std::fs::read(outbox.place.file("weekly.csv"))?, before);
         }
         assert_eq!(outbox.place.names()?, ["weekly.csv"]);
     }

@@ -122,7 +122,7 @@ impl FileOptions {
         }
         contract.names_reused = true;
         let question =
-            "Where is it agreed that a file may replace our previous one? (Enter if nowhere: its job then fails)";
+            "Where is it agreed that a file may replace our previous one? (Enter if nowhere: its job then waits)";
         prompt.fill(&mut contract.overwrites_last, question, any_text)
     }
 
