@@ -3880,10 +3880,11 @@ BEGIN
     RETURN NEW;
 END $$;
 
--- True if the second definition of a schedule has no run that the first one lacks.
+-- True if the second definition of a schedule has no run that the first one lacks. A run that other days off move
+-- elsewhere is still the same run, so it is made up for if its new time has passed.
 CREATE FUNCTION public.has_same_times(before jsonb, after jsonb) RETURNS boolean
     LANGUAGE sql IMMUTABLE
-    RETURN COALESCE(((((before -> 'cron'::text) = (after -> 'cron'::text)) AND ((before -> 'time_zone'::text) = (after -> 'time_zone'::text))) AND ((after -> 'days_off'::text) @> (before -> 'days_off'::text))), false);
+    RETURN COALESCE((((before -> 'cron'::text) = (after -> 'cron'::text)) AND ((before -> 'time_zone'::text) = (after -> 'time_zone'::text)) AND (COALESCE((before ->> 'on_day_off'::text), 'skip'::text) = COALESCE((after ->> 'on_day_off'::text), 'skip'::text)) AND (((after ->> 'on_day_off'::text) = ANY (ARRAY['before'::text, 'after'::text])) OR (((after -> 'days_off'::text) @> (before -> 'days_off'::text)) AND (((after ->> 'on_day_off'::text) = 'run'::text) OR (COALESCE((after #> '{calendar,days_off}'::text[]), '[]'::jsonb) @> COALESCE((before #> '{calendar,days_off}'::text[]), '[]'::jsonb)))))), false);
 
 -- The last number that a period has used, or nulls.
 CREATE FUNCTION public.highest_serial(destination uuid, days date[], OUT in_round integer, OUT number bigint) RETURNS record

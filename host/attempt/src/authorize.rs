@@ -39,7 +39,7 @@ pub(super) async fn run(
     ready: ReadyFile,
 ) -> Result<PreparedDelivery, AttemptEnd> {
     let ReadyFile { file, name, handed, .. } = ready;
-    let name = file_names::final_name(context, name).await?;
+    let name = file_names::final_name(context, record, name).await?;
     let expected = FileFacts { name, bytes: file.bytes(), sha256: file.sha256() };
     let names = Arc::new(file_names::mint(context, &expected.name)?);
     let location = file_names::locate(context, session, &expected.name)?;

@@ -85,7 +85,7 @@ async fn admit_and_keep(
     if may_keep || built.files.iter().any(|one| one.member.is_some()) {
         // A name that cannot be used fails the job now, before a person approves it or the first file of a set leaves.
         for one in &mut built.files {
-            let name = file_names::final_name(context, one.name.take()).await?;
+            let name = file_names::final_name(context, record, one.name.take()).await?;
             one.name = Some(file_names::mint(context, &name)?.final_name);
         }
         // A set of one file leaves in this attempt. A larger one is checked by the attempt that sends its first file.

@@ -3,15 +3,28 @@
 use waybill_remote::{Names, Session};
 use waybill_rules::job::portable_name;
 use waybill_rules::job::status::FailureReason;
+use waybill_rules::name_values;
 
 use super::context::AttemptContext;
 use super::early_end::{call_failed, failed};
-use super::record::{AttemptEnd, FinalNameLocation};
+use super::record::{AttemptEnd, AttemptRecord, FinalNameLocation};
 
 /// Asks the destination plugin for the name, unless the file has one already.
-pub(super) async fn final_name(context: &AttemptContext, known: Option<String>) -> Result<String, AttemptEnd> {
+pub(super) async fn final_name(
+    context: &AttemptContext,
+    record: &dyn AttemptRecord,
+    known: Option<String>,
+) -> Result<String, AttemptEnd> {
     if let Some(name) = known {
         return Ok(name);
+    }
+    // Under another name, a replacement would not find an earlier file of its key, and the partner could get both.
+    let may_differ = |(setting, text): &(String, String)| setting == "name" && name_values::may_change(text);
+    if context.job.replacement.is_some() && context.destination.settings.iter().any(may_differ) {
+        let earlier = record.earlier_arrivals(false).await?;
+        if let Some(file) = earlier.into_iter().find_map(|attempt| attempt.expected) {
+            return Ok(file.name);
+        }
     }
     let name = context.bundle.final_name(&context.destination, &context.job, context.stop.token()).await;
     name.map_err(|error| call_failed(context, "naming", error))

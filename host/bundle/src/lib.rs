@@ -14,6 +14,7 @@ mod read;
 mod text_template;
 
 pub use conflicts::{BundleIdentity, check_conflicts};
+pub use destinations::calendar::{WrittenCalendar, calendar_file_names};
 pub use destinations::version::SINGLE_QUERY_BUILDERS;
 pub use destinations::version::{BundleFacts, DestinationVersion};
 pub use destinations::written::SigningKey;

@@ -4,11 +4,12 @@
 //! itself.
 
 use serde::Serialize;
-use time::OffsetDateTime;
+use waybill_rules::name_values;
+use waybill_rules::placeholders::{Placeholder, PlaceholderValues};
 use waybill_rules::zone::Zone;
 
-/// The placeholders that every template knows.
-const OF_THE_JOB: [&str; 5] = ["key", "tenant", "date", "time", "serial"];
+/// The placeholders that every template knows, besides those for times and parameters.
+const OF_THE_JOB: [&str; 3] = ["key", "tenant", "serial"];
 /// The placeholders that can be written with a number of digits.
 const NUMBERS: [&str; 5] = ["serial", "part", "rows", "bytes", "files"];
 
@@ -22,8 +23,8 @@ pub struct TextTemplate {
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Piece {
     Text(String),
-    /// The job's time in this format.
-    Time(String),
+    /// A time or a parameter of the job.
+    OfJob(Placeholder),
     Value {
         name: String,
         digits: Option<u8>,
@@ -36,19 +37,19 @@ pub struct JobValues {
     pub key: String,
     pub tenant: uuid::Uuid,
     pub serial: Option<i64>,
-    pub created_at: OffsetDateTime,
-    pub zone: Zone,
+    pub times_and_parameters: PlaceholderValues,
 }
 
 impl JobValues {
-    /// A job that stands for all in the checks of a manifest.
-    pub fn sample(key: &str) -> Self {
+    /// A job that stands for all in the checks of a manifest. It has the parameters that the template needs.
+    fn sample(key: &str, template: &TextTemplate) -> Self {
+        let (at, scope) =
+            (time::macros::datetime!(2026-03-02 08:15:00 UTC), name_values::sample_scope([template.as_str()]));
         Self {
             key: key.to_owned(),
             tenant: uuid::Uuid::nil(),
             serial: Some(1),
-            created_at: time::macros::datetime!(2026-03-02 08:15:00 UTC),
-            zone: Zone::default(),
+            times_and_parameters: name_values::of_job(at, &Zone::default(), &scope, None),
         }
     }
 }
@@ -83,26 +84,36 @@ impl TextTemplate {
 
     /// True if two deliveries can get different texts.
     pub(crate) fn depends_on_the_delivery(&self) -> bool {
-        self.has("key") || self.has("serial") || self.pieces.iter().any(|piece| matches!(piece, Piece::Time(_)))
+        self.has("key") || self.has("serial") || self.pieces.iter().any(|piece| matches!(piece, Piece::OfJob(_)))
     }
 
     /// The text as a name pattern, with `*` for each placeholder other than `{key}`.
     pub(crate) fn with_stars(&self) -> String {
+        let job = JobValues::sample("", self);
         let starred = |piece: &Piece| match piece {
             Piece::Text(text) => text.clone(),
-            Piece::Time(format) => format.split('/').map(|_| "*").collect::<Vec<_>>().join("/"),
+            Piece::OfJob(placeholder) => {
+                // Only a format can have folders, and it has the same number for every job.
+                let sample = placeholder.fill(&job.times_and_parameters).unwrap_or_default();
+                sample.split('/').map(|_| "*").collect::<Vec<_>>().join("/")
+            }
             Piece::Value { name, .. } => if name == "key" { "{key}" } else { "*" }.to_owned(),
         };
         self.pieces.iter().map(starred).collect()
     }
 
-    /// Fails if a number is longer than its placeholder allows, or the job has no serial number.
+    /// The text for a job with this key, which stands for all jobs in the checks of a manifest.
+    pub(crate) fn sample(&self, key: &str, own: &[(&str, String)]) -> Result<String, String> {
+        self.fill(&JobValues::sample(key, self), own)
+    }
+
+    /// Fails if a number is longer than its placeholder allows, or the job lacks a value or has one that cannot be used.
     pub fn fill(&self, job: &JobValues, own: &[(&str, String)]) -> Result<String, String> {
         let mut text = String::new();
         for piece in &self.pieces {
             match piece {
                 Piece::Text(plain) => text += plain,
-                Piece::Time(format) => text += &job.zone.at(job.created_at).strftime(format).to_string(),
+                Piece::OfJob(placeholder) => text += &placeholder.fill(&job.times_and_parameters)?,
                 Piece::Value { name, digits } => {
                     let value = match name.as_str() {
                         "key" => Some(job.key.clone()),
@@ -132,27 +143,22 @@ impl From<TextTemplate> for String {
 
 impl Piece {
     fn placeholder(written: &str, own: &[&str]) -> Result<Self, String> {
+        if let Some(placeholder) = Placeholder::parse(written) {
+            return placeholder.map(Self::OfJob);
+        }
         let (name, format) = written.split_once(':').map_or((written, None), |(name, format)| (name, Some(format)));
         let known = [own, &OF_THE_JOB].concat();
         let digits = match (name, format) {
-            ("date", None) => return Ok(Self::Time("%Y%m%d".to_owned())),
-            ("time", None) => return Ok(Self::Time("%H%M%S".to_owned())),
-            ("date" | "time", Some(format)) if is_time_format(format) => return Ok(Self::Time(format.to_owned())),
-            ("date" | "time", Some(_)) => {
-                return Err(format!("write the format of {{{written}}} with %Y, %y, %m, %d, %j, %H, %M and %S"));
-            }
             (_, None) if known.contains(&name) => None,
             (_, Some(digits)) if known.contains(&name) && NUMBERS.contains(&name) => Some(
                 (digits.parse().ok().filter(|digits| *digits > 0))
                     .ok_or_else(|| format!("write the number of digits, as in {{{name}:6}}"))?,
             ),
-            _ => return Err(format!("there is no placeholder {{{written}}}; known are {{{}}}", known.join("}, {"))),
+            _ => {
+                let known = [known.as_slice(), &Placeholder::NAMES].concat().join("}, {");
+                return Err(format!("there is no placeholder {{{written}}}; known are {{{known}}}"));
+            }
         };
         Ok(Self::Value { name: name.to_owned(), digits })
     }
-}
-
-fn is_time_format(format: &str) -> bool {
-    let is_code = |rest: &str| rest.starts_with(['Y', 'y', 'm', 'd', 'j', 'H', 'M', 'S']);
-    format.contains('%') && format.replace("%%", "").split('%').skip(1).all(is_code)
 }

@@ -130,8 +130,13 @@ pub async fn read(pool: &Pool, tenant: Uuid, typed: &str) -> Result<DestinationP
         keeping: Keeping::of(&terms.rules)?,
         numbered: rules.serial.is_some(),
         expected: store::owed::expected_files::of_destination(pool, id).await?.map(|expected| {
+            let days_off =
+                expected.times().rule_for_days_off().map(|rule| format!(" ({})", rule.in_words())).unwrap_or_default();
             let (cron, zone) = (expected.cron, expected.time_zone.unwrap_or_default());
-            format!("Another program creates its jobs. A file is due by the times of `{cron}` in {}.", zone.name())
+            format!(
+                "Another program creates its jobs. A file is due by the times of `{cron}` in {}{days_off}.",
+                zone.name()
+            )
         }),
     })
 }

@@ -19,10 +19,8 @@ pub(crate) fn require_parameters(scope: &Value, required: &[String], typed: &[St
     let given = scope.as_object().into_iter().flat_map(|scope| scope.keys());
     let unused: Vec<&str> = given.filter(|name| !required.contains(name)).map(String::as_str).collect();
     let unused = if unused.is_empty() { String::new() } else { format!(", and does not use {}", unused.join(" or ")) };
-    let text = format!(
-        "The destination's query needs {what} {}{unused}. Nothing was done. Give {them} with ",
-        missing.join(", ")
-    );
+    let text =
+        format!("The destination needs {what} {}{unused}. Nothing was done. Give {them} with ", missing.join(", "));
     let message = Message::new(text).input(Input::Scope).text(format!(", as in {first}=VALUE."));
     Err(OperationError::conflict("ParameterMissing", message).with("parameters", missing))
 }

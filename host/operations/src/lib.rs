@@ -13,7 +13,6 @@ pub mod bundles;
 pub mod command_line;
 pub mod csv;
 pub mod database;
-mod dated_name;
 pub mod destination_profile;
 pub mod destinations;
 pub mod doctor;
@@ -34,6 +33,5 @@ mod unserved;
 pub mod words;
 
 pub use action::{Action, Input, JobRef, Outcome};
-pub use dated_name::dated_name;
 pub use error::{OperationError, Refusal, RefusalKind};
 pub use message::{Message, Segment};

@@ -434,6 +434,10 @@ pub(crate) fn plugin_job(destination: &Destination, job: &ClaimedJob) -> Result<
     let extra = [
         ("local-time", Some(local)),
         ("serial", destination.inputs.serial.map(|serial| serial.to_string())),
+        (
+            "days-off",
+            destination.version().calendar.as_ref().map(|one| one.days_off.days_off().collect::<Vec<_>>().join(" ")),
+        ),
         ("part", destination.part.map(|part| part.to_string())),
     ];
     let extra = extra

@@ -113,7 +113,7 @@ impl CaseRunner {
         let mut destination =
             self.bundle.rehearsed_at(endpoint, &self.case.settings, rows, meter).with_file(self.case.file.clone());
         destination.rules.time_zone.clone_from(&self.case.time_zone);
-        destination.for_job(self.case.inputs.clone())
+        destination.with_calendar(self.case.calendar.clone()).for_job(self.case.inputs.clone())
     }
 
     /// The file of the set that has this name, if the case is about a set.

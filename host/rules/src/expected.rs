@@ -4,7 +4,8 @@ use serde::{Deserialize, Serialize};
 use time::OffsetDateTime;
 use uuid::Uuid;
 
-use crate::schedule::{DayOff, Missed, Schedule, duration, one_pattern_or_a_list};
+use crate::calendar::{DestinationCalendar, OnDayOff};
+use crate::schedule::{DayOff, Schedule, duration, one_pattern_or_a_list};
 use crate::zone::Zone;
 
 /// `[destination.expected]`.
@@ -17,6 +18,11 @@ pub struct ExpectedFiles {
     pub time_zone: Option<Zone>,
     #[serde(default)]
     pub days_off: Vec<DayOff>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub on_day_off: Option<OnDayOff>,
+    /// A copy of the destination's calendar, so that the stored definition alone says when files are due.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub calendar: Option<DestinationCalendar>,
     /// How long before a due time a job counts for it.
     pub window: Option<String>,
 }
@@ -54,11 +60,9 @@ impl ExpectedFiles {
             cron: self.cron.clone(),
             time_zone: self.time_zone.clone(),
             days_off: self.days_off.clone(),
-            missed: Missed::Each,
-            key: None,
-            scope: std::collections::BTreeMap::new(),
-            deadline: None,
-            not_after: None,
+            on_day_off: self.on_day_off,
+            calendar: self.calendar.clone(),
+            ..Schedule::default()
         }
     }
 }

@@ -2,13 +2,20 @@
 
 pub mod access;
 pub mod counting;
+pub mod calendar;
+pub mod calendar_file;
 pub mod expected;
 pub mod export_size;
 pub mod file_set;
 pub mod job;
 pub mod keeping;
+pub mod name_values;
+// A new bundle gets a copy of the plugins' library, which therefore cannot depend on a crate of the host.
+#[path = "../../../plugins/sdk/src/placeholders/mod.rs"]
+pub mod placeholders;
 pub mod policy;
 pub mod rows;
+mod run_times;
 pub mod schedule;
 pub mod schedule_warnings;
 pub mod shown;

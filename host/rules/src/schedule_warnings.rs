@@ -4,6 +4,8 @@
 use time::{Duration, OffsetDateTime};
 use uuid::Uuid;
 
+use crate::calendar::OnDayOff;
+use crate::expected::ExpectedFiles;
 use crate::schedule::{PERIOD, Schedule};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -19,10 +21,21 @@ pub fn warnings(schedules: &[Schedule], parameters: &[String], now: OffsetDateTi
     let mut all = Vec::new();
     for (index, schedule) in schedules.iter().enumerate() {
         all.extend(schedules.iter().take(index).filter_map(|earlier| overlap(earlier, schedule, parameters)));
-        let own = day_or_weekday(schedule).into_iter().chain(repeated_key(schedule, now));
+        let subject = format!("the schedule {}", schedule.name);
+        let own = about_times(&subject, schedule, now).chain(repeated_key(schedule, now));
         all.extend(own.map(|text| Warning { sends_rows_twice: false, text }));
     }
     all
+}
+
+/// The warnings about the times at which files are expected.
+pub fn of_expected_files(expected: &ExpectedFiles, now: OffsetDateTime) -> Vec<String> {
+    about_times("[destination.expected]", &expected.times(), now).collect()
+}
+
+fn about_times(subject: &str, schedule: &Schedule, now: OffsetDateTime) -> impl Iterator<Item = String> {
+    let all = [day_or_weekday(schedule), numbered_as_in_quartz(schedule), dropped_run(schedule, now)];
+    all.into_iter().flatten().map(move |what| format!("{subject} {what}"))
 }
 
 /// Each schedule's periods cover all time, so two schedules overlap whatever their times are, unless their scopes differ.
@@ -45,17 +58,46 @@ fn overlap(one: &Schedule, other: &Schedule, parameters: &[String]) -> Option<Wa
     })
 }
 
+/// Each pattern with its fields for the day and the weekday.
+fn day_fields(schedule: &Schedule) -> impl Iterator<Item = (&str, &str, &str)> {
+    schedule.patterns().filter_map(|pattern| match pattern.split_whitespace().collect::<Vec<_>>()[..] {
+        [_, _, day, _, weekday] | [_, _, _, day, _, weekday] | [_, _, _, day, _, weekday, _] => {
+            Some((pattern, day, weekday))
+        }
+        _ => None,
+    })
+}
+
 fn day_or_weekday(schedule: &Schedule) -> Option<String> {
     let is_restricted = |field: &str| !matches!(field.split(',').next(), Some("*" | "?"));
-    let pattern = schedule.patterns().find(|pattern| match pattern.split_whitespace().collect::<Vec<_>>()[..] {
-        [_, _, day, _, weekday] | [_, _, _, day, _, weekday] | [_, _, _, day, _, weekday, _] => {
-            is_restricted(day) && is_restricted(weekday) && !weekday.starts_with('+')
-        }
-        _ => false,
-    })?;
+    let (pattern, ..) = day_fields(schedule)
+        .find(|(_, day, weekday)| is_restricted(day) && is_restricted(weekday) && !weekday.starts_with('+'))?;
     Some(format!(
-        "the schedule {} has both a day and a weekday in {pattern:?}, and runs when either matches; write +MON to require both, MON#1 for a month's first Monday, LW for its last weekday, or a list of two patterns if either is meant",
-        schedule.name
+        "has both a day and a weekday in {pattern:?}, and runs when either matches; write +MON to require both, MON#1 for a month's first Monday, LW for its last weekday, or a list of two patterns if either is meant"
+    ))
+}
+
+/// A `?` shows that the pattern comes from Quartz or AWS, where Sunday is 1.
+fn numbered_as_in_quartz(schedule: &Schedule) -> Option<String> {
+    let is_numbered = |field: &str| field.split(',').any(|part| part.starts_with(|first: char| first.is_ascii_digit()));
+    let (pattern, ..) = day_fields(schedule).find(|(_, day, weekday)| *day == "?" && is_numbered(weekday))?;
+    Some(format!(
+        "has a weekday's number in {pattern:?}, where 1 is Monday, while in Quartz and AWS 1 is Sunday; write the names, such as MON-FRI"
+    ))
+}
+
+/// A monthly file is seldom meant to be left out because of a day off.
+fn dropped_run(schedule: &Schedule, now: OffsetDateTime) -> Option<String> {
+    if schedule.on_day_off.is_some() || schedule.rule_for_days_off() != Some(OnDayOff::Skip) {
+        return None;
+    }
+    let (times, every_day) =
+        (schedule.run_times().ok()?, Schedule { days_off: Vec::new(), calendar: None, ..schedule.clone() });
+    let runs: Vec<_> = every_day.after(now).take(13).collect();
+    let mut rare = runs.iter().zip(runs.iter().skip(1)).filter(|(run, next)| (**next - **run).whole_days() >= 27);
+    let day = rare.find_map(|(run, _)| Some(times.zone.at(*run).date()).filter(|day| !times.works_on(*day)))?;
+    Some(format!(
+        "has no run on {day}, which is a day off; set `on_day_off` to \"before\" or \"after\" to move it to a working day, or to \"skip\" if this is meant"
     ))
 }
 
@@ -102,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_key_that_repeats_and_a_day_beside_a_weekday_are_warned_of() {
+    fn only_keys_and_patterns_that_are_seldom_meant_are_warned_of() {
         for (text, warning) in [
             ("cron = '0 * * * *'\nkey = '%Y%m%d-%H%M'", Some("2027-10-31T02:00:00+01:00")),
             ("cron = '0 * * 10 SUN'\nkey = '%Y%m%d-%H%M'", Some("2027-10-31T02:00:00+01:00")),
@@ -111,6 +153,11 @@ mod tests {
             ("cron = '30 2 * * *'\nkey = '%Y%m%d'", None),
             ("cron = ['0 6 * * *', '0 0 6 1-7 * MON']", Some("either")),
             ("cron = '0 6 */2 * MON'", Some("either")),
+            ("cron = '0 0 6 ? * 2-6'", Some("Quartz")),
+            ("cron = ['0 0 6 ? * MON#1', '0 6 * * 1-5']", None),
+            ("cron = '0 18 LW * *'\ndays_off = ['12-31']", Some("no run on 2026-12-31")),
+            ("cron = '0 18 LW * *'\ndays_off = ['12-31']\non_day_off = 'skip'", None),
+            ("cron = '0 18 * * THU'\ndays_off = ['12-31']", None),
             ("cron = ['0 6 1-7 * +MON', '0 6 ? * MON', '@daily']", None),
         ] {
             let all = said(&[text], &[]);

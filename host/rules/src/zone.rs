@@ -20,6 +20,10 @@ impl Zone {
         self.at(time).strftime("%Y-%m-%dT%H:%M:%S%:z").to_string()
     }
 
+    pub(crate) const fn rules(&self) -> &TimeZone {
+        &self.0
+    }
+
     pub fn name(&self) -> &str {
         self.0.iana_name().unwrap_or("UTC")
     }

@@ -132,7 +132,7 @@ fn in_words(all: &[ScheduleSummary]) -> String {
     let rows = all.iter().map(|one| {
         [
             format!("{} {}", one.destination_name, one.name),
-            format!("{}\n{}", one.cron, one.time_zone),
+            format!("{}\n{}\n{}", one.cron, one.time_zone, one.days_off_in_words().trim()).trim_end().to_owned(),
             one.last_run.clone().unwrap_or("none".to_owned()),
             if one.removed { "removed".to_owned() } else { one.next_runs.join("\n") },
         ]

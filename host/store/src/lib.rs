@@ -89,7 +89,7 @@ pub use destinations::take_probe::take_probe;
 pub use destinations::upsert_destination::{
     JoinOutcome, JoinedDestination, PresentedVersion, differing_digests, upsert_destinations,
 };
-pub use destinations::versions;
+pub use destinations::{calendars, versions};
 pub use history::attempt_on_record::attempt_on_record;
 pub use history::events_of::{
     AttemptEvent, RecordedCancellation, RecordedEdit, cancellations_of, edits_of, events_of, events_of_jobs,

@@ -94,6 +94,7 @@ pub mod log;
 #[cfg(feature = "builder")]
 mod output;
 mod panics;
+mod placeholders;
 #[cfg(feature = "builder")]
 mod rows;
 mod settings;
@@ -102,7 +103,6 @@ pub mod table;
 mod template;
 #[cfg(not(target_family = "wasm"))]
 pub mod testing;
-mod time;
 
 #[cfg(feature = "builder")]
 pub use bindings::builder::Built;
@@ -124,10 +124,10 @@ pub use builder::Builder;
 pub use destination::Destination;
 #[cfg(feature = "builder")]
 pub use output::Output;
+pub use placeholders::{Calendar, add_days, format_time};
 #[cfg(feature = "builder")]
 pub use rows::{BATCH, Cell, Row, Rows, rows};
 pub use template::{Template, base_name, split_extension};
-pub use time::format_time;
 
 #[doc(hidden)]
 pub mod export {

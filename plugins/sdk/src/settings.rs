@@ -3,7 +3,8 @@
 use std::fmt::Display;
 use std::str::FromStr;
 
-use crate::{Failure, Job, Moment, Setting};
+use crate::placeholders::PlaceholderValues;
+use crate::{Calendar, Failure, Job, Moment, Setting};
 
 impl Job {
     /// The setting's value, if it is set.
@@ -70,6 +71,23 @@ impl Job {
     /// An entry of the export's scope, if it is there.
     pub fn scope(&self, name: &str) -> Option<&str> {
         value_of(&self.scope, name)
+    }
+
+    /// The destination's calendar. If it has none, Monday to Friday are the working days.
+    pub fn calendar(&self) -> Calendar {
+        value_of(&self.extra, "days-off").map(|days| Calendar::new(days.split_whitespace())).unwrap_or_default()
+    }
+
+    pub(crate) fn placeholder_values(&self) -> PlaceholderValues {
+        // The local time is given to the second, and the fraction is the same in every zone.
+        let (local, fraction) =
+            (self.local_time(), self.created_at.get(19..).unwrap_or_default().trim_end_matches('Z'));
+        let (seconds, offset) = local.split_at_checked(19).unwrap_or((&local, ""));
+        PlaceholderValues {
+            time: format!("{seconds}{fraction}{offset}"),
+            scope: self.scope.iter().map(|entry| (entry.name.clone(), entry.value.clone())).collect(),
+            calendar: self.calendar(),
+        }
     }
 }
 

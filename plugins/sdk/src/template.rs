@@ -4,8 +4,8 @@
 //! The placeholders of auxiliary names are written as in the manifest, so that the pattern there and the setting of a plugin
 //! can be the same text.
 
-use crate::Failure;
-use crate::{Job, format_time};
+use crate::placeholders::Placeholder;
+use crate::{Failure, Job};
 
 /// A text with placeholders. Parsed once, so that a mistake shows before anything is sent.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -25,9 +25,10 @@ impl Template {
         Self::read(None, setting, text, known)
     }
 
-    /// The same, and fills in the job's `{date}`, `{time}`, `{date:%d%m%y}`, `{serial}` and `{serial:6}` at once.
+    /// The same, and at once fills in the job's times (`{date}`, `{time}`, `{date+1wd:%d%m%y}`, `{period_start}`,
+    /// `{period_end}`), its parameters (`{scope.NAME}`), `{serial}` and `{serial:6}`.
     pub fn parse_for(job: &Job, setting: &str, text: &str, known: &[&str]) -> Result<Self, Failure> {
-        Self::read(Some(job), setting, text, &[known, &["date", "time", "serial"]].concat())
+        Self::read(Some(job), setting, text, known)
     }
 
     fn read(job: Option<&Job>, setting: &str, text: &str, known: &[&str]) -> Result<Self, Failure> {
@@ -43,8 +44,10 @@ impl Template {
             let Some((name, after)) = tail.split_once('}') else {
                 return Err(wrong("a brace is not closed".to_owned()));
             };
-            let filled = job.and_then(|job| of_job(job, name)).transpose().map_err(wrong)?;
+            let filled = job.and_then(|job| of_job(job, name, known)).transpose().map_err(wrong)?;
             if filled.is_none() && !known.contains(&name) {
+                let known =
+                    if job.is_some() { [known, &Placeholder::NAMES, &["serial"]].concat() } else { known.to_vec() };
                 return Err(wrong(format!("there is no placeholder {{{name}}}; known are {{{}}}", known.join("}, {"))));
             }
             pieces.push(Piece::Text(plain(before)));
@@ -72,13 +75,13 @@ impl Template {
     }
 }
 
-fn of_job(job: &Job, placeholder: &str) -> Option<Result<String, String>> {
+fn of_job(job: &Job, placeholder: &str, known: &[&str]) -> Option<Result<String, String>> {
     let (name, format) = placeholder.split_once(':').map_or((placeholder, None), |(name, format)| (name, Some(format)));
     match name {
-        "date" => Some(format_time(&job.local_time(), format.unwrap_or("%Y%m%d"))),
-        "time" => Some(format_time(&job.local_time(), format.unwrap_or("%H%M%S"))),
         "serial" => Some(serial(job, format)),
-        _ => None,
+        // A plugin that has a placeholder of its own with such a name keeps it.
+        _ if known.contains(&placeholder) && !["date", "time"].contains(&name) => None,
+        _ => Some(Placeholder::parse(placeholder)?.and_then(|one| one.fill(&job.placeholder_values()))),
     }
 }
 

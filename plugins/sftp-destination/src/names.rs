@@ -5,12 +5,17 @@
 //! | `{key}` | the delivery key |
 //! | `{date}` | the day on which the original job was created or scheduled, in the destination's `time_zone` or else UTC, as `20260302` |
 //! | `{time}` | its time of day, as `081500` |
-//! | `{date:%d%m%y}` | the same in a format with `%Y`, `%y`, `%m`, `%d`, `%j` (day of the year), `%H`, `%M`, `%S` |
+//! | `{date:%d%m%y}` | the same in a format with `%Y`, `%y`, `%m`, `%d`, `%j` (day of the year), `%H`, `%M`, `%S`, `%3f` (milliseconds), `%s` (seconds since 1970) |
+//! | `{period_start}`, `{period_end}` | the bounds of a scheduled job's period, in the schedule's zone, as `20260302` or in a format |
+//! | `{date-1}`, `{period_end-1:%Y%m}` | so many days earlier, or with `+` later |
+//! | `{date+1wd}`, `{date-2wd:%d%m}` | so many working days later or earlier; `+0wd` and `-0wd` move only a day off, to the working day after or before |
+//! | `{scope.NAME}` | the job's parameter `NAME`: letters and digits, with `-`, `_` and `.` between them, of at most 100 bytes; another value fails the job |
 //! | `{serial}`, `{serial:6}` | the serial number; with so many digits, and a longer one fails the job |
 //! | `{tenant}` | the tenant's id |
 //!
-//! All stay the same for every attempt and for a replacement, and so does the name. Whether a name may do without `{key}` is
-//! agreed in the manifest (`names_reused`), and the host holds it.
+//! All stay the same for every attempt and for a replacement, unless the calendar or the scope is changed; the host
+//! then keeps the name of a file that may have arrived. Whether a name may do without `{key}` is agreed
+//! in the manifest (`names_reused`), and the host holds it.
 
 use waybill_guest::{Failure, Job, Template};
 
@@ -51,7 +56,12 @@ mod tests {
     fn a_wrong_template_is_refused_with_what_is_known() {
         assert!(final_name(&job(&[])).unwrap_err().reason().contains("\"name\" is missing"));
         let failure = final_name(&job(&[("name", "{attempt}.csv")])).unwrap_err();
-        assert!(failure.reason().ends_with("known are {key}, {tenant}, {date}, {time}, {serial}"), "{failure:?}");
+        assert!(
+            failure.reason().ends_with(
+                "known are {key}, {tenant}, {date}, {time}, {period_start}, {period_end}, {scope.NAME}, {serial}"
+            ),
+            "{failure:?}"
+        );
     }
 
     #[test]

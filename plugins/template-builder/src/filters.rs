@@ -2,7 +2,6 @@
 
 use minijinja::value::{Kwargs, Rest, ValueOrKwargs};
 use minijinja::{Environment, Error, Value};
-use waybill_guest::format_time;
 
 use crate::escape::{text, wrong};
 use crate::exact::Exact;
@@ -33,7 +32,6 @@ pub fn add(environment: &mut Environment<'_>) {
     environment
         .add_filter("right", |value: &Value, width: usize| fit(value, width).map(|text| format!("{text:>width$}")));
     environment.add_filter("zeros", zeros);
-    environment.add_filter("date", |value: &Value, format: &str| format_time(&text(value)?, format).map_err(wrong));
     environment.add_function("fail", |why: &str| Err::<Value, _>(wrong(why)));
 }
 

@@ -18,6 +18,7 @@
 mod builtins;
 mod checks;
 mod compare;
+mod dates;
 mod edi;
 mod escape;
 mod exact;
@@ -34,7 +35,7 @@ mod tests;
 use minijinja::value::Kwargs;
 use minijinja::{Environment, UndefinedBehavior, Value, context};
 use waybill_guest::table::{Charset, Spelling};
-use waybill_guest::{Builder, Built, Declaration, Failure, Job, Output};
+use waybill_guest::{Builder, Built, Calendar, Declaration, Failure, Job, Output};
 
 use crate::escape::Format;
 use crate::lines::Lines;
@@ -67,7 +68,7 @@ impl Builder for TemplateBuilder {
     fn build(job: &Job, output: &mut Output<'_>) -> Result<Built, Failure> {
         let (format, source) = (Format::read(job)?, source(job)?);
         let queries = Queries::new(job, Spelling::read(job, charset(job)?)?, &format);
-        let mut environment = environment(format.clone());
+        let mut environment = environment(format.clone(), job.calendar());
         let shared = queries.clone();
         environment
             .add_function("query", move |name: &str, parameters: Kwargs| shared.with_parameters(name, &parameters));
@@ -76,6 +77,8 @@ impl Builder for TemplateBuilder {
             key => job.delivery_key.as_str(),
             tenant => job.tenant.as_str(),
             time => job.local_time(),
+            period_start => job.scope("period_start").map_or(Value::UNDEFINED, Value::from),
+            period_end => job.scope("period_end").map_or(Value::UNDEFINED, Value::from),
             serial => job.serial().map_or(Value::UNDEFINED, Value::from),
             part => job.extra.iter().find(|one| one.name == "part").and_then(|one| one.value.parse::<u32>().ok()).map_or(Value::UNDEFINED, Value::from),
             scope => Value::from_pairs(job.scope.iter().map(|entry| (entry.name.as_str(), entry.value.as_str()))),
@@ -104,7 +107,7 @@ fn compile(source: &str) -> Result<Program<'_>, Failure> {
     Program::compile(source).map_err(|error| Failure::Invalid(described(&error)))
 }
 
-fn environment(format: Format) -> Environment<'static> {
+fn environment(format: Format, calendar: Calendar) -> Environment<'static> {
     let mut environment = Environment::new();
     environment.set_undefined_behavior(UndefinedBehavior::Strict);
     environment.set_debug(true);
@@ -114,6 +117,7 @@ fn environment(format: Format) -> Environment<'static> {
     builtins::add(&mut environment);
     filters::add(&mut environment);
     checks::add(&mut environment);
+    dates::add(&mut environment, calendar);
     environment
 }
 

@@ -21,7 +21,7 @@ fn rendered(settings: &[(&str, &str)], template: &str) -> Result<String, String>
     let format = Format::read(&job).map_err(reason)?;
     let mut lines = Lines::new(&job, Charset::Utf8, &format, &mut file).map_err(reason)?;
     let program = compile(template).map_err(reason)?;
-    program.render(&environment(format), values, &mut lines).map_err(|error| described(&error))?;
+    program.render(&environment(format, job.calendar()), values, &mut lines).map_err(|error| described(&error))?;
     lines.finish().map_err(reason)?;
     Ok(String::from_utf8(file).unwrap())
 }
@@ -67,6 +67,20 @@ fn comparisons_go_by_value() {
         c > 1 / 3 fails: not exact
         c == 0.1 + 0.2 fails: not exact
         c > nothing fails: undefined
+        "#,
+    );
+}
+
+#[test]
+fn days_and_working_days_are_added() {
+    check(
+        TEXT,
+        r#"
+        "2026-12-26T09:15:00+01:00" | add_days(-1) => 2026-12-25T09:15:00
+        "2026-12-26" | add_working_days(c) | date("%d%m%y") => 070127
+        {{ "2026-12-26" is working_day }} {{ "2026-12-25" | add_working_days(0) }} => false 2026-12-25
+        "2026-12-26" | add_days(a) fails: whole number
+        missing | add_days(1) fails: not a date
         "#,
     );
 }

@@ -6,6 +6,7 @@ use uuid::Uuid;
 use waybill_operations::schedules::{self, OpenPeriod};
 use waybill_operations::{Message, OperationError, destinations, words};
 use waybill_rules::access::AccessRole;
+use waybill_rules::calendar::OnDayOff;
 use waybill_store::scheduled_jobs::OutdatedJob;
 use waybill_store::schedules::ScheduleState;
 use waybill_store::{self as store, Timestamp};
@@ -30,6 +31,8 @@ pub struct ScheduleSummary {
     /// The patterns of a list have `; ` between them.
     pub cron: String,
     pub time_zone: String,
+    /// What becomes of a run on a day off. Null if the schedule has no days off.
+    pub on_day_off: Option<OnDayOff>,
     /// RFC 3339, with the offset of its zone.
     pub last_run: Option<String>,
     pub next_runs: Vec<String>,
@@ -51,6 +54,11 @@ pub struct ScheduleSummary {
 }
 
 impl ScheduleSummary {
+    /// The words about days off that follow its pattern and zone, with a blank before them.
+    pub fn days_off_in_words(&self) -> String {
+        self.on_day_off.map(|rule| format!(" ({})", rule.in_words())).unwrap_or_default()
+    }
+
     fn of(state: &ScheduleState, of_destination: &[ScheduleState], outdated: &[OutdatedJob], runs: u8) -> Self {
         let (schedule, zone, position) = (&state.schedule, state.schedule.zone(), state.position());
         let open_periods = schedules::open_periods(state, of_destination);
@@ -59,12 +67,15 @@ impl ScheduleSummary {
         let changed_query = (jobs_with_changed_query > 0 && !state.removed).then_some(
             "it has queued jobs that were created for another query; let them use the current one with `waybill schedule approve-query`",
         );
+        let calendar_ends =
+            schedule.calendar.as_ref().filter(|_| !state.removed).and_then(|calendar| calendar.warning(state.now));
         Self {
             destination: state.destination,
             destination_name: state.destination_name.clone(),
             name: schedule.name.clone(),
             cron: schedule.cron.clone(),
             time_zone: zone.name().to_owned(),
+            on_day_off: schedule.rule_for_days_off(),
             last_run: state.last.map(|at| zone.rfc_3339(at)),
             next_runs: position.coming_runs(schedule).take(runs).map(|at| zone.rfc_3339(at)).collect(),
             problem: schedules::problem(state, &open_periods).or(changed_query).map(str::to_owned),
@@ -73,7 +84,11 @@ impl ScheduleSummary {
             held: state.held,
             overdue: schedules::is_overdue(state),
             jobs_with_changed_query,
-            warnings: schedules::warnings(of_destination).into_iter().map(|warning| warning.text).collect(),
+            warnings: schedules::warnings(of_destination)
+                .into_iter()
+                .map(|warning| warning.text)
+                .chain(calendar_ends)
+                .collect(),
         }
     }
 }

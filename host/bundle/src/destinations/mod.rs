@@ -3,10 +3,12 @@
 //! No message about this document repeats a value, because someone may have pasted a secret into it.
 
 mod access;
+pub(crate) mod calendar;
 mod check_digest;
 mod counting;
 mod endpoint;
 mod members;
+mod name_parameters;
 mod row_keys;
 mod ssh_account;
 pub(crate) mod version;
@@ -20,6 +22,7 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 use waybill_remote::{Account, Endpoint};
 use waybill_rules::job::model::Digests;
+use waybill_rules::placeholders::Calendar;
 use waybill_rules::policy::DestinationRules;
 use waybill_rules::rows::DELIVERED_UNTIL;
 use waybill_source::{Database, Query, SourceError, check_query};
@@ -142,7 +145,7 @@ fn refuse_lists(document: &Document<'_>) -> Result<(), DocumentError> {
     let count = destinations.and_then(|(_, list)| list.get_ref().as_array()).map_or(0, |list| list.len());
     for index in 0..count {
         let index = index.to_string();
-        for table in ["settings", "queries", "rules", "expected"] {
+        for table in ["settings", "queries", "rules", "expected", "calendar"] {
             document.is_one_table(&["destination", &index, table], "")?;
         }
     }
@@ -167,15 +170,18 @@ fn destination(
             "`tenant_name` must have 1 to 64 characters in one line, no blanks around them, and be no UUID",
         ));
     }
+    let calendar = one.calendar.as_ref().map(|written| written.read(shared.directory)).transpose();
+    let calendar = calendar.map_err(|(key, why)| at.fault(&["calendar", key], why))?;
+    let entry = &calendar::with_dates(entry, calendar.as_ref());
     let (signing_key, mut rules) =
-        (one.signing(at, shared.directory)?, one.all_rules(at, shared.manifest.names.key.as_ref())?);
+        (one.signing(at, shared.directory)?, one.all_rules(at, shared.manifest.names.key.as_ref(), calendar.as_ref())?);
     let zip_password = at.password(
         "zip_password",
         one.zip_password_file.as_deref(),
         one.zip_password_env.as_deref(),
         shared.directory,
     )?;
-    let expected_files = one.expected_files(at)?;
+    let expected_files = one.expected_files(at, calendar.as_ref())?;
     let keeping = one.rules.keeping().map_err(|(key, why)| at.fault(&["rules", key], why))?;
     let rows = row_keys::read(&one, shared.manifest, &mut rules, at)?;
     let counting = one.rules.counting();
@@ -204,7 +210,7 @@ fn destination(
         counting::check(serial.first, counting, shared.manifest, &settings)
             .map_err(|why| at.fault(&["rules", "serial"], why))?;
     }
-    let version = DestinationVersion::of(shared, entry, &settings, &queries, rows)
+    let mut version = DestinationVersion::of(shared, entry, &settings, &queries, rows)
         .map_err(|error| at.fault(&[], format!("its digest could not be computed: {error}")))?;
     // Only in these cases is it certain that every job runs the queries with its scope.
     let needed: Vec<&str> = if !shared.manifest.members().is_empty() {
@@ -226,10 +232,15 @@ fn destination(
             ));
         }
     }
-    let digests = digests(shared, &one.name, one.tenant, &endpoint, &settings, &queries, time_zone.as_deref())
+    let of_names = name_parameters::needed(shared.manifest, &settings, &rules, at)?;
+    if let Some(required) = &mut version.required_parameters {
+        *required = required.drain(..).chain(of_names).collect::<BTreeSet<_>>().into_iter().collect();
+    }
+    let local_time = (time_zone.as_deref(), calendar.as_ref().map(|calendar| &calendar.days_off));
+    let digests = digests(shared, &one.name, one.tenant, &endpoint, &settings, &queries, local_time)
         .map_err(|error| at.fault(&[], format!("its digest could not be computed: {error}")))?;
     Ok(DestinationEntry {
-        version: DestinationVersion { expected_files, keeping, counting, ..version },
+        version: DestinationVersion { expected_files, calendar, keeping, counting, ..version },
         id: one.id,
         name: one.name,
         tenant: one.tenant,
@@ -286,6 +297,8 @@ struct Digested<'a> {
     queries: BTreeMap<&'a str, &'a str>,
     #[serde(skip_serializing_if = "Option::is_none")]
     time_zone: Option<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    calendar: Option<&'a Calendar>,
 }
 
 fn digests(
@@ -295,11 +308,12 @@ fn digests(
     endpoint: &Endpoint,
     settings: &BTreeMap<String, String>,
     queries: &BTreeMap<String, Query>,
-    time_zone: Option<&str>,
+    (time_zone, calendar): (Option<&str>, Option<&Calendar>),
 ) -> Result<Digests, serde_json::Error> {
     let manifest = shared.manifest;
     let digested = Digested {
         time_zone,
+        calendar,
         name,
         tenant,
         endpoint: endpoint::Digested::of(endpoint),

@@ -8,6 +8,7 @@ use std::path::Path;
 
 use serde_json::Value;
 use waybill_rules::counting::Counting;
+use waybill_rules::calendar::DestinationCalendar;
 use waybill_rules::expected::ExpectedFiles;
 use waybill_rules::job::facts::Sha256;
 use waybill_rules::keeping::KeepingRules;
@@ -43,6 +44,8 @@ pub struct DestinationVersion {
     pub description: BTreeMap<String, String>,
     /// The files that are expected while this version is in force.
     pub expected_files: Option<ExpectedFiles>,
+    /// Its days off, for its names and templates. Its schedules and expected files have their own copies.
+    pub calendar: Option<DestinationCalendar>,
     /// The rules for keeping and approving its files.
     pub keeping: KeepingRules,
     /// The queries that have a `row_key`.
@@ -137,6 +140,7 @@ impl DestinationVersion {
             parameters: from_scope(parameters),
             description,
             expected_files: None,
+            calendar: None,
             keeping: KeepingRules::default(),
             rows,
             counting: Counting::default(),

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use serde::Deserialize;
 use uuid::Uuid;
 use waybill_remote::{PasswordMethod, SecretRef, SettingFault, WrittenBucket, WrittenSecret};
+use waybill_rules::calendar::DestinationCalendar;
 use waybill_rules::expected::ExpectedFiles;
 use waybill_rules::job::delivery_key::KeyPattern;
 use waybill_rules::policy::DestinationRules;
@@ -13,8 +14,11 @@ use waybill_rules::rows::SendRule;
 use waybill_rules::schedule::Schedule;
 use waybill_rules::zone::Zone;
 
+use crate::destinations::calendar::WrittenCalendar;
 use crate::destinations::written_rules::WrittenRules;
 use crate::document::{Document, DocumentError};
+
+const ONE_CALENDAR: &str = "a destination has one calendar; write it as [destination.calendar]";
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -24,6 +28,7 @@ pub(crate) struct WrittenDestination {
     pub tenant: Uuid,
     pub tenant_name: Option<String>,
     pub time_zone: Option<Zone>,
+    pub calendar: Option<WrittenCalendar>,
     #[serde(default)]
     pub schedule: Vec<Schedule>,
     pub expected: Option<ExpectedFiles>,
@@ -235,15 +240,28 @@ impl WrittenDestination {
     }
 
     /// The files that the destination expects, in its own time zone unless they name another.
-    pub fn expected_files(&self, at: &Position<'_>) -> Result<Option<ExpectedFiles>, DocumentError> {
+    pub fn expected_files(
+        &self,
+        at: &Position<'_>,
+        calendar: Option<&DestinationCalendar>,
+    ) -> Result<Option<ExpectedFiles>, DocumentError> {
         let Some(written) = self.expected.clone() else { return Ok(None) };
-        let expected = ExpectedFiles { time_zone: written.time_zone.or(self.time_zone.clone()), ..written };
+        if written.calendar.is_some() {
+            return Err(at.fault(&["expected", "calendar"], ONE_CALENDAR));
+        }
+        let time_zone = written.time_zone.or(self.time_zone.clone());
+        let expected = ExpectedFiles { time_zone, calendar: calendar.cloned(), ..written };
         expected.check().map_err(|(key, what)| at.fault(&["expected", key], what))?;
         Ok(Some(expected))
     }
 
     /// The rules including the time zone and the schedules, as the database stores them for all hosts.
-    pub fn all_rules(&self, at: &Position<'_>, keys: Option<&KeyPattern>) -> Result<DestinationRules, DocumentError> {
+    pub fn all_rules(
+        &self,
+        at: &Position<'_>,
+        keys: Option<&KeyPattern>,
+        calendar: Option<&DestinationCalendar>,
+    ) -> Result<DestinationRules, DocumentError> {
         let mut rules = self.rules.limits();
         if rules.time_zone.is_some() || !rules.schedules.is_empty() {
             return Err(at.fault(
@@ -255,8 +273,11 @@ impl WrittenDestination {
         rules.in_order |= rules.serial.is_some();
         for (index, schedule) in self.schedule.iter().enumerate() {
             let fault = |(key, what): (&str, String)| at.fault(&["schedule", &index.to_string(), key], what);
-            let schedule =
-                Schedule { time_zone: schedule.time_zone.clone().or(self.time_zone.clone()), ..schedule.clone() };
+            if schedule.calendar.is_some() {
+                return Err(fault(("calendar", ONE_CALENDAR.to_owned())));
+            }
+            let time_zone = schedule.time_zone.clone().or(self.time_zone.clone());
+            let schedule = Schedule { time_zone, calendar: calendar.cloned(), ..schedule.clone() };
             if rules.schedules.iter().any(|other| other.name == schedule.name) {
                 return Err(fault(("name", "another schedule of this destination has this name".to_owned())));
             }

@@ -13,7 +13,7 @@ use super::component_file::ComponentFile;
 use super::component_file::member::{MOST_FILES, Member};
 use super::{FILE, Manifest};
 use crate::document::{Document, DocumentError};
-use crate::text_template::{JobValues, TextTemplate};
+use crate::text_template::TextTemplate;
 
 const KEY: &str = "KEY";
 
@@ -86,7 +86,7 @@ impl Manifest {
 
     fn check_member_name(&self, member: &Member, is_archive: bool) -> Result<(), String> {
         let (written, pattern) = (member.name.as_str(), &self.names.final_name);
-        let sample = member.name.fill(&JobValues::sample(KEY), &[("part", "1".to_owned())])?;
+        let sample = member.name.sample(KEY, &[("part", "1".to_owned())])?;
         check_name(&sample).map_err(|error| error.to_string())?;
         if sample.contains(['*', '{', '}']) {
             return Err(format!("the name {written:?} can have no `*`, and braces only around placeholders"));
@@ -145,7 +145,7 @@ impl Manifest {
             return self.names.final_name.to_string();
         }
         let name = settings.get("name").and_then(|name| TextTemplate::parse(name, &[]).ok());
-        let sample = name.and_then(|name| name.fill(&JobValues::sample("{key}"), &[]).ok());
+        let sample = name.and_then(|name| name.sample("{key}", &[]).ok());
         // The check of the settings reports a name that is missing or wrong.
         sample.unwrap_or_else(|| "{key}.zip".to_owned())
     }
@@ -153,8 +153,12 @@ impl Manifest {
 
 /// The names of these parts of a member, or its one name if it is not split.
 fn samples(member: &Member, key: &str, parts: impl IntoIterator<Item = usize>) -> Vec<String> {
-    let (job, most) = (JobValues::sample(key), if member.name.has("part") { usize::MAX } else { 1 });
-    parts.into_iter().take(most).filter_map(|part| member.name.fill(&job, &[("part", part.to_string())]).ok()).collect()
+    let most = if member.name.has("part") { usize::MAX } else { 1 };
+    parts
+        .into_iter()
+        .take(most)
+        .filter_map(|part| member.name.sample(key, &[("part", part.to_string())]).ok())
+        .collect()
 }
 
 /// Says how a name beside one of these files could be mistaken.

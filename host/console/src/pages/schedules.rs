@@ -43,7 +43,7 @@ fn schedule(visit: &Visit<'_>, one: &ScheduleSummary, run_now: Option<&Markup>) 
     let zone = one.time_zone.clone().try_into().ok();
     let known = || json!({ "destination": one.destination, "schedule": one.name });
     html! {
-        div.heading { h3 { (one.name) small { code { (one.cron) } " in " (one.time_zone) } } @if let Some(button) = run_now { (button) } }
+        div.heading { h3 { (one.name) small { code { (one.cron) } " in " (one.time_zone) (one.days_off_in_words()) } } @if let Some(button) = run_now { (button) } }
         @if !one.next_runs.is_empty() { dl.facts {
             dt { "Next runs" }
             dd { @for at in one.next_runs.iter().filter_map(|at| at.clone().try_into().ok()) { div { (times(visit, at, zone.as_ref())) } } }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use waybill_store::calendars::{self, StoredCalendar};
 use waybill_store::scheduled_jobs::{self, OutdatedJob};
 use waybill_store::schedules::ScheduleState;
 use waybill_store::versions::{self, Disagreement};
@@ -13,6 +14,7 @@ use crate::schedules::{self, Cause};
 #[derive(Default)]
 pub(super) struct SchedulesAndVersions {
     schedules: Vec<ScheduleState>,
+    calendars: Vec<StoredCalendar>,
     outdated_jobs: Vec<OutdatedJob>,
     disagreements: Vec<Disagreement>,
 }
@@ -21,6 +23,7 @@ impl SchedulesAndVersions {
     pub async fn read(pool: &Pool) -> Result<Self, StoreError> {
         Ok(Self {
             schedules: waybill_store::schedules::list(pool, None).await?,
+            calendars: calendars::list(pool).await?,
             outdated_jobs: scheduled_jobs::outdated(pool, None).await?,
             disagreements: versions::disagreements(pool).await?,
         })
@@ -53,6 +56,13 @@ impl SchedulesAndVersions {
                 "schedule_warnings",
                 self.warnings(false),
                 "Correct the schedule in destinations.toml, unless this is meant.",
+            ),
+            note(
+                "calendar_ends",
+                self.calendars
+                    .iter()
+                    .filter_map(|one| Some(format!("{}: {}", one.destination_name, one.calendar.warning(one.now)?))),
+                "Get the coming days off from the partner. A running host notices the changed file.",
             ),
             problem(
                 "query_changed",

@@ -7,16 +7,16 @@ use std::collections::BTreeMap;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use time::OffsetDateTime;
+use time::{Duration, OffsetDateTime};
 use uuid::Uuid;
+use waybill_rules::name_values::{self, filled_name};
 use waybill_rules::policy::DestinationRules;
-use waybill_rules::schedule::PERIOD;
+use waybill_rules::schedule::{PERIOD, Schedule};
 use waybill_store::schedules::{self, EarlyRun, PeriodJob, ScheduleState};
 use waybill_store::{self as store, Pool, Timestamp};
 
 use super::create::{CreateRequest, check_key, create, key_taken, refusal_of_key, terms_of};
 use crate::action::{Action, Input};
-use crate::dated_name::dated_name;
 use crate::destinations;
 use crate::error::OperationError;
 use crate::message::Message;
@@ -122,9 +122,12 @@ async fn scheduled(
     let rules = DestinationRules::from_stored(&terms.rules)?;
     let is_reused = terms.contract.get("names_reused") == Some(&true.into());
     if let Some(setting) = terms.name_setting.as_ref().filter(|_| !is_reused) {
-        require_own_name(setting, &rules, end, [state.last, next])?;
+        let before = state.last.map(|last| [schedule.latest_through(last - Duration::SECOND).unwrap_or(last), last]);
+        require_own_name(setting, &rules, schedule, [start, end], [before, next.map(|next| [end, next])])?;
     }
-    let used = terms.required_parameters.as_ref().unwrap_or(&terms.parameters);
+    // A job also needs the parameters of its name, which say nothing about its rows.
+    let mut used = terms.required_parameters.clone().unwrap_or_else(|| terms.parameters.clone());
+    used.retain(|name| terms.parameters.contains(name));
     let overwrites = terms.contract.get("overwrites_last").is_some_and(|agreement| !agreement.is_null());
     if overwrites && used.iter().any(|name| name == PERIOD[0]) {
         let text = "Each file of this destination overwrites the last, and has only the rows of its period. The next scheduled file could overwrite this one before the partner collects it, and those rows would be lost. Nothing was created.";
@@ -183,18 +186,24 @@ fn contents(uses: [bool; 2], start: OffsetDateTime, next: Option<OffsetDateTime>
 }
 
 /// Where names differ only by their date, an extra file must not take the name of the run before or after it.
+/// Each run is given as the bounds of its period.
 fn require_own_name(
     setting: &str,
     rules: &DestinationRules,
-    now: OffsetDateTime,
-    neighbours: [Option<OffsetDateTime>; 2],
+    schedule: &Schedule,
+    period: [OffsetDateTime; 2],
+    neighbours: [Option<[OffsetDateTime; 2]>; 2],
 ) -> Result<(), OperationError> {
     if setting.contains("{key}") || setting.contains("{serial") {
         return Ok(());
     }
-    let name_at = |time| dated_name(setting, time, &rules.time_zone.clone().unwrap_or_default());
-    let name = name_at(now);
-    let Some(other) = neighbours.into_iter().flatten().find(|run| name_at(*run) == name) else { return Ok(()) };
+    let zone = rules.time_zone.clone().unwrap_or_default();
+    let name_of = |[start, end]: [OffsetDateTime; 2]| {
+        let scope = schedule.scope_of_period(&schedule.scope, [start, end]);
+        filled_name(setting, &name_values::of_job(end, &zone, &scope, schedule.calendar.as_ref()))
+    };
+    let name = name_of(period);
+    let Some([_, other]) = neighbours.into_iter().flatten().find(|run| name_of(*run) == name) else { return Ok(()) };
     let text = format!(
         "A file that is sent now would be called {name}, and that name belongs to the run at {}. Each name is used only once. If that run's file was not delivered, replace its job.",
         at(other)

@@ -125,7 +125,14 @@ pub(super) fn planned<'a>(
     for plan in plans.iter().filter(|plan| plan.done_through < span.end) {
         let (times, after) = (&plan.times.0, plan.done_through.max(span.start - Duration::SECOND));
         let days_off: Vec<_> = times.days_off.iter().map(|day| day.0.as_str()).collect();
-        let key = (times.cron.as_str(), times.time_zone.as_ref().map(Zone::name), days_off, after);
+        let key = (
+            times.cron.as_str(),
+            times.time_zone.as_ref().map(Zone::name),
+            days_off,
+            times.on_day_off,
+            &times.calendar,
+            after,
+        );
         let runs = known.entry(key).or_insert_with(|| {
             times.times().after(after).take_while(|at| *at < span.end).take(MOST_PLANNED + 1).collect()
         });

@@ -15,8 +15,11 @@ use time::OffsetDateTime;
 use uuid::Uuid;
 use waybill_bundle::{DestinationEntry, DestinationVersion, Manifest, SINGLE_QUERY_BUILDERS, SigningKey};
 use waybill_remote::{Account, Endpoint};
+use waybill_rules::calendar::DestinationCalendar;
 use waybill_rules::job::model::Digests;
+use waybill_rules::placeholders::PlaceholderValues;
 use waybill_rules::policy::DestinationRules;
+use waybill_rules::{name_values, schedule_warnings};
 use waybill_source::{Described, Queries, Rows, SourceError};
 
 use self::job_inputs::JobInputs;
@@ -137,6 +140,23 @@ impl Destination {
         Self { ready_file, ..self }
     }
 
+    /// Replaces its calendar, for rehearsals.
+    #[must_use]
+    pub fn with_calendar(mut self, calendar: Option<DestinationCalendar>) -> Self {
+        Arc::make_mut(&mut self.version).calendar = calendar;
+        self
+    }
+
+    /// What the placeholders for times and parameters stand for, in a job with this time and scope.
+    pub fn placeholder_values(&self, at: OffsetDateTime, scope: &serde_json::Value) -> PlaceholderValues {
+        name_values::of_job(
+            at,
+            &self.rules.time_zone.clone().unwrap_or_default(),
+            scope,
+            self.version.calendar.as_ref(),
+        )
+    }
+
     /// What is needed to open a session with its server.
     pub fn account(&self) -> Account {
         Account {
@@ -197,11 +217,17 @@ impl Destination {
         self.source.open(name, parameters).await
     }
 
-    /// A sentence for each thing in its schedules that is probably a mistake.
+    /// A sentence for each thing in its schedules, expected files and calendar that is probably a mistake.
     pub fn schedule_warnings(&self, now: OffsetDateTime) -> Vec<String> {
-        waybill_rules::schedule_warnings::warnings(&self.rules.schedules, &self.version.parameters, now)
+        let version = &self.version;
+        schedule_warnings::warnings(&self.rules.schedules, &version.parameters, now)
             .into_iter()
-            .map(|warning| format!("{}: {}", self.name, warning.text))
+            .map(|warning| warning.text)
+            .chain(
+                version.expected_files.iter().flat_map(|expected| schedule_warnings::of_expected_files(expected, now)),
+            )
+            .chain(version.calendar.as_ref().and_then(|calendar| calendar.warning(now)))
+            .map(|warning| format!("{}: {warning}", self.name))
             .collect()
     }
 

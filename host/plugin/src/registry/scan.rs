@@ -1,6 +1,6 @@
 //! Detects changes in the partners directory by the content of its files.
 //!
-//! A bundle consists of its `.toml` and `.wasm` files and the files that its manifest names. Keys and passwords beside
+//! A bundle consists of its `.toml` and `.wasm` files and the files that its two documents name. Keys and passwords beside
 //! them are never read here. A file's digest is reused while its metadata is unchanged, but only after two reads have
 //! agreed: a write within one clock tick of the first read does not change the metadata.
 
@@ -38,7 +38,7 @@ struct Read {
     digest: Sha256,
     /// Two reads under this stamp gave the same digest.
     confirmed: bool,
-    /// For a manifest, the file names under `[files]`.
+    /// For a manifest, the file names under `[files]`. For `destinations.toml`, those of its calendars.
     names: Vec<String>,
 }
 
@@ -99,9 +99,12 @@ impl Scanner {
         }
         let bytes = files::read(file, files::limit(file))?;
         let digest = Sha256(sha2::Sha256::digest(&bytes).into());
-        let text =
-            file.ends_with(waybill_bundle::MANIFEST_FILE).then(|| waybill_rules::text::decode(bytes).ok()).flatten();
-        let names = waybill_bundle::option_file_names(&text.unwrap_or_default());
+        let text = || waybill_rules::text::decode(bytes).unwrap_or_default();
+        let names = match file.file_name().and_then(|name| name.to_str()) {
+            Some(waybill_bundle::MANIFEST_FILE) => waybill_bundle::option_file_names(&text()),
+            Some(waybill_bundle::DESTINATIONS_FILE) => waybill_bundle::calendar_file_names(&text()),
+            _ => Vec::new(),
+        };
         let confirmed = before.is_some_and(|before| before.digest == digest);
         self.read.insert(file.to_owned(), Read { stamp, digest, confirmed, names });
         Ok(digest)

@@ -249,7 +249,7 @@ fn sample_job(destination: &Destination) -> ClaimedJob {
         delivery_key: "1".to_owned(),
         created_at: time::OffsetDateTime::UNIX_EPOCH,
         version: 1,
-        scope: serde_json::Value::Null,
+        scope: waybill_rules::name_values::sample_scope(destination.settings.iter().map(|(_, value)| value.as_str())),
         replacement: None,
     }
 }

@@ -12,6 +12,9 @@
 //! repeatable = true                       # false: no two builds are the same, even before the host encrypts them
 //! last = "golden/last-week.csv"           # the previous delivery, still there under the same name
 //!
+//! [calendar]                              # as in destinations.toml; its file is relative to the bundle
+//! file = "days-off.txt"
+//!
 //! [scope]                                 # what the job's creator wrote
 //! country = "DE"
 //!
@@ -55,7 +58,8 @@ use serde::Deserialize;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 use toml::Spanned;
-use waybill_bundle::{Manifest, Part, with_fix};
+use waybill_bundle::{Manifest, Part, WrittenCalendar, with_fix};
+use waybill_rules::calendar::DestinationCalendar;
 use waybill_rules::job::status::FailureReason;
 use waybill_rules::job::verdict::Conclusion;
 use waybill_rules::zone::Zone;
@@ -78,6 +82,7 @@ pub(super) struct Case {
     /// The job's serial number, and its file once that is in the spool.
     pub inputs: waybill_plugin::JobInputs,
     pub time_zone: Option<Zone>,
+    pub calendar: Option<DestinationCalendar>,
     pub scope: serde_json::Value,
     pub settings: BTreeMap<String, String>,
     pub rows: BTreeMap<String, FileRows>,
@@ -187,6 +192,7 @@ struct Written {
     created_at: Option<Spanned<WrittenTime>>,
     serial: Option<u32>,
     time_zone: Option<Zone>,
+    calendar: Option<Spanned<WrittenCalendar>>,
     final_name: Option<String>,
     golden: Option<Spanned<String>>,
     file: Option<Spanned<String>>,
@@ -300,6 +306,10 @@ fn read(tests: &Path, path: &Path) -> Result<Case, CaseFault> {
         Err(what) => Err(fault(value.span().start, format!("the scope's {name:?}: {what}"))),
     });
     let scope = scope.collect::<Result<serde_json::Map<_, _>, CaseFault>>()?;
+    let calendar = written.calendar.as_ref().map(|table| {
+        table.get_ref().read(tests.parent().unwrap_or(tests)).map_err(|(_, what)| fault(table.span().start, what))
+    });
+    let calendar = calendar.transpose()?;
     let mut rows = BTreeMap::new();
     for (query, named) in &written.rows {
         let inside = inside(named).map_err(|what| fault(named.span().start, what))?;
@@ -349,6 +359,7 @@ fn read(tests: &Path, path: &Path) -> Result<Case, CaseFault> {
         repeatable: written.repeatable,
         inputs: waybill_plugin::JobInputs { serial: Some(written.serial.unwrap_or(1).into()), file: None },
         time_zone: written.time_zone,
+        calendar,
         scope: serde_json::Value::Object(scope),
         settings: written.settings,
         rows,

@@ -156,10 +156,11 @@ impl Weekday {
 }
 
 impl DestinationRules {
-    /// Reads the rules as the database stores them, which is together with those for kept files, rows and counting.
+    /// Reads the rules as the database stores them, which is together with those that this type has no field for.
     pub fn from_stored(stored: &serde_json::Value) -> serde_json::Result<Self> {
         let mut stored = stored.clone();
         if let Some(table) = stored.as_object_mut() {
+            table.remove("calendar");
             table.remove("keeping");
             table.remove("rows");
             table.remove("counting");

@@ -70,7 +70,7 @@ fn in_words(
     fact("Format", profile.builder.trim_start_matches("builtin:"));
     for one in schedules {
         let next = one.next_runs.first().map(|at| format!("; next at {at}")).unwrap_or_default();
-        fact("Schedule", &format!("{}: {} in {}{next}", one.name, one.cron, one.time_zone));
+        fact("Schedule", &format!("{}: {} in {}{}{next}", one.name, one.cron, one.time_zone, one.days_off_in_words()));
     }
     if let Some(expected) = &profile.expected {
         fact("Expected", expected);

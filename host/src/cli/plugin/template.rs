@@ -29,7 +29,9 @@ type Files = &'static [(&'static str, &'static str)];
 const INTERFACE: Files = files!("wit/0.3.0/": "partner.wit");
 const GUEST: Files = files!("plugins/sdk/src/":
     "bindings.rs", "builder.rs", "declaration.rs", "destination.rs", "failure.rs", "lib.rs", "log.rs", "output.rs", "panics.rs", "rows.rs",
-    "settings.rs", "template.rs", "testing.rs", "time.rs");
+    "settings.rs", "template.rs", "testing.rs");
+const GUEST_PLACEHOLDERS: Files =
+    files!("plugins/sdk/src/placeholders/": "calendar.rs", "mod.rs", "placeholder.rs", "time.rs");
 const GUEST_TABLE: Files = files!("plugins/sdk/src/table/":
     "charset.rs", "columns.rs", "compress.rs", "decimal.rs", "file.rs", "mod.rs", "query.rs", "spelling.rs", "words.rs");
 const RUST_BUILDER: Files = files!("plugins/csv-builder/src/": "lib.rs", "options.rs", "table.rs");
@@ -105,6 +107,9 @@ pub(super) fn files(partner: &str, language: Language, parts: &[Part]) -> anyhow
         for (name, text) in GUEST {
             // In the repository the plugin interface lies two directories up, in one of its versions.
             add(&format!("waybill-guest/src/{name}"), &text.replace("../../wit/0.3.0", "../wit"));
+        }
+        for (name, text) in GUEST_PLACEHOLDERS {
+            add(&format!("waybill-guest/src/placeholders/{name}"), text);
         }
         for (name, text) in GUEST_TABLE {
             add(&format!("waybill-guest/src/table/{name}"), text);
@@ -184,6 +189,7 @@ mod tests {
         for (folder, embedded) in [
             ("wit/0.3.0", INTERFACE),
             ("plugins/sdk/src", GUEST),
+            ("plugins/sdk/src/placeholders", GUEST_PLACEHOLDERS),
             ("plugins/sdk/src/table", GUEST_TABLE),
             ("plugins/csv-builder/src", RUST_BUILDER),
             ("plugins/sftp-destination/src", RUST_DESTINATION),

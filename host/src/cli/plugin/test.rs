@@ -35,6 +35,7 @@ DIR contains partner.toml, builder.wasm, destination.wasm (partner.toml can name
   created_at = 2026-03-02T08:15:00Z        # when the job was created
   final_name = \"inbox/contacts-K-1001.csv\" # the file name that the plugin must return
   golden = \"golden/contacts.csv\"           # the expected content, relative to tests/
+  calendar.file = \"days-off.txt\"           # as in destinations.toml, and relative to the bundle
   repeatable = true                        # false if two builds differ, for example by encryption
   file = \"files/contacts.csv\"              # only for a bundle without a builder: the file to deliver
 

@@ -2,6 +2,7 @@
 
 pub mod acknowledgment_period;
 pub mod agreement_in_force;
+pub mod calendars;
 pub mod clear_pause;
 pub mod destination_state;
 pub mod disabled;

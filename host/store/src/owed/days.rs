@@ -131,7 +131,8 @@ pub async fn plans(pool: &Pool, tenant: Uuid, destinations: Option<&[Uuid]>) -> 
         r#"-- store::plans
            SELECT id AS destination, name AS destination_name, schedule, done_through AS "done_through!",
                   jsonb_build_object('cron', definition -> 'cron', 'time_zone', definition -> 'time_zone',
-                                     'days_off', definition -> 'days_off') AS "times!: _"
+                                     'days_off', definition -> 'days_off', 'on_day_off', definition -> 'on_day_off',
+                                     'calendar', definition -> 'calendar') AS "times!: _"
            FROM (SELECT destination_id, name AS schedule, definition, greatest(since, last_occurrence) AS done_through FROM schedules
                  UNION ALL
                  SELECT destination_id, NULL, definition,

@@ -102,7 +102,7 @@ name = "row-{key}-{part}.csv"
 query = "few"
 split = { rows = 1 }
 [[member]]
-name = "LIST-{date:%Y}.md5"
+name = "LIST-{scope.few}-{date+1wd:%Y}.md5"
 list = { line = "{md5}  {name}" }
 "#;
     let acme = SftpPartner::new(&[KEEPS]).await?;
@@ -130,7 +130,7 @@ list = { line = "{md5}  {name}" }
         .says(0, &["p-1.csv.gz: 2 rows", "row-p-2.csv: 1 row", "These 4 files leave as one set"]);
     assert_eq!(acme.read("set/row-p-2.csv")?, "n\r\n2\r\n");
     let md5 = acme.ok(r#"psql $DB -Atc "SELECT md5(E'n\r\n2\r\n')""#).stdout;
-    acme.run("cat set/LIST-*.md5").says(0, &[&format!("{}  row-p-2.csv\n", md5.trim())]);
+    acme.run("cat set/LIST-2-20??.md5").says(0, &[&format!("{}  row-p-2.csv\n", md5.trim())]);
     preview(&scope(1, 1, 199)).says(4, &["the member row-{key}-{part}.csv", "more than 200 files"]);
     preview(&scope(2, 7000, 1)).says(4, &["with only that row the file has", "`split` allows 100000"]);
     preview(&scope(40_000, 1, 1)).says(4, &["together exceed 1048576 bytes", "output_mib"]);

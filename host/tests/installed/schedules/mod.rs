@@ -1,5 +1,6 @@
 //! Scheduled jobs, and the periods that they cover.
 
+mod calendars;
 mod period_changes;
 pub mod periods;
 mod run_now;

@@ -29,6 +29,9 @@ pub(super) fn destination_row(bundle: &Bundle, destination: &Destination) -> ser
     if let Some(rules) = rules.as_object_mut().filter(|_| counting != Counting::default()) {
         rules.insert("counting".to_owned(), serde_json::to_value(counting)?);
     }
+    if let Some((rules, calendar)) = rules.as_object_mut().zip(destination.version().calendar.as_ref()) {
+        rules.insert("calendar".to_owned(), serde_json::to_value(calendar)?);
+    }
     Ok(JoinedDestination {
         id: destination.id,
         tenant: destination.tenant,

@@ -60,8 +60,10 @@ pub(super) enum Extent {
 }
 
 impl Draft {
-    pub fn parameters(&self) -> impl Iterator<Item = &str> {
-        self.query.iter().flat_map(Query::parameters)
+    /// The parameters that the query and the file's name need.
+    pub fn parameters(&self) -> std::collections::BTreeSet<String> {
+        let of_name = waybill_rules::name_values::parameters_in(&self.file_name());
+        self.query.iter().flat_map(Query::parameters).map(str::to_owned).chain(of_name).collect()
     }
 
     /// The setting that makes each file's name.
@@ -160,7 +162,7 @@ impl Draft {
              [destination.rules]\n# A job with any other parameter is rejected.\nscope = {}\n{serial}{keeping}{schedule}",
             lines(entry),
             query.unwrap_or_default(),
-            Value::from(self.parameters().collect::<Vec<_>>())
+            Value::from(Vec::from_iter(self.parameters()))
         )
     }
 }

@@ -1,6 +1,7 @@
 //! A new partner's file: its format, the builder's settings, and its name.
 
 use anyhow::bail;
+use waybill_rules::placeholders::Placeholder;
 
 use super::contract::Answers;
 use super::prompt::{Prompt, any_text, yes_or_no};
@@ -26,8 +27,9 @@ pub(super) struct FileOptions {
     format: Option<String>,
     /// The file's name, with {key}, {date}, {time} or {serial} in it.
     ///
-    /// {key} is the delivery key. {date:%d%m%y} has its own format, and {serial:6} has six digits. Each name is used only
-    /// once, unless you give --names-reused. The default is NAME-{date}-{key}.csv.
+    /// {key} is the delivery key. {date:%d%m%y} has its own format, and {serial:6} has six digits. {date-1} is
+    /// the day before, {date+1wd} the next working day, `{period_start}` the start of a scheduled period, and {scope.NAME} a
+    /// parameter. Each name is used only once, unless you give --names-reused. The default is NAME-{date}-{key}.csv.
     #[arg(long, value_name = "NAME", value_parser = file_name)]
     file_name: Option<String>,
     /// Its name during the upload, with {attempt} in it. It must be one that the partner ignores.
@@ -148,21 +150,21 @@ pub(super) fn filled(name: &str, fill: impl Fn(&str) -> String) -> String {
 }
 
 fn file_name(text: &str) -> Result<String, String> {
+    let placeholders = text.split('{').skip(1).filter_map(|piece| Placeholder::parse(piece.split_once('}')?.0));
+    placeholders.collect::<Result<Vec<_>, _>>()?;
     let is_known = |placeholder: &str| match placeholder.split_once(':') {
-        None => ["key", "date", "time", "serial"].contains(&placeholder),
-        Some(("date", format)) => {
-            !format.contains('/')
-                && format.split('%').skip(1).all(|field| field.starts_with(['Y', 'y', 'm', 'd', 'j', 'H', 'M', 'S']))
-        }
         Some(("serial", digits)) => digits.parse::<u8>().is_ok(),
-        Some(_) => false,
+        _ => {
+            ["key", "serial"].contains(&placeholder)
+                || (Placeholder::parse(placeholder).is_some() && !placeholder.contains('/'))
+        }
     };
     if filled(text, |placeholder| if is_known(placeholder) { "x" } else { "{" }.to_owned())
         .contains(['{', '}', '*', '/'])
     {
         return Err(
-            "it can have the placeholders {key}, {date}, {time}, {serial}, {serial:6}, and {date:%Y%m%d} with %Y, %y, \
-                    %m, %d, %j, %H, %M or %S. A folder belongs in the address"
+            "it can have the placeholders {key}, {date}, {time}, {serial}, {serial:6}, {date:%Y%m%d}, {date-1}, {date+1wd}, \
+                    {period_start}, {period_end} and {scope.NAME}. A folder belongs in the address"
                 .to_owned(),
         );
     }

@@ -254,7 +254,12 @@ impl Interview<'_> {
 
     fn schedule(&mut self) -> anyhow::Result<()> {
         let (name, draft) = (self.draft.file_name(), &mut self.draft);
-        draft.schedule.complete(draft.query.as_ref().map(|query| query.parameters()), &name, self.prompt)?;
+        let parameters = draft.parameters();
+        draft.schedule.complete(
+            draft.query.as_ref().map(|_| parameters.iter().map(String::as_str).collect()),
+            &name,
+            self.prompt,
+        )?;
         if self.draft.schedule.is_set() {
             let staged = self.draft.stage(self.partners(), Extent::Whole)?;
             let runs = schedule::next_runs(&staged.destination, &name, self.draft.contract.names_reused)?;
@@ -320,9 +325,9 @@ impl Interview<'_> {
             return Ok(());
         }
         let mut request = TrialRequest::default();
-        for name in self.draft.parameters().filter(|_| !self.draft.schedule.is_set()) {
+        for name in self.draft.parameters().into_iter().filter(|_| !self.draft.schedule.is_set()) {
             let value = self.prompt.ask(&format!("For a preview of the file, which value has :{name}?"), any_text)?;
-            request.scope.extend(value.map(|value| (name.to_owned(), value)));
+            request.scope.extend(value.map(|value| (name.clone(), value)));
         }
         let staged = self.draft.stage(self.partners(), Extent::Whole)?;
         let preview = async {

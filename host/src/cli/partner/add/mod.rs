@@ -168,8 +168,10 @@ fn added(draft: &Draft, bundle: &Path, embedded: bool, is_checked: bool) -> Stri
         ));
     } else {
         let file = if draft.query.is_none() { " --file PATH" } else { "" };
-        let scope =
-            draft.parameters().fold(String::new(), |scope, parameter| format!("{scope} --scope {parameter}=VALUE"));
+        let scope = draft
+            .parameters()
+            .iter()
+            .fold(String::new(), |scope, parameter| format!("{scope} --scope {parameter}=VALUE"));
         next.push(format!("waybill job create{embedded} --destination {name}{of_tenant}{file}{scope} --as YOU --wait"));
     }
     let key = draft.new_key.as_ref().map(|key| {

@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::bail;
 use toml::Value;
 use uuid::Uuid;
-use waybill_operations::dated_name;
 use waybill_plugin::Destination;
-use waybill_rules::schedule::{Missed, PERIOD, Schedule};
+use waybill_rules::name_values::filled_name;
+use waybill_rules::schedule::{PERIOD, Schedule};
 use waybill_rules::zone::Zone;
 
 use super::access::Entries;
@@ -36,7 +36,7 @@ impl ScheduleOptions {
         self.schedule.is_some()
     }
 
-    /// `parameters` are those of the query, if there is one.
+    /// `parameters` are those of the query and the file's name, if there is a query.
     pub fn complete(
         &mut self,
         parameters: Option<BTreeSet<&str>>,
@@ -49,7 +49,8 @@ impl ScheduleOptions {
             prompt.fill(&mut self.schedule, question, cron)?;
             for name in parameters.into_iter().filter(|name| self.schedule.is_some() && !PERIOD.contains(name)) {
                 if self.schedule_scope.iter().all(|(given, _)| given != name) {
-                    let missing = format!("the query needs :{name}; give it with --schedule-scope {name}=VALUE");
+                    let missing =
+                        format!("the query or the name needs :{name}; give it with --schedule-scope {name}=VALUE");
                     let value =
                         prompt.require(&format!("Which value has :{name} in scheduled files?"), &missing, any_text)?;
                     self.schedule_scope.push((name.to_owned(), value));
@@ -58,7 +59,7 @@ impl ScheduleOptions {
         } else if self.is_set() {
             bail!(UsageError("a schedule needs a query, so it cannot go with --format file".to_owned()));
         }
-        if self.is_set() || file_name.contains("{date") || file_name.contains("{time") {
+        if self.is_set() || ["{date", "{time"].iter().any(|time| file_name.contains(time)) {
             prompt.fill(
                 &mut self.time_zone,
                 "In which time zone are dates and times? (such as Europe/Berlin) [UTC]",
@@ -86,7 +87,10 @@ pub(super) fn next_runs(destination: &Destination, name: &str, is_reused: bool) 
     let Some(schedule) = destination.rules.schedules.first() else { return Ok(None) };
     let (now, zone, mut names) = (waybill_telemetry::wall_clock(), schedule.zone(), BTreeSet::new());
     let may_repeat = !is_reused && !name.contains("{key}") && !name.contains("{serial");
-    let mut coming = schedule.after(now).take(40).map(|run| dated_name(name, run, &zone));
+    let mut coming = schedule.after(now).zip(schedule.after(now).skip(1)).take(40).map(|(start, end)| {
+        let scope = schedule.scope_of_period(&schedule.scope, [start, end]);
+        filled_name(name, &destination.placeholder_values(end, &scope))
+    });
     if let Some(twice) = coming.find(|name| may_repeat && !names.insert(name.clone())) {
         return Err(UsageError(format!(
             "two runs of this schedule would both be called {twice}, and the second would not be sent; put {{time}}, {{serial}} or {{key}} into the file's name"
@@ -104,13 +108,7 @@ fn cron(text: &str) -> Result<String, String> {
     let schedule = Schedule {
         name: NAME.to_owned(),
         cron: time.map_or_else(|| text.to_owned(), |(hour, minute)| format!("{minute} {hour} * * *")),
-        time_zone: None,
-        days_off: Vec::new(),
-        missed: Missed::default(),
-        key: None,
-        scope: BTreeMap::new(),
-        deadline: None,
-        not_after: None,
+        ..Schedule::default()
     };
     schedule.check(Uuid::nil(), None).map_err(|(_, why)| why)?;
     Ok(schedule.cron)

@@ -5,8 +5,8 @@ use std::path::Path;
 
 use serde_json::json;
 use toml::{Table, Value};
-use waybill_operations::dated_name;
 use waybill_rehearsal::{Options, rehearse};
+use waybill_rules::name_values::{self, filled_name};
 use waybill_rules::zone::Zone;
 use waybill_source::Column;
 use waybill_store::Timestamp;
@@ -68,18 +68,23 @@ fn plugins_own_words(report: &str) -> Option<String> {
 
 fn case(draft: &Draft, extent: Extent) -> anyhow::Result<String> {
     let created_at = Timestamp::try_from(CREATED_AT.to_owned()).map_err(anyhow::Error::msg)?;
-    let dated = dated_name(&draft.file_name_within(extent), created_at.0, &Zone::default());
+    let name = draft.file_name_within(extent);
+    let of_name = name_values::sample_scope([name.as_str()]);
+    let dated = filled_name(&name, &name_values::of_job(created_at.0, &Zone::default(), &of_name, None));
+    let sample =
+        |parameter: &str| of_name.get(parameter).and_then(serde_json::Value::as_str).unwrap_or("sample").into();
+    let scope: Table = draft.parameters().iter().map(|parameter| (parameter.clone(), sample(parameter))).collect();
     let final_name = Value::from(filled(&dated, |placeholder| match placeholder.split_once(':') {
         Some((_, digits)) => format!("{:0width$}", 1, width = digits.parse().unwrap_or(1)),
         None => if placeholder == "key" { "K-1" } else { "1" }.to_owned(),
     }));
     let expected = format!("golden = \"golden/first.{}\"", draft.file.ending());
     if draft.query.is_none() {
+        let scope = if scope.is_empty() { String::new() } else { format!("\n[scope]\n{scope}") };
         return Ok(format!(
-            "# For `waybill plugin test`: a finished file, and its name.\nkey = \"K-1\"\ncreated_at = {CREATED_AT}\nfinal_name = {final_name}\nfile = \"first.txt\"\n"
+            "# For `waybill plugin test`: a finished file, and its name.\nkey = \"K-1\"\ncreated_at = {CREATED_AT}\nfinal_name = {final_name}\nfile = \"first.txt\"\n{scope}"
         ));
     }
-    let scope: Table = draft.parameters().map(|name| (name.to_owned(), "sample".into())).collect();
     Ok(format!(
         "# For `waybill plugin test`: the file that this job must make of these made-up rows, and its name.\n\
          key = \"K-1\"\ncreated_at = {CREATED_AT}\nfinal_name = {final_name}\n{expected}\n\n\

@@ -3,7 +3,7 @@
   <CstmrCdtTrfInitn>
     <GrpHdr>
       <MsgId>ALDER-000017</MsgId>
-      <CreDtTm>2026-03-02T09:15:00+01:00</CreDtTm>
+      <CreDtTm>2026-04-02T09:15:00+02:00</CreDtTm>
       <NbOfTxs>2</NbOfTxs>
       <CtrlSum>1200.30</CtrlSum>
       <InitgPty><Nm>Alder Trading GmbH</Nm></InitgPty>
@@ -14,7 +14,7 @@
       <NbOfTxs>2</NbOfTxs>
       <CtrlSum>1200.30</CtrlSum>
       <PmtTpInf><SvcLvl><Cd>SEPA</Cd></SvcLvl></PmtTpInf>
-      <ReqdExctnDt><Dt>2026-03-02</Dt></ReqdExctnDt>
+      <ReqdExctnDt><Dt>2026-04-07</Dt></ReqdExctnDt>
       <Dbtr><Nm>Alder Trading GmbH</Nm></Dbtr>
       <DbtrAcct><Id><IBAN>DE89370400440532013000</IBAN></Id></DbtrAcct>
       <DbtrAgt><FinInstnId><BICFI>COBADEFFXXX</BICFI></FinInstnId></DbtrAgt>

@@ -2,14 +2,17 @@
 
 use std::collections::BTreeMap;
 
+use croner::CronError;
 use croner::parser::{CronParser, FixedTimeRule};
-use croner::{Cron, CronError};
 use serde::{Deserialize, Serialize};
 use time::{Duration, OffsetDateTime};
 use uuid::Uuid;
 
+use crate::calendar::{DestinationCalendar, OnDayOff, is_day_off};
 use crate::job::delivery_key::{KeyPattern, check_delivery_key};
-use crate::zone::{Zone, instant};
+use crate::placeholders::Calendar;
+use crate::run_times::{Direction, RunTimes};
+use crate::zone::Zone;
 
 const TRIED_FROM: OffsetDateTime = time::macros::datetime!(2026-01-01 0:00 UTC);
 /// The parameters that hold the bounds of a scheduled job's period.
@@ -18,7 +21,7 @@ pub const PERIOD: [&str; 2] = ["period_start", "period_end"];
 const BETWEEN_PATTERNS: &str = "; ";
 
 /// A `[[destination.schedule]]`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Schedule {
     pub name: String,
@@ -28,9 +31,14 @@ pub struct Schedule {
     pub time_zone: Option<Zone>,
     #[serde(default)]
     pub days_off: Vec<DayOff>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub on_day_off: Option<OnDayOff>,
+    /// A copy of the destination's calendar, so that the stored definition alone says when the runs are.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub calendar: Option<DestinationCalendar>,
     #[serde(default)]
     pub missed: Missed,
-    /// The delivery key, as a format of the occurrence's local time.
+    /// The delivery key, as a format of the local time that the pattern gives. Moving a run does not change it.
     pub key: Option<String>,
     #[serde(default)]
     pub scope: BTreeMap<String, String>,
@@ -76,15 +84,21 @@ impl Schedule {
     }
 
     pub fn after(&self, time: OffsetDateTime) -> impl Iterator<Item = OffsetDateTime> {
-        let (patterns, mut from) = (self.parsed().unwrap_or_default(), Some(time));
+        let (times, mut from) = (self.run_times().ok(), Some(time));
         std::iter::from_fn(move || {
-            from = self.neighbour(&patterns, from?, true);
+            from = times.as_ref()?.neighbour(from?, Direction::Later).map(|run| run.at);
             from
         })
     }
 
     pub fn latest_through(&self, time: OffsetDateTime) -> Option<OffsetDateTime> {
-        self.neighbour(&self.parsed().ok()?, time.saturating_add(Duration::SECOND), false)
+        Some(self.run_times().ok()?.neighbour(time.saturating_add(Duration::SECOND), Direction::Earlier)?.at)
+    }
+
+    /// What becomes of its runs on days off, or `None` if it has no days off.
+    pub fn rule_for_days_off(&self) -> Option<OnDayOff> {
+        let has_days_off = self.calendar.is_some() || !self.days_off.is_empty();
+        self.on_day_off.or(has_days_off.then_some(OnDayOff::Skip))
     }
 
     /// The job to create now, if one is due. Its period begins at `last`, so that periods have no gaps.
@@ -106,7 +120,10 @@ impl Schedule {
         {
             return Err(("name", "a schedule's name has 1 to 40 letters, digits, `-` and `_`".to_owned()));
         }
-        let patterns = self.parsed().map_err(|error| ("cron", format!("`cron` cannot be read ({error}); write minute, hour, day, month and weekday, as in \"0 6 * * MON-FRI\"")))?;
+        if self.patterns().any(lacks_seconds_before_a_year) {
+            return Err(("cron", "`cron` has six fields, so the first is the second; for a pattern from AWS, leave out the year at its end and write weekdays by their names, as in \"0 6 ? * MON-FRI\"".to_owned()));
+        }
+        let times = self.run_times().map_err(|error| ("cron", format!("`cron` cannot be read ({error}); write minute, hour, day, month and weekday, as in \"0 6 * * MON-FRI\"")))?;
         for (key, text) in [("deadline", &self.deadline), ("not_after", &self.not_after)] {
             if text.as_ref().is_some_and(|text| duration(text).is_none()) {
                 return Err((
@@ -135,9 +152,12 @@ impl Schedule {
             }
             seen.push(key);
         }
-        if patterns.iter().any(|cron| self.neighbour_by(cron, TRIED_FROM, true).is_none()) {
-            let what = if patterns.len() == 1 { "this schedule" } else { "a pattern of this list" };
-            return Err(("cron", format!("{what} would never be due")));
+        if times.patterns.iter().any(|cron| times.neighbour_by(cron, TRIED_FROM, Direction::Later).is_none()) {
+            let what = if times.patterns.len() == 1 { "this schedule" } else { "a pattern of this list" };
+            let skips = self.calendar.is_some() && times.on_day_off == OnDayOff::Skip;
+            let hint =
+                if skips { "; to run on the calendar's weekend or days off, set `on_day_off = \"run\"`" } else { "" };
+            return Err(("cron", format!("{what} would never be due{hint}")));
         }
         Ok(())
     }
@@ -146,33 +166,22 @@ impl Schedule {
         self.cron.split(BETWEEN_PATTERNS)
     }
 
-    fn parsed(&self) -> Result<Vec<Cron>, CronError> {
+    pub(crate) fn run_times(&self) -> Result<RunTimes, CronError> {
         let parser = CronParser::builder().fixed_time_rule(FixedTimeRule::NoWildcard).build();
-        self.patterns().map(|pattern| parser.parse(pattern)).collect()
-    }
-
-    /// The nearest occurrence of any pattern after or before a time.
-    fn neighbour(&self, patterns: &[Cron], time: OffsetDateTime, later: bool) -> Option<OffsetDateTime> {
-        let nearest = patterns.iter().filter_map(|cron| self.neighbour_by(cron, time, later));
-        if later { nearest.min() } else { nearest.max() }
-    }
-
-    fn neighbour_by(&self, cron: &Cron, time: OffsetDateTime, later: bool) -> Option<OffsetDateTime> {
-        const MOST_DAYS_OFF: usize = 400;
-        let mut from = self.zone().at(time);
-        for _ in 0..MOST_DAYS_OFF {
-            let found = if later {
-                cron.find_next_occurrence(&from, false)
-            } else {
-                cron.find_previous_occurrence(&from, false)
-            }
-            .ok()?;
-            if !self.days_off.iter().any(|day| found.date().to_string().ends_with(&day.0)) {
-                return Some(instant(&found));
-            }
-            from = self.zone().at(instant(&if later { found.end_of_day() } else { found.start_of_day() }.ok()?));
-        }
-        None
+        let (on_day_off, weekend) = (self.on_day_off.unwrap_or_default(), Calendar::default());
+        let of_destination = self.calendar.as_ref().map(|calendar| &calendar.days_off);
+        let calendar = match on_day_off {
+            OnDayOff::Skip => of_destination,
+            OnDayOff::Before | OnDayOff::After => of_destination.or(Some(&weekend)),
+            OnDayOff::Run => None,
+        };
+        let own = self.days_off.iter().map(|day| day.0.as_str());
+        Ok(RunTimes {
+            patterns: self.patterns().map(|pattern| parser.parse(pattern)).collect::<Result<_, _>>()?,
+            zone: self.zone(),
+            days_off: Calendar::new(calendar.into_iter().flat_map(Calendar::days_off).chain(own)),
+            on_day_off,
+        })
     }
 
     /// Returns the scope of a period's job: the `parameters` that the period was recorded with, and its start and end.
@@ -194,7 +203,10 @@ impl Schedule {
 
     pub(crate) fn key_at(&self, destination: Uuid, at: OffsetDateTime) -> Result<String, jiff::Error> {
         if let Some(format) = &self.key {
-            return jiff::fmt::strtime::format(format, &self.zone().at(at));
+            // December's run keeps its key when it moves into January, so moving never makes two keys equal.
+            let run = self.run_times().ok().and_then(|times| times.neighbour(at - Duration::SECOND, Direction::Later));
+            let unmoved = run.filter(|run| run.at == at).map_or(at, |run| run.unmoved);
+            return jiff::fmt::strtime::format(format, &self.zone().at(unmoved));
         }
         Ok(self.default_key(destination, at))
     }
@@ -261,6 +273,11 @@ pub(crate) fn one_pattern_or_a_list<'de, D: serde::Deserializer<'de>>(deserializ
     })
 }
 
+/// True for the six fields of AWS, whose `?` would be read as the hour or the month here.
+fn lacks_seconds_before_a_year(pattern: &str) -> bool {
+    matches!(pattern.split_whitespace().collect::<Vec<_>>()[..], [_, _, "?", _, _, _] | [_, _, _, _, "?", _])
+}
+
 pub(crate) fn duration(text: &str) -> Option<Duration> {
     Duration::try_from(humantime::parse_duration(text).ok()?)
         .ok()
@@ -274,103 +291,11 @@ impl TryFrom<serde_json::Value> for DayOff {
         // A date of TOML without quotes arrives as a table around its text.
         let text =
             value.as_object().and_then(|table| table.values().next()).unwrap_or(&value).as_str().unwrap_or_default();
-        let is_date = |text: &str| text.parse::<jiff::civil::Date>().is_ok_and(|date| date.to_string() == text);
-        (is_date(text) || is_date(&format!("2000-{text}")))
+        is_day_off(text)
             .then(|| Self(text.to_owned()))
             .ok_or("write a day off as 2026-12-25, or in quotes as 12-25 for every year")
     }
 }
 
 #[cfg(test)]
-mod tests {
-    use time::macros::datetime;
-
-    use super::*;
-
-    fn berlin(text: &str) -> Schedule {
-        toml::from_str(&format!("name = 'a'\ntime_zone = 'Europe/Berlin'\n{text}")).unwrap()
-    }
-
-    /// Returns the periods of the jobs that a host creates if it polls at these times.
-    fn periods(schedule: &Schedule, since: OffsetDateTime, minutes: impl Iterator<Item = i64>) -> Vec<String> {
-        let (mut last, mut all) = (None, Vec::new());
-        for now in minutes.map(|minutes| since + Duration::minutes(minutes)) {
-            while let Some(due) = schedule.due(Uuid::nil(), since, last, now) {
-                all.push(PERIOD.map(|bound| due.scope[bound].as_str().unwrap()[5..22].replace(":00+", "+")).join(" "));
-                last = Some(due.at);
-            }
-        }
-        all
-    }
-
-    #[test]
-    fn a_fixed_time_is_due_once_a_day_across_both_changes_of_summer_time() {
-        for missed in ["each", "merge"] {
-            let schedule = berlin(&format!("cron = '30 2 * * *'\nmissed = '{missed}'"));
-            let two_days = |since| periods(&schedule, since, (0..2880).step_by(10));
-            assert_eq!(
-                two_days(datetime!(2026-03-28 12:00 UTC)),
-                ["03-28T02:30+01 03-29T03:00+02", "03-29T03:00+02 03-30T02:30+02"]
-            );
-            assert_eq!(
-                two_days(datetime!(2026-10-24 12:00 UTC)),
-                ["10-24T02:30+02 10-25T02:30+02", "10-25T02:30+02 10-26T02:30+01"]
-            );
-        }
-        let hourly = periods(&berlin("cron = '0 * * * *'"), datetime!(2026-10-24 23:30 UTC), 0..100);
-        assert_eq!(hourly, ["10-25T01:00+02 10-25T02:00+02", "10-25T02:00+02 10-25T02:00+01"]);
-    }
-
-    #[test]
-    fn periods_cover_days_off_and_outages() {
-        let after_an_outage = |more: &str| {
-            let schedule = berlin(&format!("cron = '0 6 * * MON-FRI'\ndays_off = [2026-12-24, '12-25']\n{more}"));
-            periods(&schedule, datetime!(2026-12-24 0:00 UTC), [6 * 1440].into_iter())
-        };
-        assert_eq!(after_an_outage(""), ["12-23T06:00+01 12-28T06:00+01", "12-28T06:00+01 12-29T06:00+01"]);
-        assert_eq!(after_an_outage("missed = 'merge'"), ["12-23T06:00+01 12-29T06:00+01"]);
-    }
-
-    #[test]
-    fn the_patterns_of_a_list_share_one_chain_of_periods() {
-        let schedule = berlin("cron = ['30 14 * * *', '0 6 * * *', '0 6 * * MON']");
-        assert_eq!(
-            periods(&schedule, datetime!(2026-12-28 0:00 UTC), [1440].into_iter()),
-            ["12-27T14:30+01 12-28T06:00+01", "12-28T06:00+01 12-28T14:30+01"]
-        );
-    }
-
-    #[test]
-    fn the_forms_of_the_manual_mean_the_days_that_it_says() {
-        for (days, meant) in [
-            ("* * 1", "04 11 18 25"),
-            ("* * 0", "03 10 17 24 31"),
-            ("* * 7", "03 10 17 24 31"),
-            ("? * MON#1", "04"),
-            ("* * FRI#L", "29"),
-            ("1-7 * +MON", "04"),
-            ("1-3 * MON", "01 02 03 04 11 18 25"),
-            ("L * *", "31"),
-            ("LW * *", "29"),
-            ("16W * *", "15"),
-        ] {
-            let schedule = berlin(&format!("cron = '0 6 {days}'"));
-            let january = schedule.after(datetime!(2027-01-01 0:00 UTC)).take_while(|at| at.ordinal() <= 31);
-            assert_eq!(january.map(|at| format!("{:02}", at.day())).collect::<Vec<_>>().join(" "), meant, "{days}");
-        }
-    }
-
-    #[test]
-    fn a_schedule_that_cannot_work_names_its_key() {
-        for (text, key) in [
-            ("cron = '6:00'", "cron"),
-            ("cron = '0 6 30 2 *'", "cron"),
-            ("cron = []", "cron"),
-            ("cron = ['0 6 * * *', '0 6 30 2 *']", "cron"),
-            ("cron = '0 6,7 * * *'\nkey = '%F'", "key"),
-            ("cron = '@daily'\ndeadline = '08:00'", "deadline"),
-        ] {
-            assert_eq!(berlin(text).check(Uuid::nil(), None).unwrap_err().0, key);
-        }
-    }
-}
+mod tests;
