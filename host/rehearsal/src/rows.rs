@@ -7,6 +7,7 @@ use std::sync::Arc;
 use futures::future::BoxFuture;
 use serde::Deserialize;
 use waybill_plugin::OpenQuery;
+use waybill_rules::rows::DELIVERED_UNTIL;
 use waybill_source::{FileRows, Rows, SourceError, parameters};
 
 use super::RehearsalError;
@@ -86,7 +87,9 @@ pub(super) fn needed(bundle: &Path) -> Result<RequiredParameters, RehearsalError
         .map_err(|error| RehearsalError::Example { why: error.to_string().trim_end().to_owned() })?;
     let mut needed = RequiredParameters::new();
     for (query, ExampleQuery { sql }) in example.destination.into_iter().flat_map(|destination| destination.queries) {
-        needed.entry(query).or_default().extend(parameters(&sql).map(str::to_owned));
+        // The host binds this one itself.
+        let of_builder = parameters(&sql).filter(|name| *name != DELIVERED_UNTIL);
+        needed.entry(query).or_default().extend(of_builder.map(str::to_owned));
     }
     Ok(needed)
 }
