@@ -1,9 +1,9 @@
 //! The rules: pure decisions, without input or output, clock or runtime.
 
 pub mod access;
-pub mod counting;
 pub mod calendar;
 pub mod calendar_file;
+pub mod counting;
 pub mod expected;
 pub mod export_size;
 pub mod file_set;

@@ -7,8 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use serde_json::Value;
-use waybill_rules::counting::Counting;
 use waybill_rules::calendar::DestinationCalendar;
+use waybill_rules::counting::Counting;
 use waybill_rules::expected::ExpectedFiles;
 use waybill_rules::job::facts::Sha256;
 use waybill_rules::keeping::KeepingRules;
