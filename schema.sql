@@ -1308,6 +1308,8 @@ CREATE TABLE row_batches (
     revived_at timestamp with time zone,
     -- A later batch has taken or released one of its rows.
     was_passed boolean DEFAULT false NOT NULL,
+    -- When it last gave up positions. Every batch that begins later can take their rows.
+    returned_at timestamp with time zone,
     CONSTRAINT ck_row_batches_kind CHECK (
 CASE kind
     WHEN 'file'::text THEN ((num_nonnulls(job_id, attempt_id) = 2) AND (num_nonnulls(decided_by, reason) = 0))
@@ -1321,6 +1323,7 @@ CREATE INDEX ix_row_batches_covers ON row_batches USING btree (record_id, scope_
 CREATE INDEX ix_row_batches_job ON row_batches USING btree (job_id) WHERE (job_id IS NOT NULL);
 CREATE INDEX ix_row_batches_revived ON row_batches USING btree (record_id, revived_at) WHERE (revived_at IS NOT NULL);
 CREATE INDEX ix_row_batches_unsettled ON row_batches USING btree (record_id) WHERE (is_open OR (held <> applied));
+CREATE TRIGGER note_returned_rows BEFORE UPDATE OF held ON row_batches FOR EACH ROW WHEN ((NOT (old.held <@ new.held))) EXECUTE FUNCTION note_returned_rows();
 ALTER TABLE row_batches ADD CONSTRAINT row_batches_job_id_fkey FOREIGN KEY (job_id) REFERENCES export_jobs(id);
 ALTER TABLE row_batches ADD CONSTRAINT row_batches_record_id_fkey FOREIGN KEY (record_id) REFERENCES row_records(id);
 GRANT SELECT ON row_batches TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
@@ -1727,8 +1730,8 @@ GRANT INSERT (id, request, subject) ON worker_requests TO waybill_api;
 GRANT SELECT ON worker_requests TO waybill_api, waybill_worker;
 GRANT UPDATE (taken, answer) ON worker_requests TO waybill_worker;
 
--- Standing orders that must be given again after a restore, and files that block a destination until they are adopted
--- or removed. Its columns are those of the view concerns.
+-- Standing orders that must be given again after a restore, files that block a destination until they are adopted or
+-- removed, and records of rows that a person must confirm. Its columns are those of the view concerns.
 CREATE VIEW awaited_statements AS
  SELECT 'standing_order_held'::text AS kind,
     destinations.id AS destination_id,
@@ -1745,7 +1748,20 @@ UNION ALL
    FROM ((destinations destination
      JOIN export_jobs job ON (((job.destination_id = destination.id) AND (job.status = 'Failed'::text) AND (job.failure_reason = 'FinalNameOccupied'::text))))
      CROSS JOIN LATERAL blocking_file(job.*) file(name, bytes, sha256, seen_at, adopted_by, overtaken))
-  WHERE (((destination.contract ->> 'overwrites_last'::text) IS NOT NULL) AND (file.adopted_by IS NULL) AND (NOT file.overtaken));
+  WHERE (((destination.contract ->> 'overwrites_last'::text) IS NOT NULL) AND (file.adopted_by IS NULL) AND (NOT file.overtaken))
+UNION ALL
+ SELECT 'rows_held'::text AS kind,
+    keyed.destination_id,
+    NULL::uuid AS job_id,
+        CASE why.why
+            WHEN 'restored'::text THEN 'rows that left after the backup'::text
+            ELSE 'rows that left before the row_key'::text
+        END AS subject
+   FROM ( SELECT DISTINCT row_records.destination_id
+           FROM row_records
+          WHERE (row_records.retired_at IS NULL)) keyed,
+    LATERAL why_rows_wait(keyed.destination_id) why(why)
+  WHERE (why.why IS NOT NULL);
 GRANT SELECT ON awaited_statements TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
@@ -3036,6 +3052,47 @@ BEGIN
                 'awaits_approval', public.awaits_approval(kept))
             FROM public.kept_files AS kept WHERE job_id = named);
 END $$;
+
+-- What the record says about the rows of a job: how many it took, what has become of them, and which arrived twice.
+CREATE FUNCTION public.describe_rows_of(named uuid) RETURNS jsonb
+    LANGUAGE plpgsql STABLE SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'public', 'pg_temp'
+    SET jit TO 'off'
+    AS $$
+DECLARE
+    own export_jobs := (SELECT one FROM export_jobs AS one WHERE id = named);
+    of_set uuid := set_of(own);
+    senders export_jobs[] := ARRAY[own];
+    fate text := fate_of_rows(own);
+BEGIN
+    -- The job of a set speaks for all its files.
+    IF of_set IS NOT NULL AND own.member_of IS NULL THEN
+        senders := senders || ARRAY(SELECT job FROM jobs_of_set(of_set) WHERE (job).member_of IS NOT NULL);
+    END IF;
+    RETURN jsonb_build_object(
+        'fate', fate,
+        'queries', ARRAY(
+            SELECT jsonb_build_object(
+                'query', known.query, 'send', batch.send, 'taken', rows_taken, 'deferred', rows_deferred,
+                'withheld', rows_read - rows_taken - rows_deferred, 'is_complete', built_at IS NOT NULL,
+                'followed_by', (SELECT jsonb_build_object('job', id, 'delivery_key', delivery_key) FROM export_jobs
+                                WHERE id = (SELECT successor_of_batch(batch) WHERE fate = 'returned')))
+            FROM rows_carried_by(own) AS carried JOIN row_batches AS batch ON batch.id = carried.batch_id
+            JOIN row_records AS known ON known.id = batch.record_id ORDER BY known.query),
+        'depends_on_period', EXISTS (SELECT FROM destination_versions
+                                     WHERE destination_id = own.destination_id AND in_force_since IS NOT NULL AND 'period_start' = ANY (parameters)))
+        || (SELECT jsonb_build_object('arrived_twice', coalesce(sum(count), 0),
+                                      'also_in', coalesce(jsonb_agg(to_jsonb(shared) - 'place' ORDER BY place) FILTER (WHERE place <= 20), '[]'))
+            FROM (SELECT query, file, other_job, other_delivery_key, other_file, count(*),
+                         jsonb_agg(jsonb_build_object('row', own_row, 'other_row', other_row) ORDER BY own_row) FILTER (WHERE rank <= 100) AS rows,
+                         row_number() OVER (ORDER BY file, other_job, query) AS place
+                  FROM (SELECT twice.*, row_number() OVER (PARTITION BY query, file, other_job ORDER BY own_row) AS rank
+                        FROM generate_subscripts(senders, 1) AS at, rows_that_arrived_twice(senders[at]) AS twice) AS ranked
+                  GROUP BY query, file, other_job, other_delivery_key, other_file) AS shared);
+END $$;
+REVOKE ALL ON FUNCTION describe_rows_of(named uuid) FROM PUBLIC;
+GRANT ALL ON FUNCTION describe_rows_of TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
+    waybill_recovery, waybill_worker;
 
 -- What a host needs in order to read stored content.
 CREATE FUNCTION public.describe_upload(upload uuid) RETURNS jsonb
@@ -4523,6 +4580,23 @@ CREATE FUNCTION public.may_have_forgotten_rules(destination uuid) RETURNS boolea
     RETURN (public.installation_is_held() OR ((EXISTS (SELECT FROM public.destination_versions WHERE ((destination_versions.destination_id = may_have_forgotten_rules.destination) AND (destination_versions.in_force_since IS NOT NULL)))) AND (EXISTS (SELECT FROM (SELECT accepted_losses.id, accepted_losses.job_id, accepted_losses.system, accepted_losses.timeline, accepted_losses.standing, accepted_losses.fences_intact, accepted_losses.statement, accepted_losses.accepted_by, accepted_losses.recorded_at FROM public.accepted_losses WHERE (accepted_losses.job_id IS NULL) ORDER BY accepted_losses.id DESC LIMIT 1) accepted WHERE ((NOT (accepted.standing AND accepted.fences_intact)) AND (NOT (EXISTS (SELECT FROM (public.served_versions served LEFT JOIN public.hosts process ON ((process.id = served.host_id))) WHERE ((served.destination_id = may_have_forgotten_rules.destination) AND ((served.recorded_at > accepted.recorded_at) OR (process.stopped_at > accepted.recorded_at) OR ((process.stopped_at IS NULL) AND (process.seen_at > (accepted.recorded_at - '00:00:30'::interval)))))))))))));
 REVOKE ALL ON FUNCTION may_have_forgotten_rules(destination uuid) FROM PUBLIC;
 
+-- True if a batch is settled and older than keep_rows, and no file with its rows is kept.
+CREATE FUNCTION public.may_purge_rows(batch public.row_batches) RETURNS boolean
+    LANGUAGE plpgsql STABLE
+    AS $$
+DECLARE
+    before timestamptz := (SELECT statement_timestamp() - make_interval(secs => (rules #>> '{rows,keep_seconds}')::float8)
+                           FROM row_records AS known JOIN destinations ON destinations.id = destination_id WHERE known.id = batch.record_id);
+BEGIN
+    RETURN coalesce(coalesce(batch.built_at, batch.began_at) < before, false) AND NOT installation_is_held()
+       AND NOT (standing_of_batch(batch)).is_open
+       -- A file may have left long after it was built.
+       AND NOT EXISTS (SELECT FROM carriers_of(batch) WHERE (job).delivery_authorized_at >= before)
+       -- Only the entries can show that a kept file has become too old to be sent again.
+       AND NOT EXISTS (SELECT FROM row_files JOIN uploads ON uploads.id = upload_id WHERE batch_id = batch.id AND removed_at IS NULL);
+END $$;
+REVOKE ALL ON FUNCTION may_purge_rows(batch row_batches) FROM PUBLIC;
+
 -- Decides whether a host's version of a destination replaces the one in force. The occasion is start, edit, comparison
 -- or reconnected.
 CREATE FUNCTION public.may_take_effect(own_host text, own_directory text, occasion text, destination uuid, own_revision integer, own_digest text) RETURNS boolean
@@ -4704,6 +4778,15 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION note_content(named uuid, attempt uuid, content bytea) FROM PUBLIC;
 GRANT ALL ON FUNCTION note_content TO waybill_worker;
+
+-- Sets row_batches.returned_at.
+CREATE FUNCTION public.note_returned_rows() RETURNS trigger
+    LANGUAGE plpgsql
+    AS $$
+BEGIN
+    NEW.returned_at := clock_timestamp();
+    RETURN NEW;
+END $$;
 
 -- Gives committed events their positions, and answers with the highest.
 CREATE FUNCTION public.number_events(most integer) RETURNS bigint
@@ -5222,6 +5305,73 @@ BEGIN
     END IF;
 END $$;
 
+-- The rows of a delivered file that a delivered file of another delivery has too, with their numbers in both files,
+-- from 1.
+CREATE FUNCTION public.rows_that_arrived_twice(sender public.export_jobs) RETURNS TABLE(query text, file text, own_row bigint, other_job uuid, other_delivery_key text, other_file text, other_row bigint)
+    LANGUAGE plpgsql STABLE
+    AS $$
+DECLARE
+    carried record;
+BEGIN
+    -- The constraint lets a row into a second file only while the first has returned it. So one of the two was revived.
+    FOR carried IN
+        SELECT batch.id, batch.send, own.positions, known.query
+        FROM public.rows_carried_by(sender) AS own
+        JOIN public.row_batches AS batch ON batch.id = own.batch_id JOIN public.row_records AS known ON known.id = batch.record_id
+        WHERE sender.status = 'Completed' AND batch.send <> 'all'
+          AND EXISTS (SELECT FROM public.row_batches WHERE record_id = batch.record_id AND revived_at > batch.began_at)
+    LOOP
+        RETURN QUERY
+        WITH own AS MATERIALIZED (
+            SELECT *, row_number() OVER (ORDER BY position) AS number
+            FROM public.row_entries WHERE batch_id = carried.id AND position <@ carried.positions),
+        pair AS MATERIALIZED (
+            SELECT own.number, other.batch_id, other.position, own.digest = other.digest AS is_same
+            FROM own, LATERAL (SELECT * FROM public.row_entries WHERE key = own.key AND NOT is_current
+                               UNION ALL
+                               SELECT * FROM public.row_entries WHERE key = own.key AND is_current AND NOT own.is_current) AS other
+            WHERE other.batch_id <> carried.id AND own.released_by IS NULL AND other.released_by IS NULL),
+        -- A resend has the same rows as the file that it repeats.
+        arrived AS MATERIALIZED (
+            SELECT DISTINCT ON (batch.id, carrier.positions)
+                   batch.id AS batch_id, batch.send, carrier.positions, (carrier.job).id AS job_id,
+                   public.owed_key(carrier.job) AS delivery_key, (carrier.job).expected_file_name
+            FROM public.row_batches AS batch, public.carriers_of(batch) AS carrier
+            WHERE batch.id = ANY (ARRAY(SELECT DISTINCT batch_id FROM pair)) AND batch.send <> 'all'
+              AND (carrier.job).status = 'Completed' AND public.owed_key(carrier.job) <> public.owed_key(sender)
+            ORDER BY batch.id, carrier.positions, (carrier.job).created_at)
+        SELECT carried.query, sender.expected_file_name, max(place.own_number), arrived.job_id, arrived.delivery_key,
+               arrived.expected_file_name, max(place.other_number)
+        FROM arrived, LATERAL (
+            -- Grouping joins the two lists in one pass, whatever the planner knows of their sizes.
+            SELECT position, NULL::bigint AS own_number, row_number() OVER (ORDER BY position) AS other_number
+            FROM public.row_entries WHERE batch_id = arrived.batch_id AND position <@ arrived.positions
+            UNION ALL
+            SELECT position, number, NULL FROM pair
+            WHERE batch_id = arrived.batch_id AND (is_same OR (carried.send = 'once' AND arrived.send = 'once'))) AS place
+        GROUP BY arrived.job_id, arrived.delivery_key, arrived.expected_file_name, place.position
+        HAVING count(*) = 2;
+    END LOOP;
+END $$;
+REVOKE ALL ON FUNCTION rows_that_arrived_twice(sender export_jobs) FROM PUBLIC;
+
+-- The entries that a purge removes, oldest first, in chunks of at most 16,384. It stops at the first batch that must
+-- stay.
+CREATE FUNCTION public.rows_to_purge(of_record integer) RETURNS TABLE(batch bigint, chunk integer)
+    LANGUAGE plpgsql STABLE
+    AS $$
+DECLARE
+    one row_batches;
+BEGIN
+    FOR one IN SELECT * FROM row_batches AS own
+               WHERE record_id = of_record AND (is_open OR (SELECT true FROM row_entries WHERE batch_id = own.id LIMIT 1)) ORDER BY id LOOP
+        -- If a newer entry of a row went before an older one, the older version would count as the last one sent.
+        EXIT WHEN NOT may_purge_rows(one);
+        RETURN QUERY SELECT one.id, generate_series(0, (SELECT max(position >> 14) FROM row_entries WHERE batch_id = one.id));
+    END LOOP;
+END $$;
+REVOKE ALL ON FUNCTION rows_to_purge(of_record integer) FROM PUBLIC;
+
 -- Ends a schedule's current period early and creates its job, so that the next run starts where this one ends.
 CREATE FUNCTION public.run_schedule_now(of_chain uuid, known_definition jsonb, previous timestamp with time zone, period_end timestamp with time zone, person text, job uuid, key text, parameters jsonb) RETURNS text
     LANGUAGE plpgsql SECURITY DEFINER
@@ -5543,6 +5693,26 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION state_last_serial(destination uuid, stated bigint, keep uuid[], renumber uuid[], of_day date, started_again boolean) FROM PUBLIC;
 GRANT ALL ON FUNCTION state_last_serial TO waybill_api;
+
+-- A job that asked the same query with the same scope after this batch had returned its rows, and delivered all that
+-- were due.
+CREATE FUNCTION public.successor_of_batch(batch public.row_batches) RETURNS uuid
+    LANGUAGE plpgsql STABLE
+    AS $$
+BEGIN
+    IF NOT isempty(batch.held) THEN
+        RETURN NULL;
+    END IF;
+    RETURN (SELECT (later).job_id
+            FROM (SELECT later FROM public.row_batches AS later
+                  WHERE record_id = batch.record_id AND coalesce(built_at, 'infinity') >= batch.returned_at
+                  ORDER BY coalesce(built_at, 'infinity') LIMIT 1000) AS next, public.standing_of_batch(later) AS now
+            WHERE (later).kind = 'file' AND (later).repeats IS NULL AND (later).scope_digest = batch.scope_digest
+              AND (later).began_at >= batch.returned_at AND (later).rows_deferred = 0
+              AND NOT now.is_open AND NOT isempty(now.held) AND int4range(0, (later).rows_read) <@ now.held
+            LIMIT 1);
+END $$;
+REVOKE ALL ON FUNCTION successor_of_batch(batch row_batches) FROM PUBLIC;
 
 -- Takes or renews the turn to log in. If the login is known to be refused, it answers with that refusal instead, and
 -- with the other destination that must be resumed first, if there is one.

@@ -11,7 +11,7 @@ use crate::requests::fields::MOST_WORDS;
 use crate::route::Route;
 
 /// The fields in which a person states something besides the reason, by operation. None of them holds a tenant's data.
-const STATEMENTS: [(&str, &[&str]); 13] = [
+const STATEMENTS: [(&str, &[&str]); 15] = [
     ("job.approve", &["checksum"]),
     ("job.download", &["file", "clear_text"]),
     ("job.preview", &["file"]),
@@ -20,6 +20,8 @@ const STATEMENTS: [(&str, &[&str]); 13] = [
     ("job.replace", &["cannot_upload", "overwrite_agreement", "file_removed", "only_if_unsent"]),
     ("destination.state_serial", &["last", "date", "started_again", "jobs"]),
     ("destination.give_standing_order", &["times"]),
+    ("row.skip", &["query"]),
+    ("row.release", &["query"]),
     ("schedule.resume", &["schedule", "last", "exactly"]),
     ("schedule.send_period", &["schedule", "start"]),
     ("schedule.skip_period", &["schedule", "start"]),

@@ -5,7 +5,7 @@ use waybill_operations::OperationError;
 use crate::operation::{Endpoint, Result};
 use crate::requests::{
     access, audit, bulk, database, decisions, destinations, holds, installation, job_changes, job_reads, kept_files,
-    notifications, outbox, overview, owed, partners, periods, replacements, resends, schedules, serial,
+    notifications, outbox, overview, owed, partners, periods, replacements, resends, rows, schedules, serial,
 };
 
 /// All operations, in the order in which the API's documentation lists them.
@@ -45,6 +45,10 @@ pub static ENDPOINTS: &[Endpoint] = &[
     Endpoint::of::<destinations::ResumeDestination>(),
     Endpoint::of::<serial::ShowSerial>(),
     Endpoint::of::<serial::StateSerial>(),
+    Endpoint::of::<rows::FindRow>(),
+    Endpoint::of::<rows::SkipRows>(),
+    Endpoint::of::<rows::ReleaseRows>(),
+    Endpoint::of::<rows::ConfirmRows>(),
     Endpoint::of::<schedules::ListSchedules>(),
     Endpoint::of::<schedules::ResumeSchedule>(),
     Endpoint::of::<periods::RunNow>(),

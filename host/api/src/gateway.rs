@@ -231,6 +231,7 @@ impl Gateway {
         if !endpoint.route.at_worker {
             return (endpoint.run)(context, input).await;
         }
+        let input = (endpoint.for_worker)(context, input).await?;
         let serves = |worker: &&LocalWorker| {
             worker
                 .registry

@@ -27,6 +27,11 @@ pub trait Operation: Serialize + DeserializeOwned + JsonSchema + Send {
     const ROUTE: Route;
 
     fn run(self, context: &Context) -> impl Future<Output = Result<Self::Answer>> + Send;
+
+    /// What a worker gets of a request whose route is `at_worker`. That may pass through the database.
+    fn for_worker(self, _context: &Context) -> impl Future<Output = Result<Self>> + Send {
+        async { Ok(self) }
+    }
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -102,6 +107,7 @@ pub struct Endpoint {
     pub input: fn(&mut SchemaGenerator) -> Schema,
     pub answer: fn(&mut SchemaGenerator) -> Schema,
     pub(crate) run: fn(&Context, Value) -> BoxFuture<'_, Result<Value>>,
+    pub(crate) for_worker: fn(&Context, Value) -> BoxFuture<'_, Result<Value>>,
 }
 
 impl Endpoint {
@@ -111,15 +117,20 @@ impl Endpoint {
             input: O::json_schema,
             answer: SchemaGenerator::subschema_for::<O::Answer>,
             run: run::<O>,
+            for_worker: for_worker::<O>,
         }
     }
 }
 
 fn run<O: Operation>(context: &Context, input: Value) -> BoxFuture<'_, Result<Value>> {
-    Box::pin(async move {
-        check_length_of_words(&input)?;
-        let request: O =
-            serde_path_to_error::deserialize(input).map_err(|error| OperationError::invalid(error.to_string()))?;
-        Ok(serde_json::to_value(request.run(context).await?)?)
-    })
+    Box::pin(async move { Ok(serde_json::to_value(read::<O>(input)?.run(context).await?)?) })
+}
+
+fn for_worker<O: Operation>(context: &Context, input: Value) -> BoxFuture<'_, Result<Value>> {
+    Box::pin(async move { Ok(serde_json::to_value(read::<O>(input)?.for_worker(context).await?)?) })
+}
+
+fn read<O: Operation>(input: Value) -> Result<O> {
+    check_length_of_words(&input)?;
+    serde_path_to_error::deserialize(input).map_err(|error| OperationError::invalid(error.to_string()))
 }

@@ -33,6 +33,8 @@ pub struct Route {
     pub gives_file: bool,
     /// True of a read that is recorded in the audit, as every change is.
     pub audited: bool,
+    /// The largest body of a request, unless that is a file.
+    pub most_body_bytes: usize,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -46,6 +48,8 @@ pub enum Scope {
 }
 
 impl Route {
+    pub const SMALL_BODY_BYTES: usize = 64 << 10;
+
     pub(crate) const fn get(name: &'static str, path: &'static str) -> Self {
         Self { method: "GET", login: Role::Reader, ..Self::post(name, path, AccessRole::Reader) }
     }
@@ -67,6 +71,7 @@ impl Route {
             takes_file: false,
             gives_file: false,
             audited: false,
+            most_body_bytes: Self::SMALL_BODY_BYTES,
         }
     }
 

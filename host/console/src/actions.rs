@@ -31,8 +31,11 @@ pub async fn perform(visit: &Visit<'_>, name: &str, key: String, file: Option<Co
         };
         answer(visit, route, &visit.gateway.perform_with(call, file).await?)
     };
-    let markup =
-        performed.await.map_or_else(|error| refusal(visit, error), |answer| html! { div data-done { (answer) } });
+    // After a dry run the form stays open, to be sent for real.
+    let is_done = visit.parameter("dry_run").is_none();
+    let markup = performed
+        .await
+        .map_or_else(|error| refusal(visit, error), |answer| html! { div data-done[is_done] { (answer) } });
     shown::page(&markup.into_string())
 }
 
@@ -59,7 +62,7 @@ fn input(visit: &Visit<'_>, route: &Route) -> Result<Map<String, Value>> {
             }
             _ if name.starts_with("jobs.") => drop(jobs.insert(name.replacen("jobs.", "", 1), value.into())),
             ("roles", _) => roles.push(value),
-            ("file_removed" | "build_anew" | "started_again" | "exactly", _) => {
+            ("file_removed" | "build_anew" | "started_again" | "exactly" | "dry_run", _) => {
                 input.insert(name.to_owned(), true.into());
             }
             ("expires_in_seconds" | "last", _) => {
@@ -94,6 +97,8 @@ fn answer(visit: &Visit<'_>, route: &Route, answer: &Value) -> Result<Markup> {
         [job_changes::CreateJob::ROUTE.name, job_changes::SendFile::ROUTE.name, periods::RunNow::ROUTE.name];
     Ok(if creations.contains(&route.name) {
         html! { p.note.good { "The job is created. " a data-follow href=(visit.job_link(field("job"))) { "Open it" } } }
+    } else if visit.parameter("dry_run").is_some() {
+        html! { p.note.idle { b { "Dry run. " } (prose(visit, field("sentence"))) } }
     } else if route.name == access::CreateToken::ROUTE.name {
         html! { p.note.good { "Copy the token now. It is not shown again." } (copyable(field("token"))) }
     } else if route.name == bulk::CancelJobs::ROUTE.name {

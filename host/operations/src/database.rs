@@ -6,10 +6,11 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 use waybill_rules::job::status::Status;
+use waybill_rules::rows::RowsWait;
 use waybill_rules::schedule::Missed;
 use waybill_store::{
     self as store, CounterInHold, DatabaseState, HeldJob, Hold, LossAcceptance, LossAcceptanceOutcome, LossOf,
-    OrderInHold, Pool,
+    OrderInHold, Pool, RowsInHold,
 };
 
 use crate::error::OperationError;
@@ -27,6 +28,9 @@ pub struct Automation {
     pub schedules: Vec<ScheduleInHold>,
     pub counters: Vec<CounterInHold>,
     pub standing_orders: Vec<OrderInHold>,
+    /// The destinations that withhold rows which have left.
+    #[serde(default)]
+    pub rows: Vec<RowsInHold>,
 }
 
 /// A schedule after a restore or failover.
@@ -90,7 +94,7 @@ pub async fn effect(pool: &Pool, before: &Hold, after: &Hold) -> Result<Effect, 
     Ok(Effect { will_be_sent, keep_waiting, undelivered, automation: automation(pool, before, after).await? })
 }
 
-/// The schedules, counters and standing orders that the hold `before` affects, each with its state in the hold `after`.
+/// The schedules, counters, standing orders and records of rows that the hold `before` affects, each with its state in the hold `after`.
 pub async fn automation(pool: &Pool, before: &Hold, after: &Hold) -> Result<Automation, OperationError> {
     let tenants: Vec<_> = store::all_destinations(pool).await?.into_iter().map(|one| (one.id, one.tenant)).collect();
     let mut schedules = Vec::new();
@@ -122,8 +126,11 @@ pub async fn automation(pool: &Pool, before: &Hold, after: &Hold) -> Result<Auto
     let counter_waited = |destination| before.counters.iter().any(|one| one.destination == destination && one.waits);
     let order_waited =
         |destination| before.standing_orders.iter().any(|one| one.destination == destination && one.waits);
+    let rows_waited =
+        |destination| before.rows.iter().any(|one| one.destination == destination && one.waits_because.is_some());
     Ok(Automation {
         schedules,
+        rows: after.rows.iter().filter(|one| before.installation || rows_waited(one.destination)).cloned().collect(),
         counters: after
             .counters
             .iter()
@@ -186,7 +193,7 @@ impl Automation {
             let text = format!("The standing order of {destination} {state}. {keys}");
             AutomationLine { tenant: one.tenant, destination: one.destination, waits: one.waits, text }
         });
-        schedules.chain(counters).chain(orders).collect()
+        schedules.chain(counters).chain(orders).chain(self.rows.iter().map(line_of_rows)).collect()
     }
 
     /// Sentences that count what goes on and what waits. Each begins with a space.
@@ -196,6 +203,7 @@ impl Automation {
                 (self.schedules.iter().filter(|one| one.waits == waits).count(), "schedule"),
                 (self.counters.iter().filter(|one| one.waits == waits).count(), "counter"),
                 (self.standing_orders.iter().filter(|one| one.waits == waits).count(), "standing order"),
+                (self.rows.iter().filter(|one| one.waits_because.is_some() == waits).count(), "row record"),
             ];
             let named =
                 counts.into_iter().filter(|(count, _)| *count > 0).map(|(count, what)| counted(count as u64, what));
@@ -206,6 +214,24 @@ impl Automation {
             .filter(|(_, counts)| !counts.is_empty())
             .fold(String::new(), |text, (heading, counts)| text + " " + heading + ": " + &counts + ".")
     }
+}
+
+fn line_of_rows(rows: &RowsInHold) -> AutomationLine {
+    let destination = &rows.destination_name;
+    let text = match rows.waits_because {
+        None => format!("The record of rows of {destination} goes on."),
+        Some(why) => {
+            let lacking = match why {
+                RowsWait::Restored => "in the time that was lost",
+                RowsWait::EarlierFiles => "before it had this row_key",
+            };
+            format!(
+                "The record of rows of {destination} waits for `waybill row confirm {destination} --reason WORDS`, and so do its jobs. \
+                 First add the rows that left {lacking} with `waybill row skip`, or they leave again."
+            )
+        }
+    };
+    AutomationLine { tenant: rows.tenant, destination: rows.destination, waits: rows.waits_because.is_some(), text }
 }
 
 fn named(items: &[String]) -> String {

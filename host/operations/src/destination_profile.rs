@@ -1,5 +1,6 @@
 //! A destination as the database knows it, so that a host without its bundle can show it.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use schemars::JsonSchema;
@@ -10,6 +11,7 @@ use waybill_bundle::NamePatterns;
 use waybill_rules::job::contract::Contract;
 use waybill_rules::keeping::KeepingRules;
 use waybill_rules::policy::DestinationRules;
+use waybill_rules::rows::{KeyedQuery, RowRules, RowsWait};
 use waybill_rules::zone::Zone;
 use waybill_store::{self as store, Pool};
 
@@ -19,6 +21,7 @@ use crate::server_check::{self, CheckSummary};
 use crate::words::counted;
 
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts of an answer")]
 pub struct DestinationProfile {
     #[serde(flatten)]
     pub summary: DestinationSummary,
@@ -44,10 +47,18 @@ pub struct DestinationProfile {
     pub output_mib: u64,
     pub takes_files: bool,
     pub numbered: bool,
+    /// A query has a `row_key`, and rows that have left are withheld.
+    #[serde(default)]
+    pub withholds_rows: bool,
     /// When it expects a file from another program, in a sentence.
     pub expected: Option<String>,
     #[serde(default)]
     pub keeping: Keeping,
+    /// The queries that have a `row_key`, by their names.
+    #[serde(default)]
+    pub keyed_queries: BTreeMap<String, KeyedQuery>,
+    /// Why its jobs wait until a person confirms its record of rows.
+    pub rows_wait: Option<RowsWait>,
 }
 
 /// What `[destination.rules]` says about keeping and approving files.
@@ -110,7 +121,10 @@ pub async fn read(pool: &Pool, tenant: Uuid, typed: &str) -> Result<DestinationP
     let names = NamePatterns::deserialize(manifest("/names"))?;
     let limits = server_check::limits_of(&terms.manifest)?;
     let check = store::latest_check(pool, id, terms.checked.as_deref().unwrap_or_default()).await?;
+    let keyed_queries = RowRules::from_stored(&terms.rules)?.queries;
     Ok(DestinationProfile {
+        rows_wait: if keyed_queries.is_empty() { None } else { store::rows::records::wait_of(pool, id).await? },
+        keyed_queries,
         summary: destinations::summarize(pool, state).await?,
         revision: terms.revision,
         contract: crate::partners::contract_in_words(&contract),
@@ -128,6 +142,7 @@ pub async fn read(pool: &Pool, tenant: Uuid, typed: &str) -> Result<DestinationP
         output_mib: manifest("/limits/output_mib").as_u64().unwrap_or_default(),
         takes_files: rules.files != Some(false),
         keeping: Keeping::of(&terms.rules)?,
+        withholds_rows: RowRules::from_stored(&terms.rules)?.withholds(),
         numbered: rules.serial.is_some(),
         expected: store::owed::expected_files::of_destination(pool, id).await?.map(|expected| {
             let days_off =

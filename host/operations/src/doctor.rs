@@ -195,6 +195,10 @@ impl Examination {
             ("order_blocked", "Later jobs wait for these. Settle or replace them, or `waybill job release` them."),
             ("serial_held", "After a restore, state the last number with `waybill destination serial --last`."),
             (
+                "rows_held",
+                "The record may lack these rows, so the destination's jobs wait. Add them with `waybill row skip`, then run `waybill row confirm DESTINATION --reason WORDS`.",
+            ),
+            (
                 "standing_order_held",
                 "After a restore, these replace nothing until you give them again with `waybill destination standing-order --times`.",
             ),

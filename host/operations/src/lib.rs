@@ -25,6 +25,7 @@ pub mod jobs;
 mod message;
 pub mod owed;
 pub mod partners;
+pub mod rows;
 pub mod schedules;
 pub mod server_check;
 pub mod tenants;

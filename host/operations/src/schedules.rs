@@ -46,10 +46,10 @@ pub fn by_destination(all: &[ScheduleState]) -> impl Iterator<Item = &[ScheduleS
 pub fn warnings(of_destination: &[ScheduleState]) -> Vec<Warning> {
     let in_force: Vec<Schedule> =
         of_destination.iter().filter(|state| !state.removed).map(|state| state.schedule.0.clone()).collect();
-    of_destination
-        .first()
-        .map(|any| schedule_warnings::warnings(&in_force, &any.parameters, any.now))
-        .unwrap_or_default()
+    let Some(any) = of_destination.first() else { return Vec::new() };
+    let mut all = schedule_warnings::warnings(&in_force, &any.parameters, any.now);
+    all.retain(|warning| !(warning.is_overlap && any.rows.ignores_periods(&any.parameters)));
+    all
 }
 
 /// A schedule's open periods, oldest first.

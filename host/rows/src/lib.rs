@@ -4,6 +4,10 @@
 //! and a person's skip take rows in the same way.
 
 mod asked;
+mod previewed;
+mod skip;
 mod taken;
 
+pub use previewed::PreviewedRows;
+pub use skip::{Skip, SkipCounts, SkipError};
 pub use taken::{RowsError, TakenRows};

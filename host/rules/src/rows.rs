@@ -44,6 +44,22 @@ pub struct RowRules {
     pub keep_seconds: Option<u64>,
 }
 
+impl RowRules {
+    /// Reads them from a destination's rules, as the database stores those.
+    pub fn from_stored(rules: &serde_json::Value) -> serde_json::Result<Self> {
+        rules.get("rows").map(Self::deserialize).transpose().map(Option::unwrap_or_default)
+    }
+
+    pub fn withholds(&self) -> bool {
+        self.queries.values().any(KeyedQuery::withholds)
+    }
+
+    /// True if the periods of schedules do not decide which rows leave, so that they can overlap without harm.
+    pub fn ignores_periods(&self, parameters: &[String]) -> bool {
+        self.withholds() || !(self.queries.is_empty() || parameters.iter().any(|name| name == "period_start"))
+    }
+}
+
 /// What the record of rows adds to a job's conditions.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
 pub struct RowConditions {

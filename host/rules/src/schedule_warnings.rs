@@ -12,6 +12,8 @@ use crate::schedule::{PERIOD, Schedule};
 pub struct Warning {
     /// True if the partner gets rows twice, as far as the schedules and queries show.
     pub sends_rows_twice: bool,
+    /// It is about two schedules whose periods overlap.
+    pub is_overlap: bool,
     /// What is the case, and what to do about it.
     pub text: String,
 }
@@ -23,7 +25,7 @@ pub fn warnings(schedules: &[Schedule], parameters: &[String], now: OffsetDateTi
         all.extend(schedules.iter().take(index).filter_map(|earlier| overlap(earlier, schedule, parameters)));
         let subject = format!("the schedule {}", schedule.name);
         let own = about_times(&subject, schedule, now).chain(repeated_key(schedule, now));
-        all.extend(own.map(|text| Warning { sends_rows_twice: false, text }));
+        all.extend(own.map(|text| Warning { sends_rows_twice: false, is_overlap: false, text }));
     }
     all
 }
@@ -51,6 +53,7 @@ fn overlap(one: &Schedule, other: &Schedule, parameters: &[String]) -> Option<Wa
     };
     Some(Warning {
         sends_rows_twice: same_scope && same_rows,
+        is_overlap: true,
         text: format!(
             "the schedules {} and {} export the same periods, {consequence}; for several times, keep one schedule and give its `cron` a list",
             one.name, other.name

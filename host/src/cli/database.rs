@@ -36,7 +36,7 @@ them. What happens to interrupted deliveries without a recorded publish depends 
 --fences-intact. Without it, their outcome stays unknown, because that record may be what was lost. With it, they count as not \
 delivered and may be sent again: if you are wrong, a partner gets a file twice. Use it only if no commit was lost, or after \
 asking the partners.\n\n\
-Schedules, counters and standing orders are not released: each waits for a statement of its own, which the answer names. Only \
+Schedules, counters, standing orders and records of rows are not released: each waits for a statement of its own, which the answer names. Only \
 --standing with --fences-intact, which says that failovers lose nothing, lets them go on.\n\n\
 Exit code 0: recorded; 3: no such job; 4: the job is not held back. To see what is: waybill database show")]
     Accept(Accept),
@@ -137,7 +137,7 @@ fn listed(jobs: &[waybill_store::HeldJob]) -> String {
 
 fn automation(automation: &Automation) -> String {
     let lines = automation.lines().into_iter().fold(String::new(), |text, line| text + "\n  " + &line.text);
-    section("Schedules, counters and standing orders:", &lines)
+    section("Schedules, counters, standing orders and records of rows:", &lines)
 }
 
 /// A heading with its lines, or nothing if there are no lines.

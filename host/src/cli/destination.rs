@@ -185,8 +185,13 @@ impl Sample {
         };
         let sample = backend.ask(&self.tenant, Some(&self.by), request).await?;
         let rows = sample.rows.iter().map(|row| row.iter().map(|value| value.as_deref().unwrap_or("NULL")));
+        let note = if sample.may_be_withheld {
+            "\nRows that have left are shown too. `waybill destination preview` shows only those that are due."
+        } else {
+            ""
+        };
         output.answer(&sample, || {
-            Table::new().load_style(UTF8_HORIZONTAL_ONLY).set_header(&sample.columns).add_rows(rows).to_string()
+            Table::new().load_style(UTF8_HORIZONTAL_ONLY).set_header(&sample.columns).add_rows(rows).to_string() + note
         })?;
         Ok(Ended::Done)
     }

@@ -23,6 +23,7 @@ mod passwords;
 mod plugin;
 mod profiles;
 mod purge;
+mod row;
 mod schedule;
 mod serve;
 mod standing_order;
@@ -92,6 +93,9 @@ enum Command {
     /// Create, follow, edit, cancel and settle jobs.
     #[command(subcommand)]
     Job(job::JobCommand),
+    /// Find the file that carried a row; skip rows, or let them leave again.
+    #[command(subcommand)]
+    Row(row::RowCommand),
     Console(console::Console),
     Doctor(doctor::Doctor),
     /// List destinations; disable or enable one, or resume it after a fix.
@@ -194,6 +198,7 @@ async fn run(common: &Common, output: Output, command: Command) -> anyhow::Resul
         Command::Database(command) => Box::pin(command.run(&backend, output)).await,
         Command::Tenant(command) => Box::pin(command.run(&backend, output)).await,
         Command::Job(command) => Box::pin(command.run(&backend, output)).await,
+        Command::Row(command) => Box::pin(command.run(&backend, output)).await,
         Command::Schedule(command) => Box::pin(command.run(&backend, output)).await,
         Command::Host(command) => Box::pin(command.run(&backend, output)).await,
         Command::Token(command) => Box::pin(command.run(&backend, output)).await,

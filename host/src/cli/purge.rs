@@ -1,4 +1,4 @@
-//! `waybill purge`: carries out `[retention]`.
+//! `waybill purge`: carries out `[retention]`, and the destinations' `keep_rows`.
 
 use std::io::Write;
 use std::os::unix::fs::OpenOptionsExt;
@@ -10,7 +10,7 @@ use serde_json::json;
 use uuid::Uuid;
 use waybill_operations::words::counted;
 use waybill_operations::{Action, Message, OperationError};
-use waybill_store::retention::{Expiring, OwnerSession, purge_expired, purge_history};
+use waybill_store::retention::{Expiring, OwnerSession, expiring_records, purge_expired, purge_history, purge_rows};
 
 use crate::cli::arguments::duration;
 use crate::cli::backend::Backend;
@@ -21,7 +21,8 @@ const KEYS: u16 = 100;
 /// Other rows in one transaction.
 const ROWS: u16 = 5000;
 
-/// Remove old history, events and idempotency keys, as `[retention]` says. Hosts can keep running.
+/// Remove old history, events and idempotency keys, as `[retention]` says, and the record of rows that are older than
+/// their destination's `keep_rows`. Hosts can keep running.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example:\n  waybill purge --admin-url postgres://postgres@localhost/waybill --dry-run\n\n\
     It can be interrupted and repeated.\nExit code 0: done, or nothing is configured; 4: jobs are held back after a restore.")]
@@ -29,7 +30,7 @@ pub(super) struct Purge {
     /// The database's URL, with the login that ran `migrate`.
     #[arg(long, env = "WAYBILL_ADMIN_URL", value_name = "URL", hide_env_values = true)]
     admin_url: Option<String>,
-    /// Only count the jobs whose history would be removed.
+    /// Only count the jobs whose history would be removed, and the rows that would be forgotten.
     #[arg(long)]
     dry_run: bool,
 }
@@ -45,19 +46,23 @@ impl Purge {
             age("events", &policy.events)?,
             age("idempotency_keys", &policy.idempotency_keys)?,
         );
-        if history.or(events).or(keys).is_none() {
-            output.outcome("Off", "everything is kept, because the configuration has no [retention].", json!({}))?;
-            return Ok(Ended::Done);
-        }
+        let has_policy = history.or(events).or(keys).is_some();
         let url = if backend.embedded || (self.admin_url.is_none() && backend.uses_private_database()?) {
             Some(waybill_service::app::embedded_url(&backend.config)?)
         } else {
             self.admin_url.clone()
         };
+        if !has_policy && url.is_none() {
+            return nothing_to_do(output, "`keep_rows` needs an administrator's login");
+        }
         let mut session = OwnerSession::open(
             &url.context("no administrator's login; pass --admin-url, set WAYBILL_ADMIN_URL, or use --embedded")?,
         )
         .await?;
+        let records = expiring_records(&mut session).await?;
+        if !has_policy && records.is_empty() {
+            return nothing_to_do(output, "no destination has `keep_rows`");
+        }
         if session.is_held().await? {
             return Err(OperationError::conflict(
                 "HistoryUnknown",
@@ -74,11 +79,16 @@ impl Purge {
             Some(age) => self.history(&mut session, age, export.as_deref()).await?,
             None => 0,
         };
+        let mut rows = 0;
+        for record in records {
+            rows += purge_rows(&mut session, record, self.dry_run).await?;
+        }
+        let forgotten = forgotten(rows, if self.dry_run { "would be" } else { "was" });
         if self.dry_run {
             output.outcome(
                 "DryRun",
-                &format!("the history of {} would be removed.", counted(jobs, "job")),
-                json!({ "jobs": jobs }),
+                &format!("the history of {} would be removed.{forgotten}", counted(jobs, "job")),
+                json!({ "jobs": jobs, "rows": rows }),
             )?;
             return Ok(Ended::Done);
         }
@@ -91,7 +101,7 @@ impl Purge {
         let exported =
             export.as_ref().map(|file| format!(" The history is in {}.", file.display())).unwrap_or_default();
         let sentence = format!(
-            "the history of {}, {} and {}.{exported}",
+            "the history of {}, {} and {}.{exported}{forgotten}",
             counted(jobs, "job"),
             counted(events, "event"),
             counted(keys, "idempotency key")
@@ -99,7 +109,7 @@ impl Purge {
         output.outcome(
             "Purged",
             &sentence,
-            json!({ "jobs": jobs, "events": events, "idempotency_keys": keys, "export": export }),
+            json!({ "jobs": jobs, "events": events, "idempotency_keys": keys, "rows": rows, "export": export }),
         )?;
         Ok(Ended::Done)
     }
@@ -121,6 +131,23 @@ impl Purge {
             }
         }
     }
+}
+
+fn nothing_to_do(output: Output, of_rows: &str) -> anyhow::Result<Ended> {
+    let sentence = format!("everything is kept, because the configuration has no [retention], and {of_rows}.");
+    output.outcome("Off", &sentence, json!({}))?;
+    Ok(Ended::Done)
+}
+
+/// What the purge of the record of rows risks. It begins with a space, or is empty.
+fn forgotten(rows: u64, verb: &str) -> String {
+    if rows == 0 {
+        return String::new();
+    }
+    format!(
+        " The record of {} {verb} removed, as `keep_rows` says. If a query still returns such a row, it leaves again.",
+        counted(rows, "row")
+    )
 }
 
 async fn expired(session: &mut OwnerSession, what: Expiring, age: Option<Duration>) -> anyhow::Result<u64> {

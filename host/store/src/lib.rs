@@ -142,7 +142,8 @@ pub use restores::close_held::close_held;
 pub use restores::database_state::{DatabaseState, HeldBack, database_state};
 pub use restores::declare_restore::declare_restore;
 pub use restores::hold::{
-    CounterInHold, HeldJob, Hold, OrderInHold, hold_after, installation_is_held, read_hold, standing_order_is_held,
+    CounterInHold, HeldJob, Hold, OrderInHold, RowsInHold, hold_after, installation_is_held, read_hold,
+    standing_order_is_held,
 };
 pub use wakeups::defer::defer;
 pub use wakeups::hand_back_wakeup::hand_back_wakeup;

@@ -32,6 +32,8 @@ pub struct ScheduleState {
     pub closed: bool,
     /// The names that the queries in force use.
     pub parameters: Vec<String>,
+    /// The queries in force that have a `row_key`.
+    pub rows: Json<waybill_rules::rows::RowRules>,
     /// The runs that got no job, oldest first.
     pub runs_without_job: Json<Vec<RunWithoutJob>>,
     /// After a restore, until a person states the last occurrence.
@@ -64,6 +66,7 @@ pub async fn list(pool: &Pool, tenant: Option<Uuid>) -> Result<Vec<ScheduleState
                   schedule.chain AS "chain!", definition AS "schedule!: _", since AS "since!", last_occurrence AS last,
                   began_at AS "began_at!", earliest_start, removed AS "removed!", closed AS "closed!",
                   coalesce(in_force.parameters, '{}') AS "parameters!",
+                  coalesce(destination.rules -> 'rows', '{"queries": {}}') AS "rows!: _",
                   to_jsonb(ARRAY(SELECT period FROM open_periods AS period
                                  WHERE period.chain = schedule.chain AND closed_at IS NULL ORDER BY period_start)) AS "runs_without_job!: _",
                   -- The comparison spares the function's cost for each schedule in the usual case.

@@ -65,7 +65,8 @@ pub(crate) async fn action(
     let upload = if route.is_some_and(|route| route.takes_file) {
         Some((input::content(&parts.headers, body)?, site.place_for_upload()?))
     } else {
-        fields.extend(input::small_body(&parts.headers, body).await?);
+        let most = route.map_or(waybill_api::Route::SMALL_BODY_BYTES, |route| route.most_body_bytes);
+        fields.extend(input::bounded_body(&parts.headers, body, most).await?);
         None
     };
     let tasks = site.tasks.clone();

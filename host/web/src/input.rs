@@ -15,7 +15,6 @@ use crate::problem::Problem;
 
 /// The field that travels as the header of that name.
 pub(crate) const IF_MATCH: &str = "if_match";
-const MOST_BODY_BYTES: usize = 64 << 10;
 const BODY_WITHIN: Duration = Duration::from_secs(30);
 
 /// An operation's route, and the schemas of its fields.
@@ -50,7 +49,7 @@ impl Fields {
         if self.route.takes_file {
             file = Some(content(&parts.headers, body)?);
         } else if self.route.writes() {
-            for (name, value) in read_body(&parts.headers, body).await? {
+            for (name, value) in read_body(&parts.headers, body, self.route.most_body_bytes).await? {
                 if call.input.contains_key(&name) {
                     return Err(invalid(format!("{name} is given twice")));
                 }
@@ -87,16 +86,20 @@ impl Fields {
 }
 
 pub(crate) async fn small_body(headers: &HeaderMap, body: Body) -> Result<axum::body::Bytes, Problem> {
-    let too_large = || Problem::new(413, "TooLarge", format!("a body may have {MOST_BODY_BYTES} bytes"));
-    if text(headers, "content-length").and_then(|length| length.parse().ok()) > Some(MOST_BODY_BYTES) {
+    bounded_body(headers, body, Route::SMALL_BODY_BYTES).await
+}
+
+pub(crate) async fn bounded_body(headers: &HeaderMap, body: Body, most: usize) -> Result<axum::body::Bytes, Problem> {
+    let too_large = || Problem::new(413, "TooLarge", format!("a body may have {most} bytes"));
+    if text(headers, "content-length").and_then(|length| length.parse().ok()) > Some(most) {
         return Err(too_large());
     }
-    let read = tokio::time::timeout(BODY_WITHIN, axum::body::to_bytes(body, MOST_BODY_BYTES)).await;
+    let read = tokio::time::timeout(BODY_WITHIN, axum::body::to_bytes(body, most)).await;
     read.map_err(|_| invalid("the body did not arrive within 30 s"))?.map_err(|_| too_large())
 }
 
-async fn read_body(headers: &HeaderMap, body: Body) -> Result<Map<String, Value>, Problem> {
-    let bytes = small_body(headers, body).await?;
+async fn read_body(headers: &HeaderMap, body: Body, most: usize) -> Result<Map<String, Value>, Problem> {
+    let bytes = bounded_body(headers, body, most).await?;
     match bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&bytes) {
         [] => Ok(Map::new()),
         json => serde_json::from_slice(json)

@@ -88,7 +88,7 @@ impl Operation for DeclareRestore {
 
 /// State what the database lost, and release jobs that are held back. This is final.
 ///
-/// They are sent even if they were delivered in the time that was lost. Schedules, counters and standing orders each wait for
+/// They are sent even if they were delivered in the time that was lost. Schedules, counters, standing orders and records of rows each wait for
 /// a statement of their own, unless `standing` and `fences_intact` say that a failover lost nothing.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]

@@ -3,11 +3,12 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
-use waybill_operations::explain::Line;
+use waybill_operations::explain::{Line, arrived_twice};
 use waybill_operations::{Message, OperationError, Outcome, jobs, words};
 use waybill_rules::access::AccessRole;
 use waybill_rules::job::status::{FailureReason, Role, Status};
 use waybill_store::CorrectedOutcome;
+use waybill_store::rows::of_job::{self, RowsOfJob};
 
 use super::fields::{Done, read_job_tag};
 use crate::operation::{Context, Operation, Result};
@@ -51,8 +52,11 @@ impl Operation for ReconcileJob {
             return Ok(decision.shown());
         }
         jobs::reconcile(&context.pool, &pending, self.outcome).await?;
-        Ok(decision
-            .recorded("Reconciled", (self.outcome == Outcome::NotDelivered).then_some(FailureReason::NotDelivered)))
+        Ok(decision.recorded(
+            "Reconciled",
+            (self.outcome == Outcome::NotDelivered).then_some(FailureReason::NotDelivered),
+            &[],
+        ))
     }
 }
 
@@ -108,12 +112,22 @@ impl Operation for CorrectJob {
             evidence: self.evidence,
         };
         let pending = jobs::prepare_decision(&context.pool, context.job(&self.job).await?, &request).await?;
-        let decision = Decision::of(&pending, jobs::correction_consequence(&pending.record.job, corrected));
+        let mut decision = Decision::of(&pending, jobs::correction_consequence(&pending.record.job, corrected));
         if self.dry_run {
             return Ok(decision.shown());
         }
         jobs::correct(&context.pool, &pending, corrected).await?;
-        Ok(decision.recorded("Corrected", failure))
+        let mut twice = Vec::new();
+        if failure.is_none() {
+            // The correction is written, so a failure to read must not look like a refusal.
+            if let Ok(rows) = of_job::read(&context.pool, decision.job).await {
+                twice = arrived_twice(&rows);
+                decision.keyed_rows = Some(rows).filter(|rows| !rows.queries.is_empty());
+            } else {
+                twice.push("Whether rows arrived twice could not be read; the job's explanation says so.".to_owned());
+            }
+        }
+        Ok(decision.recorded("Corrected", failure, &twice))
     }
 }
 
@@ -140,6 +154,9 @@ pub struct Decision {
     pub told: Vec<Line>,
     /// Continues "This step".
     pub means: String,
+    /// After a correction to Completed: the rows of the file, if its query has a `row_key`, and which of them arrived twice.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub keyed_rows: Option<RowsOfJob>,
 }
 
 impl Decision {
@@ -153,6 +170,7 @@ impl Decision {
             stood: record.status(),
             told: record.timeline(),
             means,
+            keyed_rows: None,
         }
     }
 
@@ -160,8 +178,9 @@ impl Decision {
         Done::new("DryRun", "Nothing was written. Repeat without the dry run to record it.", self)
     }
 
-    fn recorded(self, outcome: &str, failure: Option<FailureReason>) -> Done<Self> {
+    fn recorded(self, outcome: &str, failure: Option<FailureReason>, remarks: &[String]) -> Done<Self> {
         let state = words::state(if failure.is_some() { Status::Failed } else { Status::Completed }, failure);
-        Done::new(outcome, format!("The job is now recorded as {state}, in your name."), self)
+        let sentence = format!("The job is now recorded as {state}, in your name.");
+        Done::new(outcome, remarks.iter().fold(sentence, |text, remark| text + " " + remark), self)
     }
 }

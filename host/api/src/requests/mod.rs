@@ -20,5 +20,6 @@ pub mod partners;
 pub mod periods;
 pub mod replacements;
 pub mod resends;
+pub mod rows;
 pub mod schedules;
 pub mod serial;

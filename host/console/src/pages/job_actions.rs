@@ -49,7 +49,8 @@ impl Actions<'_> {
 
     /// The way out for a file that is no longer needed.
     pub fn dismissal(&self) -> Markup {
-        html! { @if self.story.dismissal.is_some() { div.buttons { span.faint { "Is it no longer needed?" } (super::attention::dismiss(self.job.job).button(self.visit)) } } }
+        let recommended = self.story.recommended.as_ref().and_then(|one| one.action.as_ref());
+        html! { @if self.story.dismissal.is_some() && !matches!(recommended, Some(Action::Dismiss(_))) { div.buttons { span.faint { "Is it no longer needed?" } (super::attention::dismiss(self.job.job).button(self.visit)) } } }
     }
 
     /// The button that sends this job's kept files again, if that is possible.

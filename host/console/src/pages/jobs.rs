@@ -79,6 +79,7 @@ pub(super) async fn list(visit: &Visit<'_>) -> Result<Page> {
         Err(error @ OperationError::Refused(_)) => (refusal(visit, error), None),
         Err(error) => return Err(error),
     };
+    let rows = super::rows::found(visit, &search).await?;
     let body = html! {
         div.heading { h1 { "Jobs" } (search_box(visit, &destinations)) }
         div.heading {
@@ -91,7 +92,7 @@ pub(super) async fn list(visit: &Visit<'_>) -> Result<Page> {
                 @if visit.may::<CancelJobs>() && may_have_open { a.button href=(visit.link("/jobs/cancel", &[("q", &search)])) { "Cancel these…" } }
             }
         }
-        div #jobs.stack data-live { (results) }
+        div #jobs.stack data-live { (rows) (results) }
         (selection::bar(visit, bulk_actions()))
     };
     Ok(Page { table, ..Page::new("Jobs", body).live(3) })

@@ -16,6 +16,7 @@ mod partner;
 mod partner_actions;
 mod partners;
 mod receipt;
+mod rows;
 mod schedules;
 mod system;
 

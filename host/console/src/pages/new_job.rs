@@ -39,7 +39,7 @@ pub(super) async fn page(visit: &Visit<'_>) -> Result<Page> {
     let last: Vec<_> = last.iter().flat_map(super::job_actions::scope_lines).filter(is_asked).collect();
     let schedules = visit.ask(ListSchedules { runs: Some(0) }).await?;
     let is_scheduled = schedules.iter().any(|one| one.destination == profile.summary.destination && !one.removed);
-    let overlap = html! { @if is_scheduled && parameters::uses_period(&profile) { p.note.warn {
+    let overlap = html! { @if is_scheduled && !profile.withholds_rows && parameters::uses_period(&profile) { p.note.warn {
         "Its schedule sends every period by itself, so the partner may get the rows of this job twice. To send the current period early, use "
         a href=(visit.destination_link(profile.summary.destination)) { "Run now on the partner's page" } "."
     } } };

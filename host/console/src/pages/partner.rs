@@ -76,6 +76,7 @@ pub(super) async fn page(visit: &Visit<'_>, typed: &str) -> Result<Page> {
                         @else if schedules.is_empty() { p.faint { "None. People or programs create its jobs, and nobody is told if one is missing. To be told, add " code { "[destination.expected]" } " to destinations.toml." } }
                         (super::schedules::of_destination(visit, &schedules, if runs.len() > 1 { &runs } else { &[] }))
                     }))
+                    (super::rows::record(visit, &profile))
                     @if let Some(counter) = counter { (card("Serial numbers", &html! {
                         p { (counter.sentence) }
                         (state_serial(&counter.about).button(visit))

@@ -74,13 +74,13 @@ fn open_period(visit: &Visit<'_>, schedule: &ScheduleSummary, period: &OpenPerio
         div.buttons {
             @if period.cause == Cause::NoJob {
                 (Form::new::<SendPeriod>("Send this period", known())
-                    .means("A job is created for the period. Check first that no other file has carried its rows.")
+                    .means("A job is created for the period. Unless the destination sends each row once, check first that no other file has carried its rows.")
                     .with(optional("delivery_key", "text", "Delivery key", "By default the schedule's name and the period's end."))
                     .reason().button(visit))
             }
             @if period.cause != Cause::Due {
                 (Form::new::<SkipPeriod>("Skip this period", known())
-                    .means("The schedule will not export the rows of this period.")
+                    .means("This period gets no job. Its rows leave only if a later query reaches back to them.")
                     .reason().button(visit))
             }
         }

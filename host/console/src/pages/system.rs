@@ -147,7 +147,7 @@ pub(super) async fn database(visit: &Visit<'_>) -> Result<Page> {
     });
     let table = Table::new(["Delivery key", "Destination", "Recorded as"], rows);
     let release = Form::new::<AcceptLoss>("Release all jobs", json!({ "all": true }))
-        .means("Every held job that is queued or running is then sent. A partner who has one already gets it twice: settle those first. Failed jobs then count as not delivered. Schedules, counters and standing orders each wait for a statement of their own.")
+        .means("Every held job that is queued or running is then sent. A partner who has one already gets it twice: settle those first. Failed jobs then count as not delivered. Schedules, counters, standing orders and records of rows each wait for a statement of their own.")
         .required("lost", "What was lost", "For example: 02:00 to 09:30; the partners were asked.");
     let body = html! {
         (card("State", &html! {
@@ -163,7 +163,7 @@ pub(super) async fn database(visit: &Visit<'_>) -> Result<Page> {
                 dt { "Failovers" } dd { @if state.standing { "are accepted in advance" } @else { "hold all jobs back" } }
             }
         }))
-        @if !automation.is_empty() { (card("Schedules, counters and standing orders", &html! {
+        @if !automation.is_empty() { (card("Schedules, counters, standing orders and records of rows", &html! {
             ul.rows { @for line in &automation { li {
                 div { (prose(visit, &line.text)) }
                 a.button href={ "/partners/" (line.destination) "?tenant=" (line.tenant) } { "Open the destination" }

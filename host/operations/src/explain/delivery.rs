@@ -14,7 +14,8 @@ use super::family::Family;
 use super::step::Step;
 use crate::action::{Action, JobRef};
 
-const NOT_TWICE: &str = "Do not create a new job or send the file another way: the partner could get it twice.";
+pub(super) const NOT_TWICE: &str =
+    "Do not create a new job or send the file another way: the partner could get it twice.";
 
 /// What has become of the delivery key that a job belongs to.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]

@@ -8,7 +8,7 @@
 //!   `trigger`: the files that the partner waits for; `later_looks`: when their server is checked again; `family`: the other jobs
 //!   of the key; `delivery`: the state of the key as a whole
 //! - `held`: a job after a restore; `adoption`: a job that failed on a file that we do not know
-//! - `kept_file`: approvals and resends; `file_set`: a delivery with several files
+//! - `kept_file`: approvals and resends; `file_set`: a delivery with several files; `rows`: a query with a `row_key`
 //! - `step`: a possible step, with its condition and consequence; `plain_text`: the layout for a terminal
 //!
 //! Only the `async` functions read from the database; the rest is pure.
@@ -36,6 +36,7 @@ mod plain_text;
 pub(crate) mod purged;
 mod queue_reason;
 mod receipt;
+pub(crate) mod rows;
 mod sending;
 mod status_text;
 mod step;
@@ -53,6 +54,7 @@ pub(crate) use family::Family;
 pub(crate) use next::in_the_way;
 pub use partner_side::{Awaited, PartnerAnswer, PartnerSide, SeenKind};
 pub use receipt::DeliveryReceipt;
+pub use rows::{arrived_twice, row_counts};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 pub use status_text::cancellation;
@@ -64,6 +66,7 @@ use waybill_rules::job::status::Status;
 use waybill_rules::policy::Conditions;
 use waybill_rules::zone::Zone;
 use waybill_store::owed::problems::{self, ProblemOfDelivery};
+use waybill_store::rows::of_job::RowsOfJob;
 use waybill_store::{
     self as store, AttemptEvent, DestinationState, LaterLooks, Pool, RecordedCancellation, RecordedEdit, StoreError,
 };
@@ -117,6 +120,9 @@ pub struct Story {
     pub to_the_partner: String,
     /// What a person can do now, and what each step would mean.
     pub next: Vec<OfferedStep>,
+    /// Present if a query of its destination has a `row_key`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub keyed_rows: Option<RowsOfJob>,
 }
 
 /// What is recorded about a job.
@@ -147,6 +153,7 @@ pub struct Record {
     problem: Option<ProblemOfDelivery>,
     family: Family,
     partner: PartnerSide,
+    rows: Option<RowsOfJob>,
     /// If the job is that of a set: the member that it waits for, unless that is being sent.
     member_in_the_way: Option<Box<Record>>,
 }
@@ -178,6 +185,7 @@ impl Record {
             held,
             may_have_been_replaced: held::may_have_been_replaced(pool, &job).await?,
             problem: problem_of(pool, &job, &conditions).await?,
+            rows: rows::read(pool, &job, &conditions).await?,
             conditions,
             member_in_the_way: None,
             purged_at: store::retention::purged_at(pool, job.id).await?,
@@ -369,6 +377,13 @@ pub(crate) async fn acknowledgment_period(
 
 impl Story {
     pub fn of(record: &Record) -> Self {
+        let (mut story, of_rows) = (Self::of_all_files(record), rows::notes(record));
+        story.status = of_rows.iter().fold(story.status, |text, note| text + " " + note);
+        story.notes.extend(of_rows);
+        story
+    }
+
+    fn of_all_files(record: &Record) -> Self {
         let mut story = Self::of_own_file(record);
         if record.held || record.key_in_doubt() || record.purged_at.is_some() {
             return story;
@@ -425,6 +440,7 @@ impl Story {
         if let Some(changed) = record.changed_query.as_ref().filter(|_| !record.held) {
             changed.offer_approval(job, &mut next);
         }
+        rows::adjust_steps(record, &mut next);
         let receipt = DeliveryReceipt::of(record);
         let (headline, notes) = brief::headline_and_notes(record, receipt.as_ref());
         Self {
@@ -433,6 +449,7 @@ impl Story {
             notes,
             time_zone: record.zone.name().to_owned(),
             recommended: Recommendation::of(record, &next),
+            keyed_rows: record.rows.clone(),
             dismissal: brief::dismissal(record),
             receipt,
             state: state(job.status, job.failure_reason),

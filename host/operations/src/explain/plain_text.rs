@@ -28,7 +28,9 @@ impl Story {
             lines.push(format!("\nNext: {}", recommended.advice));
             lines.extend(recommended.command.iter().map(|command| format!("  {command}")));
         }
-        lines.extend(self.dismissal.iter().map(|command| format!("If it is no longer needed:\n  {command}")));
+        let recommended = self.recommended.as_ref().and_then(|recommended| recommended.command.as_ref());
+        let dismissal = self.dismissal.as_ref().filter(|command| Some(*command) != recommended);
+        lines.extend(dismissal.map(|command| format!("If it is no longer needed:\n  {command}")));
         lines.push("\nAdd --full for the timeline, the evidence and all possible steps.".to_owned());
         lines.join("\n")
     }

@@ -39,6 +39,7 @@ pub async fn show(pool: &Pool, job: JobRef) -> Result<JobSummary, OperationError
     let alert = held(pool, &job).await?.or(partner.alert.as_ref().map(Alert::sentence));
     let conditions = store::job_conditions(pool, job.id).await?;
     let kept_files = KeptFileSummary::all_of(&job, &conditions);
+    let keyed_rows = explain::rows::read(pool, &job, &conditions).await?;
     let waybill_rules::policy::Conditions {
         rows,
         serial,
@@ -53,6 +54,7 @@ pub async fn show(pool: &Pool, job: JobRef) -> Result<JobSummary, OperationError
     } = conditions;
     Ok(JobSummary {
         kept_files,
+        keyed_rows,
         uploaded_as: upload.and_then(|upload| upload.name),
         rows,
         serial: serial.or(kept.and_then(|kept| kept.serial)),
@@ -283,6 +285,9 @@ pub struct JobSummary {
     /// The name that its uploaded file had at the sender.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub uploaded_as: Option<String>,
+    /// Present if a query of its destination has a `row_key`. It is left out of lists.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub keyed_rows: Option<store::rows::of_job::RowsOfJob>,
     pub created_at: Timestamp,
     pub created_by: String,
 }
@@ -334,6 +339,7 @@ impl JobSummary {
             set: None,
             kept_files: Vec::new(),
             uploaded_as: None,
+            keyed_rows: None,
             created_at: Timestamp(job.created_at),
             created_by: job.created_by.clone(),
         }

@@ -11,6 +11,7 @@ use time::{Duration, OffsetDateTime};
 use uuid::Uuid;
 use waybill_rules::name_values::{self, filled_name};
 use waybill_rules::policy::DestinationRules;
+use waybill_rules::rows::RowRules;
 use waybill_rules::schedule::{PERIOD, Schedule};
 use waybill_store::schedules::{self, EarlyRun, PeriodJob, ScheduleState};
 use waybill_store::{self as store, Pool, Timestamp};
@@ -59,7 +60,7 @@ pub async fn run_now(pool: &Pool, tenant: Uuid, request: RunNowRequest) -> Resul
     all.retain(|state| state.destination == destination && !state.removed);
     let names = all.iter().map(|state| state.schedule.name.as_str()).collect::<Vec<_>>().join(", ");
     match (&request.schedule, all.as_slice()) {
-        (None, []) => unscheduled(pool, tenant, request).await,
+        (None, []) => unscheduled(pool, tenant, destination, request).await,
         (None, [only]) => scheduled(pool, tenant, only, request).await,
         (None, _) => {
             Err(OperationError::invalid(format!("the destination has the schedules {names}; name one of them")))
@@ -73,12 +74,20 @@ pub async fn run_now(pool: &Pool, tenant: Uuid, request: RunNowRequest) -> Resul
     }
 }
 
-async fn unscheduled(pool: &Pool, tenant: Uuid, request: RunNowRequest) -> Result<RunNowAnswer, OperationError> {
+async fn unscheduled(
+    pool: &Pool,
+    tenant: Uuid,
+    destination: Uuid,
+    request: RunNowRequest,
+) -> Result<RunNowAnswer, OperationError> {
     if terms_of(pool, tenant, &request.destination).await?.needs_file {
         let text = "This destination gets only finished files, so there is nothing to run. Create a job with a file.";
         return Err(OperationError::conflict("NothingToBuild", Message::new(text)));
     }
-    let answer = RunNowAnswer { contents: ALL_ROWS.to_owned(), ..RunNowAnswer::default() };
+    let terms = store::registered_terms(pool, tenant, destination).await?;
+    let rows = terms.map(|terms| RowRules::from_stored(&terms.rules)).transpose()?.unwrap_or_default();
+    let contents = contents_by_record(&rows, &[]).unwrap_or(ALL_ROWS).to_owned();
+    let answer = RunNowAnswer { contents, ..RunNowAnswer::default() };
     if request.dry_run {
         return Ok(answer);
     }
@@ -129,15 +138,18 @@ async fn scheduled(
     let mut used = terms.required_parameters.clone().unwrap_or_else(|| terms.parameters.clone());
     used.retain(|name| terms.parameters.contains(name));
     let overwrites = terms.contract.get("overwrites_last").is_some_and(|agreement| !agreement.is_null());
-    if overwrites && used.iter().any(|name| name == PERIOD[0]) {
-        let text = "Each file of this destination overwrites the last, and has only the rows of its period. The next scheduled file could overwrite this one before the partner collects it, and those rows would be lost. Nothing was created.";
+    if overwrites && (state.rows.withholds() || used.iter().any(|name| name == PERIOD[0])) {
+        let text = "Each file of this destination overwrites the last, and has only the rows of its period, or those that have not left before. The next scheduled file could overwrite this one before the partner collects it, and those rows would be lost. Nothing was created.";
         return Err(OperationError::conflict("WouldBeOverwritten", Message::new(text)));
     }
     let answer = RunNowAnswer {
         schedule: Some(schedule.name.clone()),
         period_start: Some(start.into()),
         period_end: Some(end.into()),
-        contents: contents(PERIOD.map(|bound| used.iter().any(|name| name == bound)), start, next),
+        contents: contents_by_record(&state.rows, used).map_or_else(
+            || contents(PERIOD.map(|bound| used.iter().any(|name| name == bound)), start, next),
+            str::to_owned,
+        ),
         ..RunNowAnswer::default()
     };
     if request.dry_run {
@@ -163,6 +175,17 @@ async fn scheduled(
         EarlyRun::Held => Err(held()),
         EarlyRun::KeyTaken => Err(key_taken(pool, tenant, &key).await?),
     }
+}
+
+/// What is in the file if the record of rows decides that, and not the period alone.
+fn contents_by_record(rows: &RowRules, parameters: &[String]) -> Option<&'static str> {
+    rows.ignores_periods(parameters).then(|| {
+        if rows.withholds() {
+            "The file has the rows that the query returns now, except those that have left or are in another file. Later files withhold them in turn."
+        } else {
+            "The file has all rows that the query returns now. Unless the query uses :delivered_until, other files may have them too."
+        }
+    })
 }
 
 /// `uses` says whether the queries use the period's start, and its end. The text has no time that moves with the clock.

@@ -26,6 +26,7 @@ pub const CONCERNS: [(&str, &str, &str); 11] = [
     ("approval", "Needs approval", "The file is built, and leaves once a person approves it."),
     ("small_export", "Needs approval", "The export is empty, or much smaller than expected."),
     ("serial_held", "Numbers wait", "After the restore, somebody must state the last one."),
+    ("rows_held", "Rows wait", "Somebody must skip the rows that have left, and confirm the record."),
     ("standing_order_held", "Order waits", "After the restore, somebody must give it again."),
     ("unknown_file", "Unknown file", "It blocks every delivery until it is adopted or removed."),
     ("name_taken", "Name is taken", "It has waited for over an hour for the partner to take our previous file."),

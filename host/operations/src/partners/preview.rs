@@ -6,7 +6,9 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Semaphore;
 use waybill_plugin::{CallError, JobInputs, LimitKind, OutgoingFile, ServedDestination, build_preview};
+use waybill_rows::PreviewedRows;
 use waybill_rules::job::remedy::Remedy;
+use waybill_rules::rows::RowsWait;
 use waybill_spool::{Spool, SpoolError};
 use waybill_store::Timestamp;
 
@@ -14,7 +16,7 @@ use super::trial::{Trial, bounded};
 use crate::error::{OperationError, RefusalKind};
 use crate::job_parameters::require_parameters;
 use crate::message::Message;
-use crate::words::{grouped, shown_line};
+use crate::words::{counted, grouped, shown_line};
 
 const MOST_MIB: u64 = 64;
 /// The whole content travels in one answer, and through the database if another host has built it.
@@ -51,6 +53,13 @@ pub struct Preview {
     pub serial: Option<i64>,
     /// The parameters with which the file was built.
     pub scope: BTreeMap<String, String>,
+    /// How many rows were left out, because another file has them or a person has skipped them. Null without a `row_key`.
+    pub withheld_rows: Option<u64>,
+    /// Why the destination's jobs wait until a person confirms its record of rows.
+    pub rows_wait: Option<RowsWait>,
+    /// The bundle's `row_key` or `send` is not in force yet, so a job may take other rows.
+    #[serde(default)]
+    pub has_other_row_rules: bool,
 }
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize, JsonSchema)]
@@ -100,7 +109,16 @@ impl Preview {
         } else {
             "Content that is not text is not shown."
         });
-        run.into_iter().chain(set).chain(wrapped.into_iter().chain(binary).map(str::to_owned)).collect()
+        let withheld = self.withheld_rows.filter(|rows| *rows > 0).map(|rows| {
+            format!(
+                "The record of rows withholds {} that the query returns, as it would from a job.",
+                counted(rows, "row")
+            )
+        });
+        let other_rules = (self.has_other_row_rules)
+            .then_some("This row_key and send are not in force yet, so a job may take other rows.");
+        let fixed = [other_rules, self.rows_wait.map(RowsWait::sentence), wrapped, binary];
+        run.into_iter().chain(set).chain(withheld).chain(fixed.into_iter().flatten().map(str::to_owned)).collect()
     }
 
     pub fn in_words(&self) -> String {
@@ -180,8 +198,16 @@ pub async fn preview(
     let own_limit = bundle.manifest.limits.output_bytes();
     let spool = Spool::open(&std::env::temp_dir()).map_err(|error| unavailable(&error))?;
     let numbered = destination.for_job(JobInputs { serial: trial.serial, file: None });
+    let rows = PreviewedRows::read(trial.pool.as_ref(), destination, &job.scope).await?;
+    let (rows_wait, has_other_row_rules, filter) = (rows.waits, rows.has_other_rules, rows.into_filter(&spool));
+    let numbered = filter.as_ref().map(|filter| filter.apply(&numbered)).unwrap_or(numbered);
     let building = build_preview(bundle, &numbered, &job, &spool, own_limit.min(MOST_MIB << 20));
-    let built = bounded("the file was not built", building).await?.map_err(|error| not_built(&error, own_limit))?;
+    let built = bounded("the file was not built", building)
+        .await?
+        .map_err(|error| not_built(&filter.iter().fold(error, |error, filter| filter.cause(error)), own_limit))?;
+    let withheld_rows = filter.map(|filter| {
+        version.rows.queries.keys().map(|name| filter.progress(name)).map(|one| u64::from(one.read - one.taken)).sum()
+    });
 
     let saved = if built.members.is_empty() { built.single.as_slice() } else { &built.members };
     if options.with_content && saved.iter().map(|one| one.content.bytes()).sum::<u64>() > MOST_CONTENT_MIB << 20 {
@@ -212,6 +238,9 @@ pub async fn preview(
         delivery_key: trial.key,
         serial: trial.serial,
         scope: trial.scope,
+        withheld_rows,
+        rows_wait,
+        has_other_row_rules,
     })
 }
 

@@ -1,8 +1,10 @@
-//! The first rows of a query, as a builder would get them.
+//! The first rows of a query, before any is withheld.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use waybill_plugin::Destination;
+use waybill_rows::PreviewedRows;
+use waybill_rules::rows::{DELIVERED_UNTIL, KeyedQuery};
 use waybill_source::{SourceError, Value};
 
 use super::trial::{Trial, bounded};
@@ -16,6 +18,9 @@ pub struct Sample {
     pub columns: Vec<String>,
     /// Each value as text, cut after 200 characters.
     pub rows: Vec<Vec<Option<String>>>,
+    /// The query has a `row_key`, so a file would lack those of these rows that have left.
+    #[serde(default)]
+    pub may_be_withheld: bool,
 }
 
 pub async fn sample(
@@ -29,11 +34,18 @@ pub async fn sample(
         (None, [only]) => only,
         (None, all) => return Err(OperationError::invalid(format!("name one of the destination's queries: {all:?}"))),
     };
-    let scope = Vec::from_iter(trial.scope);
+    let keyed = PreviewedRows::read(trial.pool.as_ref(), destination, &trial.job(destination).scope).await?;
+    let mut scope = Vec::from_iter(trial.scope);
+    // The first of two values counts, so a person can give another.
+    scope.extend(keyed.delivered_until(query).map(|time| (DELIVERED_UNTIL.to_owned(), time.to_owned())));
+    let may_be_withheld = destination.version().rows.queries.get(query).is_some_and(KeyedQuery::withholds);
     let read = async {
         let mut open = destination.open_query(query, &scope).await?;
-        let mut sample =
-            Sample { columns: open.columns().iter().map(|column| column.name.clone()).collect(), rows: Vec::new() };
+        let mut sample = Sample {
+            columns: open.columns().iter().map(|column| column.name.clone()).collect(),
+            rows: Vec::new(),
+            may_be_withheld,
+        };
         while sample.rows.len() < most
             && let Some(row) = open.next(1).await?.pop()
         {

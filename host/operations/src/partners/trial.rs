@@ -26,12 +26,14 @@ pub struct TrialRequest {
 }
 
 pub struct Trial {
-    pub(super) scope: BTreeMap<String, String>,
+    pub(crate) scope: BTreeMap<String, String>,
     pub(super) serial: Option<i64>,
     /// The schedule whose next run this is.
     pub(super) schedule: Option<String>,
     pub(super) key: String,
     pub(super) at: OffsetDateTime,
+    /// The database with the record of rows. A partner that is being added has none.
+    pub(super) pool: Option<Pool>,
 }
 
 impl Trial {
@@ -39,6 +41,7 @@ impl Trial {
     pub async fn read(pool: &Pool, destination: &Destination, request: TrialRequest) -> Result<Self, OperationError> {
         let states = store::schedules::list(pool, Some(destination.tenant)).await?;
         let trial = Self::new(destination, &states, store::clock(pool).await?, request)?;
+        let trial = Self { pool: Some(pool.clone()), ..trial };
         let counter = store::order::counter(pool, destination.id, None, Some(trial.at)).await?;
         let (Some(_), Some(counter)) = (trial.serial, counter) else { return Ok(trial) };
         if counter.next.is_none() {
@@ -72,11 +75,16 @@ impl Trial {
         let mut trial = match (runs.min_by_key(|(run, _)| run.at), &request.schedule) {
             (Some((run, name)), _) => {
                 let scope = serde_json::from_value(run.scope)?;
-                Self { scope, serial: None, schedule: Some(name), key: run.key, at: run.at }
+                Self { scope, serial: None, schedule: Some(name), key: run.key, at: run.at, pool: None }
             }
-            (None, None) => {
-                Self { scope: BTreeMap::new(), serial: None, schedule: None, key: "preview".to_owned(), at: now }
-            }
+            (None, None) => Self {
+                scope: BTreeMap::new(),
+                serial: None,
+                schedule: None,
+                key: "preview".to_owned(),
+                at: now,
+                pool: None,
+            },
             (None, Some(name)) => {
                 let text = format!("the destination has no schedule {name:?} with a next run");
                 return Err(OperationError::not_found("NoSuchSchedule", Message::new(text)));

@@ -2,11 +2,24 @@
 //! reached, nothing is known about it, and its jobs return to the queue.
 
 use waybill_remote::{Finding, FindingStatus};
-use waybill_source::{Described, SourceError};
+use waybill_rules::rows::RowRules;
+use waybill_source::{Described, RowDigester, RowSecret, SourceError};
 
 /// One finding per query.
-pub fn findings(described: Vec<Described>) -> Vec<Finding> {
-    described.into_iter().map(finding).collect()
+pub fn findings(described: Vec<Described>, rows: &RowRules) -> Vec<Finding> {
+    described.into_iter().map(|one| wrong_key(&one, rows).unwrap_or_else(|| finding(one))).collect()
+}
+
+/// The finding for a query whose columns do not fit its `row_key`.
+fn wrong_key(described: &Described, rows: &RowRules) -> Option<Finding> {
+    let (rule, columns) = (rows.queries.get(&described.query)?, described.columns.as_ref().ok()?);
+    let fault = RowDigester::new(RowSecret::new(&[0; 32]), &rule.row_key, columns).err()?;
+    Some(Finding {
+        about: format!("query {}", described.query),
+        stands: FindingStatus::Contradicts,
+        sentence: fault.to_string(),
+        next: Some("correct the query's `row_key` or `sql` in destinations.toml".to_owned()),
+    })
 }
 
 fn finding(described: Described) -> Finding {

@@ -69,7 +69,14 @@ pub async fn check(
     let (reached, described) = tokio::join!(reach(destination, manifest), destination.describe_queries(QUERY_WITHIN));
     let recorded = store::keep_check(pool, finished(destination, by, &reached)?).await?;
     let state = store::destination_state(pool, destination.id).await?;
-    let mut report = report(destination, manifest, reached, queries::findings(described), recorded, state);
+    let mut report = report(
+        destination,
+        manifest,
+        reached,
+        queries::findings(described, &destination.version().rows),
+        recorded,
+        state,
+    );
     // After a refused login, both keys have been tried already.
     if report.server.is_some() {
         report.findings.extend(super::keys::next_login_key(destination).await);

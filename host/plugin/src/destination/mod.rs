@@ -220,8 +220,10 @@ impl Destination {
     /// A sentence for each thing in its schedules, expected files and calendar that is probably a mistake.
     pub fn schedule_warnings(&self, now: OffsetDateTime) -> Vec<String> {
         let version = &self.version;
+        let may_overlap = version.rows.ignores_periods(&version.parameters);
         schedule_warnings::warnings(&self.rules.schedules, &version.parameters, now)
             .into_iter()
+            .filter(|warning| !(may_overlap && warning.is_overlap))
             .map(|warning| warning.text)
             .chain(
                 version.expected_files.iter().flat_map(|expected| schedule_warnings::of_expected_files(expected, now)),

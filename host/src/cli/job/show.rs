@@ -1,6 +1,7 @@
 //! `waybill job show`, `explain`, `receipt` and `history`: what is recorded about one job.
 
 use waybill_api::requests::job_reads;
+use waybill_operations::explain::{arrived_twice, row_counts};
 use waybill_operations::jobs::JobSummary;
 
 use crate::cli::arguments::OneJob;
@@ -29,6 +30,11 @@ pub(super) async fn show(backend: &Backend, target: OneJob, output: Output) -> a
         }
         lines.extend(shown.uploaded_as.as_ref().map(|name| format!("uploaded as   {name}")));
         lines.extend(shown.rows.map(|rows| format!("rows          {rows}")));
+        if let Some(rows) = &shown.keyed_rows {
+            let built = rows.queries.iter().filter(|one| one.is_complete);
+            lines.extend(built.map(|one| format!("query         {}: {}", one.query, row_counts(one))));
+            lines.extend(arrived_twice(rows).iter().map(|sentence| format!("note          {sentence}")));
+        }
         lines.extend(shown.serial.map(|number| format!("serial        {number}")));
         lines.extend(shown.deadline.map(|time| format!("deadline      {time}")));
         lines.extend(shown.not_after.map(|time| format!("not after     {time}")));

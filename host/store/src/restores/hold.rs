@@ -3,6 +3,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
+use waybill_rules::rows::RowsWait;
 
 use super::accept_loss::{LossAcceptance, LossOf};
 use crate::database::connection::Connection;
@@ -23,6 +24,8 @@ pub struct Hold {
     pub counters: Vec<CounterInHold>,
     /// All standing orders that are in force, whether they wait or not.
     pub standing_orders: Vec<OrderInHold>,
+    /// All destinations that withhold rows, whether they wait or not.
+    pub rows: Vec<RowsInHold>,
 }
 
 /// A job whose record may be behind what happened.
@@ -60,6 +63,16 @@ pub struct OrderInHold {
     pub delivery_keys: Vec<String>,
     /// It replaces nothing until a person gives it again.
     pub waits: bool,
+}
+
+/// A destination's record of rows after a restore or failover.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct RowsInHold {
+    pub tenant: Uuid,
+    pub destination: Uuid,
+    pub destination_name: String,
+    /// Why no job of the destination starts until a person has confirmed the record. Null if its jobs go on.
+    pub waits_because: Option<RowsWait>,
 }
 
 pub async fn read_hold(pool: &Pool) -> Result<Hold, StoreError> {
@@ -123,6 +136,7 @@ async fn read(connection: &mut Connection) -> Result<Hold, sqlx::Error> {
         schedules: schedules(connection).await?,
         counters: counters(connection).await?,
         standing_orders: standing_orders(connection).await?,
+        rows: rows(connection).await?,
     })
 }
 
@@ -190,6 +204,21 @@ async fn counters(connection: &mut Connection) -> Result<Vec<CounterInHold>, sql
     )
     .fetch_all(connection)
     .await
+}
+
+async fn rows(connection: &mut Connection) -> Result<Vec<RowsInHold>, sqlx::Error> {
+    let query = sqlx::query!(
+        r#"-- store::rows_in_hold
+           SELECT tenant_id, id, name, to_jsonb(why_rows_wait(id)) AS "why: sqlx::types::Json<RowsWait>" FROM destinations
+           WHERE id IN (SELECT destination_id FROM row_records WHERE retired_at IS NULL AND send <> 'all') ORDER BY name"#
+    );
+    let found = query.fetch_all(connection).await?.into_iter().map(|row| RowsInHold {
+        tenant: row.tenant_id,
+        destination: row.id,
+        destination_name: row.name,
+        waits_because: row.why.map(|why| why.0),
+    });
+    Ok(found.collect())
 }
 
 async fn standing_orders(connection: &mut Connection) -> Result<Vec<OrderInHold>, sqlx::Error> {

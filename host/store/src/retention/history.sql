@@ -21,6 +21,9 @@ WITH settled AS (
                  OR EXISTS (SELECT FROM kept_files JOIN uploads ON uploads.id = upload_id WHERE job_id = job.id AND removed_at IS NULL)
                  OR job.id = turn_holder(job.destination_id)
                  OR (job.status = 'Failed' AND awaits_standing_order(job) IS NOT NULL)
+                 -- A purged job counts as one that may have arrived, which would put this key's rows in doubt.
+                 OR (job.failure_reason = 'OriginalDelivered' AND EXISTS (SELECT FROM row_records WHERE destination_id = job.destination_id)
+                     AND (SELECT state FROM delivery_state(job.tenant_id, owed_key(job))) NOT IN ('dismissed', 'delivered'))
                  OR job.created_at > recent.since
                  OR (job.status = 'Rejected' AND job.woken_at > recent.since)
                  OR EXISTS (SELECT FROM export_attempt_events WHERE job_id = job.id AND recorded_at > recent.since)

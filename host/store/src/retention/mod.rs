@@ -6,7 +6,9 @@
 mod expired;
 mod history;
 mod owner;
+mod rows;
 
 pub use expired::{Expiring, purge_expired};
 pub use history::{HistoryBatch, HistoryCursor, purge_history, purged_at};
 pub use owner::OwnerSession;
+pub use rows::{expiring_records, purge_rows};

@@ -1,6 +1,8 @@
 //! Each row once: queries with a `row_key`. The files at the partner are the judge.
 
+mod decisions;
 mod promise;
+mod told;
 
 use waybill_tests::SftpPartner;
 

@@ -11,7 +11,7 @@ use crate::explain::delivery::DeliveryState;
 use crate::explain::evidence::text;
 use crate::explain::partner_side::AnswerKind;
 use crate::explain::step::Step;
-use crate::explain::{Record, adoption, error_text, file_set, kept_file};
+use crate::explain::{Record, adoption, error_text, file_set, kept_file, rows};
 use crate::words::without_commands;
 
 const NOT_TWICE: &str = "Until you know, do not send it another way: they could get it twice.";
@@ -110,6 +110,11 @@ fn choose(record: &Record, steps: &Steps<'_>) -> Option<Advice> {
             return see_deciding("See the job that delivered it.").filter(|_| is_doubted);
         }
         _ => {}
+    }
+    if rows::later_delivery(record).is_some() {
+        let advice = "Dismiss it: its rows need no other file. A replacement would build a new file, with the rows that are due then.";
+        let can_be_dismissed = record.problem.as_ref().is_some_and(|problem| problem.can_be_dismissed);
+        return can_be_dismissed.then(|| (advice.to_owned(), Some(Action::Dismiss(job.into()))));
     }
     match job.status {
         Status::Queued => queued(steps),

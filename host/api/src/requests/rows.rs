@@ -1,0 +1,211 @@
+//! The record of rows: which file carried a row, and a person's skip, release and confirmation.
+
+use std::collections::{BTreeMap, HashSet};
+use std::time::Duration;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+use waybill_operations::rows::{
+    self, FoundRow, MOST_KEY_BYTES, ReleaseRequest, ReleasedRows, SkipRequest, SkippedRows,
+};
+use waybill_operations::{OperationError, destinations, jobs, partners};
+use waybill_rules::access::AccessRole;
+use waybill_rules::job::status::Role;
+
+use super::fields::{Done, Words};
+use crate::operation::{Context, Operation, Result};
+use crate::route::Route;
+
+/// A file of keys grows when it is written as JSON or as a form.
+const MOST_BODY_BYTES: usize = 2 * MOST_KEY_BYTES;
+/// A worker must have answered before the host that relays the request gives up.
+const SKIP_ON_HOST_WITHIN: Duration = Duration::from_secs(100);
+const SKIP_AT_DATABASE_WITHIN: Duration = Duration::from_mins(30);
+
+/// Find out which file carried a row, and when.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct FindRow {
+    /// One value for each column of the `row_key`, as the query returns it. Each can also be written as `column=value`.
+    pub key: Vec<String>,
+    /// The destination's name or id. By default all of the tenant.
+    pub destination: Option<String>,
+    /// The query's name. By default all.
+    pub query: Option<String>,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct FoundRows {
+    /// One for each record that has a row with this key.
+    pub rows: Vec<FoundRow>,
+}
+
+impl Operation for FindRow {
+    type Answer = Done<FoundRows>;
+    // The reader's login cannot read the secret from which digests are made.
+    const ROUTE: Route = Route { login: Role::Api, confidential: true, ..Route::get("row.find", "/rows") };
+
+    async fn run(self, context: &Context) -> Result<Self::Answer> {
+        let destination = match &self.destination {
+            Some(typed) => Some(destinations::existing(&context.pool, context.tenant, typed).await?),
+            None => None,
+        };
+        let rows = rows::find(&context.pool, context.tenant, destination, self.query.as_deref(), &self.key).await?;
+        let sentences: Vec<_> = rows.iter().map(|row| row.sentence.as_str()).collect();
+        Ok(Done::new("Found", sentences.join(" "), FoundRows { rows }))
+    }
+}
+
+/// Record the rows that a query returns now as sent, without sending them.
+///
+/// It records all of them or none, and may take 100 seconds.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct SkipRows {
+    /// The destination's name or id.
+    pub destination: String,
+    /// The query's name. Not needed if only one has a `row_key`.
+    pub query: Option<String>,
+    /// Parameters of the query. They override those of the next scheduled run.
+    #[serde(default)]
+    pub scope: BTreeMap<String, String>,
+    /// Record only these rows. It is the text of a file with one key a line, or of a CSV file whose first line names the key's
+    /// columns. It can have 200,000 keys and 8 MiB.
+    pub key_file: Option<String>,
+    /// What a worker gets in place of `key_file`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(skip)]
+    pub key_digests: Option<HashSet<Uuid>>,
+    pub reason: Words,
+    /// Only count the rows.
+    #[serde(default)]
+    pub dry_run: bool,
+}
+
+impl Operation for SkipRows {
+    type Answer = Done<SkippedRows>;
+    const ROUTE: Route = Route {
+        login: Role::Worker,
+        at_worker: true,
+        most_body_bytes: MOST_BODY_BYTES,
+        ..Route::post("row.skip", "/destinations/{destination}/row-skips", AccessRole::Operator)
+    };
+
+    async fn for_worker(self, context: &Context) -> Result<Self> {
+        let destination = destinations::existing(&context.pool, context.tenant, &self.destination).await?;
+        let record = rows::record_in_force(&context.pool, context.tenant, destination, self.query.as_deref()).await?;
+        let key_digests = self.key_file.as_ref().map(|text| rows::digests_in_file(&record, text)).transpose()?;
+        Ok(Self { query: Some(record.query), key_file: None, key_digests, ..self })
+    }
+
+    async fn run(self, context: &Context) -> Result<Self::Answer> {
+        let request = SkipRequest {
+            query: self.query,
+            scope: self.scope,
+            only: self.key_digests,
+            decision: (!self.dry_run).then(|| (context.by(), self.reason.0)),
+            within: if context.registry.is_some() { SKIP_ON_HOST_WITHIN } else { SKIP_AT_DATABASE_WITHIN },
+        };
+        let skipped = if let Some(served) = context.served(&self.destination) {
+            rows::skip(&context.pool, &served.destination, request).await?
+        } else {
+            let bundles = context.bundles().await?;
+            let (_, found) =
+                partners::find(&context.pool, &bundles, Some(&[context.tenant]), &self.destination).await?;
+            rows::skip(&context.pool, found, request).await?
+        };
+        Ok(Done::new(if self.dry_run { "DryRun" } else { "Skipped" }, skipped.in_words(), skipped))
+    }
+}
+
+/// Let rows that count as sent leave again.
+///
+/// They leave with the next file if the query still returns them. Name them by their keys, or by a job.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ReleaseRows {
+    /// The destination's name or id.
+    pub destination: String,
+    /// The query's name. Not needed if only one has a `row_key`, or with `job`.
+    pub query: Option<String>,
+    /// One key after another, each with one value for each column of the `row_key`.
+    #[serde(default)]
+    pub keys: Vec<String>,
+    /// The text of a file with one key a line, or of a CSV file whose first line names the key's columns. It can have 200,000
+    /// keys and 8 MiB.
+    pub key_file: Option<String>,
+    /// Release all rows of this job's file: its delivery key, its id, or the beginning of that.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub job: Option<String>,
+    pub reason: Words,
+    /// Only count the rows.
+    #[serde(default)]
+    pub dry_run: bool,
+}
+
+impl Operation for ReleaseRows {
+    type Answer = Done<ReleasedRows>;
+    const ROUTE: Route = Route {
+        confidential: true,
+        most_body_bytes: MOST_BODY_BYTES,
+        ..Route::post("row.release", "/destinations/{destination}/row-releases", AccessRole::Replacer)
+    };
+
+    async fn run(self, context: &Context) -> Result<Self::Answer> {
+        let destination = destinations::existing(&context.pool, context.tenant, &self.destination).await?;
+        let job = match &self.job {
+            Some(typed) => Some(jobs::find(&context.pool, context.job(typed).await?).await?),
+            None => None,
+        };
+        if let Some(job) = job.as_ref().filter(|job| job.destination != destination) {
+            return Err(OperationError::invalid(format!("the job {} goes to another destination", job.id)));
+        }
+        let request = ReleaseRequest {
+            tenant: context.tenant,
+            destination,
+            query: self.query.as_deref(),
+            keys: &self.keys,
+            key_file: self.key_file.as_deref(),
+            job: job.map(|job| job.id),
+            decision: (!self.dry_run).then(|| (context.by(), self.reason.0)),
+        };
+        let released = rows::release(&context.pool, request).await?;
+        Ok(Done::new(if self.dry_run { "DryRun" } else { "Released" }, released.in_words(), released))
+    }
+}
+
+/// State that a destination's record lacks no row that has left.
+///
+/// Its jobs wait for this after a restore, and when it gets a new `row_key` after it has sent files.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ConfirmRows {
+    /// The destination's name or id.
+    pub destination: String,
+    pub reason: Words,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct ConfirmedRows {
+    pub destination: Uuid,
+}
+
+impl Operation for ConfirmRows {
+    type Answer = Done<ConfirmedRows>;
+    const ROUTE: Route =
+        Route::post("row.confirm", "/destinations/{destination}/row-confirmations", AccessRole::Operator);
+
+    async fn run(self, context: &Context) -> Result<Self::Answer> {
+        let destination = destinations::existing(&context.pool, context.tenant, &self.destination).await?;
+        let (outcome, sentence) = if rows::confirm(&context.pool, context.tenant, destination).await? {
+            (
+                "Confirmed",
+                "Jobs no longer wait for the record of rows. Every row that it lacks leaves with the next file, if the query returns it.",
+            )
+        } else {
+            ("NotWaiting", "No job was waiting for the record of rows to be confirmed.")
+        };
+        Ok(Done::new(outcome, sentence, ConfirmedRows { destination }))
+    }
+}

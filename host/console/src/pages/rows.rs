@@ -1,0 +1,94 @@
+//! The record of rows: the answer to a key that was typed into the search, and the forms on a destination's page.
+
+use maud::{Markup, html};
+use serde_json::json;
+use waybill_api::requests::rows::{ConfirmRows, FindRow, ReleaseRows, SkipRows};
+use waybill_operations::OperationError;
+use waybill_operations::destination_profile::DestinationProfile;
+use waybill_rules::rows::SendRule;
+
+use crate::visit::{Result, Visit};
+use crate::widgets::card;
+use crate::widgets::form::{Form, optional};
+use crate::widgets::text::{prose, time};
+
+/// The rows whose key is the search. The values of a key with several columns are separated by blanks or commas.
+pub(super) async fn found(visit: &Visit<'_>, search: &str) -> Result<Markup> {
+    let whole = vec![search.trim_matches('"').to_owned()];
+    let parts: Vec<_> = search.split([' ', ',']).filter(|part| !part.is_empty()).map(str::to_owned).collect();
+    let mut rows = Vec::new();
+    for key in [(!search.is_empty()).then_some(whole), (parts.len() > 1).then_some(parts)].into_iter().flatten() {
+        match visit.ask(FindRow { key, destination: None, query: None }).await {
+            Ok(found) => rows.extend(found.about.rows),
+            Err(OperationError::Refused(_)) => {}
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(html! { @for row in &rows {
+        (card(&format!("A row of the query {}", row.query), &html! {
+            p.note.bad[row.arrived_twice].idle[!row.arrived_twice] { (prose(visit, &row.sentence)) }
+            ul.rows { @for event in &row.history { li {
+                div { (event.sentence) small { (time(visit, event.at)) } }
+                @if let Some(job) = event.job { a href=(visit.job_link(job)) { "Open the job" } }
+            } } }
+        }))
+    } })
+}
+
+/// The card of a destination that has a query with a `row_key`.
+pub(super) fn record(visit: &Visit<'_>, profile: &DestinationProfile) -> Markup {
+    let known = || json!({ "destination": profile.summary.destination });
+    let query = html! { @if profile.keyed_queries.len() > 1 {
+        label { "Query" select name="query" { @for name in profile.keyed_queries.keys() { option value=(name) { (name) } } } }
+    } };
+    let dry_run =
+        html! { label.check { input type="checkbox" name="dry_run" checked; "Dry run: only count the rows" } };
+    let skip = Form::new::<SkipRows>("Skip rows", known())
+        .means("The rows that the query returns now are recorded as sent, and nothing is sent.")
+        .with(query.clone())
+        .with(lines("key_file", "Keys", "Only these rows. One key a line, with commas between its columns."))
+        .with(lines("scope", "Parameters", "One name=value a line. By default those of the next scheduled run."))
+        .reason()
+        .with(dry_run.clone());
+    let release = Form::new::<ReleaseRows>("Release rows", known())
+        .means("They leave again with the next file, if the query still returns them.")
+        .with(query)
+        .with(lines("key_file", "Keys", "One key a line, with commas between its columns."))
+        .with(optional(
+            "job",
+            "text",
+            "Job",
+            "In place of keys: the delivery key or id of the job whose file has the rows.",
+        ))
+        .reason()
+        .with(dry_run);
+    let confirm = Form::new::<ConfirmRows>("Confirm the record", known())
+        .means(
+            "You state that the record lacks no row that has left. Every row that it lacks leaves with the next file.",
+        )
+        .reason();
+    let body = html! {
+        @if let Some(wait) = profile.rows_wait { p.note.warn { (prose(visit, wait.sentence())) } }
+        dl.facts { @for (name, rule) in &profile.keyed_queries {
+            dt { (name) }
+            dd {
+                @match rule.send {
+                    SendRule::Once => "Each row leaves once.",
+                    SendRule::Changes => "A row leaves again when it has changed.",
+                    SendRule::All => "All rows leave, and are recorded.",
+                }
+                " Its key is " code { (rule.row_key.join(", ")) } "."
+            }
+        } }
+        small { "To see which file carried a row, type its key into the " a href=(visit.search_link("")) { "search" } "." }
+        div.buttons {
+            (skip.button(visit)) (release.button(visit))
+            @if profile.rows_wait.is_some() { (confirm.button(visit)) }
+        }
+    };
+    html! { @if !profile.keyed_queries.is_empty() { (card("Record of rows", &body)) } }
+}
+
+fn lines(name: &str, label: &str, hint: &str) -> Markup {
+    html! { label { span { (label) " " span.faint { "(optional)" } } textarea name=(name) rows="3" spellcheck="false" {} small { (hint) } } }
+}

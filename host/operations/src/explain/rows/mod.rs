@@ -1,0 +1,131 @@
+//! What a `row_key` adds to the explanation of a job: which rows it took, and what has become of them.
+
+mod twice;
+
+use waybill_rules::job::model::Job;
+use waybill_rules::job::status::Status;
+use waybill_rules::policy::Conditions;
+use waybill_rules::rows::{KeyedQuery, SendRule};
+use waybill_store::rows::of_job::{self, FateOfRows, LaterDelivery, RowsOfJob, RowsOfQuery};
+use waybill_store::{Pool, StoreError};
+
+pub use self::twice::arrived_twice;
+use super::Record;
+use super::delivery::{self, DeliveryState};
+use super::step::Step;
+use crate::action::Action;
+use crate::words::{bounded, counted, grouped};
+
+/// The most characters of a delivery key.
+const KEY: usize = 200;
+
+/// `None` unless a query of the job's destination has a `row_key`.
+pub(crate) async fn read(pool: &Pool, job: &Job, conditions: &Conditions) -> Result<Option<RowsOfJob>, StoreError> {
+    if conditions.keyed.queries.is_empty() {
+        return Ok(None);
+    }
+    of_job::read(pool, job.id).await.map(Some)
+}
+
+/// What a build did with the rows of a query, such as `took 2 rows, and withheld 5`.
+pub fn row_counts(rows: &RowsOfQuery) -> String {
+    let took = format!("took {}", counted(rows.taken, "row"));
+    match (rows.send, rows.deferred) {
+        (SendRule::All, _) => took,
+        (_, 0) => format!("{took}, and withheld {}", grouped(rows.withheld)),
+        (_, deferred) => format!("{took}, withheld {}, and deferred {}", grouped(rows.withheld), grouped(deferred)),
+    }
+}
+
+/// The sentences about the job's rows.
+pub(super) fn notes(record: &Record) -> Vec<String> {
+    // A resend repeats the rows of another job on purpose.
+    let Some(rows) = record.rows.as_ref().filter(|_| record.conditions.resends.is_none()) else { return Vec::new() };
+    let subject = if record.conditions.set.is_some() { "Its set" } else { "It" };
+    let counts = rows.queries.iter().filter(|one| one.is_complete);
+    let mut notes = arrived_twice(rows);
+    notes.extend(counts.map(|one| format!("{subject} {} of the query {}.", row_counts(one), one.query)));
+    if rows.queries.iter().any(|one| one.is_complete && one.deferred > 0) {
+        notes
+            .push("A deferred row has changed, and waits until the file with its older version is settled.".to_owned());
+    }
+    notes.extend(fate(record, rows));
+    notes
+}
+
+fn withholds(record: &Record) -> bool {
+    record.conditions.keyed.queries.values().any(KeyedQuery::withholds)
+}
+
+/// The queries whose rows are in the job's file, and in no other.
+fn with_own_rows(rows: &RowsOfJob) -> impl Iterator<Item = &RowsOfQuery> {
+    rows.queries.iter().filter(|one| one.send != SendRule::All && one.taken > 0)
+}
+
+/// True if nothing of the delivery has arrived or is under way, and no restore may have hidden that.
+fn is_undelivered(record: &Record) -> bool {
+    matches!(record.delivery().state, DeliveryState::NotDelivered | DeliveryState::AwaitsStandingOrder)
+        && !record.may_have_been_replaced
+}
+
+fn fate(record: &Record, rows: &RowsOfJob) -> Option<String> {
+    if !withholds(record) || record.held {
+        return None;
+    }
+    if let Some(later) = later_delivery(record) {
+        return Some(format!(
+            "Its rows have gone with the later delivery {}, as far as the query still returned them.",
+            bounded(&later.delivery_key, KEY)
+        ));
+    }
+    let (has_rows, in_set) = (with_own_rows(rows).next().is_some(), record.conditions.set.as_ref());
+    let is_empty = rows.queries.iter().any(|one| one.is_complete) && !has_rows;
+    let sentence = match rows.fate {
+        FateOfRows::InDoubt if has_rows => {
+            "Its rows are held until its outcome is settled: no other delivery takes them. If the file did not arrive, they are due again."
+        }
+        FateOfRows::Pending if has_rows && in_set.is_some() => {
+            "The set keeps its rows until it is completed or given up: no other delivery takes them."
+        }
+        FateOfRows::Pending
+            if has_rows && record.job.status == Status::Queued && record.conditions.fixed_file().is_some() =>
+        {
+            "Its file keeps its rows while it waits: no other delivery takes them."
+        }
+        FateOfRows::Returned if is_empty || !is_undelivered(record) => return None,
+        FateOfRows::Returned if rows.depends_on_period => {
+            "Its rows are still due. The query uses :period_start, so the file of a later period may not have them."
+        }
+        FateOfRows::Returned if in_set.is_some_and(|set| set.has_begun) => {
+            "The rows of the set's files that did not arrive go into the next file whose query returns them."
+        }
+        FateOfRows::Returned => "Its rows go into the next file whose query returns them.",
+        FateOfRows::Arrived | FateOfRows::InDoubt | FateOfRows::Pending => return None,
+    };
+    Some(sentence.to_owned())
+}
+
+/// The delivery that has made up for this job. `None` if that is not proven for each of its queries.
+pub(super) fn later_delivery(record: &Record) -> Option<&LaterDelivery> {
+    let rows = record.rows.as_ref().filter(|rows| rows.fate == FateOfRows::Returned && !rows.depends_on_period)?;
+    let is_made_up_for = withholds(record)
+        && is_undelivered(record)
+        && record.conditions.resends.is_none()
+        && with_own_rows(rows).all(|one| one.followed_by.is_some());
+    with_own_rows(rows).next()?.followed_by.as_ref().filter(|_| is_made_up_for)
+}
+
+/// A new job cannot repeat the rows of this one, and a replacement may have other rows.
+pub(super) fn adjust_steps(record: &Record, steps: &mut [Step]) {
+    if !withholds(record) || record.conditions.resends.is_some() {
+        return;
+    }
+    let have_gone = later_delivery(record).is_some() && record.conditions.set.is_none();
+    for step in steps {
+        step.instruction =
+            step.instruction.replace(delivery::NOT_TWICE, "Do not send its rows outside Waybill meanwhile.");
+        if have_gone && matches!(step.action, Some(Action::Replace { .. })) {
+            step.instruction += " It builds a new file, with the rows that are due then.";
+        }
+    }
+}

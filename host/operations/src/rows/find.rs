@@ -1,0 +1,200 @@
+//! Which file carried a row, and when.
+
+use std::collections::BTreeSet;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+use waybill_rules::rows::SendRule;
+use waybill_store::rows::records::{self, Carrier, Fate, Record, RowDecision, RowEntry};
+use waybill_store::{self as store, Pool, Timestamp};
+
+use super::keys::{self, Key, SPELLING};
+use crate::error::OperationError;
+use crate::message::Message;
+use crate::words::{self, counted};
+
+/// A row in one record.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct FoundRow {
+    pub destination: Uuid,
+    pub destination_name: String,
+    pub query: String,
+    pub row_key: Vec<String>,
+    /// The query has another `row_key` now, or none, so this record withholds nothing.
+    pub is_retired: bool,
+    /// How the row stands, in words.
+    pub sentence: String,
+    /// Two deliveries had the same row, and nobody had asked for that. A corrected outcome can bring this to light.
+    pub arrived_twice: bool,
+    /// The oldest first.
+    pub history: Vec<RowEvent>,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct RowEvent {
+    pub state: RowState,
+    /// When the file left, when the row was put into a file that has not left, or when the person decided.
+    pub at: Timestamp,
+    pub job: Option<Uuid>,
+    pub delivery_key: Option<String>,
+    pub file: Option<String>,
+    /// The person who skipped or released the row.
+    pub by: Option<String>,
+    pub reason: Option<String>,
+    /// The event in words, without its time.
+    pub sentence: String,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum RowState {
+    Delivered,
+    /// Its file may have arrived.
+    Unknown,
+    /// Its file has not left yet, or is leaving.
+    Waiting,
+    /// Its file did not arrive, so the row is free for another.
+    Returned,
+    Skipped,
+    Released,
+}
+
+/// Looks in each record of the tenant whose key has as many columns as there are `words`. It finds at least one row.
+pub async fn find(
+    pool: &Pool,
+    tenant: Uuid,
+    destination: Option<Uuid>,
+    query: Option<&str>,
+    words: &[String],
+) -> Result<Vec<FoundRow>, OperationError> {
+    let mut all = records::of_tenant(pool, tenant, destination).await?;
+    all.retain(|record| query.is_none_or(|query| record.query == query));
+    let fitting: Vec<_> = all.iter().filter_map(|one| Some((one, keys::typed(&one.row_key, words)?))).collect();
+    let digests: Vec<_> =
+        fitting.iter().flat_map(|(record, key)| keys::digests(record, std::slice::from_ref(key))).collect();
+    let entries = if digests.is_empty() { Vec::new() } else { records::entries(pool, &digests).await? };
+    let destinations = if entries.is_empty() { Vec::new() } else { store::destinations_of(pool, tenant).await? };
+    let mut found = Vec::new();
+    for ((record, key), digest) in fitting.iter().zip(digests) {
+        let name = destinations.iter().find(|one| one.id == record.destination).map_or("", |one| &one.name);
+        let own: Vec<_> = entries.iter().filter(|entry| entry.key == digest).collect();
+        found.extend(told(record, name, key, &own));
+    }
+    found.sort_by_key(|row| row.is_retired);
+    if found.is_empty() { Err(not_found(&all, !fitting.is_empty())) } else { Ok(found) }
+}
+
+fn not_found(records: &[Record], has_fitted: bool) -> OperationError {
+    let row_keys: BTreeSet<_> = records.iter().map(|record| format!("({})", record.row_key.join(", "))).collect();
+    let row_keys = words::bounded(&Vec::from_iter(row_keys).join(" or "), 300);
+    let (code, text) = if records.is_empty() {
+        ("NoRowKey", "No such query has a row_key, so there is no record of rows to look in.".to_owned())
+    } else if has_fitted {
+        let text = format!(
+            "The record has no such row. {SPELLING} Keys are made of {row_keys}. The record lacks rows that left before the query had its row_key, and those that were purged."
+        );
+        ("NoSuchRow", text)
+    } else {
+        ("NoSuchRow", format!("The record has no such row. Give one value for each column of the key: {row_keys}."))
+    };
+    OperationError::not_found(code, Message::new(text))
+}
+
+fn told(record: &Record, destination_name: &str, key: &Key, entries: &[&RowEntry]) -> Option<FoundRow> {
+    let mut history = Vec::new();
+    let mut releases = BTreeSet::new();
+    for entry in entries {
+        history.extend(entry.carriers.iter().map(carried));
+        history.extend(entry.skip.iter().map(|skip| decided(RowState::Skipped, skip)));
+        let release = entry.release.iter().filter(|release| releases.insert(release.batch));
+        history.extend(release.map(|release| decided(RowState::Released, release)));
+    }
+    history.sort_by_key(|event| event.at);
+    let last_of = |states: &[RowState]| history.iter().rposition(|event| states.contains(&event.state));
+    // The answer is the last file that has arrived, and then whatever has happened since.
+    let main = last_of(&[RowState::Delivered])
+        .or_else(|| last_of(&[RowState::Unknown, RowState::Waiting, RowState::Skipped]))
+        .or_else(|| last_of(&[RowState::Returned]))?;
+    let (answer, latest) = (history.get(main)?, history.last()?);
+    let values: Vec<_> = record.row_key.iter().zip(key).map(|(column, value)| format!("{column}={value}")).collect();
+    let mut sentences = vec![format!(
+        "The row {} for {destination_name} {} ({}).",
+        values.join(", "),
+        answer.sentence.trim_start_matches("It ").trim_end_matches('.'),
+        words::at(answer.at.0)
+    )];
+    let deliveries = history.iter().filter(|event| event.state == RowState::Delivered).count();
+    let arrived_twice = has_arrived_twice(entries);
+    if arrived_twice {
+        sentences.push("It has arrived twice, and nobody had asked for that. Tell the partner.".to_owned());
+    } else if deliveries > 1 {
+        sentences.push(format!("It was delivered {} in all.", counted(deliveries as u64, "time")));
+    }
+    sentences.extend((main + 1 < history.len()).then(|| format!("Since then: {}", latest.sentence)));
+    sentences.extend(record.is_retired.then(|| "The query no longer has this row_key.".to_owned()));
+    Some(FoundRow {
+        destination: record.destination,
+        destination_name: destination_name.to_owned(),
+        query: record.query.clone(),
+        row_key: record.row_key.clone(),
+        is_retired: record.is_retired,
+        sentence: sentences.join(" "),
+        arrived_twice,
+        history,
+    })
+}
+
+/// A resend, a release, a new version and `send = "all"` repeat a row on purpose.
+fn has_arrived_twice(entries: &[&RowEntry]) -> bool {
+    let arrivals = entries.iter().filter_map(|entry| {
+        Some((entry, entry.carriers.iter().find(|one| one.status == "Completed" && !one.is_resend)?))
+    });
+    arrivals.clone().zip(arrivals.skip(1)).any(|((earlier, first), (later, second))| {
+        let is_same =
+            later.send == SendRule::Once || (later.send == SendRule::Changes && later.digest == earlier.digest);
+        let was_released = earlier.release.as_ref().is_some_and(|release| release.at < second.at);
+        is_same && !was_released && first.delivery_key != second.delivery_key
+    })
+}
+
+fn carried(carrier: &Carrier) -> RowEvent {
+    let file = match &carrier.file {
+        Some(name) => format!("the file {name} of the delivery {}", carrier.delivery_key),
+        None => format!("the file of the delivery {}", carrier.delivery_key),
+    };
+    let (state, sentence) = match (carrier.status.as_str(), carrier.fate) {
+        ("Completed", _) if carrier.is_resend => (RowState::Delivered, format!("It was resent in {file}.")),
+        ("Completed", _) => (RowState::Delivered, format!("It was delivered in {file}.")),
+        (_, Fate::Arrived | Fate::InDoubt) => {
+            (RowState::Unknown, format!("It is in {file}, and it is not known whether that has arrived."))
+        }
+        ("Delivering", _) => (RowState::Waiting, format!("It is in {file}, which is being delivered.")),
+        (_, Fate::Pending) => (RowState::Waiting, format!("It waits in {file}, which has not left yet.")),
+        (_, Fate::Returned) => (
+            RowState::Returned,
+            format!("It was in {file}, which did not deliver it, and became free for a later file."),
+        ),
+    };
+    RowEvent {
+        state,
+        at: carrier.at,
+        job: Some(carrier.job),
+        delivery_key: Some(carrier.delivery_key.clone()),
+        file: carrier.file.clone(),
+        by: None,
+        reason: None,
+        sentence,
+    }
+}
+
+fn decided(state: RowState, decision: &RowDecision) -> RowEvent {
+    let RowDecision { by, reason, at, .. } = decision;
+    let sentence = if state == RowState::Skipped {
+        format!("It was skipped by {by}, and so counts as sent: “{reason}”.")
+    } else {
+        format!("It was released by {by}, to leave again: “{reason}”.")
+    };
+    let (by, reason) = (Some(by.clone()), Some(reason.clone()));
+    RowEvent { state, at: *at, job: None, delivery_key: None, file: None, by, reason, sentence }
+}

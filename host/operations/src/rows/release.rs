@@ -1,0 +1,169 @@
+//! A person lets rows leave again.
+
+use std::collections::{BTreeSet, HashSet};
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+use waybill_store::Pool;
+use waybill_store::rows::decisions;
+use waybill_store::rows::records::{self, Carrier, Fate, Record};
+
+use super::keys::{self, Key, SPELLING};
+use super::records::{record_in_force, records_in_force};
+use crate::action::{Action, JobRef};
+use crate::error::OperationError;
+use crate::message::Message;
+use crate::words::{bounded, counted};
+
+/// Builds wait while a statement releases rows, so each has only this many.
+const CHUNK_KEYS: usize = 10_000;
+/// A sentence names at most this many keys or deliveries.
+const MOST_NAMED: usize = 10;
+
+pub struct ReleaseRequest<'a> {
+    pub tenant: Uuid,
+    pub destination: Uuid,
+    pub query: Option<&'a str>,
+    /// The values of one key after another.
+    pub keys: &'a [String],
+    pub key_file: Option<&'a str>,
+    /// All rows of this job's file, in place of keys.
+    pub job: Option<Uuid>,
+    /// Who decides, and why. A dry run has none, and writes nothing.
+    pub decision: Option<(String, String)>,
+}
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize, JsonSchema)]
+pub struct ReleasedRows {
+    pub destination: Uuid,
+    pub dry_run: bool,
+    /// How many rows were released, or would be.
+    pub released: u64,
+    /// The keys of the deliveries that have some of these rows, and whose outcome is unknown.
+    pub unknown_deliveries: BTreeSet<String>,
+    /// The named keys that the record does not withhold, each with the values of its columns.
+    pub not_withheld: Vec<Vec<String>>,
+}
+
+impl ReleasedRows {
+    pub fn in_words(&self) -> String {
+        let rows = counted(self.released, "row");
+        let mut sentences = vec![if self.dry_run {
+            format!("This would release {rows}. Nothing was changed.")
+        } else {
+            format!("Released {rows}.")
+        }];
+        sentences.push("A released row leaves with the next file only if the query still returns it.".to_owned());
+        if !self.unknown_deliveries.is_empty() {
+            sentences.push(format!(
+                "Some are in a delivery whose outcome is unknown ({}). If it has arrived, the partner gets them twice.",
+                some_of(self.unknown_deliveries.iter().cloned())
+            ));
+        }
+        sentences.extend((!self.not_withheld.is_empty()).then(|| not_withheld(&self.not_withheld)));
+        sentences.join(" ")
+    }
+}
+
+/// Checks all rows before it releases any. If it fails after that, it can be repeated.
+pub async fn release(pool: &Pool, request: ReleaseRequest<'_>) -> Result<ReleasedRows, OperationError> {
+    let ReleaseRequest { tenant, destination, query, job, .. } = request;
+    let mut answer = ReleasedRows { destination, dry_run: request.decision.is_none(), ..ReleasedRows::default() };
+    let mut plan = Vec::new();
+    match (job, request.keys.is_empty() && request.key_file.is_none()) {
+        (Some(job), true) => {
+            for record in records_in_force(pool, tenant, destination, query).await? {
+                let digests = decisions::keys_in_file(pool, record.id, job).await?;
+                plan.push((record.id, withheld(pool, &request, &digests, &mut answer).await?));
+            }
+        }
+        (None, false) => {
+            let record = record_in_force(pool, tenant, destination, query).await?;
+            let (named, digests) = named_keys(&record, &request)?;
+            let withheld = withheld(pool, &request, &digests, &mut answer).await?;
+            let others = named.into_iter().zip(digests).filter(|(_, digest)| !withheld.contains(digest));
+            answer.not_withheld = others.map(|(key, _)| key).collect();
+            plan.push((record.id, withheld));
+        }
+        _ => {
+            return Err(OperationError::invalid(
+                "name the rows either by their keys, or by the job whose file has them",
+            ));
+        }
+    }
+    answer.released = plan.iter().map(|(_, digests)| digests.len() as u64).sum();
+    if answer.released == 0 {
+        let why = match job {
+            Some(_) => "No row is withheld because of this job. Its file had none or did not arrive, or they were released already.".to_owned(),
+            None => not_withheld(&answer.not_withheld),
+        };
+        return Err(OperationError::not_found("NoSuchRow", Message::new(format!("Nothing was released. {why}"))));
+    }
+    if let Some((by, reason)) = &request.decision {
+        for (record, digests) in plan {
+            for chunk in Vec::from_iter(digests).chunks(CHUNK_KEYS) {
+                decisions::release(pool, record, chunk, by, reason).await?;
+            }
+        }
+    }
+    Ok(answer)
+}
+
+fn named_keys(record: &Record, request: &ReleaseRequest<'_>) -> Result<(Vec<Key>, Vec<Uuid>), OperationError> {
+    let mut named = keys::all_typed(&record.row_key, request.keys)?;
+    if let Some(text) = request.key_file {
+        named.extend(keys::in_file(&record.row_key, text)?);
+    }
+    let digests = keys::digests(record, &named);
+    Ok((named, digests))
+}
+
+/// Those of the rows that count as sent. It refuses if one is in a file that can still leave.
+async fn withheld(
+    pool: &Pool,
+    request: &ReleaseRequest<'_>,
+    digests: &[Uuid],
+    answer: &mut ReleasedRows,
+) -> Result<HashSet<Uuid>, OperationError> {
+    let mut withheld = HashSet::new();
+    for chunk in digests.chunks(CHUNK_KEYS) {
+        for entry in records::entries(pool, chunk).await?.into_iter().filter(|entry| entry.release.is_none()) {
+            if entry.skip.is_some() && request.job.is_none() {
+                withheld.insert(entry.key);
+            }
+            for carrier in entry.carriers {
+                match carrier.fate {
+                    Fate::Pending => return Err(not_left(request.tenant, &carrier)),
+                    Fate::Returned => continue,
+                    Fate::InDoubt => drop(answer.unknown_deliveries.insert(carrier.delivery_key)),
+                    Fate::Arrived => {}
+                }
+                if request.job.is_none_or(|job| job == carrier.job) {
+                    withheld.insert(entry.key);
+                }
+            }
+        }
+    }
+    Ok(withheld)
+}
+
+fn not_left(tenant: Uuid, carrier: &Carrier) -> OperationError {
+    let text = format!(
+        "Nothing was released, because a row is in the file of the delivery {}, which can still leave. Cancel that job instead, and its rows go into the next file. Or wait until it has ended.",
+        carrier.delivery_key
+    );
+    let message = Message::new(text).see(Action::Explain(JobRef { tenant, id: carrier.job }));
+    OperationError::conflict("NotLeftYet", message).with("waiting_job", carrier.job.to_string())
+}
+
+fn not_withheld(keys: &[Key]) -> String {
+    let named = some_of(keys.iter().map(|key| format!("“{}”", bounded(&key.join(", "), 100))));
+    format!("Not on record as sent: {named}. {SPELLING}")
+}
+
+fn some_of(all: impl ExactSizeIterator<Item = String>) -> String {
+    let more = all.len().saturating_sub(MOST_NAMED);
+    let named = all.take(MOST_NAMED).collect::<Vec<_>>().join(", ");
+    if more == 0 { named } else { format!("{named} and {}", counted(more as u64, "other")) }
+}

@@ -1,0 +1,142 @@
+//! A person records what a query returns now as sent.
+
+use std::collections::{BTreeMap, HashSet};
+use std::time::Duration;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+use waybill_plugin::Destination;
+use waybill_rows::{RowsError, Skip, SkipError};
+use waybill_rules::rows::SendRule;
+use waybill_spool::Spool;
+use waybill_store::Pool;
+use waybill_store::rows::records;
+
+use super::keys::SPELLING;
+use super::records::{held, record_in_force};
+use crate::error::{OperationError, RefusalKind};
+use crate::job_parameters::require_parameters;
+use crate::message::Message;
+use crate::partners::{Trial, TrialRequest};
+use crate::words::{counted, grouped};
+
+pub struct SkipRequest {
+    pub query: Option<String>,
+    /// These override the parameters of the next scheduled run.
+    pub scope: BTreeMap<String, String>,
+    /// The digests of the keys that the person has named.
+    pub only: Option<HashSet<Uuid>>,
+    /// Who decides, and why. A dry run has none, and writes nothing.
+    pub decision: Option<(String, String)>,
+    pub within: Duration,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct SkippedRows {
+    pub destination: Uuid,
+    pub query: String,
+    pub send: SendRule,
+    pub dry_run: bool,
+    /// The parameters with which the query ran.
+    pub scope: BTreeMap<String, String>,
+    /// How many rows were recorded as sent, or would be.
+    pub skipped: u64,
+    /// How many of those are in files that are not settled.
+    pub unsettled: u64,
+    /// How many rows were on record as sent before.
+    pub already_sent: u64,
+    /// How many of the named keys the query did not return. They count as sent all the same. Null without named keys.
+    pub not_returned: Option<u64>,
+    /// The destination's jobs wait until a person confirms its record.
+    pub awaits_confirmation: bool,
+}
+
+impl SkippedRows {
+    pub fn in_words(&self) -> String {
+        let rows = format!("{} of the query {} as sent", counted(self.skipped, "row"), self.query);
+        let mut sentences = vec![if self.dry_run {
+            format!("This would record {rows}. Nothing was changed.")
+        } else {
+            format!("Recorded {rows}.")
+        }];
+        if self.already_sent > 0 {
+            sentences.push(format!("The record had {} already.", counted(self.already_sent, "other row")));
+        }
+        if self.unsettled > 0 {
+            sentences.push(format!(
+                "Files that are not settled have {} of the skipped rows. A skip stops such a file if it has not left, and the skipped rows count as sent even if it never arrives.",
+                grouped(self.unsettled)
+            ));
+        }
+        if let Some(keys @ 1..) = self.not_returned {
+            let keys = grouped(keys);
+            sentences.push(format!("The query did not return {keys} of the named keys, so check those. {SPELLING}"));
+        }
+        match self.send {
+            SendRule::Changes if self.not_returned.is_some() => sentences.push(
+                "A row counts as sent with the values that it has now. Leave out those that have changed since they left.".to_owned(),
+            ),
+            SendRule::All => sentences.push("The query has `send = \"all\"`, so its rows leave all the same.".to_owned()),
+            SendRule::Once | SendRule::Changes => {}
+        }
+        if !self.scope.is_empty() {
+            let pairs: Vec<_> = self.scope.iter().map(|(name, value)| format!("{name}={value}")).collect();
+            sentences.push(format!("The parameters were {}.", pairs.join(", ")));
+        }
+        if self.awaits_confirmation {
+            sentences.push("The destination's jobs wait until you have run `waybill row confirm`.".to_owned());
+        }
+        sentences.join(" ")
+    }
+}
+
+pub async fn skip(pool: &Pool, destination: &Destination, request: SkipRequest) -> Result<SkippedRows, OperationError> {
+    let SkipRequest { query, scope, only, decision, within } = request;
+    let record = record_in_force(pool, destination.tenant, destination.id, query.as_deref()).await?;
+    let mut scope = Trial::read(pool, destination, TrialRequest { scope, ..TrialRequest::default() }).await?.scope;
+    let version = destination.version();
+    let texts = version.query_texts.iter().filter(|(name, _)| **name == record.query);
+    let used: Vec<_> = texts.flat_map(|(_, sql)| waybill_source::parameters(sql)).collect();
+    let required = version.required_parameters.iter().flatten().filter(|name| used.contains(&name.as_str()));
+    let required: Vec<_> = required.cloned().collect();
+    require_parameters(&scope.clone().into_iter().collect(), &required, &version.typed_parameters)?;
+    scope.retain(|name, _| used.contains(&name.as_str()));
+
+    let spool = Spool::open(&std::env::temp_dir()).map_err(|error| {
+        OperationError::refused(RefusalKind::Unavailable, "Unavailable", Message::new(error.to_string()))
+    })?;
+    let awaits_confirmation = records::wait_of(pool, destination.id).await?.is_some();
+    let (dry_run, has_keys) = (decision.is_none(), only.is_some());
+    let skip = Skip { destination, record: &record, scope: &scope, only, decision, within };
+    let counts = Box::pin(skip.run(pool, &spool)).await.map_err(|error| not_skipped(error, within))?;
+    Ok(SkippedRows {
+        destination: destination.id,
+        query: record.query,
+        send: record.send,
+        dry_run,
+        scope,
+        skipped: counts.recorded,
+        unsettled: counts.unsettled,
+        already_sent: u64::from(counts.offered).saturating_sub(counts.recorded),
+        not_returned: has_keys.then_some(counts.not_returned),
+        awaits_confirmation,
+    })
+}
+
+fn not_skipped(error: SkipError, within: Duration) -> OperationError {
+    let message = |why: &str| Message::new(format!("Nothing was recorded, because {why}."));
+    match error {
+        SkipError::Rows(RowsError::Store(error)) => error.into(),
+        SkipError::Rows(RowsError::Waits) => held(),
+        SkipError::Rows(error) => OperationError::try_again("NotRecorded", message(&error.to_string())),
+        SkipError::Query(error) => OperationError::conflict("QueryRefused", message(&error.to_string())),
+        SkipError::Late => {
+            let why = format!(
+                "the rows were not read within {}. Choose parameters that select fewer rows. A command that works at the database has more time than one that uses the API",
+                humantime::format_duration(within)
+            );
+            OperationError::try_again("QueryNotAsked", message(&why))
+        }
+    }
+}

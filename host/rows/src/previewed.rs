@@ -1,0 +1,87 @@
+//! The rows that a build would take now. A preview asks the record, and writes nothing to it.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use futures::future::BoxFuture;
+use serde_json::Value;
+use waybill_plugin::{Destination, FilteredQuery, RowFilter, RowOffer, RowTaker};
+use waybill_rules::rows::{NOTHING_DELIVERED, RowsWait};
+use waybill_rules::zone::Zone;
+use waybill_source::RowSecret;
+use waybill_spool::Spool;
+use waybill_store::rows::preview;
+use waybill_store::{Pool, StoreError};
+use waybill_telemetry::log::error_chain;
+
+use crate::asked::asked;
+
+#[derive(Default)]
+pub struct PreviewedRows {
+    queries: BTreeMap<String, FilteredQuery>,
+    /// The bundle has another `row_key` or `send` than the version in force, so a job may take other rows.
+    pub has_other_rules: bool,
+    pub waits: Option<RowsWait>,
+}
+
+impl PreviewedRows {
+    /// Without a database, or without a record in it, no row has left yet.
+    pub async fn read(pool: Option<&Pool>, destination: &Destination, scope: &Value) -> Result<Self, StoreError> {
+        let (version, mut rows) = (destination.version(), Self::default());
+        for (name, sql) in &version.query_texts {
+            let Some(rule) = version.rows.queries.get(name) else { continue };
+            let mut query = FilteredQuery {
+                row_key: rule.row_key.clone(),
+                secret: RowSecret::new(&[0; 32]),
+                delivered_until: NOTHING_DELIVERED.to_owned(),
+                taker: Arc::new(EveryRow),
+            };
+            if let Some(pool) = pool {
+                let record = preview::record(pool, destination.id, name, rule, &asked(sql, scope).scope).await?;
+                rows.has_other_rules |= !record.as_ref().is_some_and(|record| record.is_in_force);
+                if let Some(record) = record {
+                    rows.waits = record.waits.map(|why| why.0);
+                    query.secret = RowSecret::new(&record.secret.0.0);
+                    query.delivered_until = Zone::default().rfc_3339(record.delivered_until);
+                    if rule.withholds() {
+                        query.taker = Arc::new(DueRows { pool: pool.clone(), record: record.id });
+                    }
+                }
+            }
+            rows.queries.insert(name.clone(), query);
+        }
+        Ok(rows)
+    }
+
+    /// The value of `:delivered_until`. `None` for a query without a `row_key`.
+    pub fn delivered_until(&self, query: &str) -> Option<&str> {
+        self.queries.get(query).map(|query| query.delivered_until.as_str())
+    }
+
+    /// `None` if no query has a `row_key`.
+    pub fn into_filter(self, spool: &Spool) -> Option<RowFilter> {
+        (!self.queries.is_empty()).then(|| RowFilter::new(self.queries, spool.clone()))
+    }
+}
+
+struct EveryRow;
+
+impl RowTaker for EveryRow {
+    fn take<'a>(&'a self, offer: &'a RowOffer) -> BoxFuture<'a, Result<Vec<u32>, String>> {
+        Box::pin(async { Ok((offer.first..).take(offer.keys.len()).collect()) })
+    }
+}
+
+struct DueRows {
+    pool: Pool,
+    record: i32,
+}
+
+impl RowTaker for DueRows {
+    fn take<'a>(&'a self, offer: &'a RowOffer) -> BoxFuture<'a, Result<Vec<u32>, String>> {
+        Box::pin(async {
+            let due = preview::due(&self.pool, self.record, &offer.keys, &offer.digests).await;
+            Ok(due.map_err(|error| error_chain(&error))?.into_iter().map(|place| offer.first + place).collect())
+        })
+    }
+}

@@ -1,0 +1,199 @@
+//! A person's skip: the rows that a query returns now are recorded as sent, and no file is built.
+
+use std::collections::{BTreeMap, HashSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use time::OffsetDateTime;
+use tokio::sync::Mutex;
+use uuid::Uuid;
+use waybill_plugin::{Destination, FilteredQuery, RowFilter, RowOffer, RowTaker};
+use waybill_rules::zone::Zone;
+use waybill_source::{RowSecret, SourceError};
+use waybill_spool::Spool;
+use waybill_store::rows::records::Record;
+use waybill_store::rows::{self, Beginning, NewBatches, Taker, decisions};
+use waybill_store::{Pool, StoreError};
+use waybill_telemetry::log::error_chain;
+
+use crate::asked::asked;
+use crate::taken::RowsError;
+
+/// The named keys that the query did not return are recorded in statements of this many.
+const CHUNK_KEYS: usize = 8192;
+
+#[derive(Debug, thiserror::Error)]
+pub enum SkipError {
+    #[error(transparent)]
+    Rows(#[from] RowsError),
+    #[error(transparent)]
+    Query(#[from] SourceError),
+    #[error("the rows were not read in time")]
+    Late,
+}
+
+impl From<StoreError> for SkipError {
+    fn from(error: StoreError) -> Self {
+        Self::Rows(error.into())
+    }
+}
+
+pub struct Skip<'a> {
+    pub destination: &'a Destination,
+    pub record: &'a Record,
+    pub scope: &'a BTreeMap<String, String>,
+    /// The digests of the keys that the person has named. Without them, all rows are recorded.
+    pub only: Option<HashSet<Uuid>>,
+    /// Who decides, and why. A dry run has none, and writes nothing.
+    pub decision: Option<(String, String)>,
+    pub within: Duration,
+}
+
+#[derive(Debug, Clone, Copy, Default)]
+pub struct SkipCounts {
+    /// The rows that the query has returned, or the keys that were named.
+    pub offered: u32,
+    /// Those that were not on record as sent.
+    pub recorded: u64,
+    /// Those of the recorded rows that are in files that are not settled.
+    pub unsettled: u64,
+    /// The named keys that the query did not return.
+    pub not_returned: u64,
+}
+
+impl Skip<'_> {
+    /// Records all rows or none.
+    pub async fn run(self, pool: &Pool, spool: &Spool) -> Result<SkipCounts, SkipError> {
+        let (batch, start) = self.begin(pool).await?;
+        let done = tokio::time::timeout(self.within, self.take(pool, spool, batch, start)).await;
+        let done = done.unwrap_or(Err(SkipError::Late));
+        if let (Err(_), Some(batch)) = (&done, batch)
+            && let Err(error) = rows::abandon_skip(pool, batch).await
+        {
+            tracing::warn!(%error, "a skip that has failed is undone only when its time is up");
+        }
+        done
+    }
+
+    /// Returns the batch, unless this is a dry run, and the value of `:delivered_until`.
+    async fn begin(&self, pool: &Pool) -> Result<(Option<i64>, OffsetDateTime), RowsError> {
+        let (version, name) = (self.destination.version(), &self.record.query);
+        let rules = &version.rows.queries;
+        let has_the_key = rules.get(name).is_some_and(|rule| rule.row_key == self.record.row_key);
+        let text = version.query_texts.iter().find(|(one, _)| *one == name).filter(|_| has_the_key);
+        let (_, sql) = text.ok_or(RowsError::OtherRules)?;
+        let query = asked(sql, &self.scope.clone().into_iter().collect());
+        let Some((by, reason)) = self.decision.clone() else {
+            return Ok((None, decisions::next_start(pool, self.record.id, &query.scope).await?));
+        };
+        let taker = Taker::Skip { by, reason, within: self.within };
+        let asked = BTreeMap::from([(name.clone(), query)]);
+        let new = NewBatches { destination: self.destination.id, rules, asked, taker: &taker };
+        loop {
+            match rows::begin(pool, &new).await? {
+                Beginning::Begun(batches) => {
+                    let begun = batches.get(name).ok_or(RowsError::OtherRules)?;
+                    return Ok((Some(begun.batch), begun.delivered_until));
+                }
+                Beginning::Again => {}
+                Beginning::OtherRules => return Err(RowsError::OtherRules),
+                Beginning::Waits => return Err(RowsError::Waits),
+                Beginning::NotOwner => return Err(RowsError::NotOwner),
+            }
+        }
+    }
+
+    async fn take(
+        &self,
+        pool: &Pool,
+        spool: &Spool,
+        batch: Option<i64>,
+        start: OffsetDateTime,
+    ) -> Result<SkipCounts, SkipError> {
+        let Record { id: record, query: name, row_key, secret, .. } = self.record;
+        let recorder = Arc::new(Recorder {
+            pool: pool.clone(),
+            record: *record,
+            batch,
+            judges: batch.is_none() || decisions::has_unsettled_files(pool, *record).await?,
+            unseen: self.only.clone().map(Mutex::new),
+            counts: Mutex::default(),
+        });
+        let query = FilteredQuery {
+            row_key: row_key.clone(),
+            secret: RowSecret::new(&secret.0),
+            delivered_until: Zone::default().rfc_3339(start),
+            taker: Arc::<Recorder>::clone(&recorder),
+        };
+        let filter = RowFilter::new(BTreeMap::from([(name.clone(), query)]), spool.clone());
+        let (filtered, parameters) = (filter.apply(self.destination), Vec::from_iter(self.scope.clone()));
+        let mut rows = filtered.open_query(name, &parameters).await?;
+        while !rows.next_batch().await?.cells.is_empty() {}
+
+        let mut not_returned = Vec::new();
+        if let Some(unseen) = &recorder.unseen {
+            not_returned.extend(unseen.lock().await.drain());
+        }
+        for keys in not_returned.chunks(CHUNK_KEYS) {
+            recorder.record(keys, &[]).await?;
+        }
+        let counts = *recorder.counts.lock().await;
+        let is_whole = self.only.is_none() && !filter.progress(name).has_own_start;
+        if let Some(batch) = batch
+            && !rows::finish(pool, batch, counts.offered, is_whole).await?
+        {
+            return Err(RowsError::Lost.into());
+        }
+        Ok(SkipCounts { not_returned: not_returned.len() as u64, ..counts })
+    }
+}
+
+/// Records or counts the rows that it is offered, and passes none on.
+struct Recorder {
+    pool: Pool,
+    record: i32,
+    batch: Option<i64>,
+    /// Asking how rows stand takes time, so a skip does it only if some may be in files that are not settled.
+    judges: bool,
+    /// The named keys that the query has not returned yet.
+    unseen: Option<Mutex<HashSet<Uuid>>>,
+    counts: Mutex<SkipCounts>,
+}
+
+impl Recorder {
+    /// Without `digests`, the rows' values are not known.
+    async fn record(&self, keys: &[Uuid], digests: &[i64]) -> Result<(), RowsError> {
+        let mut counts = self.counts.lock().await;
+        let mut recorded = 0;
+        if self.judges {
+            let standing = decisions::standing(&self.pool, self.record, keys, digests).await?;
+            counts.unsettled += standing.open.unsigned_abs();
+            let changed = if digests.is_empty() { 0 } else { standing.changed };
+            recorded = (standing.new + changed + standing.open).unsigned_abs();
+        }
+        if let Some(batch) = self.batch {
+            let taken = rows::take(&self.pool, batch, counts.offered, keys, digests).await?;
+            recorded = taken.ok_or(RowsError::Lost)?.len() as u64;
+        }
+        counts.recorded += recorded;
+        counts.offered += u32::try_from(keys.len()).unwrap_or_default();
+        Ok(())
+    }
+}
+
+impl RowTaker for Recorder {
+    fn take<'a>(&'a self, offer: &'a RowOffer) -> BoxFuture<'a, Result<Vec<u32>, String>> {
+        Box::pin(async move {
+            let recorded = if let Some(unseen) = &self.unseen {
+                let mut unseen = unseen.lock().await;
+                let rows = offer.keys.iter().copied().zip(offer.digests.iter().copied());
+                let (keys, digests): (Vec<_>, Vec<_>) = rows.filter(|(key, _)| unseen.remove(key)).unzip();
+                if keys.is_empty() { Ok(()) } else { self.record(&keys, &digests).await }
+            } else {
+                self.record(&offer.keys, &offer.digests).await
+            };
+            recorded.map(|()| Vec::new()).map_err(|error| error_chain(&error))
+        })
+    }
+}

@@ -1,0 +1,151 @@
+//! `waybill row`: which file carried a row, and a person's decisions about the record of rows.
+
+use std::fmt::Write as _;
+use std::io::Read as _;
+use std::path::{Path, PathBuf};
+
+use anyhow::Context as _;
+use waybill_api::requests::fields::Words;
+use waybill_api::requests::rows::{ConfirmRows, FindRow, ReleaseRows, SkipRows};
+use waybill_operations::rows::{FoundRow, MOST_KEY_BYTES};
+use waybill_operations::words::at;
+
+use super::arguments::{By, Tenant, UsageError, job_name, pair, words};
+use super::backend::Backend;
+use super::output::{Ended, Output};
+
+#[derive(Debug, clap::Subcommand)]
+pub(super) enum RowCommand {
+    /// Show which file carried a row, and when.
+    #[command(
+        after_help = "Examples:\n  waybill row find 4711\n  waybill row find invoice=2026-17 line=3 --destination acme"
+    )]
+    Find {
+        /// One value for each column of the row's key, as the query returns it. Each can also be written as COLUMN=VALUE.
+        #[arg(required = true, allow_negative_numbers = true)]
+        key: Vec<String>,
+        /// The destination's name or id [default: all].
+        #[arg(long)]
+        destination: Option<String>,
+        /// The query's name [default: all].
+        #[arg(long, value_name = "NAME")]
+        query: Option<String>,
+        #[command(flatten)]
+        tenant: Tenant,
+    },
+    /// Record the rows that a query returns now as sent, without sending them.
+    #[command(after_help = "Examples:\n  waybill row skip acme --reason 'the old tool has sent them' --dry-run\n  \
+waybill row skip acme --keys received.csv --reason 'the partner has listed them'")]
+    Skip {
+        #[command(flatten)]
+        decision: Decision,
+        /// A parameter of the query. It overrides that of the next scheduled run. Repeat for several.
+        #[arg(long, value_name = "NAME=VALUE", value_parser = pair)]
+        scope: Vec<(String, String)>,
+    },
+    /// Let rows that count as sent leave again, with the next file for which the query returns them.
+    #[command(after_help = "Examples:\n  waybill row release acme 4711 4712 --reason 'the bank has returned them'\n  \
+waybill row release acme --job payments-0612 --reason 'the bank has discarded the file' --dry-run")]
+    Release {
+        #[command(flatten)]
+        decision: Decision,
+        /// One key after another, each with one value for each of its columns.
+        #[arg(allow_negative_numbers = true, required_unless_present_any = ["key_file", "job"])]
+        key: Vec<String>,
+        /// Release all rows of this job's file.
+        #[arg(long, value_parser = job_name, conflicts_with_all = ["key", "key_file"])]
+        job: Option<String>,
+    },
+    /// State that the record lacks no row that has left. Jobs wait for this after a restore, or when a key is new.
+    #[command(after_help = "Example:\n  waybill row confirm acme --reason 'compared with the list from the partner'")]
+    Confirm {
+        /// The destination's name or id.
+        destination: String,
+        /// How you know.
+        #[arg(long, value_name = "WORDS", value_parser = words)]
+        reason: String,
+        #[command(flatten)]
+        tenant: Tenant,
+        #[command(flatten)]
+        by: By,
+    },
+}
+
+#[derive(Debug, clap::Args)]
+pub(super) struct Decision {
+    /// The destination's name or id.
+    destination: String,
+    /// The query's name. Not needed if only one has a key for its rows.
+    #[arg(long, value_name = "NAME")]
+    query: Option<String>,
+    /// Only the rows in this file, which has one key a line. It can also be a CSV file whose first line names the key's
+    /// columns. It can have 200,000 keys and 8 MiB.
+    #[arg(long = "keys", value_name = "FILE")]
+    key_file: Option<PathBuf>,
+    /// Why, for the record.
+    #[arg(long, value_name = "WORDS", value_parser = words, required_unless_present = "dry_run")]
+    reason: Option<String>,
+    /// Only count the rows.
+    #[arg(long)]
+    dry_run: bool,
+    #[command(flatten)]
+    tenant: Tenant,
+    #[command(flatten)]
+    by: By,
+}
+
+impl RowCommand {
+    pub async fn run(self, backend: &Backend, output: Output) -> anyhow::Result<Ended> {
+        let why = |reason: Option<String>| Words(reason.unwrap_or_else(|| "a dry run".to_owned()));
+        match self {
+            Self::Find { key, destination, query, tenant } => {
+                let found = backend.ask(&tenant, None, FindRow { key, destination, query }).await?;
+                output.answer(&found, || found.about.rows.iter().map(history).collect::<Vec<_>>().join("\n\n"))?;
+                Ok(Ended::Done)
+            }
+            Self::Skip { decision, scope } => {
+                let Decision { destination, query, key_file, reason, dry_run, tenant, by } = decision;
+                let (key_file, scope) = (key_file.as_deref().map(read_keys).transpose()?, scope.into_iter().collect());
+                let request =
+                    SkipRows { destination, query, scope, key_file, key_digests: None, reason: why(reason), dry_run };
+                output.done(&backend.ask(&tenant, (!dry_run).then_some(&by), request).await?, "")
+            }
+            Self::Release { decision, key: keys, job } => {
+                let Decision { destination, query, key_file, reason, dry_run, tenant, by } = decision;
+                let key_file = key_file.as_deref().map(read_keys).transpose()?;
+                let request = ReleaseRows { destination, query, keys, key_file, job, reason: why(reason), dry_run };
+                output.done(&backend.ask(&tenant, (!dry_run).then_some(&by), request).await?, "")
+            }
+            Self::Confirm { destination, reason, tenant, by } => {
+                let request = ConfirmRows { destination, reason: Words(reason) };
+                output.done(&backend.ask(&tenant, Some(&by), request).await?, "")
+            }
+        }
+    }
+}
+
+fn history(row: &FoundRow) -> String {
+    let mut text = format!("{}\n\nIts history in the query {}:", row.sentence, row.query);
+    for event in &row.history {
+        let job = event.job.map(|job| format!(" (job {job})")).unwrap_or_default();
+        // Writing to a string cannot fail.
+        let _ = write!(text, "\n  {}  {}{job}", at(event.at.0), event.sentence);
+    }
+    text
+}
+
+/// Reads a text in UTF-8, or in UTF-16 with a byte order mark.
+fn read_keys(path: &Path) -> anyhow::Result<String> {
+    let mut bytes = Vec::new();
+    let read = std::fs::File::open(path).and_then(|file| file.take(MOST_KEY_BYTES as u64 + 1).read_to_end(&mut bytes));
+    read.with_context(|| format!("{} cannot be read", path.display()))?;
+    let refuse = |why: &str| Err(UsageError(format!("{} {why}", path.display())).into());
+    if bytes.len() > MOST_KEY_BYTES {
+        return refuse(&format!("has more than {} MiB; split it", MOST_KEY_BYTES >> 20));
+    }
+    let (text, _, is_damaged) = encoding_rs::UTF_8.decode(&bytes);
+    if is_damaged || text.contains('\0') {
+        return refuse("is not text in UTF-8; save it as such, or as \"CSV UTF-8\" in a spreadsheet");
+    }
+    Ok(text.into_owned())
+}

@@ -1,0 +1,108 @@
+//! People ask which file carried a row, and skip, release and confirm rows.
+
+use serde_json::json;
+use waybill_tests::sftp_partner::{DECIDED, KEEPS};
+use waybill_tests::{ApiHost, SftpPartner};
+
+use super::{DESTINATIONS, add, ids, payments, sql};
+
+async fn next_file(acme: &SftpPartner, key: &str) -> anyhow::Result<Vec<u32>> {
+    acme.delivered(key).await.map(|_| ids(acme, key))
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn rows_are_found_skipped_and_released_and_a_dry_run_changes_nothing() -> anyhow::Result<()> {
+    let acme = ApiHost::of(payments(&[KEEPS, "min_rows = 1"], "once", "").await?, "").await?;
+    let remote = |command: &str| acme.run(&format!("{} waybill row {command}", acme.admin.environment()));
+    acme.run("waybill row skip acme --dry-run").says(0, &["would record 2 rows"]);
+    acme.run("waybill row find 1").says(3, &["no such row", "as the query returns it"]);
+    // A key that occurs twice undoes the whole skip.
+    sql(&acme, "INSERT INTO source.payments VALUES (3), (3)");
+    remote("skip acme --reason moved").says(4, &["Nothing was recorded", "the same key"]);
+    sql(&acme, "DELETE FROM source.payments WHERE id = 3");
+    acme.run("waybill row skip acme --reason moved").says(0, &["Recorded 2 rows"]);
+    sql(&acme, "INSERT INTO source.payments VALUES (3), (987654321)");
+    assert_eq!(next_file(&acme, "a").await?, [3, 987_654_321]);
+    remote("find id=987654321").says(0, &["id=987654321 for acme was delivered in the file a.csv of the delivery a"]);
+    acme.run("waybill row find 1 --destination acme").says(0, &["skipped by rosa", "moved"]);
+    acme.run("waybill row find 1 2").says(3, &["one value for each column"]);
+
+    remote("release acme 1 987654321 8 --dry-run").says(0, &["would release 2 rows", "Not on record as sent: “8”"]);
+    remote("release acme 987654321 8 --reason bounced").says(0, &["Released 1 row."]);
+    remote("release acme 987654321 --reason bounced").says(3, &["Nothing was released"]);
+    assert_eq!(next_file(&acme, "b").await?, [987_654_321]);
+    remote("find 987654321").says(0, &["b.csv", "2 times in all", "a.csv", "released by", "bounced"]);
+    acme.run("waybill row release acme --job a --reason discarded").says(0, &["Released 1 row."]);
+    assert_eq!(next_file(&acme, "c").await?, [3]);
+
+    acme.ok(&format!("waybill job correct c --from completed --to failed {DECIDED}"));
+    acme.run("waybill row release acme --job c --reason lost").says(3, &["did not arrive"]);
+    assert_eq!(next_file(&acme, "d").await?, [3]);
+    acme.ok(&format!("waybill job correct c --from failed --to completed {DECIDED}"));
+    remote("find 3").says(0, &["has arrived twice"]);
+
+    // The list is larger than the body of any other request may be.
+    let many = (100_000..120_000).map(|id| id.to_string()).collect::<Vec<_>>().join("\n");
+    let body = json!({ "key_file": many, "reason": "r", "dry_run": true });
+    acme.admin.post("/v1/destinations/acme/row-skips", &body).is(200, &["would record 20,000 rows"]);
+    acme.admin.get("/jobs?q=987654321").is(200, &["was delivered in the file b.csv"]);
+    acme.admin.get("/partners/acme").is(200, &["Record of rows", "Skip rows", "Release rows"]);
+    assert!(!(acme.ok("pg_dump --exclude-schema source $DB").stdout + &acme.host.log()).contains("987654321"));
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn after_a_restore_jobs_wait_until_the_rows_of_the_lost_time_are_named() -> anyhow::Result<()> {
+    let acme = payments(&[KEEPS], "changes", "").await?;
+    let host = acme.host().await?;
+    acme.delivered("a").await?;
+    acme.ok("pg_dump --clean --exclude-schema source $DB >dump.sql");
+    sql(&acme, "INSERT INTO source.payments VALUES (3), (4)");
+    assert_eq!(next_file(&acme, "lost").await?, [3, 4]);
+    host.stop();
+    acme.ok("psql -q -v ON_ERROR_STOP=1 $DB -f dump.sql");
+    sql(&acme, "DELETE FROM source.payments WHERE id = 4");
+    add(&acme, 5);
+
+    acme.ok(r"printf '\357\273\277amount;id\r\n10;2\r\n10;3\r\n10;4\r\n' >received.csv");
+    let skip = "waybill row skip acme --keys received.csv --reason listed";
+    acme.run(skip).says(4, &["database accept"]);
+    acme.run("waybill row confirm acme --reason early").says(4, &["database accept"]);
+    acme.ok("waybill database accept --all --lost a-minute");
+    let _host = acme.host().await?;
+    let job = acme.create("b");
+    acme.tells(&job, "row confirm").await?;
+    for (flag, start) in [("--dry-run", "would record 2 rows"), ("", "Recorded 2 rows")] {
+        acme.run(&format!("{skip} {flag}")).says(0, &[start, "1 other row", "did not return 1 of", "row confirm"]);
+    }
+    acme.run("waybill row confirm acme --reason compared").says(0, &["Confirmed"]);
+    acme.becomes(&job, "Completed").await?;
+    assert_eq!(ids(&acme, "b"), [5]);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_new_row_key_waits_for_a_skip_and_rows_of_a_waiting_file_are_not_released() -> anyhow::Result<()> {
+    let acme = payments(&[KEEPS, "min_rows = 2"], "once", "keep_files = '1h'").await?;
+    let host = acme.host().await?;
+    acme.delivered("a").await?;
+    host.stop();
+    acme.edit(DESTINATIONS, "row_key = ['id']", "row_key = ['id', 'amount']");
+    let _host = acme.host().await?;
+    let job = acme.create("b");
+    acme.tells(&job, "row confirm").await?;
+    acme.run("waybill row skip acme --reason sent-before").says(0, &["Recorded 2 rows"]);
+    acme.run("waybill row find 1").says(0, &["a.csv", "no longer has this row_key"]);
+    add(&acme, 3);
+    acme.ok("waybill row confirm acme --reason skipped");
+    acme.tells(&job, "job approve").await?;
+
+    acme.run("waybill row find amount=10 id=3").says(0, &["waits in the file b.csv"]);
+    acme.run("waybill row release acme 1 10 3 10 --reason again").says(4, &["Cancel that job"]);
+    acme.run("waybill row release acme 1 --reason again").says(2, &["id, amount"]);
+    acme.run("waybill row skip acme --dry-run").says(0, &["not settled have 1 of"]);
+    acme.ok("waybill job approve b --reason fine");
+    acme.becomes(&job, "Completed").await?;
+    assert_eq!(ids(&acme, "b"), [3]);
+    Ok(())
+}

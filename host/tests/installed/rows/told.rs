@@ -1,0 +1,72 @@
+//! What people are told about rows: by a preview, a job's explanation, a restore and a purge.
+
+use waybill_tests::sftp_partner::{DECIDED, KEEPS};
+use waybill_tests::sftp_server::{Action, Fault, Gate, When};
+
+use super::{DESTINATIONS, add, ids, payments, sql};
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn previews_and_explanations_say_which_rows_leave_and_which_arrived_twice() -> anyhow::Result<()> {
+    let acme = payments(&[KEEPS], "once", "").await?;
+    acme.edit(DESTINATIONS, "ORDER BY id", "WHERE at >= :delivered_until::timestamptz - interval '1 day' ORDER BY id");
+    let host = acme.host().await?;
+    acme.delivered("a").await?;
+    add(&acme, 3);
+    acme.run("waybill destination preview acme").says(0, &["1 row,", "3,10", "withholds 2 rows"]);
+    acme.run("waybill destination sample acme").says(0, &["Rows that have left are shown too"]);
+    acme.run("waybill destination run acme --dry-run").says(0, &["except those that have left"]);
+    assert_eq!((acme.count("row_batches"), acme.count("row_entries")), (1, 2));
+
+    add(&acme, 5);
+    acme.delivered("b").await?;
+    acme.explain("b").says(0, &["took 2 rows, and withheld 2"]);
+    acme.ok(&format!("waybill job correct b --from completed --to failed {DECIDED}"));
+    acme.run("waybill job explain b").says(0, &["Its rows go into the next file"]);
+    sql(&acme, "INSERT INTO source.payments VALUES (0), (4)");
+    acme.delivered("c").await?;
+    assert_eq!(ids(&acme, "c"), [0, 3, 4, 5]);
+    acme.run("waybill job explain b").says(0, &["gone with the later delivery c", "Next: Dismiss it"]);
+
+    acme.run(&format!("waybill job correct b --from failed --to completed {DECIDED}"))
+        .says(0, &["2 rows arrived twice", "Rows 1, 2 of b.csv are rows 2, 4 of c.csv, in the delivery c"]);
+    acme.run("waybill job explain c").says(0, &["Rows 2, 4 of c.csv are rows 1, 2 of b.csv"]);
+    acme.run("waybill job show c --json | tr -d ' \\n'").says(0, &[r#""arrived_twice":2"#, r#""other_row":2"#]);
+    acme.run("waybill job show a --json | tr -d ' \\n'").says(0, &[r#""arrived_twice":0"#]);
+
+    host.stop();
+    add(&acme, 1);
+    acme.run("waybill destination preview acme").says(4, &["have the same key (id)"]);
+    acme.edit(DESTINATIONS, "['id']", "['number']");
+    acme.run("waybill partner check acme").says(4, &["its row_key names the column \"number\""]);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_purge_forgets_only_settled_rows_and_a_restore_names_the_record_that_waits() -> anyhow::Result<()> {
+    let acme = payments(&[KEEPS], "once", "keep_rows = '1s'").await?;
+    acme.no_looks();
+    let host = acme.host().await?;
+    acme.delivered("a").await?;
+    add(&acme, 3);
+    acme.server.once(When::Before, Action::Link, Fault::CutThen(Gate::default()));
+    let unknown = acme.create("b");
+    acme.becomes(&unknown, "OutcomeUnknown").await?;
+    acme.run("waybill job explain b").says(0, &["Its rows are held until its outcome is settled"]);
+    sql(&acme, "INSERT INTO source.payments VALUES (4), (5)");
+    acme.delivered("c").await?;
+    let purge = "waybill purge --admin-url $DB";
+    acme.until(&format!("{purge} --dry-run"), "2 rows would be removed").await?;
+    assert_eq!(acme.count("row_entries"), 5);
+    acme.run(purge).says(0, &["2 rows was removed", "it leaves again"]);
+    acme.run("waybill destination preview acme").says(0, &["1,10", "2,10", "withholds 3 rows"]);
+
+    host.stop();
+    acme.ok("waybill database restored --reason snapshot");
+    acme.run(purge).says(4, &["nothing is purged"]);
+    let waits = ["waybill row confirm acme --reason", "waybill row skip"];
+    acme.run("waybill database accept --all --lost an-hour --dry-run").says(0, &waits);
+    acme.run("waybill database accept --all --lost an-hour").says(0, &waits);
+    acme.run("waybill database show").says(0, &waits);
+    acme.run("waybill doctor").says(4, &["rows_held", "rows that left after the backup"]);
+    Ok(())
+}
