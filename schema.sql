@@ -4984,6 +4984,27 @@ $$;
 REVOKE ALL ON FUNCTION prolong_name_wait(job uuid, delay double precision) FROM PUBLIC;
 GRANT ALL ON FUNCTION prolong_name_wait TO waybill_worker;
 
+-- Removes or counts one chunk that rows_to_purge has named. Null if its batch must stay after all.
+CREATE FUNCTION public.purge_rows(named bigint, chunk integer, is_dry_run boolean) RETURNS bigint
+    LANGUAGE plpgsql
+    AS $$
+DECLARE
+    removed bigint;
+BEGIN
+    IF is_dry_run THEN
+        RETURN (SELECT count(*) FROM row_entries WHERE batch_id = named AND position >> 14 = chunk);
+    END IF;
+    PERFORM FROM row_records WHERE id = (SELECT record_id FROM row_batches WHERE id = named) FOR NO KEY UPDATE;
+    IF NOT (SELECT may_purge_rows(batch) FROM row_batches AS batch WHERE id = named) THEN
+        RETURN NULL;
+    END IF;
+    PERFORM review_row_batch(id, true) FROM row_batches WHERE id = named AND is_open;
+    DELETE FROM row_entries WHERE batch_id = named AND position >> 14 = chunk;
+    GET DIAGNOSTICS removed = ROW_COUNT;
+    RETURN removed;
+END $$;
+REVOKE ALL ON FUNCTION purge_rows(named bigint, chunk integer, is_dry_run boolean) FROM PUBLIC;
+
 -- Makes a version the one in force, and writes what changed to the audit. It returns that text and the schedules that
 -- were removed.
 CREATE FUNCTION public.put_version_in_force(own_host text, own_directory text, occasion text, version jsonb, OUT changes text, OUT removed text[]) RETURNS record
