@@ -112,10 +112,10 @@ async fn a_name_takes_milliseconds_and_only_plain_parameters() -> anyhow::Result
     acme.run("waybill job create --destination acme --key none").says(4, &["ParameterMissing", "country"]);
     let escaping = acme.create("escaping --scope country=../DE");
     acme.tells(&escaping, "cannot stand for {scope.country}").await?;
-    let job = acme.delivered("plain --scope country=DE").await?;
-    let shown = acme.ok(&format!("waybill job show {job} --json")).json();
-    let created = OffsetDateTime::parse(shown["created_at"].as_str().unwrap(), &Rfc3339)?;
-    assert_eq!(acme.server.names_in("/"), [format!("DE_{}.csv", created.unix_timestamp_nanos() / 1_000_000)]);
+    acme.delivered("plain --scope country=DE").await?;
+    let names = acme.server.names_in("/").concat();
+    let name = "format('DE_%s.csv', floor(extract(epoch FROM created_at) * 1000))";
+    assert_eq!(acme.count(&format!("export_jobs WHERE delivery_key = 'plain' AND {name} = '{names}'")), 1, "{names}");
 
     let add = "waybill partner add other --to . --from-env DB --sql 'SELECT :tenant' --no-check --schedule 06:00";
     let name = "--file-name '{scope.region}-{period_start}-{date+1wd:%d%m}.csv'";

@@ -1,7 +1,7 @@
 //! Reads one placeholder, and fills it in.
 
 use super::calendar::Calendar;
-use super::time::{add_days, format_time};
+use super::time::{Day, add_days, format_time};
 
 /// The longest value of `{scope.NAME}`, in bytes.
 const LONGEST_VALUE: usize = 100;
@@ -100,7 +100,10 @@ impl Placeholder {
     }
 
     fn formatted(&self, time: &str, calendar: &Calendar) -> Result<String, String> {
-        let shifted = self.shift.map_or_else(|| Ok(time.to_owned()), |shift| shift.apply(time, calendar));
+        let shifted = match self.shift {
+            Some(shift) => shift.apply(time, calendar),
+            None => Day::of(time).map(|_| time.to_owned()),
+        };
         shifted
             .and_then(|time| format_time(&time, self.format.as_deref().unwrap_or_default()))
             .map_err(|why| format!("{{{}}} cannot be filled in: {why}", self.written))
