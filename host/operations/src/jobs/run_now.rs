@@ -138,8 +138,8 @@ async fn scheduled(
     let mut used = terms.required_parameters.clone().unwrap_or_else(|| terms.parameters.clone());
     used.retain(|name| terms.parameters.contains(name));
     let overwrites = terms.contract.get("overwrites_last").is_some_and(|agreement| !agreement.is_null());
-    if overwrites && (state.rows.withholds() || used.iter().any(|name| name == PERIOD[0])) {
-        let text = "Each file of this destination overwrites the last, and has only the rows of its period, or those that have not left before. The next scheduled file could overwrite this one before the partner collects it, and those rows would be lost. Nothing was created.";
+    if overwrites && used.iter().any(|name| name == PERIOD[0]) {
+        let text = "Each file of this destination overwrites the last, and has only the rows of its period. The next scheduled file could overwrite this one before the partner collects it, and those rows would be lost. Nothing was created.";
         return Err(OperationError::conflict("WouldBeOverwritten", Message::new(text)));
     }
     let answer = RunNowAnswer {
