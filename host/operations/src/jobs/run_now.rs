@@ -146,7 +146,7 @@ async fn scheduled(
         schedule: Some(schedule.name.clone()),
         period_start: Some(start.into()),
         period_end: Some(end.into()),
-        contents: contents_by_record(&state.rows, used).map_or_else(
+        contents: contents_by_record(&state.rows, &used).map_or_else(
             || contents(PERIOD.map(|bound| used.iter().any(|name| name == bound)), start, next),
             str::to_owned,
         ),

@@ -18,7 +18,7 @@ use crate::error::OperationError;
 const MOST_OF_A_STATE: u16 = 50;
 
 /// The kinds of concerns, the most urgent first, each with its heading and what it means.
-pub const CONCERNS: [(&str, &str, &str); 11] = [
+pub const CONCERNS: [(&str, &str, &str); 12] = [
     ("unknown_outcomes", "Outcome unknown", "The partner may or may not have this file."),
     ("unclear_answer", "Unclear answer", "This file of the partner counts for no delivery. It may be a refusal."),
     ("needs_attention", "Needs attention", "Its jobs wait until somebody fixes it."),

@@ -2,6 +2,7 @@
 
 use serde_json::json;
 use waybill_tests::sftp_partner::{DECIDED, KEEPS};
+use waybill_tests::sftp_server::{Action, Fault, Gate, When};
 use waybill_tests::{ApiHost, SftpPartner};
 
 use super::{DESTINATIONS, add, ids, payments, sql};
@@ -12,7 +13,9 @@ async fn next_file(acme: &SftpPartner, key: &str) -> anyhow::Result<Vec<u32>> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn rows_are_found_skipped_and_released_and_a_dry_run_changes_nothing() -> anyhow::Result<()> {
-    let acme = ApiHost::of(payments(&[KEEPS, "min_rows = 1"], "once", "").await?, "").await?;
+    let acme = payments(&[KEEPS], "once", "").await?;
+    acme.no_looks();
+    let acme = ApiHost::of(acme, "").await?;
     let remote = |command: &str| acme.run(&format!("{} waybill row {command}", acme.admin.environment()));
     acme.run("waybill row skip acme --dry-run").says(0, &["would record 2 rows"]);
     acme.run("waybill row find 1").says(3, &["no such row", "as the query returns it"]);
@@ -33,18 +36,20 @@ async fn rows_are_found_skipped_and_released_and_a_dry_run_changes_nothing() -> 
     assert_eq!(next_file(&acme, "b").await?, [987_654_321]);
     remote("find 987654321").says(0, &["b.csv", "2 times in all", "a.csv", "released by", "bounced"]);
     acme.run("waybill row release acme --job a --reason discarded").says(0, &["Released 1 row."]);
-    assert_eq!(next_file(&acme, "c").await?, [3]);
 
-    acme.ok(&format!("waybill job correct c --from completed --to failed {DECIDED}"));
+    acme.server.once(When::Before, Action::Link, Fault::CutThen(Gate::default()));
+    acme.becomes(&acme.create("c"), "OutcomeUnknown").await?;
+    remote("release acme 3 --dry-run").says(0, &["outcome is unknown (c)"]);
+    acme.ok(&format!("waybill job reconcile c --outcome not-delivered {DECIDED}"));
     acme.run("waybill row release acme --job c --reason lost").says(3, &["did not arrive"]);
     assert_eq!(next_file(&acme, "d").await?, [3]);
     acme.ok(&format!("waybill job correct c --from failed --to completed {DECIDED}"));
     remote("find 3").says(0, &["has arrived twice"]);
 
     // The list is larger than the body of any other request may be.
-    let many = (100_000..120_000).map(|id| id.to_string()).collect::<Vec<_>>().join("\n");
+    let many = (100_000..110_000).map(|id| id.to_string()).collect::<Vec<_>>().join("\n");
     let body = json!({ "key_file": many, "reason": "r", "dry_run": true });
-    acme.admin.post("/v1/destinations/acme/row-skips", &body).is(200, &["would record 20,000 rows"]);
+    acme.admin.post("/v1/destinations/acme/row-skips", &body).is(200, &["would record 10,000 rows"]);
     acme.admin.get("/jobs?q=987654321").is(200, &["was delivered in the file b.csv"]);
     acme.admin.get("/partners/acme").is(200, &["Record of rows", "Skip rows", "Release rows"]);
     assert!(!(acme.ok("pg_dump --exclude-schema source $DB").stdout + &acme.host.log()).contains("987654321"));

@@ -9,6 +9,7 @@ use super::{DESTINATIONS, add, ids, payments, sql};
 async fn previews_and_explanations_say_which_rows_leave_and_which_arrived_twice() -> anyhow::Result<()> {
     let acme = payments(&[KEEPS], "once", "").await?;
     acme.edit(DESTINATIONS, "ORDER BY id", "WHERE at >= :delivered_until::timestamptz - interval '1 day' ORDER BY id");
+    acme.no_looks();
     let host = acme.host().await?;
     acme.delivered("a").await?;
     add(&acme, 3);
@@ -18,9 +19,10 @@ async fn previews_and_explanations_say_which_rows_leave_and_which_arrived_twice(
     assert_eq!((acme.count("row_batches"), acme.count("row_entries")), (1, 2));
 
     add(&acme, 5);
-    acme.delivered("b").await?;
+    acme.server.once(When::Before, Action::Link, Fault::CutThen(Gate::default()));
+    acme.becomes(&acme.create("b"), "OutcomeUnknown").await?;
     acme.explain("b").says(0, &["took 2 rows, and withheld 2"]);
-    acme.ok(&format!("waybill job correct b --from completed --to failed {DECIDED}"));
+    acme.ok(&format!("waybill job reconcile b --outcome not-delivered {DECIDED}"));
     acme.run("waybill job explain b").says(0, &["Its rows go into the next file"]);
     sql(&acme, "INSERT INTO source.payments VALUES (0), (4)");
     acme.delivered("c").await?;
@@ -30,8 +32,8 @@ async fn previews_and_explanations_say_which_rows_leave_and_which_arrived_twice(
     acme.run(&format!("waybill job correct b --from failed --to completed {DECIDED}"))
         .says(0, &["2 rows arrived twice", "Rows 1, 2 of b.csv are rows 2, 4 of c.csv, in the delivery c"]);
     acme.run("waybill job explain c").says(0, &["Rows 2, 4 of c.csv are rows 1, 2 of b.csv"]);
-    acme.run("waybill job show c --json | tr -d ' \\n'").says(0, &[r#""arrived_twice":2"#, r#""other_row":2"#]);
-    acme.run("waybill job show a --json | tr -d ' \\n'").says(0, &[r#""arrived_twice":0"#]);
+    acme.run("waybill job show c --json").says(0, &[r#""arrived_twice": 2"#, r#""other_row": 2"#]);
+    acme.run("waybill job show a --json").says(0, &[r#""arrived_twice": 0"#]);
 
     host.stop();
     add(&acme, 1);
