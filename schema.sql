@@ -2460,6 +2460,11 @@ BEGIN
         RETURN '"NotOwner"';
     ELSIF installation_is_held() OR (named IS NOT NULL AND why_rows_wait(destination) IS NOT NULL) THEN
         RETURN '"Waits"';
+    ELSIF EXISTS (SELECT FROM export_jobs AS job, row_records AS kept
+                  WHERE job.tenant_id = own.tenant_id AND job.delivery_key = own.delivery_key AND job.status = 'OutcomeUnknown'
+                    AND kept.destination_id = destination AND kept.retired_at IS NULL AND kept.send <> 'all'
+                    AND NOT EXISTS (SELECT FROM rows_carried_by(job) JOIN row_batches AS one ON one.id = batch_id WHERE record_id = kept.id)) THEN
+        RETURN '"Unrepeatable"';
     END IF;
     FOR known IN SELECT * FROM row_records WHERE destination_id = destination AND retired_at IS NULL AND asked ? query ORDER BY id LOOP
         PERFORM review_row_batch(id, true) FROM row_batches WHERE record_id = known.id AND is_open;
@@ -3309,7 +3314,11 @@ CREATE FUNCTION public.fate_of_rows(job public.export_jobs) RETURNS text
     AS $$
 BEGIN
     IF job.status = 'Completed' THEN
-        RETURN 'arrived';
+        -- After a restore, a job may build again and meet the file that it had sent in the lost time. That file has other rows.
+        RETURN CASE WHEN job.delivery_forgotten AND job.delivery_authorized_at IS NULL AND EXISTS (
+                        SELECT FROM rows_carried_by(job) JOIN row_batches AS batch ON batch.id = batch_id, accepted_losses AS accepted
+                        WHERE coalesce(accepted.job_id, job.id) = job.id AND accepted.recorded_at BETWEEN job.created_at AND batch.began_at)
+                    THEN 'returned' ELSE 'arrived' END;
     ELSIF job.status IN ('Queued', 'Running', 'Delivering') THEN
         RETURN 'pending';
     ELSIF job.status = 'OutcomeUnknown' THEN
@@ -3319,11 +3328,11 @@ BEGIN
     ELSIF job.status <> 'Failed' THEN
         RETURN 'returned';
     END IF;
-    -- A later look, or a replacement, has seen the file of a job that is recorded as failed.
+    -- A later look, or a replacement, has seen the file of a job that is recorded as failed. A dismissal does not settle that.
     IF (EXISTS (SELECT FROM events WHERE job_id = job.id AND type = 'job.contradicted' AND detail ->> 'status' = 'Failed')
         OR (may_have_arrived(job) AND EXISTS (SELECT FROM export_jobs WHERE tenant_id = job.tenant_id AND delivery_key = job.delivery_key
                                                                          AND failure_reason = 'OriginalDelivered')))
-       AND (SELECT state FROM delivery_state(job.tenant_id, owed_key(job))) NOT IN ('dismissed', 'delivered') THEN
+       AND NOT EXISTS (SELECT FROM export_jobs WHERE tenant_id = job.tenant_id AND delivery_key = job.delivery_key AND status = 'Completed') THEN
         RETURN 'in_doubt';
     END IF;
     -- A set can be completed only with the files that it has.
@@ -4614,6 +4623,13 @@ BEGIN
         RETURN true;
     END IF;
     -- This version may be an outdated one, so it takes effect only if it takes nothing away from another host.
+    -- An earlier version without a row_key would send every row again, so it does not return just because it is the last one served.
+    IF occasion <> 'edit' AND EXISTS (SELECT FROM jsonb_object_keys(in_force.description) AS key WHERE key LIKE 'queries.%.row_key')
+       AND EXISTS (SELECT FROM public.destination_versions
+                   WHERE destination_id = destination AND digest = own_digest
+                     AND NOT EXISTS (SELECT FROM jsonb_object_keys(description) AS key WHERE key LIKE 'queries.%.row_key')) THEN
+        RETURN false;
+    END IF;
     RETURN NOT EXISTS (
         SELECT FROM public.served_versions AS other LEFT JOIN public.hosts AS process ON process.id = other.host_id
         WHERE other.destination_id = destination AND other.digest = in_force.digest AND other.host_id <> own_host
@@ -5307,6 +5323,7 @@ CREATE FUNCTION public.row_conditions(job public.export_jobs, rules jsonb) RETUR
 BEGIN
     RETURN jsonb_build_object(
         'queries', rules -> 'queries',
+        'query_digest', (SELECT query_digest FROM public.destination_versions WHERE destination_id = job.destination_id AND in_force_since IS NOT NULL),
         'waits', public.why_rows_wait(job.destination_id),
         'obstacle', CASE WHEN job.status = 'Queued' AND EXISTS (SELECT FROM public.kept_files WHERE job_id = job.id AND is_fixed)
                          THEN public.obstacle_of_rows_in(job) END);

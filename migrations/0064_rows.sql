@@ -203,7 +203,11 @@ CREATE FUNCTION fate_of_rows(job export_jobs) RETURNS text
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
     IF job.status = 'Completed' THEN
-        RETURN 'arrived';
+        -- After a restore, a job may build again and meet the file that it had sent in the lost time. That file has other rows.
+        RETURN CASE WHEN job.delivery_forgotten AND job.delivery_authorized_at IS NULL AND EXISTS (
+                        SELECT FROM rows_carried_by(job) JOIN row_batches AS batch ON batch.id = batch_id, accepted_losses AS accepted
+                        WHERE coalesce(accepted.job_id, job.id) = job.id AND accepted.recorded_at BETWEEN job.created_at AND batch.began_at)
+                    THEN 'returned' ELSE 'arrived' END;
     ELSIF job.status IN ('Queued', 'Running', 'Delivering') THEN
         RETURN 'pending';
     ELSIF job.status = 'OutcomeUnknown' THEN
@@ -213,11 +217,11 @@ BEGIN
     ELSIF job.status <> 'Failed' THEN
         RETURN 'returned';
     END IF;
-    -- A later look, or a replacement, has seen the file of a job that is recorded as failed.
+    -- A later look, or a replacement, has seen the file of a job that is recorded as failed. A dismissal does not settle that.
     IF (EXISTS (SELECT FROM events WHERE job_id = job.id AND type = 'job.contradicted' AND detail ->> 'status' = 'Failed')
         OR (may_have_arrived(job) AND EXISTS (SELECT FROM export_jobs WHERE tenant_id = job.tenant_id AND delivery_key = job.delivery_key
                                                                          AND failure_reason = 'OriginalDelivered')))
-       AND (SELECT state FROM delivery_state(job.tenant_id, owed_key(job))) NOT IN ('dismissed', 'delivered') THEN
+       AND NOT EXISTS (SELECT FROM export_jobs WHERE tenant_id = job.tenant_id AND delivery_key = job.delivery_key AND status = 'Completed') THEN
         RETURN 'in_doubt';
     END IF;
     -- A set can be completed only with the files that it has.
@@ -351,6 +355,11 @@ BEGIN
         RETURN '"NotOwner"';
     ELSIF installation_is_held() OR (named IS NOT NULL AND why_rows_wait(destination) IS NOT NULL) THEN
         RETURN '"Waits"';
+    ELSIF EXISTS (SELECT FROM export_jobs AS job, row_records AS kept
+                  WHERE job.tenant_id = own.tenant_id AND job.delivery_key = own.delivery_key AND job.status = 'OutcomeUnknown'
+                    AND kept.destination_id = destination AND kept.retired_at IS NULL AND kept.send <> 'all'
+                    AND NOT EXISTS (SELECT FROM rows_carried_by(job) JOIN row_batches AS one ON one.id = batch_id WHERE record_id = kept.id)) THEN
+        RETURN '"Unrepeatable"';
     END IF;
     FOR known IN SELECT * FROM row_records WHERE destination_id = destination AND retired_at IS NULL AND asked ? query ORDER BY id LOOP
         PERFORM review_row_batch(id, true) FROM row_batches WHERE record_id = known.id AND is_open;
@@ -547,6 +556,7 @@ CREATE FUNCTION row_conditions(job export_jobs, rules jsonb) RETURNS jsonb LANGU
 BEGIN
     RETURN jsonb_build_object(
         'queries', rules -> 'queries',
+        'query_digest', (SELECT query_digest FROM public.destination_versions WHERE destination_id = job.destination_id AND in_force_since IS NOT NULL),
         'waits', public.why_rows_wait(job.destination_id),
         'obstacle', CASE WHEN job.status = 'Queued' AND EXISTS (SELECT FROM public.kept_files WHERE job_id = job.id AND is_fixed)
                          THEN public.obstacle_of_rows_in(job) END);

@@ -113,3 +113,37 @@ BEGIN
     PERFORM announce_wait_for_approval(new_job);
     SELECT 'Created', new_job INTO outcome, about;
 END $$;
+
+CREATE OR REPLACE FUNCTION may_take_effect(own_host text, own_directory text, occasion text, destination uuid, own_revision integer, own_digest text) RETURNS boolean
+    LANGUAGE plpgsql STABLE
+    AS $$
+DECLARE
+    in_force public.destination_versions;
+BEGIN
+    SELECT * INTO in_force FROM public.destination_versions WHERE destination_id = destination AND in_force_since IS NOT NULL;
+    IF NOT FOUND OR in_force.digest = own_digest OR own_revision > in_force.revision THEN
+        RETURN true;
+    END IF;
+    IF own_revision = in_force.revision AND (occasion = 'edit' OR in_force.chosen_at < (
+            SELECT chosen_at FROM public.destination_versions WHERE destination_id = destination AND digest = own_digest AND was_edited)) THEN
+        RETURN true;
+    END IF;
+    -- This version may be an outdated one, so it takes effect only if it takes nothing away from another host.
+    -- An earlier version without a row_key would send every row again, so it does not return just because it is the last one served.
+    IF occasion <> 'edit' AND EXISTS (SELECT FROM jsonb_object_keys(in_force.description) AS key WHERE key LIKE 'queries.%.row_key')
+       AND EXISTS (SELECT FROM public.destination_versions
+                   WHERE destination_id = destination AND digest = own_digest
+                     AND NOT EXISTS (SELECT FROM jsonb_object_keys(description) AS key WHERE key LIKE 'queries.%.row_key')) THEN
+        RETURN false;
+    END IF;
+    RETURN NOT EXISTS (
+        SELECT FROM public.served_versions AS other LEFT JOIN public.hosts AS process ON process.id = other.host_id
+        WHERE other.destination_id = destination AND other.digest = in_force.digest AND other.host_id <> own_host
+          AND CASE occasion
+                  -- A process that read the same directory was killed, or is about to see the same edit.
+                  WHEN 'start' THEN public.is_still_served(other) AND other.directory <> own_directory
+                  WHEN 'edit' THEN public.is_still_served(other)
+                  -- A host that has just stopped may be restarting. After an outage, a silent one has had no time to report.
+                  ELSE public.is_still_served(other) OR process.stopped_at > statement_timestamp() - interval '30 seconds'
+                       OR (occasion = 'reconnected' AND process.stopped_at IS NULL) END);
+END $$;

@@ -35,8 +35,8 @@ pub(crate) async fn choose_host(
             ..served.destination.rules.clone()
         }))));
     }
-    let has_other_keys =
-        served.is_some_and(|one| one.destination.version().rows.queries != facts.conditions.keyed.queries);
+    let version = served.map(|one| one.destination.version());
+    let has_other_keys = version.is_some_and(|own| !facts.conditions.keyed.are_met_by(&own.rows, &own.query_digest));
     if has_other_keys && facts.conditions.too_late().is_none() {
         tracing::debug!(%job, "the job is left to a host with the row_key that is in force");
         return Ok(HostChoice::Elsewhere(soon()));

@@ -98,6 +98,7 @@ impl Skip<'_> {
                 }
                 Beginning::Again => {}
                 Beginning::OtherRules => return Err(RowsError::OtherRules),
+                Beginning::Unrepeatable => return Err(RowsError::Unrepeatable),
                 Beginning::Waits => return Err(RowsError::Waits),
                 Beginning::NotOwner => return Err(RowsError::NotOwner),
             }

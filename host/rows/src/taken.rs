@@ -26,6 +26,10 @@ pub enum RowsError {
     Waits,
     #[error("the job was taken over")]
     NotOwner,
+    #[error(
+        "a replacement must have exactly the rows of the file that may have arrived, and that file was built before the destination had this row_key. Nothing was sent. Settle the outcome of that file; if it did not arrive and its rows were skipped, release them"
+    )]
+    Unrepeatable,
     #[error("the record took back or lost rows while they were being read")]
     Lost,
     #[error("the builder did not read all rows of the query {query:?}")]
@@ -61,6 +65,7 @@ impl TakenRows {
                 Beginning::Begun(batches) => break batches,
                 Beginning::Again => {}
                 Beginning::OtherRules => return Err(RowsError::OtherRules),
+                Beginning::Unrepeatable => return Err(RowsError::Unrepeatable),
                 Beginning::Waits => return Err(RowsError::Waits),
                 Beginning::NotOwner => return Err(RowsError::NotOwner),
             }

@@ -65,9 +65,19 @@ impl RowRules {
 pub struct RowConditions {
     /// As in the version that is in force.
     pub queries: BTreeMap<String, KeyedQuery>,
+    /// The digest of the queries in force.
+    pub query_digest: Option<String>,
     pub waits: Option<RowsWait>,
     /// This is known only for a queued job that sends a kept file.
     pub obstacle: Option<RowsObstacle>,
+}
+
+impl RowConditions {
+    /// True if a host with these keys and queries may build. With other columns, every row would look changed.
+    pub fn are_met_by(&self, own: &RowRules, query_digest: &str) -> bool {
+        let compares_values = self.queries.values().any(|query| query.send == SendRule::Changes);
+        own.queries == self.queries && (!compares_values || self.query_digest.as_deref() == Some(query_digest))
+    }
 }
 
 /// Why rows may have left that the record lacks.

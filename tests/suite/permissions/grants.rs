@@ -12,11 +12,13 @@ use Role::{Api, Corrector, Dispatcher, Reader, Reconciler, Recovery, Worker};
 use waybill_tests::SeededDatabase;
 
 /// They can only be read.
-const VIEWS: [&str; 7] = [
+const VIEWS: [&str; 9] = [
     "awaited_statements",
     "concerns",
+    "counters_running_out",
     "destination_limits",
     "event_data",
+    "long_name_waits",
     "open_problems",
     "unclear_answers",
     "waiting_for_people",

@@ -56,7 +56,8 @@ pub(super) fn check(
     };
     Err(format!(
         "when this counter starts again, a file would get a name that was used before, and would not be sent; put {date} or {{key}} \
-         into the file's name, or set `names_reused = true` under [contract] in partner.toml if the partner agreed to reuse names"
+         into the file's name, or set `names_reused = true` under [contract] in partner.toml if the partner agreed to reuse names. \
+         A date that is moved by working days does not count, because several days share it"
     ))
 }
 

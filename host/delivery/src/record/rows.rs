@@ -41,7 +41,7 @@ fn end(error: &RowsError) -> AttemptEnd {
         }
         RowsError::OtherRules | RowsError::Waits => AttemptEnd::Released(ReleaseReason::Withheld { why }),
         RowsError::NotOwner => AttemptEnd::Nothing { why },
-        RowsError::Unread { .. } | RowsError::OtherRows { .. } => {
+        RowsError::Unrepeatable | RowsError::Unread { .. } | RowsError::OtherRows { .. } => {
             AttemptEnd::Failed { reason: FailureReason::BuildFailed, cause: why }
         }
     }

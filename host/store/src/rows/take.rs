@@ -60,6 +60,8 @@ pub enum Beginning {
     /// The installation is held, or the record waits for a person's confirmation.
     Waits,
     NotOwner,
+    /// The job replaces a file that may have arrived, and whose rows are not on record.
+    Unrepeatable,
 }
 
 #[derive(Clone, Deserialize)]

@@ -133,7 +133,7 @@ async fn an_older_version_is_not_sent_again_and_a_bad_key_fails_the_build() -> a
     acme.becomes(&missing, "Failed/BuildFailed").await?;
     acme.explain(&missing).says(0, &["row 20001 has no key"]);
     sql(&acme, "DELETE FROM source.payments WHERE id IS NULL");
-    assert_eq!(next_file(&acme, "c").await?, Vec::from_iter(3..=20000));
+    assert_eq!(next_file(&acme, "c").await?, (3..=20000).collect::<Vec<_>>());
     Ok(())
 }
 
@@ -176,7 +176,7 @@ async fn a_template_counts_the_rows_that_leave_and_a_host_without_the_key_sends_
     assert!(acme.run("waybill plugin inspect partners/feed; rm -r partners/feed").said.contains("would be lost"));
 
     acme.ok("cp -r partners old; sed -i '/^row_key/d; /^send/d' old/acme/destinations.toml");
-    let _current = acme.host().await?;
+    let current = acme.host().await?;
     let outdated = acme.start("WAYBILL_PARTNERS=old exec waybill serve")?;
     outdated.logs("differs from the one in force").await?;
     assert_eq!(next_file(&acme, "a").await?, [1, 2]);
@@ -186,5 +186,9 @@ async fn a_template_counts_the_rows_that_leave_and_a_host_without_the_key_sends_
         let file = String::from_utf8(acme.server.read(&format!("/k{id}.csv")).unwrap())?;
         assert_eq!(file.lines().collect::<Vec<_>>(), ["1 10", &id.to_string()]);
     }
+    current.stop();
+    outdated.stop();
+    let alone = acme.start("WAYBILL_PARTNERS=old exec waybill serve")?;
+    alone.logs("differs from the one in force").await?;
     Ok(())
 }

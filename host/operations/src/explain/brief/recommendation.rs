@@ -112,7 +112,7 @@ fn choose(record: &Record, steps: &Steps<'_>) -> Option<Advice> {
         _ => {}
     }
     if rows::later_delivery(record).is_some() {
-        let advice = "Dismiss it: its rows need no other file. A replacement would build a new file, with the rows that are due then.";
+        let advice = "Dismiss it: its rows need no other file.";
         let can_be_dismissed = record.problem.as_ref().is_some_and(|problem| problem.can_be_dismissed);
         return can_be_dismissed.then(|| (advice.to_owned(), Some(Action::Dismiss(job.into()))));
     }
@@ -137,6 +137,9 @@ fn queued(steps: &Steps<'_>) -> Option<Advice> {
 fn after_an_answer(record: &Record, steps: &Steps<'_>) -> Option<Advice> {
     Some(match record.partner.answer.as_ref()?.kind {
         AnswerKind::Accepted => return None,
+        AnswerKind::Refused if record.rows.is_some() => steps.create(
+            "Correct the data. Its rows may count as sent, so release them with `waybill row release DESTINATION --job JOB`. Then send a new job with its own key.",
+        ),
         AnswerKind::Refused => steps.create("Correct the data, then send it as a new job with its own key."),
         AnswerKind::Duplicate | AnswerKind::OtherContent => {
             (format!("Ask the partner what they have under this name. {NOT_TWICE}"), None)

@@ -97,7 +97,7 @@ fn fate(record: &Record, rows: &RowsOfJob) -> Option<String> {
             "Its rows are still due. The query uses :period_start, so the file of a later period may not have them."
         }
         FateOfRows::Returned if in_set.is_some_and(|set| set.has_begun) => {
-            "The rows of the set's files that did not arrive go into the next file whose query returns them."
+            "The rows of the set's files that did not arrive go into the next file whose query returns them, unless a file that did arrive has read them too, even only to count them. Release such rows with `waybill row release`."
         }
         FateOfRows::Returned => "Its rows go into the next file whose query returns them.",
         FateOfRows::Arrived | FateOfRows::InDoubt | FateOfRows::Pending => return None,

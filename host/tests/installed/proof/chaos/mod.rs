@@ -29,7 +29,7 @@ use super::history::{History, UPLOADED, now};
 async fn ops_02_nothing_is_lost_or_delivered_twice() -> anyhow::Result<()> {
     let (seed, minutes) = (switch("CHAOS_SEED", 1)?, switch("CHAOS_MINUTES", 1)?);
     anyhow::ensure!((1..=45).contains(&minutes), "chaos runs for 1 to 45 minutes");
-    let (world, mut machines) = World::start(seed % 2 == 1).await?;
+    let (world, mut machines) = Box::pin(World::start(seed % 2 == 1)).await?;
     let result = Box::pin(run(&world, &mut machines, seed, minutes)).await;
     if result.is_err() {
         let kept = repository().join(format!("target/chaos/{seed}")).display().to_string();
