@@ -269,7 +269,7 @@ async fn prm_01_every_privilege_on_every_column_is_granted_exactly_where_listed(
         for (table, columns) in &tables {
             for column in columns {
                 for (privilege, list, statement) in [
-                    ("SELECT", SELECT, format!("SELECT {column} FROM {table} WHERE false")),
+                    ("SELECT", SELECT, format!("SELECT {column}::text FROM {table} WHERE false")),
                     (
                         "INSERT",
                         INSERT,
