@@ -138,7 +138,7 @@ fn after_an_answer(record: &Record, steps: &Steps<'_>) -> Option<Advice> {
     Some(match record.partner.answer.as_ref()?.kind {
         AnswerKind::Accepted => return None,
         AnswerKind::Refused if record.rows.is_some() => steps.create(
-            "Correct the data. Its rows may count as sent, so release them with `waybill row release DESTINATION --job JOB`. Then send a new job with its own key.",
+            "Correct the data, and release the rows of this job, or a new file may leave them out as sent. Then send a new job with its own key.",
         ),
         AnswerKind::Refused => steps.create("Correct the data, then send it as a new job with its own key."),
         AnswerKind::Duplicate | AnswerKind::OtherContent => {
