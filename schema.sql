@@ -1618,12 +1618,14 @@ CREATE TABLE upload_chunks (
     -- From 0.
     number integer NOT NULL,
     -- At most 4 MiB.
-    content bytea NOT NULL
+    content bytea NOT NULL,
+    -- The content is one Zstandard frame.
+    is_compressed boolean DEFAULT false NOT NULL
 );
-ALTER TABLE ONLY upload_chunks ALTER COLUMN content SET COMPRESSION lz4;
+ALTER TABLE ONLY upload_chunks ALTER COLUMN content SET STORAGE EXTERNAL;
 ALTER TABLE upload_chunks ADD CONSTRAINT upload_chunks_pkey PRIMARY KEY (upload_id, number);
 ALTER TABLE upload_chunks ADD CONSTRAINT upload_chunks_upload_id_fkey FOREIGN KEY (upload_id) REFERENCES uploads(id);
-GRANT INSERT (upload_id, number, content) ON upload_chunks TO waybill_api, waybill_worker;
+GRANT INSERT (upload_id, number, content, is_compressed) ON upload_chunks TO waybill_api, waybill_worker;
 GRANT SELECT ON upload_chunks TO waybill_api, waybill_worker;
 
 -- A file that is or was kept for a delivery key. The row outlives the content.
@@ -5393,6 +5395,25 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION rows_that_arrived_twice(sender export_jobs) FROM PUBLIC;
 
+-- The offered rows, without many of those that send withholds. It only saves time: take_rows judges the rest.
+CREATE FUNCTION public.rows_to_offer(keys uuid[], digests bigint[], send text) RETURNS TABLE(key uuid, digest bigint, place integer)
+    LANGUAGE plpgsql STABLE
+    SET plan_cache_mode TO 'force_generic_plan'
+    SET enable_seqscan TO 'off'
+    SET jit TO 'off'
+    AS $$
+BEGIN
+    RETURN QUERY
+    SELECT one.key, one.digest, one.place::integer FROM unnest(keys, digests) WITH ORDINALITY AS one (key, digest, place)
+    WHERE send = 'all' OR ((one.key, CASE send WHEN 'once' THEN 0 ELSE one.digest END) IN (
+        SELECT entry.key, CASE send WHEN 'once' THEN 0 ELSE entry.digest END
+        FROM (SELECT batch_id, chunk FROM sample_of_rows(keys) GROUP BY batch_id, chunk HAVING count(*) >= 8) AS near,
+             LATERAL (SELECT * FROM row_entries AS held
+                      WHERE batch_id = near.batch_id AND position >> 14 = near.chunk AND is_current OFFSET 0) AS entry
+        WHERE send = 'once' OR entry.digest IS NOT NULL)) IS NOT TRUE;
+END $$;
+REVOKE ALL ON FUNCTION rows_to_offer(keys uuid[], digests bigint[], send text) FROM PUBLIC;
+
 -- The entries that a purge removes, oldest first, in chunks of at most 16,384. It stops at the first batch that must
 -- stay.
 CREATE FUNCTION public.rows_to_purge(of_record integer) RETURNS TABLE(batch bigint, chunk integer)
@@ -5446,6 +5467,15 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION run_schedule_now(of_chain uuid, known_definition jsonb, previous timestamp with time zone, period_end timestamp with time zone, person text, job uuid, key text, parameters jsonb) FROM PUBLIC;
 GRANT ALL ON FUNCTION run_schedule_now TO waybill_api;
+
+-- Looks up every 128th key, and says where the record has those that it knows.
+CREATE FUNCTION public.sample_of_rows(keys uuid[]) RETURNS TABLE(batch_id bigint, chunk integer)
+    LANGUAGE sql STABLE
+    AS $$
+    SELECT entry.batch_id, entry.position >> 14 FROM generate_series(128, cardinality(keys), 128) AS place,
+         LATERAL (SELECT * FROM row_entries WHERE key = keys[place] AND is_current LIMIT 1) AS entry
+$$;
+REVOKE ALL ON FUNCTION sample_of_rows(keys uuid[]) FROM PUBLIC;
 
 -- Puts a test message for a channel of mail or chat into the outbox. It returns null if there is no such channel.
 CREATE FUNCTION public.send_test_message(of_channel text) RETURNS uuid
@@ -5806,13 +5836,23 @@ BEGIN
     IF NOT FOUND THEN
         RETURN NULL;
     END IF;
-    IF own.kind = 'file' AND own.send = 'once' AND own.repeats IS NULL THEN
+    -- Many rows that all seem new are first tried as a whole, which takes a third less time.
+    IF own.repeats IS NULL AND cardinality(keys) >= 1024 AND NOT EXISTS (SELECT FROM sample_of_rows(keys)) THEN
+        BEGIN
+            INSERT INTO row_entries (key, digest, batch_id, position)
+            SELECT key, digest, named, first + place - 1 FROM unnest(keys, digests) WITH ORDINALITY AS one (key, digest, place);
+            taken := ARRAY(SELECT generate_series(first, first + cardinality(keys) - 1));
+        EXCEPTION WHEN unique_violation THEN
+            taken := NULL;
+        END;
+    END IF;
+    IF taken IS NULL AND own.kind = 'file' AND own.send = 'once' AND own.repeats IS NULL THEN
         WITH entry AS (
             INSERT INTO row_entries (key, digest, batch_id, position)
-            SELECT key, digest, named, first + place - 1 FROM unnest(keys, digests) WITH ORDINALITY AS one (key, digest, place)
+            SELECT key, digest, named, first + place - 1 FROM rows_to_offer(keys, digests, own.send)
             ON CONFLICT DO NOTHING RETURNING position)
         SELECT array_agg(position) INTO taken FROM entry;
-    ELSE
+    ELSIF taken IS NULL THEN
         -- Some rows may be taken from the batch that has them. Those entries make room first.
         SELECT array_agg(place) FILTER (WHERE may_leave), array_agg(key) FILTER (WHERE may_leave AND holder IS NOT NULL),
                array_agg(DISTINCT holder) FILTER (WHERE may_leave AND holder IS NOT NULL), count(*) FILTER (WHERE own.kind = 'file' AND NOT may_leave AND own.repeats IS NULL)
@@ -5826,7 +5866,7 @@ BEGIN
                   -- A new version leaves only after the older one has arrived, and only from a snapshot that is certainly newer.
                   ELSE own.send = 'all' OR (SELECT NOT is_open AND built_at < own.began_at FROM row_batches WHERE id = entry.batch_id)
                   END AS may_leave
-              FROM unnest(keys, digests) WITH ORDINALITY AS one (key, digest, place)
+              FROM rows_to_offer(keys, digests, CASE WHEN own.kind = 'file' AND own.repeats IS NULL THEN own.send ELSE 'all' END) AS one
               LEFT JOIN LATERAL (SELECT batch_id, digest FROM row_entries WHERE key = one.key AND is_current LIMIT 1) AS entry ON true
               WHERE own.send <> 'changes' OR own.kind = 'skip' OR own.repeats IS NOT NULL OR entry.digest IS DISTINCT FROM one.digest
               OFFSET 0) AS judged;

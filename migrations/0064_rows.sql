@@ -389,6 +389,28 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION begin_rows IS 'Takes back the rows that did not arrive, and begins a batch for each query in asked: for an attempt, or for a person''s skip. After Again, the caller repeats the call.';
 
+CREATE FUNCTION sample_of_rows(keys uuid[]) RETURNS TABLE (batch_id bigint, chunk integer) LANGUAGE sql STABLE AS $$
+    SELECT entry.batch_id, entry.position >> 14 FROM generate_series(128, cardinality(keys), 128) AS place,
+         LATERAL (SELECT * FROM row_entries WHERE key = keys[place] AND is_current LIMIT 1) AS entry
+$$;
+COMMENT ON FUNCTION sample_of_rows IS 'Looks up every 128th key, and says where the record has those that it knows.';
+
+-- A query usually returns old rows in the order in which they left. Reading a batch's entries in that order is several times
+-- faster than looking each key up. The fixed plan keeps the comparison a hash table, however many rows there are.
+CREATE FUNCTION rows_to_offer(keys uuid[], digests bigint[], send text) RETURNS TABLE (key uuid, digest bigint, place integer)
+LANGUAGE plpgsql STABLE SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off AS $$
+BEGIN
+    RETURN QUERY
+    SELECT one.key, one.digest, one.place::integer FROM unnest(keys, digests) WITH ORDINALITY AS one (key, digest, place)
+    WHERE send = 'all' OR ((one.key, CASE send WHEN 'once' THEN 0 ELSE one.digest END) IN (
+        SELECT entry.key, CASE send WHEN 'once' THEN 0 ELSE entry.digest END
+        FROM (SELECT batch_id, chunk FROM sample_of_rows(keys) GROUP BY batch_id, chunk HAVING count(*) >= 8) AS near,
+             LATERAL (SELECT * FROM row_entries AS held
+                      WHERE batch_id = near.batch_id AND position >> 14 = near.chunk AND is_current OFFSET 0) AS entry
+        WHERE send = 'once' OR entry.digest IS NOT NULL)) IS NOT TRUE;
+END $$;
+COMMENT ON FUNCTION rows_to_offer IS 'The offered rows, without many of those that send withholds. It only saves time: take_rows judges the rest.';
+
 CREATE FUNCTION take_rows(named bigint, first integer, keys uuid[], digests bigint[]) RETURNS integer[]
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
@@ -406,13 +428,23 @@ BEGIN
     IF NOT FOUND THEN
         RETURN NULL;
     END IF;
-    IF own.kind = 'file' AND own.send = 'once' AND own.repeats IS NULL THEN
+    -- Many rows that all seem new are first tried as a whole, which takes a third less time.
+    IF own.repeats IS NULL AND cardinality(keys) >= 1024 AND NOT EXISTS (SELECT FROM sample_of_rows(keys)) THEN
+        BEGIN
+            INSERT INTO row_entries (key, digest, batch_id, position)
+            SELECT key, digest, named, first + place - 1 FROM unnest(keys, digests) WITH ORDINALITY AS one (key, digest, place);
+            taken := ARRAY(SELECT generate_series(first, first + cardinality(keys) - 1));
+        EXCEPTION WHEN unique_violation THEN
+            taken := NULL;
+        END;
+    END IF;
+    IF taken IS NULL AND own.kind = 'file' AND own.send = 'once' AND own.repeats IS NULL THEN
         WITH entry AS (
             INSERT INTO row_entries (key, digest, batch_id, position)
-            SELECT key, digest, named, first + place - 1 FROM unnest(keys, digests) WITH ORDINALITY AS one (key, digest, place)
+            SELECT key, digest, named, first + place - 1 FROM rows_to_offer(keys, digests, own.send)
             ON CONFLICT DO NOTHING RETURNING position)
         SELECT array_agg(position) INTO taken FROM entry;
-    ELSE
+    ELSIF taken IS NULL THEN
         -- Some rows may be taken from the batch that has them. Those entries make room first.
         SELECT array_agg(place) FILTER (WHERE may_leave), array_agg(key) FILTER (WHERE may_leave AND holder IS NOT NULL),
                array_agg(DISTINCT holder) FILTER (WHERE may_leave AND holder IS NOT NULL), count(*) FILTER (WHERE own.kind = 'file' AND NOT may_leave AND own.repeats IS NULL)
@@ -426,7 +458,7 @@ BEGIN
                   -- A new version leaves only after the older one has arrived, and only from a snapshot that is certainly newer.
                   ELSE own.send = 'all' OR (SELECT NOT is_open AND built_at < own.began_at FROM row_batches WHERE id = entry.batch_id)
                   END AS may_leave
-              FROM unnest(keys, digests) WITH ORDINALITY AS one (key, digest, place)
+              FROM rows_to_offer(keys, digests, CASE WHEN own.kind = 'file' AND own.repeats IS NULL THEN own.send ELSE 'all' END) AS one
               LEFT JOIN LATERAL (SELECT batch_id, digest FROM row_entries WHERE key = one.key AND is_current LIMIT 1) AS entry ON true
               WHERE own.send <> 'changes' OR own.kind = 'skip' OR own.repeats IS NOT NULL OR entry.digest IS DISTINCT FROM one.digest
               OFFSET 0) AS judged;
@@ -601,7 +633,7 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION confirm_rows IS 'Records a person''s word that the records of a destination lack no row that has left. False during a hold.';
 
-REVOKE ALL ON FUNCTION reach_back_to, review_row_batch, apply_row_batch, begin_rows, take_rows, finish_rows, abandon_skip, release_rows, confirm_rows,
+REVOKE ALL ON FUNCTION reach_back_to, review_row_batch, apply_row_batch, sample_of_rows, rows_to_offer, begin_rows, take_rows, finish_rows, abandon_skip, release_rows, confirm_rows,
     fate_of_rows, obstacle_of_rows, obstacle_of_rows_in FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION begin_rows, take_rows, finish_rows, abandon_skip TO waybill_worker;
 GRANT EXECUTE ON FUNCTION release_rows, confirm_rows TO waybill_api;

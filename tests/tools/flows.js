@@ -352,6 +352,22 @@ export async function partners(page) {
   await sees(page.locator('tbody'), 'uploaded.csv');
 }
 
+export async function rows(page) {
+  await page.goto('/partners/acme');
+  await act(page, 'Skip rows', { Keys: '5', Reason: 'It was sent by hand' }, /would record 1 row/);
+  await page.reload();
+  for (const [name, key, answer] of [
+    ['Skip rows', '5', /Recorded 1 row/],
+    ['Release rows', '2', /Released 1 row/],
+  ]) {
+    await press(page, `${name}…`);
+    await page.getByRole('dialog').getByLabel('Dry run').uncheck();
+    await confirm(page, { Keys: key, Reason: 'They asked for it' }, answer);
+  }
+  await search(page, '5');
+  await sees(page, /skipped by/);
+}
+
 export async function deadLetters(page) {
   await page.goto('/');
   await page.locator('a[href*=dead-letters]').click();

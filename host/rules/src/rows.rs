@@ -22,6 +22,16 @@ pub enum SendRule {
     All,
 }
 
+impl SendRule {
+    pub const fn sentence(self) -> &'static str {
+        match self {
+            Self::Once => "Each row leaves once.",
+            Self::Changes => "A row leaves again when it has changed.",
+            Self::All => "All rows leave, and are recorded.",
+        }
+    }
+}
+
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct KeyedQuery {
     /// The columns that identify a row.

@@ -54,10 +54,25 @@ pub enum KeyFault {
     Missing { row: usize, column: String },
 }
 
+/// The position and name of each column of the key.
+pub fn key_columns(row_key: &[String], columns: &[Column]) -> Result<Vec<(usize, String)>, KeyFault> {
+    let position = |name: &String| {
+        let mut found = columns.iter().enumerate().filter(|(_, column)| column.name == *name);
+        match (found.next(), found.next()) {
+            (Some((at, _)), None) => Ok((at, name.clone())),
+            (Some(_), Some(_)) => Err(KeyFault::SeveralColumns { column: name.clone() }),
+            (None, _) => Err(KeyFault::NoColumn {
+                column: name.clone(),
+                columns: columns.iter().map(|column| column.name.as_str()).collect::<Vec<_>>().join(", "),
+            }),
+        }
+    };
+    row_key.iter().map(position).collect()
+}
+
 /// Computes the digests of the rows of one result.
 pub struct RowDigester {
     secret: RowSecret,
-    /// The position and name of each column of the key.
     key: Vec<(usize, String)>,
     /// The positions of all columns in the order of their names, so that their order in the query does not count.
     sorted: Vec<usize>,
@@ -66,20 +81,9 @@ pub struct RowDigester {
 
 impl RowDigester {
     pub fn new(secret: RowSecret, row_key: &[String], columns: &[Column]) -> Result<Self, KeyFault> {
-        let position = |name: &String| {
-            let mut found = columns.iter().enumerate().filter(|(_, column)| column.name == *name);
-            match (found.next(), found.next()) {
-                (Some((at, _)), None) => Ok((at, name.clone())),
-                (Some(_), Some(_)) => Err(KeyFault::SeveralColumns { column: name.clone() }),
-                (None, _) => Err(KeyFault::NoColumn {
-                    column: name.clone(),
-                    columns: columns.iter().map(|column| column.name.as_str()).collect::<Vec<_>>().join(", "),
-                }),
-            }
-        };
         let mut sorted: Vec<_> = (0..columns.len()).collect();
         sorted.sort_by_key(|at| columns.get(*at).map(|column| &column.name));
-        Ok(Self { secret, key: row_key.iter().map(position).collect::<Result<_, _>>()?, sorted, rows: 0 })
+        Ok(Self { secret, key: key_columns(row_key, columns)?, sorted, rows: 0 })
     }
 
     /// Appends the digests of the next rows.

@@ -23,7 +23,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 pub use batch::Batch;
-pub use digests::{KeyFault, RowDigester, RowSecret};
+pub use digests::{KeyFault, RowDigester, RowSecret, key_columns};
 pub use file::FileRows;
 use futures::future::BoxFuture;
 pub use query::{check_query, parameters, typed_parameters};

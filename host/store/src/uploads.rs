@@ -13,6 +13,12 @@ use crate::database::error::StoreError;
 use crate::database::pools::Pool;
 use crate::database::statement::run;
 
+/// A chunk as the database has it.
+pub struct StoredChunk {
+    pub content: Vec<u8>,
+    pub is_compressed: bool,
+}
+
 pub async fn begin(pool: &Pool, id: Uuid, in_bucket: bool) -> Result<(), StoreError> {
     let query = sqlx::query!(
         "-- store::begin_upload
@@ -25,18 +31,19 @@ pub async fn begin(pool: &Pool, id: Uuid, in_bucket: bool) -> Result<(), StoreEr
 }
 
 /// Stores a chunk in the database. False if the upload was given up meanwhile.
-pub async fn add_chunk(pool: &Pool, id: Uuid, number: i32, content: &[u8]) -> Result<bool, StoreError> {
+pub async fn add_chunk(pool: &Pool, id: Uuid, number: i32, chunk: &StoredChunk) -> Result<bool, StoreError> {
     // The upload's row is updated after the chunk is written, so that two chunks can be written at the same time.
     let query = sqlx::query_scalar!(
         "-- store::add_chunk
          WITH alive AS (SELECT id FROM uploads WHERE id = $1 AND removed_at IS NULL FOR KEY SHARE),
-         kept AS (INSERT INTO upload_chunks (upload_id, number, content)
-                  SELECT id, $2, $3 FROM alive, set_config('synchronous_commit', 'off', true) RETURNING upload_id)
+         kept AS (INSERT INTO upload_chunks (upload_id, number, content, is_compressed)
+                  SELECT id, $2, $3, $4 FROM alive, set_config('synchronous_commit', 'off', true) RETURNING upload_id)
          UPDATE uploads SET chunks = greatest(chunks, $2 + 1), review_at = clock_timestamp() + interval '1 hour'
          WHERE id = (SELECT upload_id FROM kept) RETURNING id",
         id,
         number,
-        content
+        chunk.content,
+        chunk.is_compressed
     );
     Ok(run!(pool, "add_chunk", query.fetch_optional)?.is_some())
 }
@@ -56,7 +63,7 @@ pub async fn announce_chunk(pool: &Pool, id: Uuid, number: i32) -> Result<bool, 
 
 /// Makes the file durable, together with its last chunk unless that is in the bucket. False if the upload was given up
 /// meanwhile, or an earlier chunk is missing.
-pub async fn complete(pool: &Pool, upload: &Upload, last_chunk: Option<&[u8]>) -> Result<bool, StoreError> {
+pub async fn complete(pool: &Pool, upload: &Upload, last_chunk: Option<&StoredChunk>) -> Result<bool, StoreError> {
     let query = sqlx::query_scalar!(
         "-- store::complete_upload
          WITH whole AS (
@@ -64,13 +71,15 @@ pub async fn complete(pool: &Pool, upload: &Upload, last_chunk: Option<&[u8]>) -
              WHERE id = $1 AND removed_at IS NULL
                AND (in_bucket OR (SELECT count(*) FROM upload_chunks WHERE upload_id = $1) = $2::integer - 1)
              RETURNING id),
-         kept AS (INSERT INTO upload_chunks (upload_id, number, content) SELECT id, $2 - 1, $5 FROM whole WHERE $5::bytea IS NOT NULL)
+         kept AS (INSERT INTO upload_chunks (upload_id, number, content, is_compressed)
+                  SELECT id, $2 - 1, $5, $6 FROM whole WHERE $5::bytea IS NOT NULL)
          SELECT id FROM whole",
         upload.id,
         upload.chunks,
         upload.bytes.cast_signed(),
         &upload.sha256.0,
-        last_chunk
+        last_chunk.map(|chunk| chunk.content.as_slice()),
+        last_chunk.map(|chunk| chunk.is_compressed)
     );
     Ok(run!(pool, "complete_upload", query.fetch_optional)?.is_some())
 }
@@ -97,10 +106,11 @@ pub async fn hand_over(pool: &Pool, ids: &[Uuid]) -> Result<(), StoreError> {
     run!(pool, "hand_over_upload", query.execute).map(drop)
 }
 
-pub async fn chunk(pool: &Pool, id: Uuid, number: i32) -> Result<Option<Vec<u8>>, StoreError> {
-    let query = sqlx::query_scalar!(
+pub async fn chunk(pool: &Pool, id: Uuid, number: i32) -> Result<Option<StoredChunk>, StoreError> {
+    let query = sqlx::query_as!(
+        StoredChunk,
         "-- store::read_chunk
-         SELECT content FROM upload_chunks WHERE upload_id = $1 AND number = $2",
+         SELECT content, is_compressed FROM upload_chunks WHERE upload_id = $1 AND number = $2",
         id,
         number
     );

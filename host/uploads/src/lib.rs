@@ -1,8 +1,9 @@
 //! Stores the files that come with jobs and the files that jobs keep, in chunks, in the database or in a bucket.
 //!
-//! A file is durable before its job is created or authorized. At most two of its chunks are in memory. A worker
+//! A file is durable before its job is created or authorized. Only a few of its chunks are in memory. A worker
 //! checks the whole against its digest before anything is sent.
 
+mod compression;
 mod settings;
 
 use std::sync::Arc;
@@ -19,6 +20,7 @@ use waybill_rules::policy::Upload;
 use waybill_spool::{Spool, SpoolError, SpoolFile};
 use waybill_store::{Pool, StoreError, uploads};
 
+use crate::compression::{compress, decompress};
 pub use crate::settings::UploadSettings;
 
 const CHUNK_BYTES: u32 = 4 << 20;
@@ -46,6 +48,8 @@ pub enum UploadError {
     Connect(#[from] ConnectError),
     #[error("the bucket under [uploads] failed: {0}")]
     Bucket(#[from] RemoteError),
+    #[error("a part of the file could not be compressed or unpacked")]
+    Compression(#[from] std::io::Error),
     #[error(transparent)]
     Store(#[from] StoreError),
     #[error(transparent)]
@@ -208,7 +212,9 @@ impl Reader {
 
 async fn read_chunk(pool: &Pool, bucket: Option<&Session>, id: Uuid, number: i32) -> Result<Vec<u8>, UploadError> {
     let chunk = match bucket {
-        None => uploads::chunk(pool, id, number).await?,
+        None => {
+            decompress(uploads::chunk(pool, id, number).await?.ok_or(UploadError::Lost)?, CHUNK_BYTES as usize).await?
+        }
         Some(bucket) => unless_absent(bucket.read(&object(id, number), 0, CHUNK_BYTES).await)?,
     };
     chunk.ok_or(UploadError::Lost)
@@ -221,16 +227,14 @@ async fn add_chunk(
     number: i32,
     chunk: Bytes,
 ) -> Result<(), UploadError> {
-    let is_alive = match bucket {
-        None => uploads::add_chunk(pool, id, number, &chunk).await?,
-        Some(_) => uploads::announce_chunk(pool, id, number).await?,
+    let Some(bucket) = bucket else {
+        let is_alive = uploads::add_chunk(pool, id, number, &compress(chunk).await?).await?;
+        return if is_alive { Ok(()) } else { Err(interrupted()) };
     };
-    if !is_alive {
+    if !uploads::announce_chunk(pool, id, number).await? {
         return Err(interrupted());
     }
-    if let Some(bucket) = bucket {
-        bucket.create(&object(id, number), chunk.into()).await.map_err(|failure| failure.error)?;
-    }
+    bucket.create(&object(id, number), chunk.into()).await.map_err(|failure| failure.error)?;
     Ok(())
 }
 
@@ -240,7 +244,7 @@ async fn complete(pool: &Pool, bucket: Option<&Session>, upload: &Upload, last: 
         add_chunk(pool, bucket, upload.id, upload.chunks - 1, last).await?;
         uploads::complete(pool, upload, None).await?
     } else {
-        uploads::complete(pool, upload, Some(&last)).await?
+        uploads::complete(pool, upload, Some(&compress(last).await?)).await?
     };
     if is_whole { Ok(()) } else { Err(interrupted()) }
 }

@@ -100,7 +100,7 @@ const SELECT: &[(&str, &[Role], &str)] = &[
 const INSERT: &[(&str, &[Role], &str)] = &[
     ("adopted_files", &[Api], "destination_id name folded_name bytes sha256 seen_at reason adopted_by"),
     ("uploads", &[Api, Worker], "id in_bucket review_at"),
-    ("upload_chunks", &[Api, Worker], "upload_id number content"),
+    ("upload_chunks", &[Api, Worker], "upload_id number content is_compressed"),
     ("deliveries", &[Api], "upload_id not_after deadline"),
     ("small_exports", &[Worker], "job_id version size skip why"),
     ("row_files", &[Worker], "upload_id batch_id positions"),

@@ -75,7 +75,7 @@ impl Operation for ReleaseTurn {
             }
             Some(serial) if release.given_back => format!(" The next job gets its number, {serial}."),
             Some(serial) => format!(
-                " The number {serial} may have reached the partner and is not used again; tell them that it may be missing."
+                " The number {serial} is not used again, because the partner may have a file with that number or a later one. Tell them that it may be missing."
             ),
         };
         Ok(Done::new("Released", format!("Later jobs go on, and this one can no longer be replaced.{number}"), job))

@@ -5,7 +5,6 @@ use serde_json::json;
 use waybill_api::requests::rows::{ConfirmRows, FindRow, ReleaseRows, SkipRows};
 use waybill_operations::OperationError;
 use waybill_operations::destination_profile::DestinationProfile;
-use waybill_rules::rows::SendRule;
 
 use crate::visit::{Result, Visit};
 use crate::widgets::card;
@@ -72,11 +71,7 @@ pub(super) fn record(visit: &Visit<'_>, profile: &DestinationProfile) -> Markup 
         dl.facts { @for (name, rule) in &profile.keyed_queries {
             dt { (name) }
             dd {
-                @match rule.send {
-                    SendRule::Once => "Each row leaves once.",
-                    SendRule::Changes => "A row leaves again when it has changed.",
-                    SendRule::All => "All rows leave, and are recorded.",
-                }
+                (rule.send.sentence())
                 " Its key is " code { (rule.row_key.join(", ")) } "."
             }
         } }

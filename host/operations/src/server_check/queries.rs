@@ -3,7 +3,7 @@
 
 use waybill_remote::{Finding, FindingStatus};
 use waybill_rules::rows::RowRules;
-use waybill_source::{Described, RowDigester, RowSecret, SourceError};
+use waybill_source::{Described, SourceError, key_columns};
 
 /// One finding per query.
 pub fn findings(described: Vec<Described>, rows: &RowRules) -> Vec<Finding> {
@@ -13,7 +13,7 @@ pub fn findings(described: Vec<Described>, rows: &RowRules) -> Vec<Finding> {
 /// The finding for a query whose columns do not fit its `row_key`.
 fn wrong_key(described: &Described, rows: &RowRules) -> Option<Finding> {
     let (rule, columns) = (rows.queries.get(&described.query)?, described.columns.as_ref().ok()?);
-    let fault = RowDigester::new(RowSecret::new(&[0; 32]), &rule.row_key, columns).err()?;
+    let fault = key_columns(&rule.row_key, columns).err()?;
     Some(Finding {
         about: format!("query {}", described.query),
         stands: FindingStatus::Contradicts,

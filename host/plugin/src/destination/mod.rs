@@ -1,5 +1,6 @@
 //! A destination at run time: its entry from `destinations.toml`, its open queries, and what one job brings along.
 
+pub(crate) mod batched_rows;
 mod for_member;
 pub(crate) mod given_rows;
 pub(crate) mod job_inputs;

@@ -9,9 +9,10 @@ use std::sync::{Arc, OnceLock};
 
 use futures::future::BoxFuture;
 use tokio::sync::Mutex;
-use waybill_source::{Batch, Column, Rows, SourceError, Value};
+use waybill_source::{Batch, Rows, SourceError};
 use waybill_spool::{Spool, SpoolError, SpoolFile};
 
+use crate::destination::batched_rows::{Batches, Shape};
 use crate::destination::open_query::OpenQuery;
 use crate::sandbox::call_error::CallError;
 
@@ -184,52 +185,20 @@ impl OpenQuery for PartQueries {
                 );
                 return Err(query.failed(&state, CallError::invalid(what)));
             }
-            Ok(Box::new(PartRows {
-                columns: rows.columns().to_vec(),
-                exact_types: (0..rows.columns().len()).map(|column| rows.exact_type(column)).collect(),
-                query: query.clone(),
-                left: self.rows.clone(),
-                unpacked: Vec::new().into_iter(),
-            }) as Box<dyn Rows>)
+            Ok(Shape::of(rows.as_ref()).with_rows_of(PartRows { query: query.clone(), left: self.rows.clone() }))
         })
     }
 }
 
 struct PartRows {
     query: SpooledQuery,
-    columns: Vec<Column>,
-    exact_types: Vec<Option<&'static str>>,
     left: Range<u64>,
-    /// Rows of the batch that was handed over only in part.
-    unpacked: std::vec::IntoIter<Vec<Value>>,
 }
 
-impl Rows for PartRows {
-    fn columns(&self) -> &[Column] {
-        &self.columns
-    }
-
-    fn exact_type(&self, column: usize) -> Option<&'static str> {
-        self.exact_types.get(column).copied().flatten()
-    }
-
-    fn next(&mut self, most: u32) -> BoxFuture<'_, Result<Vec<Vec<Value>>, SourceError>> {
-        Box::pin(async move {
-            if self.unpacked.len() == 0 {
-                self.unpacked = self.next_batch().await?.rows(self.columns.len()).into_iter();
-            }
-            Ok(self.unpacked.by_ref().take(most.max(1) as usize).collect())
-        })
-    }
-
-    fn next_batch(&mut self) -> BoxFuture<'_, Result<Batch, SourceError>> {
-        Box::pin(async move {
-            if self.unpacked.len() > 0 {
-                return Ok(Batch::of(std::mem::take(&mut self.unpacked).as_slice()));
-            }
-            let batch = self.query.batch(self.left.clone(), self.columns.len()).await?;
-            self.left.start += (batch.cells.len() / self.columns.len().max(1)) as u64;
-            Ok(batch)
-        })
+impl Batches for PartRows {
+    async fn next(&mut self, columns: usize) -> Result<Batch, SourceError> {
+        let batch = self.query.batch(self.left.clone(), columns).await?;
+        self.left.start += (batch.cells.len() / columns.max(1)) as u64;
+        Ok(batch)
     }
 }

@@ -9,16 +9,17 @@ use futures::future::BoxFuture;
 use tokio::sync::mpsc;
 use tokio_util::task::AbortOnDropHandle;
 use uuid::Uuid;
-use waybill_source::{Batch, Column, KeyFault, RowDigester, RowSecret, Rows, SourceError, Value};
+use waybill_source::{Batch, KeyFault, RowDigester, RowSecret, Rows, SourceError};
 use waybill_spool::{Spool, SpoolError};
 
 use super::duplicates::SeenKeys;
 use super::progress::QueryProgress;
+use crate::destination::batched_rows::{Batches, Shape};
 use crate::sandbox::call_error::CallError;
 
 /// A chunk ends at this number of rows or of bytes. Each costs one statement.
-const CHUNK_ROWS: usize = 8192;
-const CHUNK_BYTES: usize = 2 << 20;
+const CHUNK_ROWS: usize = 32_768;
+const CHUNK_BYTES: usize = 4 << 20;
 /// The rows that were taken are passed on in batches of about this size.
 const BATCH_BYTES: usize = 96 << 10;
 /// The record counts positions in 31 bits.
@@ -84,8 +85,7 @@ impl Filtering {
         self.progress().has_own_start = has_own_start;
         let digester = RowDigester::new(self.query.secret.clone(), &self.query.row_key, rows.columns())
             .map_err(|fault: KeyFault| self.refuse(fault))?;
-        let columns = rows.columns().to_vec();
-        let exact_types = (0..columns.len()).map(|column| rows.exact_type(column)).collect();
+        let shape = Shape::of(rows.as_ref());
         let (sender, chunks) = mpsc::channel(1);
         let mut reader = Reader { filtering: Arc::clone(self), rows, digester, seen: SeenKeys::new(spool), read: 0 };
         let task = tokio::spawn(async move {
@@ -96,14 +96,11 @@ impl Filtering {
             // Sending fails only if the builder has gone, which is not an error.
             let _ = sender.send(end).await;
         });
-        Ok(Box::new(FilteredRows {
+        Ok(shape.with_rows_of(FilteredRows {
             filtering: Arc::clone(self),
-            columns,
-            exact_types,
             chunks,
             has_ended: false,
             batches: Vec::new().into_iter(),
-            unpacked: Vec::new().into_iter(),
             _task: AbortOnDropHandle::new(task),
         }))
     }
@@ -206,51 +203,22 @@ impl Reader {
 
 struct FilteredRows {
     filtering: Arc<Filtering>,
-    columns: Vec<Column>,
-    exact_types: Vec<Option<&'static str>>,
     chunks: mpsc::Receiver<Taken>,
     has_ended: bool,
     batches: std::vec::IntoIter<Batch>,
-    /// Rows of the batch that was handed over only in part.
-    unpacked: std::vec::IntoIter<Vec<Value>>,
     _task: AbortOnDropHandle<()>,
 }
 
-impl Rows for FilteredRows {
-    fn columns(&self) -> &[Column] {
-        &self.columns
-    }
-
-    fn exact_type(&self, column: usize) -> Option<&'static str> {
-        self.exact_types.get(column).copied().flatten()
-    }
-
-    fn next(&mut self, most: u32) -> BoxFuture<'_, Result<Vec<Vec<Value>>, SourceError>> {
-        Box::pin(async move {
-            if self.unpacked.len() == 0 {
-                self.unpacked = self.next_batch().await?.rows(self.columns.len()).into_iter();
-            }
-            Ok(self.unpacked.by_ref().take(most.max(1) as usize).collect())
-        })
-    }
-
-    fn next_batch(&mut self) -> BoxFuture<'_, Result<Batch, SourceError>> {
-        Box::pin(async move {
-            if self.unpacked.len() > 0 {
-                return Ok(Batch::of(std::mem::take(&mut self.unpacked).as_slice()));
-            }
-            if self.batches.len() == 0 && !self.has_ended {
-                let received = self.chunks.recv().await;
-                let query = self.filtering.name.clone();
-                let why = "the rows stopped coming before their end".to_owned();
-                let batches = received.ok_or(SourceError::BrokenOff {
-                    query,
-                    row: self.filtering.progress().read.into(),
-                    why,
-                })??;
-                (self.has_ended, self.batches) = (batches.is_empty(), batches.into_iter());
-            }
-            Ok(self.batches.next().unwrap_or_default())
-        })
+impl Batches for FilteredRows {
+    async fn next(&mut self, _columns: usize) -> Result<Batch, SourceError> {
+        if self.batches.len() == 0 && !self.has_ended {
+            let batches = self.chunks.recv().await.ok_or_else(|| SourceError::BrokenOff {
+                query: self.filtering.name.clone(),
+                row: self.filtering.progress().read.into(),
+                why: "the rows stopped coming before their end".to_owned(),
+            })??;
+            (self.has_ended, self.batches) = (batches.is_empty(), batches.into_iter());
+        }
+        Ok(self.batches.next().unwrap_or_default())
     }
 }

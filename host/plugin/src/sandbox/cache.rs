@@ -5,11 +5,12 @@
 //! the component is compiled again. Files are written under a temporary name and then renamed. The key is the digest of
 //! the component's bytes, never a name that an author supplies.
 //!
-//! A file lock lets one process compile at a time, so a second host reuses what the first one compiled. After
-//! compiling, a process deletes half-written files and artefacts that were unused for a month.
+//! Each component has a file lock, so a second host reuses what the first one compiled, and a small component does not
+//! wait for a large one. After compiling, a process deletes half-written files and artefacts that were unused for a
+//! month, unless another process still compiles.
 
 use std::collections::HashSet;
-use std::fs::File;
+use std::fs::{File, TryLockError};
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::io::Write as _;
 use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _};
@@ -28,7 +29,8 @@ use crate::error::PluginError;
 const DIGEST_BYTES: usize = 32;
 /// How long an unused artefact is kept.
 const UNUSED: Duration = Duration::from_hours(30 * 24);
-/// The file that is locked during compilation.
+/// The file that is shared while compiling, and locked exclusively while cleaning up. It is also the extension of each
+/// component's own lock.
 const LOCK: &str = "lock";
 const COMPILED: &str = "compiled";
 const TEMPORARY: &str = "temporary";
@@ -67,33 +69,36 @@ impl Cache {
         digest: Sha256,
         compile: impl FnOnce() -> wasmtime::Result<Component>,
     ) -> wasmtime::Result<Component> {
-        let lock = self.lock();
+        let path = self.path(engine, digest);
+        let locks = self.lock(&path);
         if let Some(compiled) = self.find(engine, digest) {
             return Ok(compiled);
         }
         let compiled = compile()?;
-        let path = self.path(engine, digest);
         if let Err(error) = self.store(&path, &compiled) {
             // The plugin still works; only the next start is slower.
             tracing::warn!(path = %path.display(), error = %error, "a compiled component could not be cached");
         }
         self.mark_used(path);
-        if let Some(lock) = lock
-            && let Err(error) = self.remove_unused(&lock)
-        {
+        drop(locks);
+        if let Err(error) = self.remove_unused() {
             tracing::warn!(directory = %self.directory.display(), %error, "the cache of compiled components could not be cleaned up");
         }
         Ok(compiled)
     }
 
-    /// Waits until no other process compiles. If locking fails, the only cost is duplicate work.
-    fn lock(&self) -> Option<File> {
-        let path = self.directory.join(LOCK);
-        let lock = File::create(&path).and_then(|file| file.lock().map(|()| file));
-        if let Err(error) = &lock {
-            tracing::warn!(path = %path.display(), %error, "compiling without a lock");
-        }
-        lock.ok()
+    /// Waits until no other process compiles this artefact. If locking fails, the only cost is duplicate work.
+    fn lock(&self, artefact: &Path) -> Option<[File; 2]> {
+        let lock = || {
+            let shared = File::create(self.directory.join(LOCK))?;
+            shared.lock_shared()?;
+            let own = File::create(artefact.with_extension(LOCK))?;
+            own.lock().map(|()| [own, shared])
+        };
+        let warn = |error: &std::io::Error| {
+            tracing::warn!(directory = %self.directory.display(), %error, "compiling without a lock");
+        };
+        lock().inspect_err(warn).ok()
     }
 
     /// Sets the file's modification time, which records its last use.
@@ -104,16 +109,21 @@ impl Cache {
         self.used.lock().unwrap_or_else(PoisonError::into_inner).insert(path);
     }
 
-    /// Deletes unused artefacts and temporary files. Writers hold the lock, so any temporary file is a leftover.
-    fn remove_unused(&self, lock: &File) -> std::io::Result<()> {
-        touch(lock)?;
+    /// Deletes unused artefacts, temporary files and locks. Writers share the directory's lock, so all those are leftovers.
+    fn remove_unused(&self) -> std::io::Result<()> {
+        let lock = File::create(self.directory.join(LOCK))?;
+        match lock.try_lock() {
+            Ok(()) => touch(&lock)?,
+            Err(TryLockError::WouldBlock) => return Ok(()),
+            Err(TryLockError::Error(error)) => return Err(error),
+        }
         // The file system's clock is used, because it also set the times of the other files.
         let now = lock.metadata()?.modified()?;
         let used = self.used.lock().unwrap_or_else(PoisonError::into_inner).clone();
         for entry in std::fs::read_dir(&self.directory)? {
             let path = entry?.path();
             let ends = |extension: &str| path.extension().is_some_and(|found| found == extension);
-            if ends(TEMPORARY) || (ends(COMPILED) && !used.contains(&path) && is_unused(&path, now)?) {
+            if ends(TEMPORARY) || ends(LOCK) || (ends(COMPILED) && !used.contains(&path) && is_unused(&path, now)?) {
                 std::fs::remove_file(&path)?;
             }
         }
@@ -237,6 +247,22 @@ mod tests {
         assert_ne!(std::fs::metadata(&path).unwrap().modified().unwrap(), long_ago);
         // A component that was cached during the wait for the lock is not compiled again.
         cache.compile(&engine, digest, || panic!("it was compiled twice")).unwrap();
+    }
+
+    #[test]
+    fn a_component_does_not_wait_for_another_and_leaves_its_files_alone() {
+        let directory = tempfile::tempdir().unwrap();
+        let cache = Cache::open(&directory.path().join("cache")).unwrap();
+        let engine = crate::sandbox::engine::start().unwrap();
+        let half_written = cache.directory.join(".x.temporary");
+        let slow = || {
+            std::fs::write(&half_written, "half").unwrap();
+            compile(&cache, &engine, Sha256([2; 32]));
+            assert!(half_written.exists());
+            Component::from_binary(&engine, EMPTY)
+        };
+        cache.compile(&engine, Sha256([1; 32]), slow).unwrap();
+        assert_eq!(std::fs::read_dir(&cache.directory).unwrap().count(), 3, "two artefacts and the lock");
     }
 
     #[test]

@@ -67,6 +67,12 @@ fn in_words(
         fact("Server", &profile.server);
         fact("File name", &profile.final_name);
     }
+    for (name, keyed) in &profile.keyed_queries {
+        fact(
+            &format!("Rows of {name}"),
+            &format!("{} Its key is {}.", keyed.send.sentence(), keyed.row_key.join(", ")),
+        );
+    }
     fact("Format", profile.builder.trim_start_matches("builtin:"));
     for one in schedules {
         let next = one.next_runs.first().map(|at| format!("; next at {at}")).unwrap_or_default();

@@ -102,8 +102,9 @@ async fn a_file_whose_chunk_the_database_has_lost_does_not_count_as_kept() -> an
     assert_eq!((acme.publishes("a"), acme.count("kept_files")), (0, 0));
     acme.ok("psql $DB -c 'DROP FUNCTION lose CASCADE'");
     acme.becomes(&job, "Completed").await?;
-    let joined = "SELECT sha256(string_agg(content, '' ORDER BY number)) FROM upload_chunks WHERE upload_id = id";
-    assert_eq!(acme.count(&format!("uploads JOIN kept_files ON upload_id = id WHERE sha256 = ({joined})")), 1);
+    acme.ok("waybill job download a --output kept.csv");
+    assert!(Some(acme.read("kept.csv")?.into_bytes()) == acme.server.read("/a.csv"));
+    assert_eq!(acme.count("upload_chunks WHERE NOT is_compressed OR length(content) > 100000"), 0);
     Ok(())
 }
 

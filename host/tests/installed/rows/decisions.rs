@@ -5,11 +5,9 @@ use waybill_tests::sftp_partner::{DECIDED, KEEPS};
 use waybill_tests::sftp_server::{Action, Fault, Gate, When};
 use waybill_tests::{ApiHost, SftpPartner};
 
-use super::{DESTINATIONS, add, ids, payments, sql};
+use crate::http::console::browse;
 
-async fn next_file(acme: &SftpPartner, key: &str) -> anyhow::Result<Vec<u32>> {
-    acme.delivered(key).await.map(|_| ids(acme, key))
-}
+use super::{DESTINATIONS, add, ids, next_file, payments, sql};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn rows_are_found_skipped_and_released_and_a_dry_run_changes_nothing() -> anyhow::Result<()> {
@@ -51,8 +49,27 @@ async fn rows_are_found_skipped_and_released_and_a_dry_run_changes_nothing() -> 
     let body = json!({ "key_file": many, "reason": "r", "dry_run": true });
     acme.admin.post("/v1/destinations/acme/row-skips", &body).is(200, &["would record 10,000 rows"]);
     acme.admin.get("/jobs?q=987654321").is(200, &["was delivered in the file b.csv"]);
-    acme.admin.get("/partners/acme").is(200, &["Record of rows", "Skip rows", "Release rows"]);
+    acme.run("waybill destination show acme").says(0, &["Each row leaves once. Its key is id."]);
+    sql(&acme, "INSERT INTO source.payments VALUES (5), (6)");
+    browse(&acme, &acme.admin.url, &acme.admin.token, "rows");
+    assert_eq!(next_file(&acme, "e").await?, [2, 6]);
     assert!(!(acme.ok("pg_dump --exclude-schema source $DB").stdout + &acme.host.log()).contains("987654321"));
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_new_partner_gets_its_row_key_from_an_option() -> anyhow::Result<()> {
+    let acme = payments(&[KEEPS], "once", "").await?;
+    let add_feed = "mkdir -p in; waybill partner add feed --to in --from-env DB --all-rows --file-name {key}.csv --no-input \
+                    --sql 'SELECT id FROM source.payments WHERE at >= :delivered_until::timestamptz - make_interval(days => 1)'";
+    acme.run(add_feed).says(2, &["--row-key id"]);
+    acme.run(&format!("{add_feed} --row-key number")).says(4, &["\"number\", which it does not return"]);
+    acme.ok(&format!("{add_feed} --row-key id"));
+    let _host = acme.host().await?;
+    acme.ok("waybill job create --destination feed --key a --wait");
+    add(&acme, 3);
+    acme.ok("waybill job create --destination feed --key b --wait");
+    assert_eq!([acme.read("in/a.csv")?, acme.read("in/b.csv")?], ["id\r\n1\r\n2\r\n", "id\r\n3\r\n"]);
     Ok(())
 }
 

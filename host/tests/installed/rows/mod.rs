@@ -1,5 +1,6 @@
 //! Each row once: queries with a `row_key`. The files at the partner are the judge.
 
+mod crossed;
 mod decisions;
 mod promise;
 mod told;
@@ -34,6 +35,10 @@ pub(super) fn add(acme: &SftpPartner, id: u32) {
 pub(super) fn lines(acme: &SftpPartner, key: &str) -> Vec<String> {
     let file = String::from_utf8(acme.server.read(&format!("/{key}.csv")).unwrap()).unwrap();
     file.lines().skip(1).map(str::to_owned).collect()
+}
+
+async fn next_file(acme: &SftpPartner, key: &str) -> anyhow::Result<Vec<u32>> {
+    acme.delivered(key).await.map(|_| ids(acme, key))
 }
 
 pub(super) fn ids(acme: &SftpPartner, key: &str) -> Vec<u32> {

@@ -4,14 +4,10 @@ use waybill_tests::sftp_partner::{DECIDED, KEEPS, REUSED, login};
 use waybill_tests::sftp_server::{Action, Fault, Gate, When};
 use waybill_tests::{Reach, SftpPartner};
 
-use super::{DESTINATIONS, add, ids, lines, payments, sql};
+use super::{DESTINATIONS, add, ids, lines, next_file, payments, sql};
 
 const MANIFEST: &str = "partners/acme/partner.toml";
 const NONE: [u32; 0] = [];
-
-async fn next_file(acme: &SftpPartner, key: &str) -> anyhow::Result<Vec<u32>> {
-    acme.delivered(key).await.map(|_| ids(acme, key))
-}
 
 /// Creates a job whose publish is cut off, and never takes effect.
 async fn unknown(acme: &SftpPartner, key: &str) -> anyhow::Result<String> {
@@ -121,7 +117,7 @@ async fn an_older_version_is_not_sent_again_and_a_bad_key_fails_the_build() -> a
     acme.ok("waybill job resend b --name again.csv --reason lost --wait");
 
     // Both rows with this key would be withheld. The rows before the fault span several statements.
-    sql(&acme, "INSERT INTO source.payments SELECT generate_series(3, 20000) UNION ALL SELECT 1");
+    sql(&acme, "INSERT INTO source.payments SELECT generate_series(3, 40000) UNION ALL SELECT 1");
     let twice = acme.create("twice");
     acme.becomes(&twice, "Failed/BuildFailed").await?;
     acme.explain(&twice).says(0, &["rows 1 and 2 have the same key (id)"]);
@@ -131,9 +127,28 @@ async fn an_older_version_is_not_sent_again_and_a_bad_key_fails_the_build() -> a
     );
     let missing = acme.create("missing");
     acme.becomes(&missing, "Failed/BuildFailed").await?;
-    acme.explain(&missing).says(0, &["row 20001 has no key"]);
+    acme.explain(&missing).says(0, &["row 40001 has no key"]);
     sql(&acme, "DELETE FROM source.payments WHERE id IS NULL");
-    assert_eq!(next_file(&acme, "c").await?, (3..=20000).collect::<Vec<_>>());
+    assert_eq!(next_file(&acme, "c").await?, (3..=40000).collect::<Vec<_>>());
+    Ok(())
+}
+
+/// The record has shortcuts for a result that is nearly all new, and for one that is nearly all old.
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn single_rows_are_told_apart_among_thousands() -> anyhow::Result<()> {
+    for (send, due) in [("once", vec![0, 700]), ("changes", vec![0, 700, 2000])] {
+        let acme = payments(&[KEEPS], send, "").await?;
+        let _host = acme.host().await?;
+        acme.delivered("a").await?;
+        sql(&acme, "INSERT INTO source.payments SELECT generate_series(3, 3000)");
+        assert_eq!(next_file(&acme, "b").await?, (3..=3000).collect::<Vec<_>>());
+        sql(&acme, "INSERT INTO source.payments VALUES (0); UPDATE source.payments SET amount = 11 WHERE id = 2000");
+        acme.ok("waybill row release acme 700 --reason bounced");
+        assert_eq!(next_file(&acme, "c").await?, due);
+        sql(&acme, "DELETE FROM source.payments; INSERT INTO source.payments SELECT generate_series(3001, 6000)");
+        acme.run("waybill row skip acme --reason moved").says(0, &["Recorded 3,000 rows"]);
+        assert_eq!(next_file(&acme, "d").await?, NONE);
+    }
     Ok(())
 }
 

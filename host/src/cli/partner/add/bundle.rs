@@ -147,6 +147,9 @@ impl Draft {
         let query = self.query.as_ref().map(|query| {
             let mut entries = vec![query.database.clone(), ("sql", query.sql.as_str().into())];
             entries.extend(query.all_rows.then(|| ("all_rows", true.into())));
+            if let Some((row_key, send)) = query.keyed.clone() {
+                entries.extend([("row_key", row_key.into()), ("send", send.into())]);
+            }
             format!("[destination.queries.rows]\n{}\n\n", lines(entries))
         });
         let is_numbered = self.file_name_within(extent).contains("{serial");

@@ -11,9 +11,10 @@ use waybill_bundle::carries_password;
 use waybill_operations::{Message, OperationError};
 use waybill_plugin::Destination;
 use waybill_rules::job::remedy::Remedy;
+use waybill_rules::rows::DELIVERED_UNTIL;
 use waybill_service::app;
 use waybill_service::config::Config;
-use waybill_source::{Column, SourceError, check_query};
+use waybill_source::{Column, SourceError, check_query, key_columns};
 
 use super::access::absolute;
 use super::prompt::{Prompt, any_text, existing_file, yes_or_no};
@@ -51,11 +52,21 @@ pub(super) struct QueryOptions {
     /// All rows that the query reads belong to this tenant, so it needs no `:tenant`.
     #[arg(long)]
     all_rows: bool,
+    /// The columns that identify a row, such as `id`. Rows that have left are then withheld from later files.
+    ///
+    /// The query can use `:delivered_until`, the time up to which everything has been delivered.
+    #[arg(long, value_name = "COLUMN", value_delimiter = ',')]
+    row_key: Vec<String>,
+    /// Which rows leave: new ones, also those that have changed, or all.
+    #[arg(long, value_parser = ["once", "changes", "all"], default_value = "once", requires = "row_key")]
+    send: String,
 }
 
 pub(super) struct Query {
     pub sql: String,
     pub all_rows: bool,
+    /// The columns of its `row_key`, and its `send`.
+    pub keyed: Option<(Vec<String>, String)>,
     /// The key of `destinations.toml` that names the database, and its value.
     pub database: (&'static str, Value),
     /// What belongs in [`ADDRESS_FILE`].
@@ -92,7 +103,7 @@ impl QueryOptions {
                 }
             }
         };
-        Ok(Query { sql: "SELECT 1".to_owned(), all_rows: true, database, secret_address, is_embedded })
+        Ok(Query { sql: "SELECT 1".to_owned(), all_rows: true, keyed: None, database, secret_address, is_embedded })
     }
 
     /// Puts the query into `query`. Returns false if the person wants to correct the database instead.
@@ -122,7 +133,11 @@ impl QueryOptions {
             Err(SourceError::NoTenant) => true,
             Err(error) => bail!(UsageError(error.to_string())),
         };
-        query.sql = sql;
+        if self.row_key.is_empty() && waybill_source::parameters(&sql).any(|name| name == DELIVERED_UNTIL) {
+            bail!(UsageError(format!("the query uses :{DELIVERED_UNTIL}, so it needs a key, such as --row-key id")));
+        }
+        let row_key: Vec<_> = self.row_key.iter().map(|column| column.trim().to_owned()).collect();
+        (query.sql, query.keyed) = (sql, (!row_key.is_empty()).then(|| (row_key, self.send.clone())));
         Ok(true)
     }
 
@@ -151,7 +166,7 @@ impl QueryOptions {
 impl Query {
     /// What a job's scope has to give.
     pub fn parameters(&self) -> BTreeSet<&str> {
-        waybill_source::parameters(&self.sql).collect()
+        waybill_source::parameters(&self.sql).filter(|name| *name != DELIVERED_UNTIL).collect()
     }
 
     /// The query's columns, as its database describes them. `None` if that is the private database and it is not running yet.
@@ -161,7 +176,12 @@ impl Query {
         prompt: Prompt,
     ) -> Result<Option<Vec<Column>>, OperationError> {
         match destination.describe_queries(DESCRIBE_WITHIN).await.pop().map(|query| query.columns).transpose() {
-            Ok(columns) => Ok(columns),
+            Ok(columns) => {
+                let row_key = self.keyed.as_ref().map(|(row_key, _)| row_key);
+                let fault = row_key.zip(columns.as_ref()).and_then(|(key, columns)| key_columns(key, columns).err());
+                let refused = |fault| Message::new(format!("the query cannot be sent: {fault}"));
+                fault.map_or(Ok(columns), |fault| Err(OperationError::conflict("QueryRefused", refused(fault))))
+            }
             Err(SourceError::Unreachable { .. }) if self.is_embedded => Ok(None),
             Err(error) => {
                 let message = Message::new(format!("{error}{}", prompt.giving_up("\nNo bundle was written.")));

@@ -1,0 +1,82 @@
+//! The promise where the record of rows meets a restore, a dismissal, a new key, and hosts with different bundles.
+
+use waybill_tests::sftp_partner::{ANSWERS, DECIDED, KEEPS};
+use waybill_tests::sftp_server::{Action, Fault, Gate, When};
+
+use super::{DESTINATIONS, add, ids, next_file, payments};
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_job_that_is_rebuilt_after_a_restore_and_then_closed_loses_no_row() -> anyhow::Result<()> {
+    let acme = payments(&[KEEPS], "once", "").await?;
+    let host = acme.host().await?;
+    acme.delivered("a").await?;
+    host.stop();
+    let job = acme.create("b");
+    acme.ok("pg_dump --clean --exclude-schema source $DB >dump.sql");
+    add(&acme, 3);
+    let host = acme.host().await?;
+    acme.becomes(&job, "Completed").await?;
+    host.stop();
+    acme.ok("psql -q -v ON_ERROR_STOP=1 $DB -f dump.sql");
+    add(&acme, 4);
+    acme.ok("waybill database accept --all --lost an-hour; echo 3 >keys");
+    acme.ok("waybill row skip acme --keys keys --reason received; waybill row confirm acme --reason compared");
+
+    // The second build takes the row 4, and finds the file of the lost time under its name.
+    let _host = acme.host().await?;
+    acme.becomes(&job, "Failed/FinalNameOccupied").await?;
+    acme.ok(&format!("waybill job correct b --from failed --to completed {DECIDED}"));
+    assert_eq!((ids(&acme, "b"), next_file(&acme, "c").await?), (vec![3], vec![4]));
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_dismissal_returns_no_row_of_a_file_that_the_partner_says_they_have() -> anyhow::Result<()> {
+    let acme = payments(&[KEEPS, ANSWERS], "once", "").await?;
+    let _host = acme.host().await?;
+    acme.delivered("a").await?;
+    acme.ok(&format!("waybill job correct a --from completed --to failed {DECIDED}"));
+    acme.server.put("/a.csv.ack", "OK a")?;
+    acme.until("waybill job look a; waybill job explain a", "Clear this up with the partner").await?;
+    acme.ok("waybill job dismiss a --reason seen");
+    add(&acme, 3);
+    assert_eq!(next_file(&acme, "b").await?, [3]);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_file_from_before_the_key_is_not_replaced_with_other_rows() -> anyhow::Result<()> {
+    let acme = payments(&[KEEPS], "once", "").await?;
+    acme.no_looks();
+    acme.ok(&format!("cp {DESTINATIONS} keyed; sed -i '/^row_key/d; /^send/d' {DESTINATIONS}"));
+    let host = acme.host().await?;
+    acme.server.once(When::Before, Action::Link, Fault::CutThen(Gate::default()));
+    let unknown = acme.create("a");
+    acme.becomes(&unknown, "OutcomeUnknown").await?;
+    host.stop();
+
+    acme.ok(&format!("cp keyed {DESTINATIONS}"));
+    let _host = acme.host().await?;
+    acme.ok("waybill row skip acme --reason sent-before; waybill row confirm acme --reason skipped");
+    add(&acme, 3);
+    let replacement = acme.replace(&unknown, "--cannot-upload surely");
+    acme.becomes(&replacement, "Failed/BuildFailed").await?;
+    acme.explain(&replacement).says(0, &["built before the destination had this row_key"]);
+    assert_eq!((acme.server.read("/a.csv"), next_file(&acme, "b").await?), (None, vec![3]));
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn hosts_whose_queries_have_different_columns_repeat_no_row() -> anyhow::Result<()> {
+    let acme = payments(&[KEEPS], "changes", "").await?;
+    acme.ok("cp -r partners other; sed -i 's/SELECT id, amount/SELECT id, amount, 1 AS extra/' other/acme/destinations.toml");
+    let _host = acme.host().await?;
+    let other = acme.start("WAYBILL_PARTNERS=other exec waybill serve")?;
+    other.logs("differs from the one in force").await?;
+    assert_eq!(next_file(&acme, "a").await?, [1, 2]);
+    for id in 3..7 {
+        add(&acme, id);
+        assert_eq!(next_file(&acme, &format!("k{id}")).await?, [id]);
+    }
+    Ok(())
+}
