@@ -1,9 +1,9 @@
 //! People ask which file carried a row, and skip, release and confirm rows.
 
 use serde_json::json;
+use waybill_tests::ApiHost;
 use waybill_tests::sftp_partner::{DECIDED, KEEPS};
 use waybill_tests::sftp_server::{Action, Fault, Gate, When};
-use waybill_tests::{ApiHost, SftpPartner};
 
 use crate::http::console::browse;
 
