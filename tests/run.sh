@@ -10,6 +10,13 @@ tests/setup.sh services
 trap 'tests/setup.sh stop' EXIT
 trap 'exit 130' INT TERM
 
+# A host compiles plugins at low priority, which on a busy machine can take longer than a test waits. So the larger
+# built-in ones are compiled now, each through an example that uses it.
+cargo build --release --bins --tests
+for example in northwind sepa aldgate castell; do
+    XDG_CACHE_HOME=$PWD/target/cache target/release/waybill plugin inspect "plugins/bundles/$example" >/dev/null
+done
+
 profile=default
 if [ -n "${CI:-}" ]; then profile=ci; fi
 if cargo nextest --version >/dev/null 2>&1; then
