@@ -136,16 +136,6 @@ pub fn compiled() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).with_file_name("target").join("cache/waybill/compiled")
 }
 
-/// One test at a time loads what may have to be compiled, so that the others find it compiled.
-pub async fn compiling() -> anyhow::Result<std::fs::File> {
-    let directory = compiled();
-    if let Some(parent) = directory.parent() {
-        std::fs::create_dir_all(parent)?;
-    }
-    let lock = std::fs::File::create(directory.with_extension("lock"))?;
-    tokio::task::spawn_blocking(move || lock.lock().map(|()| lock)).await?.context("waiting to compile plugins")
-}
-
 impl InProcessHost {
     /// Builds a host that delivers to OpenSSH.
     pub async fn openssh(server: &Sshd, plan: Plan) -> anyhow::Result<Self> {
@@ -201,14 +191,12 @@ impl InProcessHost {
         )?;
         let registry = Registry::default();
         let registrar = registrar(&database, &directory.path().join("partners"), &compiled(), &registry).await?;
-        let turn = compiling().await?;
         registrar.run_once().await?;
         for registered in registrar.run_once().await? {
             if let BundleChange::Refused { why, .. } = registered {
                 anyhow::bail!("{why}");
             }
         }
-        drop(turn);
         let bundle = registry.bundles().into_iter().next().context("no bundle was loaded")?;
         let api = database.store(Role::Api).await?;
         Ok(Self { database, admin, api, bundle, registry, plan, directory, _secrets: None })

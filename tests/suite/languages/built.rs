@@ -26,9 +26,7 @@ async fn bundles(partners: &Partners) -> anyhow::Result<Vec<(&'static str, Arc<B
     for language in LANGUAGES {
         partners.bundle(&language.name.to_lowercase(), language.builder, language.destination, "")?;
     }
-    let turn = waybill_tests::in_process_host::compiling().await?;
     let loaded = partners.load().await?;
-    drop(turn);
     LANGUAGES
         .iter()
         .map(|language| {

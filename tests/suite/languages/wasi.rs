@@ -7,9 +7,7 @@ use crate::plugin::fixture::{Partners, Table, destination};
 /// The file that such a build wrote, or how it failed.
 async fn build(partners: &Partners, how: &str) -> anyhow::Result<Result<String, CallError>> {
     partners.bundle("reaching", "misbehaving-python", "sftp-destination", "")?;
-    let turn = waybill_tests::in_process_host::compiling().await?;
     let bundle = partners.load_only().await?;
-    drop(turn);
     Ok(match partners.build(&bundle, &destination(&bundle, &[("how", how)], Table(0))).await {
         Ok(built) => Ok(String::from_utf8(built.file.read_at(0, 4096).await?.to_vec())?),
         Err(error) => Err(error),

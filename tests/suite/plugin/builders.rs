@@ -25,9 +25,7 @@ async fn bundle(partners: &Partners, builder: &str, limits: &str) -> anyhow::Res
             if builder.starts_with("fixed") { "20" } else { "name" }
         ),
     )?;
-    let turn = waybill_tests::in_process_host::compiling().await?;
     let loaded = partners.load().await?;
-    drop(turn);
     let found = loaded.into_iter().find(|bundle| bundle.partner == builder);
     found.ok_or_else(|| anyhow::anyhow!("no bundle for {builder}"))
 }

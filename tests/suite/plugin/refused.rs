@@ -7,7 +7,7 @@ use waybill_bundle::Limits;
 use waybill_plugin::{PluginSettings, Plugins, Registry};
 use waybill_rules::job::status::Role;
 use waybill_tests::Database;
-use waybill_tests::in_process_host::{compiled, compiling};
+use waybill_tests::in_process_host::compiled;
 use waybill_upkeep::{BundleChange, Registrar};
 
 use super::fixture::{HOST_KEY, Partners, destination_of, guest, manifest};
@@ -22,11 +22,8 @@ async fn registrar(database: &Database, partners: &Path) -> anyhow::Result<(Regi
 
 /// Two looks: one is not enough.
 async fn twice(registrar: &Registrar) -> anyhow::Result<Vec<BundleChange>> {
-    let turn = compiling().await?;
     assert_eq!(registrar.run_once().await?, []);
-    let changes = registrar.run_once().await?;
-    drop(turn);
-    Ok(changes)
+    Ok(registrar.run_once().await?)
 }
 
 /// A component that imports one interface and has nothing else, in the component model's binary form.

@@ -27,14 +27,15 @@ use crate::sandbox::linked::Linked;
 use crate::sandbox::worlds::{State, link, wasi};
 use crate::sandbox::{engine, frozen_javascript, versions};
 
-/// The niceness of the threads that compile.
+/// The niceness of a host's threads that compile.
 const NICENESS: i32 = 10;
 
 #[derive(Debug, Clone)]
 pub struct PluginSettings {
     /// Where compiled components are kept: private to this process's user, safe to delete.
     pub cache_dir: PathBuf,
-    /// The highest limits that a manifest may ask for. `None` allows any, as the commands for authors do.
+    /// The highest limits that a manifest may ask for. `None` allows any, as the commands for authors do. With no
+    /// deliveries to give way to, those also compile at the usual priority.
     pub most: Option<Limits>,
 }
 
@@ -73,7 +74,7 @@ impl Plugins {
     pub fn open(settings: &PluginSettings) -> Result<Self, PluginError> {
         let engine = engine::start()?;
         let cache = Cache::open(&settings.cache_dir)?;
-        let compilers = compilers().map_err(PluginError::Compilers)?;
+        let compilers = compilers(settings.most.is_some()).map_err(PluginError::Compilers)?;
         Ok(Self {
             shared: Arc::new(SharedParts {
                 engine,
@@ -128,11 +129,11 @@ impl Plugins {
     }
 }
 
-/// Starts one low-priority thread for each core (Linux keeps a niceness for each thread). Such a thread gets about a
-/// tenth of a core that a delivery keeps busy.
-fn compilers() -> Result<rayon::ThreadPool, rayon::ThreadPoolBuildError> {
-    let give_way = |_| {
-        if let Err(error) = rustix::process::nice(NICENESS) {
+/// Starts one thread for each core. In a host they have a low priority (Linux keeps a niceness for each thread), and get
+/// about a tenth of a core that a delivery keeps busy.
+fn compilers(is_in_host: bool) -> Result<rayon::ThreadPool, rayon::ThreadPoolBuildError> {
+    let give_way = move |_| {
+        if is_in_host && let Err(error) = rustix::process::nice(NICENESS) {
             tracing::warn!(%error, "deliveries may be slow while plugins are compiled: the priority of compiling cannot be lowered");
         }
     };
@@ -302,8 +303,10 @@ mod tests {
     #[test]
     fn plg_01_compiling_gives_way_to_deliveries() {
         let own = getpriority_process(None).unwrap();
-        let compiling = compilers().unwrap().broadcast(|_| getpriority_process(None).unwrap());
+        let compiling = compilers(true).unwrap().broadcast(|_| getpriority_process(None).unwrap());
         assert!(compiling.iter().all(|niceness| *niceness == (own + NICENESS).min(19)), "{compiling:?} beside {own}");
         assert_eq!(getpriority_process(None).unwrap(), own);
+        let for_authors = compilers(false).unwrap().broadcast(|_| getpriority_process(None).unwrap());
+        assert!(for_authors.iter().all(|niceness| *niceness == own), "{for_authors:?} beside {own}");
     }
 }
