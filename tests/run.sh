@@ -17,6 +17,9 @@ for example in northwind sepa aldgate castell; do
     XDG_CACHE_HOME=$PWD/target/cache target/release/waybill plugin inspect "plugins/bundles/$example" >/dev/null
 done
 
+# For the same reason the tests run close to the lowest priority, so that a host's compiler is not far below them.
+if [ "$(nice)" -lt 15 ]; then renice --priority 15 --pid $$ >/dev/null; fi
+
 profile=default
 if [ -n "${CI:-}" ]; then profile=ci; fi
 if cargo nextest --version >/dev/null 2>&1; then
