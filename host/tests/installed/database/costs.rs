@@ -76,7 +76,6 @@ async fn a_job_costs_a_known_number_of_logins_connections_requests_statements_an
          WHERE relname = 'export_jobs' AND indexrelname <> 'ix_export_jobs_destination'",
     );
     println!("{fetched} rows of export_jobs were fetched");
-    // Each job needs over ten, and a slow machine more. Reading the backlog for each job would add half of the square.
-    assert!(fetched < 10 * JOBS + JOBS * JOBS / 2, "{fetched} rows of export_jobs were fetched");
+    assert!(fetched < 30 * JOBS, "{fetched} rows of export_jobs were fetched");
     Ok(())
 }
