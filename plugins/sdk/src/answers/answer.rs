@@ -75,16 +75,10 @@ impl Answer {
         }
     }
 
-    /// At the file's start, skips the byte order mark of UTF-8. It fails on that of UTF-16, whose words the host cannot read.
+    /// At the file's start, skips the byte order mark of UTF-8. The host has already made UTF-8 of a file with that of UTF-16.
     pub fn skip_byte_order_mark(&mut self) -> Result<(), Failure> {
-        if self.position == 0 {
-            match self.fill_buf()? {
-                [0xEF, 0xBB, 0xBF, ..] => self.consume(3),
-                [0xFF, 0xFE, ..] | [0xFE, 0xFF, ..] => {
-                    return Err("the file is in UTF-16, which cannot be read: ask the partner for UTF-8".into());
-                }
-                _ => {}
-            }
+        if self.position == 0 && self.fill_buf()?.starts_with(b"\xEF\xBB\xBF") {
+            self.consume(3);
         }
         Ok(())
     }

@@ -35,8 +35,9 @@ pub fn read_answer<R: AnswerReader>(
 
 fn line(file: &[u8], finding: &Finding, meanings: &[Meaning]) -> Result<String, Failure> {
     let word = |span: &Span| cut(file, *span, finding.escaping);
-    let words =
-        |spans: &[Span], between| spans.iter().map(word).collect::<Result<Vec<_>, _>>().map(|all| all.join(between));
+    let words = |spans: &[Span], between: &str| {
+        spans.iter().map(word).collect::<Result<Vec<_>, _>>().map(|all| all.join(between))
+    };
     let delivery = finding.delivery.as_ref().map(word).transpose()?.map(|word| word + " ").unwrap_or_default();
     let subject = match &finding.subject {
         Subject::File => "file".to_owned(),
