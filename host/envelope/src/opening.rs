@@ -9,7 +9,7 @@ use pgp::composed::{
     CleartextSignedMessage, DecryptionOptions, Message, SignedPublicKey, SignedSecretKey, TheRing, VerificationResult,
 };
 use pgp::crypto::hash::HashAlgorithm;
-use pgp::packet::Signature;
+use pgp::packet::{PublicKey, PublicSubkey, Signature, SignatureType};
 use pgp::types::{KeyDetails as _, Password, Seipdv1ReadMode, VerifyingKey};
 use time::OffsetDateTime;
 
@@ -81,25 +81,53 @@ impl DecryptionKeys {
 /// The parts of the partner's public keys that may sign now.
 pub struct SenderKeys {
     /// Each with the fingerprint of its primary key.
-    parts: Vec<(String, Box<dyn VerifyingKey + Send>)>,
+    parts: Vec<(String, SigningPart)>,
+}
+
+enum SigningPart {
+    Primary(PublicKey),
+    Subkey(PublicSubkey),
+}
+
+impl SigningPart {
+    /// Its valid signature in a message that was read to the end.
+    fn signature_in(&self, message: &Message<'_>) -> Option<Signature> {
+        let key: &dyn VerifyingKey = match self {
+            Self::Primary(key) => key,
+            Self::Subkey(key) => key,
+        };
+        match message.verify_nested(&[key]).ok()?.pop()? {
+            VerificationResult::Valid(signature) => Some(signature),
+            VerificationResult::Invalid => None,
+        }
+    }
+
+    fn signature_in_clear(&self, message: &CleartextSignedMessage) -> Option<Signature> {
+        let signature = match self {
+            Self::Primary(key) => message.verify(key),
+            Self::Subkey(key) => message.verify(key),
+        };
+        // A signature over a key must not pass for one over a document.
+        signature.ok().filter(|one| matches!(one.typ(), Some(SignatureType::Text | SignatureType::Binary))).cloned()
+    }
 }
 
 impl SenderKeys {
     /// Keys that have expired or were revoked are left out. It is an error if none remains.
     pub fn read(armored: &str, now: OffsetDateTime) -> Result<Self, KeyError> {
-        let (mut parts, mut refusal) = (Vec::<(String, Box<dyn VerifyingKey + Send>)>::new(), None);
+        let (mut parts, mut refusal) = (Vec::new(), None);
         for whole in read_public_keys(armored)? {
             let fingerprint = format!("{:X}", whole.fingerprint());
             refusal = usable_part(&whole, Purpose::Signing, now).err().or(refusal);
             let with = |public_subkeys| SignedPublicKey { public_subkeys, ..whole.clone() };
             if usable_part(&with(Vec::new()), Purpose::Signing, now).is_ok() {
-                parts.push((fingerprint.clone(), Box::new(whole.primary_key.clone())));
+                parts.push((fingerprint.clone(), SigningPart::Primary(whole.primary_key.clone())));
             }
             for subkey in &whole.public_subkeys {
                 if usable_part(&with(vec![subkey.clone()]), Purpose::Signing, now)
                     .is_ok_and(|part| part.subkey.is_some())
                 {
-                    parts.push((fingerprint.clone(), Box::new(subkey.key.clone())));
+                    parts.push((fingerprint.clone(), SigningPart::Subkey(subkey.key.clone())));
                 }
             }
         }
@@ -107,9 +135,9 @@ impl SenderKeys {
     }
 
     /// The fingerprint of the first key for which `verify` finds a valid signature.
-    fn signer(&self, verify: impl Fn(&dyn VerifyingKey) -> Option<Signature>) -> Result<String, OpenError> {
+    fn signer(&self, verify: impl Fn(&SigningPart) -> Option<Signature>) -> Result<String, OpenError> {
         let is_strong = |signature: Signature| signature.hash_alg() != Some(HashAlgorithm::Md5);
-        let found = self.parts.iter().find(|(_, key)| verify(&**key).is_some_and(is_strong));
+        let found = self.parts.iter().find(|(_, key)| verify(key).is_some_and(is_strong));
         found.map(|(fingerprint, _)| fingerprint.clone()).ok_or_else(|| {
             OpenError::new(
                 "its signature is not valid for any key of `signed_by` under [answers]; if the partner has a new key, verify it and add it to that file",
@@ -162,10 +190,7 @@ impl Opener {
         if !message.is_signed() {
             return Err(OpenError::new(UNSIGNED));
         }
-        let signer = senders.signer(|key| match message.verify_nested(&[key]).ok()?.pop()? {
-            VerificationResult::Valid(signature) => Some(signature),
-            VerificationResult::Invalid => None,
-        })?;
+        let signer = senders.signer(|key| key.signature_in(&message))?;
         Ok(Opened { was_encrypted, signed_by: Some(signer) })
     }
 
@@ -178,7 +203,7 @@ impl Opener {
             ));
         }
         let (message, _) = read.map_err(damaged)?;
-        let signer = |senders: &SenderKeys| senders.signer(|key| message.verify(&key).ok().cloned());
+        let signer = |senders: &SenderKeys| senders.signer(|key| key.signature_in_clear(&message));
         let signed_by = self.senders.as_ref().map(signer).transpose()?;
         // The signature covers the text without its last line break.
         write!(output, "{}\r\n", message.signed_text()).map_err(damaged)?;

@@ -129,7 +129,7 @@ pub(super) fn reader_files(partner: &str, language: Language) -> anyhow::Result<
         Language::Rust => {
             add("answers/Cargo.toml", include_str!("template/rust/answers.toml"));
             add_workspace(&mut add, &["answers"])?;
-            ("answers/src/lib.rs", include_str!("template/answers/lib.rs.txt"), &[])
+            ("answers/src/lib.rs", include_str!("template/answers/lib.rs.txt"), &[][..])
         }
         Language::Javascript => ("answers/answers.js", include_str!("template/answers/answers.js"), JAVASCRIPT),
         Language::Python => ("answers/answers.py", include_str!("template/answers/answers.py"), PYTHON),

@@ -150,9 +150,11 @@ impl Test {
     pub async fn run(self, output: Output) -> anyhow::Result<Ended> {
         if self.watch && self.directory.is_dir() {
             let mut arguments: Vec<OsString> = vec!["--fault".into(), self.fault.as_deref().unwrap_or("plain").into()];
-            arguments.extend(self.only.into_iter().flat_map(|only| ["--only".into(), only.into()]));
-            arguments.extend(self.compiled.directory().into_iter().flat_map(|cache| ["--cache".into(), cache.into()]));
-            arguments.extend(self.whole.then(|| "--whole".into()));
+            arguments.extend(self.only.into_iter().flat_map(|only| [OsString::from("--only"), only.into()]));
+            arguments.extend(
+                self.compiled.directory().into_iter().flat_map(|cache| [OsString::from("--cache"), cache.into()]),
+            );
+            arguments.extend(self.whole.then(|| OsString::from("--whole")));
             return watch::run(&std::path::absolute(&self.directory)?, &arguments, output).await;
         }
         let bar = Arc::new(bar(output));
