@@ -326,7 +326,7 @@ DECLARE
     answer answers;
     kinds text[];
     carried jsonb;
-    parts jsonb := '{}';
+    parts jsonb := '{}'::jsonb;
     named record;
 BEGIN
     SELECT * INTO answer FROM answers WHERE id = of_answer AND reading = token AND read_at IS NULL FOR NO KEY UPDATE;

@@ -16,6 +16,15 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION refused_rows_on_record IS 'The refused rows of a job. A row has no record if the job''s file has no such key, and is not current once it was released or has left again.';
 
+CREATE FUNCTION count_refused_rows(of_job uuid, OUT releasable bigint, OUT released bigint, OUT disputed bigint)
+LANGUAGE plpgsql STABLE STRICT SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+BEGIN
+    SELECT count(*) FILTER (WHERE is_current AND NOT is_disputed), count(*) FILTER (WHERE NOT is_current),
+           count(*) FILTER (WHERE coalesce(is_current, true) AND is_disputed)
+    INTO releasable, released, disputed FROM refused_rows_on_record(of_job);
+END $$;
+COMMENT ON FUNCTION count_refused_rows IS 'How the refused rows of a job stand, for the logins that may not read the rows themselves.';
+
 CREATE FUNCTION has_open_refusals(of_job uuid) RETURNS boolean LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
     RETURN EXISTS (
@@ -301,7 +310,7 @@ FROM destinations JOIN answer_folders AS folder ON folder.destination_id = desti
 WHERE rules ? 'answers';
 COMMENT ON VIEW answer_troubles IS 'Answers that need a person, folders whose answers cannot be fetched, and for a week the delivered files on which the partner has not decided within the period.';
 
-REVOKE ALL ON FUNCTION refused_rows_on_record, has_open_refusals, release_refused_rows, verdict_of_row, tie_answer, dismiss_answer, request_answers, answer_is_needed FROM PUBLIC;
+REVOKE ALL ON FUNCTION refused_rows_on_record, count_refused_rows, has_open_refusals, release_refused_rows, verdict_of_row, tie_answer, dismiss_answer, request_answers, answer_is_needed FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION refused_rows_on_record, release_refused_rows, verdict_of_row, tie_answer, dismiss_answer, request_answers TO waybill_api;
-GRANT EXECUTE ON FUNCTION has_open_refusals TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery, waybill_worker;
+GRANT EXECUTE ON FUNCTION count_refused_rows, has_open_refusals TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery, waybill_worker;
 GRANT SELECT ON answer_troubles TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery, waybill_worker;
