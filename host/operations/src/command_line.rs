@@ -45,6 +45,7 @@ fn known_part(action: &Action) -> String {
         Action::ReleaseTurn(job) => on("release", job),
         Action::Adopt(job) => on("adopt", job),
         Action::Resend(job) => on("resend", job),
+        Action::ReleaseRefusedRows { job, .. } => format!("row release --job {} --refused", job.id),
         Action::Cancel(job) => on("cancel", job),
         Action::StartNow { job, version } => format!("{} --version {version} --no-not-before", on("edit", job)),
         Action::Edit { job, version } => format!("{} --version {version}", on("edit", job)),

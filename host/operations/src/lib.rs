@@ -8,6 +8,7 @@
 //! can show a command where a page shows a button. [`command_line`] is the terminal's notation, [`http`] the API's.
 
 mod action;
+pub mod answers;
 pub mod audit;
 pub mod bundles;
 pub mod command_line;

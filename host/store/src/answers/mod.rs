@@ -6,6 +6,7 @@ pub mod read;
 pub mod reading;
 mod references;
 mod standing;
+pub mod summaries;
 
 pub use references::record_reference;
 pub use standing::{JobStanding, standing_of_job};

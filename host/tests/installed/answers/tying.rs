@@ -20,12 +20,16 @@ async fn answers_add_up_over_time_and_only_refused_rows_leave_again() -> anyhow:
     answer(&acme, "1.csv", "file,row,result,reason\npay.csv,1,ok,\npay.csv,2,ok,\npay.csv,3,pending,\n").await?;
     acme.ok("waybill job explain pay").omits(&["accepted it"]);
     answer(&acme, "2.csv", "file,row,result,reason\n0017,3,rejected,closed account\n0017,4,ok,\n").await?;
-    acme.run("waybill job explain pay").says(0, &["3 of 4 accepted"]).omits(&["job replace", "job resend", "job correct"]);
+    acme.run("waybill job explain pay").says(0, &["3 of 4 accepted"]).omits(&[
+        "job replace",
+        "job resend",
+        "job correct",
+    ]);
     acme.run("waybill job answers pay").says(0, &["closed account"]);
     acme.run("waybill status").says(4, &["pay"]);
-    acme.run(&format!("waybill job correct pay --to failed {DECIDED}")).says(4, &["row release"]);
+    acme.run(&format!("waybill job correct pay --from completed --to failed {DECIDED}")).says(4, &["row release"]);
 
-    acme.ok("waybill row release --destination acme --job pay --refused --reason mended").says(0, &["1 row"]);
+    acme.ok("waybill row release --job pay --refused --reason mended").says(0, &["1 row"]);
     acme.delivered("again").await?;
     assert_eq!(ids(&acme, "again"), [3]);
     acme.until("waybill status; echo ended with $?", "ended with 0").await?;
@@ -33,7 +37,7 @@ async fn answers_add_up_over_time_and_only_refused_rows_leave_again() -> anyhow:
     // A later refusal counts, and the old one does not release its row a second time.
     answer(&acme, "3.csv", "file,row,result,reason\npay,2,rejected,returned\n").await?;
     acme.run("waybill job explain pay").says(0, &["2 of 4 accepted"]);
-    acme.ok("waybill row release --destination acme --job pay --refused --reason mended");
+    acme.ok("waybill row release --job pay --refused --reason mended");
     acme.delivered("third").await?;
     assert_eq!(ids(&acme, "third"), [2]);
     Ok(())
@@ -65,7 +69,7 @@ async fn an_answer_that_fits_no_job_or_several_waits_for_a_person() -> anyhow::R
 
     // The replacement is not refused by a copy of the old answer.
     acme.server.collect("/b.csv");
-    acme.ok(&format!("waybill job correct b --to failed {DECIDED}"));
+    acme.ok(&format!("waybill job correct b --from completed --to failed {DECIDED}"));
     let replacement = acme.replace("b", "");
     acme.becomes(&replacement, "Completed").await?;
     answer(&acme, "new.csv", "file,result\nb.csv,ok\n").await?;
