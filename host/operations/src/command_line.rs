@@ -111,7 +111,7 @@ pub fn document(value: &impl serde::Serialize) -> serde_json::Result<Value> {
 fn respell_times(key: &str, value: &mut Value) {
     match value {
         Value::String(text)
-            if ["at", "until", "kept_until", "not_before", "not_after", "deadline"].contains(&key)
+            if ["at", "until", "kept_until", "awaited_until", "not_before", "not_after", "deadline"].contains(&key)
                 || key.ends_with("_at") =>
         {
             if let Ok(time) = waybill_store::Timestamp::try_from(text.clone()) {

@@ -29,6 +29,7 @@ pub mod partners;
 pub mod rows;
 pub mod schedules;
 pub mod server_check;
+pub mod standing;
 pub mod tenants;
 pub mod times;
 mod unserved;

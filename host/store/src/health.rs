@@ -111,8 +111,8 @@ async fn answer_troubles(pool: &Pool, tenants: Option<&[Uuid]>) -> Result<Vec<Co
     let query = sqlx::query_as!(
         Concern,
         r#"-- store::answer_troubles
-           SELECT kind AS "kind!", tenant_id AS tenant, id AS destination, name AS destination_name, job_id AS job, subject AS "subject!",
-                  (SELECT problem FROM answers WHERE answers.id = answer_id) AS why, answer_id AS answer
+           SELECT kind AS "kind!", tenant_id AS "tenant!", id AS "destination!", name AS "destination_name!", job_id AS job,
+                  subject AS "subject!", (SELECT problem FROM answers WHERE answers.id = answer_id) AS why, answer_id AS answer
            FROM (SELECT *, row_number() OVER (PARTITION BY kind ORDER BY job_id DESC, answer_id DESC) AS place
                  FROM answer_troubles JOIN destinations ON id = destination_id WHERE coalesce(tenant_id = ANY ($1), true)) AS ranked
            WHERE place <= 50"#,

@@ -58,11 +58,13 @@ impl Operation for FindRow {
         };
         let mut rows = rows::find(&context.pool, context.tenant, destination, self.query.as_deref(), &self.key).await?;
         let shows_reasons = !self.without_reasons && context.has_role(AccessRole::Downloader);
-        for event in rows.iter_mut().flat_map(|row| &mut row.history).filter(|event| event.partner_reason.is_some()) {
-            match event.job.filter(|_| shows_reasons) {
-                Some(job) => record_reading(context, job).await?,
-                None => event.partner_reason = None,
-            }
+        let mut seen = HashSet::new();
+        for event in rows.iter_mut().flat_map(|row| &mut row.history) {
+            event.partner_reason.take_if(|_| !shows_reasons);
+            seen.extend(event.job.filter(|_| event.partner_reason.is_some()));
+        }
+        for job in seen {
+            record_reading(context, job).await?;
         }
         let sentences: Vec<_> = rows.iter().map(|row| row.sentence.as_str()).collect();
         Ok(Done::new("Found", sentences.join(" "), FoundRows { rows }))

@@ -5,11 +5,11 @@ use waybill_store::Pool;
 use waybill_store::answers::decisions::{self, Tie, TieOutcome};
 
 use super::read::find;
-use super::standing::{Standings, sentences};
 use crate::action::{Action, JobRef};
 use crate::error::OperationError;
 use crate::jobs;
 use crate::message::Message;
+use crate::standing::{Standings, sentences};
 
 #[derive(Debug)]
 pub struct TieRequest<'a> {

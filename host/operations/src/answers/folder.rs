@@ -40,15 +40,7 @@ impl AnswerFolder {
         let Some(rules) = AnswerRules::from_stored(stored_rules)? else { return Ok(None) };
         let LastRound { listed_at, problem } = read::last_round(pool, destination).await?.unwrap_or_default();
         let AnswerRules { name, reader, period_seconds, every_seconds, keep_seconds, .. } = rules;
-        Ok(Some(Self {
-            name: name.to_string(),
-            reader,
-            period_seconds,
-            every_seconds,
-            keep_seconds,
-            listed_at,
-            problem,
-        }))
+        Ok(Some(Self { name: name.into(), reader, period_seconds, every_seconds, keep_seconds, listed_at, problem }))
     }
 
     /// A label and a few words for each fact.

@@ -6,11 +6,8 @@
 mod decide;
 mod folder;
 mod read;
-mod standing;
 
 pub use decide::{TieRequest, dismiss, fetch_now, tie};
 pub use folder::AnswerFolder;
 pub use read::{AnswerDetails, AnswersOfJob, download, of_job, refused_rows, show};
 pub use read::{part_in_words, result_of_part, state_in_words, verdict_in_words};
-pub(crate) use standing::{Standings, remarks};
-pub use standing::{result_in_words, sentences};

@@ -8,11 +8,11 @@ use waybill_store::answers::read::{self, Answer, AnswerPart, AnswerState, RowVer
 use waybill_store::answers::summaries::Standing;
 use waybill_uploads::Uploads;
 
-use super::standing::{Standings, result_in_words, sentences};
 use crate::action::JobRef;
 use crate::error::OperationError;
 use crate::jobs::kept::{self, Download};
 use crate::message::Message;
+use crate::standing::{Standings, result_in_words, sentences};
 use crate::words::{bounded, counted, grouped, sentence, stopped};
 use crate::{ids, jobs};
 

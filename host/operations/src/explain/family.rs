@@ -15,7 +15,7 @@ use waybill_store::{
 };
 
 use super::partner_side::{PartnerAnswer, SeenFile, SeenKind};
-use crate::answers::Standings;
+use crate::standing::Standings;
 
 /// An original and its replacements, newest first, with what happened to each.
 #[derive(Debug, Default)]

@@ -81,7 +81,7 @@ use self::trigger::Unconfirmed;
 use crate::action::Action;
 use crate::destinations::disabled_by;
 use crate::words::state;
-use crate::{answers, tenants};
+use crate::{standing, tenants};
 
 /// A job's story.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
@@ -276,7 +276,7 @@ impl Record {
             status = format!("{} Of the last file: {status}", set.progress());
         }
         let standing = self.partner.standing.as_ref().filter(|standing| standing.result.is_some());
-        (standing.map(answers::sentences).into_iter())
+        (standing.map(standing::sentences).into_iter())
             .chain(conditions::remarks(&self.job, &self.conditions))
             .chain(kept_file::comparison(&self.job, &self.family))
             .chain(adoption::remark(&self.job, &self.family))

@@ -21,7 +21,7 @@ use super::kept_file;
 use super::partner_side::{AnswerKind, Awaited, PartnerAnswer};
 use super::sending::Sending;
 use super::status_text::because;
-use crate::answers;
+use crate::standing;
 use crate::words::{bounded, counted, day_and_time, grouped, shortened, with_times_in};
 
 /// Most characters of a file's name or a delivery key.
@@ -207,7 +207,7 @@ fn warnings(record: &Record, job: &Job, events: &[AttemptEvent]) -> Vec<String> 
     ]
     .into_iter()
     .flatten()
-    .chain(record.family.standing(job).iter().flat_map(answers::remarks))
+    .chain(record.family.standing(job).iter().flat_map(standing::remarks))
     .map(|warning| with_times_in(&warning, &record.zone))
     .collect()
 }

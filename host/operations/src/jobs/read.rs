@@ -12,10 +12,10 @@ use super::kept::summary::KeptFileSummary;
 use super::search;
 use super::waiting::{Waits, wait_of};
 use crate::action::{Action, JobRef};
-use crate::answers::Standings;
 use crate::error::OperationError;
 use crate::explain::alert::Alert;
 use crate::message::Message;
+use crate::standing::Standings;
 use crate::{destinations, explain, times, words};
 
 /// A job's current state and terms.

@@ -13,10 +13,10 @@ use waybill_store::{self as store, Pool};
 
 use super::read::find;
 use crate::action::{Action, JobRef};
-use crate::answers::Standings;
 use crate::error::OperationError;
 use crate::explain::Family;
 use crate::message::Message;
+use crate::standing::Standings;
 
 #[derive(Debug, Clone)]
 pub struct ResendRequest {

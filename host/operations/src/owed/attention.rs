@@ -12,8 +12,8 @@ use waybill_store::owed::findings::{self, RecordedFinding};
 use waybill_store::owed::problems::{self, FileState, Problem};
 
 use super::day::{best_cause, causes_of, needs_cause};
-use crate::answers::{self, Standings};
 use crate::error::OperationError;
+use crate::standing::{self, Standings};
 
 /// The most problems of one state that are listed.
 const MOST_OF_A_STATE: u16 = 50;
@@ -91,7 +91,7 @@ pub(crate) async fn fill_in_causes(pool: &Pool, listed: &mut [Problem]) -> Resul
     let answered = listed.iter().filter(|one| one.state == FileState::RowsRefused).filter_map(|one| one.job);
     let answered: Vec<_> = answered.collect();
     let standings = Standings::read(pool, &answered).await?;
-    causes.extend(answered.iter().filter_map(|job| Some((*job, answers::sentences(&standings.of(*job)?)))));
+    causes.extend(answered.iter().filter_map(|job| Some((*job, standing::sentences(&standings.of(*job)?)))));
     for one in listed {
         one.why = best_cause(one.state, one.why.take(), one.job.and_then(|job| causes.get(&job)));
     }

@@ -12,9 +12,9 @@ use waybill_store::owed::days::{self, DueFile, Plan};
 use waybill_store::{Pool, Timestamp};
 
 use super::states::{FileState, Tally, Verdict, WENT_WRONG, general_cause};
-use crate::answers::{self, Standings};
 use crate::error::OperationError;
 use crate::explain::PLUGIN_ERROR;
+use crate::standing::{self, Standings};
 use crate::times::TypedRange;
 use crate::{jobs, words};
 
@@ -88,7 +88,7 @@ pub async fn read(pool: &Pool, tenant: Uuid, query: DayQuery) -> Result<Day, Ope
     for file in &mut files {
         file.standing = file.job.and_then(|job| standings.of(job));
         if file.state == FileState::RowsRefused {
-            file.why = file.standing.as_ref().map(answers::sentences).or(file.why.take());
+            file.why = file.standing.as_ref().map(standing::sentences).or(file.why.take());
         }
     }
     Ok(Day {

@@ -90,8 +90,9 @@ pub async fn find(
         let name = destinations.iter().find(|one| one.id == record.destination).map_or("", |one| &one.name);
         let own: Vec<_> = entries.iter().filter(|entry| entry.key == digest).collect();
         let mut verdicts = HashMap::new();
-        for carrier in own.iter().flat_map(|entry| &entry.carriers) {
-            verdicts.insert(carrier.job, answers::verdict_of_row(pool, carrier.job, digest).await?);
+        let jobs: Vec<_> = own.iter().flat_map(|entry| &entry.carriers).map(|carrier| carrier.job).collect();
+        for job in jobs {
+            verdicts.insert(job, answers::verdict_of_row(pool, job, digest).await?);
         }
         found.extend(told(record, name, key, &own, &verdicts));
     }

@@ -6,9 +6,9 @@ use waybill_store::Pool;
 use waybill_store::answers::decisions::{self, RefusedRows, ReleaseOutcome};
 
 use crate::action::{Action, JobRef};
-use crate::answers::Standings;
 use crate::error::OperationError;
 use crate::message::Message;
+use crate::standing::Standings;
 use crate::words::counted;
 
 /// Returns how many rows of the job's file or set are released, which is at least one, and what was left out.

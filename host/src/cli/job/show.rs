@@ -1,9 +1,9 @@
 //! `waybill job show`, `explain`, `receipt` and `history`: what is recorded about one job.
 
 use waybill_api::requests::job_reads;
-use waybill_operations::answers;
 use waybill_operations::explain::{arrived_twice, row_counts};
 use waybill_operations::jobs::JobSummary;
+use waybill_operations::standing;
 
 use crate::cli::arguments::OneJob;
 use crate::cli::backend::Backend;
@@ -47,7 +47,7 @@ pub(super) async fn show(backend: &Backend, target: OneJob, output: Output) -> a
             lines.push(format!("partner       {}", answer.in_few_words()));
         }
         let standing = shown.standing.as_ref().filter(|standing| standing.result.is_some());
-        lines.extend(standing.map(|standing| format!("result        {}", answers::sentences(standing))));
+        lines.extend(standing.map(|standing| format!("result        {}", standing::sentences(standing))));
         if let Some(awaited) = &shown.awaited {
             lines.push(format!("partner       {awaited}"));
         }
