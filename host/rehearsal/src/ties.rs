@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use waybill_bundle::AnswerTerms;
 use waybill_plugin::{Meter, build_preview};
 use waybill_rules::answers::TieBy;
+use waybill_rules::job::quotes::stems;
 
 use super::runner::{self, CaseRunner};
 
@@ -45,24 +46,12 @@ impl Quotable {
         match way {
             TieBy::Key => word == self.key,
             TieBy::Name => word == self.name || word == base,
-            TieBy::Stem => {
-                word == base.rsplit_once('.').map_or(base, |(stem, _)| stem) || word == without_extensions(base)
-            }
+            TieBy::Stem => stems(base).contains(&word),
             TieBy::Serial => self.serial.is_some() && word.parse().ok() == self.serial,
             TieBy::Reference => self.reference.as_deref() == Some(word),
             TieBy::Rows => false,
         }
     }
-}
-
-/// An encrypted or compressed file has several extensions. Each is a letter and up to four letters or digits.
-fn without_extensions(mut name: &str) -> &str {
-    let is_extension =
-        |end: &str| end.starts_with(char::is_alphabetic) && end.len() <= 5 && end.chars().all(char::is_alphanumeric);
-    while let Some((stem, _)) = name.rsplit_once('.').filter(|(_, end)| is_extension(end)) {
-        name = stem;
-    }
-    name
 }
 
 /// `quoted` has the words by which the findings name their deliveries, and `None` if one names none.
