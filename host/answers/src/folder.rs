@@ -62,7 +62,8 @@ async fn fetch_over(visit: &Visit<'_>, session: &Session) -> Result<(), RoundErr
             Ok(Download::Changing) => continue,
             Ok(Download::TooLarge) => None,
             Ok(Download::Whole(fetched)) => {
-                let content = StoredContent { upload: Uuid::new_v4(), bytes: fetched.bytes(), sha256: fetched.sha256() };
+                let content =
+                    StoredContent { upload: Uuid::new_v4(), bytes: fetched.bytes(), sha256: fetched.sha256() };
                 visit.uploads.store(visit.pool, content.upload, &fetched).await?;
                 Some(content)
             }

@@ -47,7 +47,9 @@ async fn read_one(visit: &Visit<'_>, answer: &UnreadAnswer) -> Result<(), RoundE
         let (destination, name, answer) = (visit.round.destination, &answer.name, answer.id);
         match &end {
             ReadingEnd::Read { .. } => tracing::info!(%destination, %answer, name, "an answer was read"),
-            ReadingEnd::Unreadable { why } => tracing::warn!(%destination, %answer, name, why, "an answer is unreadable"),
+            ReadingEnd::Unreadable { why } => {
+                tracing::warn!(%destination, %answer, name, why, "an answer is unreadable")
+            }
         }
     }
     Ok(())

@@ -3,7 +3,7 @@
 //! The content is written while it is read, and only the end of a message proves it whole and signed. So the caller
 //! must discard the output after any error. Errors never quote the parser, whose messages could reveal a key or content.
 
-use std::io::{self, BufRead, Read as _, Write};
+use std::io::{self, BufRead, Write};
 
 use pgp::composed::{
     CleartextSignedMessage, DecryptionOptions, Message, SignedPublicKey, SignedSecretKey, TheRing, VerificationResult,

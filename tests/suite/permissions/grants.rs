@@ -114,7 +114,11 @@ const INSERT: &[(&str, &[Role], &str)] = &[
     ("small_exports", &[Worker], "job_id version size skip why"),
     ("row_files", &[Worker], "upload_id batch_id positions"),
     ("file_references", &[Worker], "destination_id sha256 reference"),
-    ("answers", &[Worker], "id tenant_id destination_id name listed_bytes listed_modified listed_at upload_id bytes sha256"),
+    (
+        "answers",
+        &[Worker],
+        "id tenant_id destination_id name listed_bytes listed_modified listed_at upload_id bytes sha256",
+    ),
     (
         "export_jobs",
         &[Api],

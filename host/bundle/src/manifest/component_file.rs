@@ -27,7 +27,7 @@ pub struct ComponentFile {
     pub(crate) answers: Option<Box<answers::AnswerTerms>>,
     /// A built-in reader may have the name of a built-in builder.
     #[serde(skip)]
-    is_reader: bool,
+    pub(crate) is_reader: bool,
 }
 
 impl ComponentFile {

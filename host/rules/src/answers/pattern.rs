@@ -28,7 +28,9 @@ pub enum PatternError {
     NoName(String),
     #[error("its folder must be fixed: use `*` and placeholders only after the last `/`")]
     FolderVaries,
-    #[error("it may have one placeholder, out of {{key}}, {{final.name}}, {{final.stem}}, {{serial}} and {{reference}}")]
+    #[error(
+        "it may have one placeholder, out of {{key}}, {{final.name}}, {{final.stem}}, {{serial}} and {{reference}}"
+    )]
     Placeholder,
     #[error("a `*` stands next to the placeholder, so nothing shows where that begins or ends")]
     Unbounded,
