@@ -70,7 +70,7 @@ async fn an_answer_that_fits_no_job_or_several_waits_for_a_person() -> anyhow::R
     // The replacement is not refused by a copy of the old answer.
     acme.server.collect("/b.csv");
     acme.ok(&format!("waybill job correct b --from completed --to failed {DECIDED}"));
-    let replacement = acme.replace("b", "");
+    let replacement = acme.replace("b", "--file-removed");
     acme.becomes(&replacement, "Completed").await?;
     answer(&acme, "new.csv", "file,result\nb.csv,ok\n").await?;
     acme.tells(&replacement, "accepted").await.map(drop)
